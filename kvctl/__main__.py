@@ -9,10 +9,10 @@ import sys
 
 INTERRUPTED = 130
 """The exit code after Ctrl-C, duplicated here because `kvctl.errors` may not be imported yet."""
-_AGAIN_AFTER_S = 0.01
+_RERAISE_DELAY_S = 0.01
 
 
-def occupy_standard_streams() -> None:
+def reserve_closed_streams() -> None:
     """Reserve the file descriptors of any standard streams that the parent process closed.
 
     Otherwise the next file or socket would reuse the descriptor and receive output meant for
@@ -35,23 +35,23 @@ def occupy_standard_streams() -> None:
             setattr(sys, name, stream)
 
 
-def interrupt_again(lost: sys.UnraisableHookArgs) -> None:
+def reraise_interrupt(unraisable: sys.UnraisableHookArgs) -> None:
     """Re-raise a Ctrl-C that arrived in a finalizer, where Python would only print it.
 
     Every import ends with a finalizer. The interrupt is raised from a timer, because an exception
     raised in this hook would be discarded too.
     """
-    if lost.exc_type is KeyboardInterrupt:
+    if unraisable.exc_type is KeyboardInterrupt:
         signal.signal(signal.SIGALRM, signal.default_int_handler)
-        signal.setitimer(signal.ITIMER_REAL, _AGAIN_AFTER_S)
+        signal.setitimer(signal.ITIMER_REAL, _RERAISE_DELAY_S)
     else:
-        sys.__unraisablehook__(lost)
+        sys.__unraisablehook__(unraisable)
 
 
 def main() -> None:
     """Run the command line and exit with its exit code."""
-    occupy_standard_streams()
-    sys.unraisablehook = interrupt_again
+    reserve_closed_streams()
+    sys.unraisablehook = reraise_interrupt
     gc.disable()
     try:
         from kvctl.cli.app import main as run  # noqa: PLC0415 - may be interrupted

@@ -66,10 +66,10 @@ class Cluster(ClusterManager):
             `KvctlError`: A node is stopped, or `out` cannot be written.
         """
         # Imported here so that other uses of this class do not load the checkers.
-        from kvctl.harness.api import verdict_on  # noqa: PLC0415
+        from kvctl.harness.api import check_cluster  # noqa: PLC0415
 
         directory = None if out is None else Path(out)
-        return verdict_on(
+        return check_cluster(
             self, workload, faults=faults, time=time, seed=seed, demand=demand, out=directory
         )
 

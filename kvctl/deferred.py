@@ -22,15 +22,15 @@ import time
 from pathlib import Path
 
 from kvctl.api import Cluster
-from kvctl.autoscaler.daemon import run_keeper
+from kvctl.autoscaler.daemon import run_autoscaler
 from kvctl.cluster.state.lock import Caller
 from kvctl.gateway.server import run_gateway
 from kvctl.paths import ClusterDirectory
 from kvctl_node.errors import StoreError
 
-_LOOK_S = 0.5
+_POLL_INTERVAL_S = 0.5
 _LOCK_WAIT_S = 300.0
-_MOVE_S = 24 * 3600.0
+_REBALANCE_TIMEOUT_S = 24 * 3600.0
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -50,13 +50,13 @@ def main(arguments: list[str] | None = None) -> int:
     cluster = Cluster(name=directory.name, home=directory.home, caller=caller)
     try:
         if options.autoscale:
-            run_keeper(options.autoscale, cluster)
+            run_autoscaler(options.autoscale, cluster)
         elif options.gateway:
             run_gateway(directory)
         elif options.see_members_through:
-            cluster.members.see_through(timeout_s=_MOVE_S)
+            cluster.members.wait_and_finalize(timeout_s=_REBALANCE_TIMEOUT_S)
         else:
-            cluster.run_deferred(options.nonce)
+            cluster.run_scheduled_action(options.nonce)
     except StoreError as error:
         print(error.message, file=sys.stderr)  # noqa: T201 - stderr is the log file
         return 1
@@ -72,7 +72,7 @@ def _sleep_until(due_ms: int, directory: ClusterDirectory) -> bool:
         left_s = due_ms / 1000 - time.time()
         if left_s <= 0:
             return True
-        time.sleep(min(_LOOK_S, left_s))
+        time.sleep(min(_POLL_INTERVAL_S, left_s))
     return False
 
 

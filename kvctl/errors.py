@@ -176,7 +176,7 @@ class NewerFormatError(HomeError):
     """The files were written by a newer kvctl release in an unsupported format (exit code 5)."""
 
 
-_EXIT_CODE_OF_STORE_ERRORS: tuple[tuple[type[StoreError], ExitCode], ...] = (
+_STORE_ERROR_EXIT_CODES: tuple[tuple[type[StoreError], ExitCode], ...] = (
     (UnavailableError, ExitCode.UNAVAILABLE),
     (IndeterminateError, ExitCode.INDETERMINATE),
     (InvalidRequestError, ExitCode.USAGE),
@@ -191,7 +191,7 @@ def exit_code_of(error: BaseException) -> int:
         return ExitCode.INTERRUPTED
     if isinstance(error, KvctlError):
         return error.exit_code
-    for error_type, code in _EXIT_CODE_OF_STORE_ERRORS:
+    for error_type, code in _STORE_ERROR_EXIT_CODES:
         if isinstance(error, error_type):
             return code
     return ExitCode.FAILED

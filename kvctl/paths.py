@@ -35,12 +35,12 @@ REMOVED_MARK = ".removed-"
 _HOME_HINT = "set KVCTL_HOME to a directory where kvctl can store its clusters"
 REMOVED_FOLDER = "removed"
 """The subdirectory in which the data of force-removed nodes is kept for inspection."""
-_MADE_BY_KVCTL = frozenset(
+_KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
     | {"autoscale.json", "gateway.json"}
     | {NODES_FOLDER, REMOVED_FOLDER}
 )
-_MADE_BY_KVCTL_PREFIXES = (".cluster.json.", ".format.", ".version.", "deferred-")
+_KVCTL_ENTRY_PREFIXES = (".cluster.json.", ".format.", ".version.", "deferred-")
 """The prefixes of the other files that kvctl creates in a cluster directory.
 
 kvctl never deletes an incomplete cluster directory that contains anything else.
@@ -168,7 +168,7 @@ class ClusterDirectory:
             )
         return config
 
-    def place(self) -> MadeAt:
+    def current_origin(self) -> MadeAt:
         """Return the directory's current inode, ctime and path. Raises `HomeError`."""
         try:
             status = self.format_path.stat()
@@ -181,7 +181,9 @@ class ClusterDirectory:
 
         Raises `HomeError` or `ConfigError`.
         """
-        return bool(config.made_at) and MadeAt.parse(config.made_at).is_copied_to(self.place())
+        return bool(config.made_at) and MadeAt.parse(config.made_at).is_copied_to(
+            self.current_origin()
+        )
 
     def load_copy(self) -> ClusterConfig:
         """Load the configuration as `load` does, but accept a copied directory."""
@@ -196,15 +198,15 @@ class ClusterDirectory:
                     "clusters",
                 ) from error
             if is_later(self.written_by()):
-                raise self._newer() from error
+                raise self._newer_format_error() from error
             raise
 
     def check_format(self) -> None:
         """Raise `NewerFormatError` if this directory has a newer layout version."""
-        if self._layout() > FORMAT_VERSION:
-            raise self._newer()
+        if self._layout_version() > FORMAT_VERSION:
+            raise self._newer_format_error()
 
-    def _layout(self) -> int:
+    def _layout_version(self) -> int:
         """Return the layout version, or 0 if none has been written. Raises `HomeError`."""
         try:
             text = self.format_path.read_text()
@@ -227,7 +229,7 @@ class ClusterDirectory:
         except OSError:
             return ""
 
-    def _newer(self) -> NewerFormatError:
+    def _newer_format_error(self) -> NewerFormatError:
         writer = self.written_by()
         newer = f"kvctl {writer}" if writer else "a newer kvctl release"
         return NewerFormatError(
@@ -241,18 +243,22 @@ class ClusterDirectory:
         This also records the kvctl version, so that earlier releases refuse to open the cluster.
         """
         if config.made_at and not self.is_copy(config):
-            self._renew_format()
-            config = msgspec.structs.replace(config, made_at=str(self.place()))
+            self._update_format()
+            config = msgspec.structs.replace(config, made_at=str(self.current_origin()))
         write_private_file(self.config_path, encode_config(config) + b"\n")
         if self.written_by() != VERSION:
             write_private_file(self.version_path, f"{VERSION}\n".encode())
         return config
 
-    def is_of_earlier_layout(self) -> bool:
+    def has_older_layout(self) -> bool:
         """Return True if an earlier release, which cannot read this layout, wrote the directory."""
-        return self.exists() and self.written_by() != VERSION and self._layout() < FORMAT_VERSION
+        return (
+            self.exists()
+            and self.written_by() != VERSION
+            and self._layout_version() < FORMAT_VERSION
+        )
 
-    def _renew_format(self) -> None:
+    def _update_format(self) -> None:
         """Update the layout version in place, because a new inode would look like a copy."""
         content = f"{FORMAT_VERSION}\n".encode()
         try:
@@ -266,13 +272,13 @@ class ClusterDirectory:
         """Create the `format` file with the current layout version."""
         write_private_file(self.format_path, f"{FORMAT_VERSION}\n".encode())
 
-    def mend_format(self) -> None:
+    def repair_format(self) -> None:
         """Recreate the `format` file, and record its new inode as the directory's origin.
 
         Raises `ConfigError` or `HomeError`.
         """
         self.write_format()
-        self.save(msgspec.structs.replace(self.load_copy(), made_at=str(self.place())))
+        self.save(msgspec.structs.replace(self.load_copy(), made_at=str(self.current_origin())))
 
     def foreign_entries(self) -> list[str]:
         """Return the sorted names of entries that kvctl did not create. Raises `HomeError`."""
@@ -285,10 +291,10 @@ class ClusterDirectory:
         return [
             name
             for name in names
-            if name not in _MADE_BY_KVCTL and not name.startswith(_MADE_BY_KVCTL_PREFIXES)
+            if name not in _KVCTL_ENTRIES and not name.startswith(_KVCTL_ENTRY_PREFIXES)
         ]
 
-    def refuse_foreign(self) -> None:
+    def reject_foreign(self) -> None:
         """Raise `HomeError` if the directory is not a cluster and contains foreign files."""
         foreign = [] if self.exists() else self.foreign_entries()
         if foreign:
@@ -306,7 +312,7 @@ class ClusterDirectory:
         The directory is renamed first. That makes the removal atomic, and prevents a command that
         is waiting for the lock from creating a file in the directory while it is being emptied.
         """
-        self.refuse_foreign()
+        self.reject_foreign()
         discarded = self.path.with_name(f".{self.name}{REMOVED_MARK}{os.urandom(4).hex()}")
         try:
             self.path.rename(discarded)
@@ -315,6 +321,12 @@ class ClusterDirectory:
             return  # another process deleted it first
         except OSError as error:
             raise HomeError(f"cannot delete {self.path}: {error.strerror}") from error
+
+    # Names from earlier releases
+    place = current_origin
+    is_of_earlier_layout = has_older_layout
+    mend_format = repair_format
+    refuse_foreign = reject_foreign
 
 
 def cluster_directory(name: str, home: Path | None = None) -> ClusterDirectory:
@@ -344,19 +356,19 @@ def cluster_names(home: Path | None = None) -> list[str]:
     return [directory.name for directory in cluster_directories(home) if directory.exists()]
 
 
-def choose_cluster(wanted: str | None = None, home: Path | None = None) -> str:
+def choose_cluster(requested: str | None = None, home: Path | None = None) -> str:
     """Return the name of the cluster that a command should use.
 
     Returns `default` if no cluster exists, so that `up` can create it. Raises
     `ClusterNotFoundError` if several exist and none is selected. Raises `ConfigError` for an empty
     name, so that `-c "$CLUSTER"` with an unset variable does not select the only cluster.
     """
-    if wanted == "":
+    if requested == "":
         raise ConfigError(
             "the cluster name is empty",
             hint="specify a name, or omit -c to use KVCTL_CLUSTER or the only existing cluster",
         )
-    named = wanted or os.environ.get("KVCTL_CLUSTER")
+    named = requested or os.environ.get("KVCTL_CLUSTER")
     if named:
         return named
     names = cluster_names(home)
@@ -371,15 +383,15 @@ def choose_cluster(wanted: str | None = None, home: Path | None = None) -> str:
 
 
 def open_cluster(
-    wanted: str | None = None, home: Path | None = None
+    requested: str | None = None, home: Path | None = None
 ) -> tuple[ClusterDirectory, ClusterConfig]:
     """Select a cluster, and return its directory and configuration.
 
     Raises the same errors as `choose_cluster`, `cluster_directory` and `ClusterDirectory.load`.
     """
-    name = choose_cluster(wanted, home)
+    name = choose_cluster(requested, home)
     directory = cluster_directory(name, home)
-    if not wanted and not directory.exists() and not cluster_names(home):
+    if not requested and not directory.exists() and not cluster_names(home):
         raise ClusterNotFoundError("no cluster exists yet", hint="run `kvctl up` to create one")
     return directory, directory.load()
 

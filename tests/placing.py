@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from kvctl_node.ring.claim import share_out
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.claim import claim_partitions
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from kvctl_node.ring.partitioner import PlacedKeys, hash_of
 
 
-def first_ring(servers: Collection[Server], *, partitions: int, n: int) -> PartitionMap:
+def first_ring(servers: Collection[RingNode], *, partitions: int, n: int) -> PartitionMap:
     """The first ring of a cluster that names no data centers. Raises `ConfigError`."""
-    rows = share_out(servers, {"": n}, partitions=partitions)
+    rows = claim_partitions(servers, {"": n}, partitions=partitions)
     return PartitionMap(1, NO_PREVIOUS, tuple(sorted(one.name for one in servers)), rows)
 
 

@@ -17,7 +17,7 @@ from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.cluster.state.lock import Caller
 from kvctl.paths import home_directory
 
-_ON_NODES = ("start", "stop", "restart", "kill", "pause", "resume", "wipe")
+_NODE_METHODS = ("start", "stop", "restart", "kill", "pause", "resume", "wipe")
 
 
 class SettingChange(NamedTuple):
@@ -64,9 +64,9 @@ class Supervisor:
 
         def call(cluster_name: str, *args: Any, **options: Any) -> Any:
             cluster = self.open_cluster(cluster_name)
-            if name in (*_ON_NODES, "up"):
+            if name in (*_NODE_METHODS, "up"):
                 cluster.timeout_s = options.pop("timeout_s", 30.0)
-            if name in _ON_NODES:
+            if name in _NODE_METHODS:
                 args = tuple(options.pop("nodes", *args or [()]))
             attribute = getattr(cluster, name)
             return attribute(*args, **options) if callable(attribute) else attribute

@@ -27,30 +27,35 @@ from enum import IntEnum
 from functools import lru_cache
 from typing import NamedTuple
 
-from kvctl.analysis.model.connectivity import cut_links, reach_of, serving_nodes, unproven_copies
-from kvctl.analysis.model.dc_quorum import CenterQuorum
+from kvctl.analysis.model.connectivity import (
+    cut_links,
+    reachability,
+    rebuilding_ranges,
+    serving_nodes,
+)
+from kvctl.analysis.model.dc_quorum import MultiDcQuorum
 from kvctl.analysis.model.state import ClusterView
 from kvctl.schemas.faults import ClusterOutlook, SideOutlook
-from kvctl.text.node_names import listed_names, natural_order
+from kvctl.text.node_names import format_names, natural_order
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.ring.partition_map import PartitionMap
 
 Sides = tuple[frozenset[str], ...]
-Unproven = tuple[tuple[str, frozenset[int]], ...]
+RebuildingRanges = tuple[tuple[str, frozenset[int]], ...]
 """Pairs of a rebuilding node and the ranges for which it is not yet authoritative."""
 
 
-class Reads(IntEnum):
+class ReadAvailability(IntEnum):
     """The keys of a range that can be read. Each value includes the lower ones."""
 
     NONE = 0
-    STAND_INS = 1
+    FALLBACK_KEYS = 1
     """Only the keys that are stored on enough fallback nodes."""
     ALL = 2
 
 
-class Service(IntEnum):
+class RangeHealth(IntEnum):
     """The health of a range. Higher values are healthier."""
 
     BROKEN = 0
@@ -60,43 +65,43 @@ class Service(IntEnum):
     FULL = 2
 
 
-class Served(NamedTuple):
+class RangeAvailability(NamedTuple):
     """The write and read availability of a range."""
 
-    service: Service
-    reads: Reads
+    writes: RangeHealth
+    reads: ReadAvailability
 
     @property
-    def health(self) -> Service:
+    def health(self) -> RangeHealth:
         """The overall health, which is `BROKEN` unless every key is readable."""
-        return self.service if self.reads is Reads.ALL else Service.BROKEN
+        return self.writes if self.reads is ReadAvailability.ALL else RangeHealth.BROKEN
 
 
-def served_on(
+def range_availability(
     side: Collection[str],
-    owners: Collection[str],
+    replicas: Collection[str],
     quorum: QuorumConfig,
-    unproven: Collection[str] = (),
-) -> Served:
+    rebuilding: Collection[str] = (),
+) -> RangeAvailability:
     """Return the availability of one range on `side`.
 
     `rebuilding` lists the members of `replicas` that are not yet authoritative.
     """
-    service = Service.BROKEN
-    if _have_quorum(owners, side, quorum, quorum.w):
-        is_full = not unproven and all(name in side for name in owners)
-        service = Service.FULL if is_full else Service.DEGRADED
-    reads = Reads.NONE
-    readable = [name for name in owners if name in side and name not in unproven]
-    if _have_quorum(owners, readable, quorum, quorum.r, reads=True):
-        reads = Reads.ALL
-    elif _have_quorum(owners, side, quorum, quorum.r, reads=True):
-        reads = Reads.STAND_INS
-    return Served(service, reads)
+    service = RangeHealth.BROKEN
+    if _has_quorum(replicas, side, quorum, quorum.w):
+        is_full = not rebuilding and all(name in side for name in replicas)
+        service = RangeHealth.FULL if is_full else RangeHealth.DEGRADED
+    reads = ReadAvailability.NONE
+    readable = [name for name in replicas if name in side and name not in rebuilding]
+    if _has_quorum(replicas, readable, quorum, quorum.r, reads=True):
+        reads = ReadAvailability.ALL
+    elif _has_quorum(replicas, side, quorum, quorum.r, reads=True):
+        reads = ReadAvailability.FALLBACK_KEYS
+    return RangeAvailability(service, reads)
 
 
-def _have_quorum(
-    owners: Collection[str],
+def _has_quorum(
+    replicas: Collection[str],
     side: Collection[str],
     quorum: QuorumConfig,
     needed: int,
@@ -104,13 +109,13 @@ def _have_quorum(
     reads: bool = False,
 ) -> bool:
     """Return True if `side` can fill enough slots in the data centers that the level requires."""
-    dcs: Sides = (frozenset((*owners, *side)),)
+    dcs: Sides = (frozenset((*replicas, *side)),)
     level = "quorum"
-    if isinstance(quorum, CenterQuorum):
+    if isinstance(quorum, MultiDcQuorum):
         dcs, level = quorum.centers, quorum.level
     slots = []
     for dc in dcs:
-        dc_replicas, reachable = dc.intersection(owners), dc.intersection(side)
+        dc_replicas, reachable = dc.intersection(replicas), dc.intersection(side)
         filled = (
             len(dc_replicas & reachable)
             if quorum.mode == "strict"
@@ -124,23 +129,25 @@ def _have_quorum(
 
 
 @lru_cache(maxsize=8)
-def served_by(
-    ring: PartitionMap, quorum: QuorumConfig, sides: Sides, unproven: Unproven = ()
-) -> tuple[Served, ...]:
+def ring_availability(
+    ring: PartitionMap, quorum: QuorumConfig, sides: Sides, rebuilding: RebuildingRanges = ()
+) -> tuple[RangeAvailability, ...]:
     """Return each range's best availability across `sides`, for clients that reach all of them.
 
     The result is cached because it is requested several times per second and rarely changes.
     """
-    cache: dict[tuple[frozenset[str], frozenset[str]], Served] = {}
+    cache: dict[tuple[frozenset[str], frozenset[str]], RangeAvailability] = {}
     ranges = []
     for partition, row in enumerate(ring.owners):
         replicas = frozenset(row)
-        lacking = replicas.intersection(node for node, missing in unproven if partition in missing)
+        lacking = replicas.intersection(
+            node for node, missing in rebuilding if partition in missing
+        )
         if (replicas, lacking) not in cache:
-            by_side = [served_on(side, replicas, quorum, lacking) for side in sides]
-            cache[replicas, lacking] = Served(
-                max((result.service for result in by_side), default=Service.BROKEN),
-                max((result.reads for result in by_side), default=Reads.NONE),
+            by_side = [range_availability(side, replicas, quorum, lacking) for side in sides]
+            cache[replicas, lacking] = RangeAvailability(
+                max((result.writes for result in by_side), default=RangeHealth.BROKEN),
+                max((result.reads for result in by_side), default=ReadAvailability.NONE),
             )
         ranges.append(cache[replicas, lacking])
     return tuple(ranges)
@@ -150,7 +157,7 @@ def side_outlook(
     ring: PartitionMap,
     quorum: QuorumConfig,
     side: Iterable[str],
-    unproven: Unproven = (),
+    rebuilding: RebuildingRanges = (),
     through: Iterable[str] | None = None,
 ) -> SideOutlook:
     """Summarize the availability of the ring on one side.
@@ -159,24 +166,24 @@ def side_outlook(
     nodes.
     """
     nodes = frozenset(side)
-    ranges = served_by(ring, quorum, (nodes,), unproven)
+    ranges = ring_availability(ring, quorum, (nodes,), rebuilding)
     writes, reads = (
-        Counter(availability.service for availability in ranges),
+        Counter(availability.writes for availability in ranges),
         Counter(availability.reads for availability in ranges),
     )
     return SideOutlook(
         nodes=tuple(sorted(nodes, key=natural_order)),
         through=tuple(sorted(nodes if through is None else through, key=natural_order)),
-        writes_full=writes[Service.FULL],
-        writes_degraded=writes[Service.DEGRADED],
-        no_writes=writes[Service.BROKEN],
-        reads=reads[Reads.ALL],
-        reads_stand_ins=reads[Reads.STAND_INS],
-        no_reads=reads[Reads.NONE],
+        writes_full=writes[RangeHealth.FULL],
+        writes_degraded=writes[RangeHealth.DEGRADED],
+        no_writes=writes[RangeHealth.BROKEN],
+        reads=reads[ReadAvailability.ALL],
+        reads_stand_ins=reads[ReadAvailability.FALLBACK_KEYS],
+        no_reads=reads[ReadAvailability.NONE],
     )
 
 
-def sides_of(reach: Mapping[str, frozenset[str]]) -> Sides:
+def distinct_sides(reach: Mapping[str, frozenset[str]]) -> Sides:
     """Return the distinct sides, largest first.
 
     `reach` maps each node to the nodes that it can reach. The sides of a clean partition are
@@ -189,38 +196,38 @@ def cluster_outlook(
     ring: PartitionMap,
     quorum: QuorumConfig,
     reach: Mapping[str, frozenset[str]],
-    unproven: Unproven = (),
+    rebuilding: RebuildingRanges = (),
 ) -> ClusterOutlook:
     """Summarize availability for clients that can reach every running node."""
-    return _outlook(ring, quorum, tuple(reach.items()), unproven)
+    return _cached_outlook(ring, quorum, tuple(reach.items()), rebuilding)
 
 
 @lru_cache(maxsize=64)
-def _outlook(
+def _cached_outlook(
     ring: PartitionMap,
     quorum: QuorumConfig,
     reach: tuple[tuple[str, frozenset[str]], ...],
-    unproven: Unproven,
+    rebuilding: RebuildingRanges,
 ) -> ClusterOutlook:
-    sides = sides_of(dict(reach))
-    ranges = served_by(ring, quorum, sides, unproven)
-    writes = Counter(availability.service for availability in ranges)
+    sides = distinct_sides(dict(reach))
+    ranges = ring_availability(ring, quorum, sides, rebuilding)
+    writes = Counter(availability.writes for availability in ranges)
     return ClusterOutlook(
         partitions=ring.partitions,
-        full=writes[Service.FULL],
-        degraded=writes[Service.DEGRADED],
-        no_write=writes[Service.BROKEN],
-        no_read=sum(availability.reads is not Reads.ALL for availability in ranges),
+        full=writes[RangeHealth.FULL],
+        degraded=writes[RangeHealth.DEGRADED],
+        no_write=writes[RangeHealth.BROKEN],
+        no_read=sum(availability.reads is not ReadAvailability.ALL for availability in ranges),
         sides=tuple(
             side_outlook(
-                ring, quorum, side, unproven, [name for name, reached in reach if reached == side]
+                ring, quorum, side, rebuilding, [name for name, reached in reach if reached == side]
             )
             for side in sides
         ),
     )
 
 
-def outlook_of(
+def predict_availability(
     view: ClusterView,
     *,
     without: Collection[str] = (),
@@ -235,8 +242,8 @@ def outlook_of(
     if view.ring is None:
         return None
     serving = [name for name in serving_nodes(view) if name not in without]
-    reach = reach_of(serving, cut_links(view) | cut)
-    return cluster_outlook(view.ring, quorum or view.quorum, reach, unproven_copies(view))
+    reach = reachability(serving, cut_links(view) | cut)
+    return cluster_outlook(view.ring, quorum or view.quorum, reach, rebuilding_ranges(view))
 
 
 def describe_side(side: SideOutlook) -> str:
@@ -246,19 +253,22 @@ def describe_side(side: SideOutlook) -> str:
     If sides overlap, the subject is the nodes that reach the entire side, and the others follow in
     parentheses.
     """
-    names = listed_names(side.through) or "This side"
+    names = format_names(side.through) or "This side"
     if others := set(side.nodes).difference(side.through):
-        names += f" (reaching {listed_names(others)})"
+        names += f" (reaching {format_names(others)})"
     total = side.writes_full + side.writes_degraded + side.no_writes
     writable = total - side.no_writes
     kind = "existing keys" if side.reads_stand_ins else "keys"
-    writes, reads = _part(writable, total, "keys"), _part(side.reads, total, kind)
+    writes, reads = (
+        _describe_share(writable, total, "keys"),
+        _describe_share(side.reads, total, kind),
+    )
     if not writable:
         if not side.reads:
             return f"{names} cannot read or write any keys."
         return f"{names} cannot write but can read {reads}."
     if side.reads_stand_ins:
-        new = _part(total - side.no_reads, total, "new keys")
+        new = _describe_share(total - side.no_reads, total, "new keys")
         if not side.reads:
             return f"{names} can write {writes} and read {new}, but no existing keys."
         return f"{names} can write {writes}, and read {reads} and {new}."
@@ -269,11 +279,11 @@ def describe_side(side: SideOutlook) -> str:
     return f"{names} can write {writes} and read {reads}."
 
 
-def _part(count: int, total: int, what: str) -> str:
-    return f"all {what}" if count == total else f"{_percent(count, total)} of {what}"
+def _describe_share(count: int, total: int, noun: str) -> str:
+    return f"all {noun}" if count == total else f"{_format_percent(count, total)} of {noun}"
 
 
-def _percent(count: int, total: int) -> str:
+def _format_percent(count: int, total: int) -> str:
     """Format a rounded percentage, reserving 0% for none and 100% for all."""
     share = round(100 * count / total)
     if count:

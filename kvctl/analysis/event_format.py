@@ -19,17 +19,17 @@ from typing import Any
 
 import msgspec
 
-from kvctl.text.escaping import printable
-from kvctl.text.node_names import listed_names
-from kvctl.text.plural import counted
+from kvctl.text.escaping import escape_unprintable
+from kvctl.text.node_names import format_names
+from kvctl.text.plural import pluralize
 from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent
 
-ABSENCE = frozenset(("member_suspected", "member_down", "peer_unreachable"))
-RETURN = frozenset(("member_alive", "member_refuted", "peer_reachable"))
-TOGETHER_MS = 10_000
+OUTAGE_KINDS = frozenset(("member_suspected", "member_down", "peer_unreachable"))
+RECOVERY_KINDS = frozenset(("member_alive", "member_refuted", "peer_reachable"))
+GROUP_GAP_MAX_MS = 10_000
 """The longest gap between consecutive events of a group."""
 
-_ABOUT = {
+_SUBJECT_FIELDS = {
     "hint_stored": "target",
     "hint_delivered": "target",
     "member_left": "member",
@@ -40,70 +40,70 @@ _ABOUT = {
     "quorum_changed": "mode",
 }
 """The field that names the subject of each event kind. Unlisted kinds have no subject."""
-_WHATEVER = frozenset(("sibling_created", "siblings_settled"))
+_GROUPED_ACROSS_KEYS = frozenset(("sibling_created", "siblings_settled"))
 """Event kinds that are grouped regardless of which key they refer to."""
 
-Run = list[NodeEvent]
+EventGroup = list[NodeEvent]
 
 
-class _Absence:
+class _Outage:
     """The events of one node's most recent outage and recovery."""
 
     def __init__(self) -> None:
-        self.away: Run = []
-        self.back: Run = []
-        self.missing_for: set[str] = set()
+        self.outage: EventGroup = []
+        self.recovery: EventGroup = []
+        self.reporters: set[str] = set()
         """The nodes that reported the outage and have not seen the node since."""
 
-    def run_of(self, event: NodeEvent) -> Run:
+    def group_for(self, event: NodeEvent) -> EventGroup:
         """Return the group that `event` belongs to, or an empty list if it starts a new group."""
-        is_outage = event.kind in ABSENCE
-        group = self.away if is_outage else self.back
-        if event.node not in self.missing_for:
-            has_returned = is_outage and any(other.node == event.node for other in self.back)
-            if not group or has_returned or not _is_soon(group, event):
+        is_outage = event.kind in OUTAGE_KINDS
+        group = self.outage if is_outage else self.recovery
+        if event.node not in self.reporters:
+            has_returned = is_outage and any(other.node == event.node for other in self.recovery)
+            if not group or has_returned or not _is_within_gap(group, event):
                 group = []
         if is_outage:
             if not group:
-                self.back = []
-            self.away = group
-            self.missing_for.add(event.node)
+                self.recovery = []
+            self.outage = group
+            self.reporters.add(event.node)
         else:
-            self.back = group
-            self.missing_for.discard(event.node)
+            self.recovery = group
+            self.reporters.discard(event.node)
         return group
 
 
-def member_of(event: NodeEvent) -> str:
+def liveness_subject(event: NodeEvent) -> str:
     """Return the node that `event` reports as down or up, or "" for other kinds of events."""
-    if event.kind not in ABSENCE | RETURN:
+    if event.kind not in OUTAGE_KINDS | RECOVERY_KINDS:
         return ""
     name = event.fields.get("member", event.fields.get("peer"))
     return name if isinstance(name, str) else ""
 
 
-def reason_in(run: Sequence[NodeEvent]) -> str:
+def outage_reason(group: Sequence[NodeEvent]) -> str:
     """Return the first reported reason for an outage, or "" if no event gives one.
 
     A broken link takes precedence, because it is more informative than the suspicion that it
     causes.
     """
-    reasons = (event.fields.get(name) for name in ("reason", "because") for event in run)
+    reasons = (event.fields.get(name) for name in ("reason", "because") for event in group)
     return next((str(reason) for reason in reasons if reason is not None), "")
 
 
-def incidents(events: Iterable[NodeEvent]) -> list[Run]:
+def group_events(events: Iterable[NodeEvent]) -> list[EventGroup]:
     """Group related events, and return the groups in the order of their first events."""
-    groups: list[Run] = []
-    outages: dict[str, _Absence] = {}
-    newest: dict[tuple[str, str], Run] = {}
+    groups: list[EventGroup] = []
+    outages: dict[str, _Outage] = {}
+    newest: dict[tuple[str, str], EventGroup] = {}
     for event in events:
-        if member := member_of(event):
-            group = outages.setdefault(member, _Absence()).run_of(event)
+        if member := liveness_subject(event):
+            group = outages.setdefault(member, _Outage()).group_for(event)
         else:
-            subject = _subject_of(event)
+            subject = _grouping_key(event)
             group = newest.get(subject, []) if subject else []
-            if subject and not (group and _is_soon(group, event)):
+            if subject and not (group and _is_within_gap(group, event)):
                 group = newest[subject] = []
         if not group:
             groups.append(group)
@@ -111,15 +111,15 @@ def incidents(events: Iterable[NodeEvent]) -> list[Run]:
     return groups
 
 
-def _is_soon(run: Run, event: NodeEvent) -> bool:
-    return event.at_ms - run[-1].at_ms <= TOGETHER_MS
+def _is_within_gap(group: EventGroup, event: NodeEvent) -> bool:
+    return event.at_ms - group[-1].at_ms <= GROUP_GAP_MAX_MS
 
 
-def _subject_of(event: NodeEvent) -> tuple[str, str] | None:
+def _grouping_key(event: NodeEvent) -> tuple[str, str] | None:
     """Return the kind and subject by which `event` is grouped, or None if it stands alone."""
-    if event.kind in _WHATEVER:
+    if event.kind in _GROUPED_ACROSS_KEYS:
         return event.kind, ""
-    subject = event.fields.get(_ABOUT.get(event.kind, ""))
+    subject = event.fields.get(_SUBJECT_FIELDS.get(event.kind, ""))
     return None if subject is None else (event.kind, str(subject))
 
 
@@ -145,41 +145,41 @@ LISTED_MAX = 6
 """The number of items to show when a long list is abbreviated."""
 
 
-def plain_words(run: Sequence[NodeEvent]) -> str:
+def describe_events(group: Sequence[NodeEvent]) -> str:
     """Describe a group of related events in one sentence that is safe to print on a terminal."""
-    last = run[-1]
-    if len(run) > 1 and member_of(last):
-        return printable(_absent_or_back(run))
-    sentence = _sentence(last)
-    other_keys = {event.fields.get("key") for event in run} - {last.fields.get("key")}
-    nodes = {event.node for event in run} - {last.node}
+    last = group[-1]
+    if len(group) > 1 and liveness_subject(last):
+        return escape_unprintable(_describe_liveness_change(group))
+    sentence = _describe_event(last)
+    other_keys = {event.fields.get("key") for event in group} - {last.fields.get("key")}
+    nodes = {event.node for event in group} - {last.node}
     if other_keys:
-        sentence += f" and {counted(len(other_keys), 'other key')}"
+        sentence += f" and {pluralize(len(other_keys), 'other key')}"
     elif nodes:
-        sentence += f"  (also {listed_names(nodes)})"
-    elif len(run) > 1:
-        sentence += f"  ({len(run)} events)"
-    return printable(sentence)
+        sentence += f"  (also {format_names(nodes)})"
+    elif len(group) > 1:
+        sentence += f"  ({len(group)} events)"
+    return escape_unprintable(sentence)
 
 
-def _absent_or_back(run: Sequence[NodeEvent]) -> str:
+def _describe_liveness_change(group: Sequence[NodeEvent]) -> str:
     """Summarize several nodes' reports that a node is down or up."""
-    member, observers = member_of(run[0]), {event.node for event in run}
-    if run[0].kind not in ABSENCE:
-        return f"{member} is up  (reported by {listed_names(observers)})"
-    down = {event.node for event in run if event.kind == "member_down"}
+    member, observers = liveness_subject(group[0]), {event.node for event in group}
+    if group[0].kind not in OUTAGE_KINDS:
+        return f"{member} is up  (reported by {format_names(observers)})"
+    down = {event.node for event in group if event.kind == "member_down"}
     state = "down" if down else "suspect"
-    reason = reason_in(run)
-    reporters = listed_names(down or observers)
+    reason = outage_reason(group)
+    reporters = format_names(down or observers)
     return f"{member} is {state}{reason and f': {reason}'}  (reported by {reporters})"
 
 
-def listed_with_and(names: Sequence[str]) -> str:
+def join_with_and(names: Sequence[str]) -> str:
     """Join names for use in a sentence: `n1`, `n1 and n2`, `n1, n2 and n3`."""
     return " and ".join(filter(None, (", ".join(names[:-1]), *names[-1:])))
 
 
-def _sentence(event: NodeEvent) -> str:
+def _describe_event(event: NodeEvent) -> str:
     """Describe one event, or list its raw fields if it does not match a known template.
 
     An event from another release may have an unknown kind or different fields.
@@ -187,42 +187,44 @@ def _sentence(event: NodeEvent) -> str:
     template = EVENT_KINDS.get(event.kind)
     if template is not None:
         try:
-            values = {name: plain(value) for name, value in event.fields.items()}
+            values = {name: format_value(value) for name, value in event.fields.items()}
             if event.kind == "hint_dropped":
                 values["reason"] = _HINT_DROP_REASONS.get(values["reason"], values["reason"])
             elif event.kind == "rebuild_started" and event.fields["partitions"] == 0:
                 template = "checked for ranges to rebuild ({reason}) and found none"
-            template = _COUNTED.sub(lambda match: _counted(match, event.fields), template)
+            template = _COUNTED.sub(lambda match: _pluralize(match, event.fields), template)
             return f"{event.node} {template.format_map({'generation': event.generation, **values})}"
         except KeyError:
             pass
-    return f"{event.node}: {told_by(event)}"
+    return f"{event.node}: {format_event(event)}"
 
 
-def _counted(match: re.Match[str], fields: Mapping[str, Any]) -> str:
+def _pluralize(match: re.Match[str], fields: Mapping[str, Any]) -> str:
     """Return the template `{count} keys`, or `{count} key` if the count is 1."""
     name, plural = match.groups()
     return f"{{{name}}} {_SINGULAR[plural] if fields.get(name) == 1 else plural}"
 
 
-def details_of(fields: Mapping[str, Any]) -> str:
+def format_fields(fields: Mapping[str, Any]) -> str:
     """Format an event's fields as one line that is safe to print on a terminal."""
-    return printable(" ".join(f"{name}={_json(value)}" for name, value in fields.items()))
+    return escape_unprintable(
+        " ".join(f"{name}={_to_json(value)}" for name, value in fields.items())
+    )
 
 
-def told_by(event: NodeEvent) -> str:
+def format_event(event: NodeEvent) -> str:
     """Format an event's kind and fields as one line."""
-    return f"{printable(event.kind)}  {details_of(event.fields)}".rstrip()
+    return f"{escape_unprintable(event.kind)}  {format_fields(event.fields)}".rstrip()
 
 
-def plain(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Format a field's value for use in a sentence, abbreviating long lists."""
     if not isinstance(value, list):
         return str(value)
     rest = len(value) - LISTED_MAX
-    named = ", ".join(map(plain, value[:LISTED_MAX] if rest > 1 else value))
+    named = ", ".join(map(format_value, value[:LISTED_MAX] if rest > 1 else value))
     return f"{named} and {rest} more" if rest > 1 else named
 
 
-def _json(value: Any) -> str:
+def _to_json(value: Any) -> str:
     return value if isinstance(value, str) else msgspec.json.encode(value).decode()

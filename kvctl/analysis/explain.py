@@ -12,19 +12,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kvctl.analysis.diagrams.space_time import clock_time
-from kvctl.analysis.event_format import ABSENCE, incidents, member_of, reason_in
-from kvctl.analysis.merkle_diff import Level, LevelSeen, Pair, TreePosition
-from kvctl.analysis.model.connectivity import beliefs_about
-from kvctl.analysis.model.dc_quorum import CenterQuorum
-from kvctl.analysis.model.observation import KeyConflict, ProcessWord
+from kvctl.analysis.diagrams.space_time import format_local_time
+from kvctl.analysis.event_format import OUTAGE_KINDS, group_events, liveness_subject, outage_reason
+from kvctl.analysis.merkle_diff import LevelDiff, Pair, TreeLevel, TreePosition
+from kvctl.analysis.model.connectivity import liveness_reports
+from kvctl.analysis.model.dc_quorum import MultiDcQuorum
+from kvctl.analysis.model.observation import KeyConflict, ProcessStatus
 from kvctl.analysis.model.state import ClusterView, Condition
 from kvctl.analysis.sibling_clocks import common_past
 from kvctl.cluster.config.explain import explain
 from kvctl.text.durations import format_duration
-from kvctl.text.node_names import listed_names, natural_order, still_run
-from kvctl.text.plural import counted
-from kvctl.text.width import cut_middle, steady
+from kvctl.text.node_names import describe_outdated_nodes, format_names, natural_order
+from kvctl.text.plural import pluralize
+from kvctl.text.width import stabilize_width, truncate_middle
 from kvctl_node import VERSION
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.events import NodeEvent
@@ -43,14 +43,14 @@ class Explanation(NamedTuple):
 
 
 _CAUSES = {
-    ProcessWord.DEAD: ("The {} process has exited.", " Press R to restart it."),
-    ProcessWord.STOPPED: ("{} was stopped.", " Press R to start it."),
-    ProcessWord.PAUSED: ("{} is paused and cannot respond.", " Press P to resume it."),
+    ProcessStatus.DEAD: ("The {} process has exited.", " Press R to restart it."),
+    ProcessStatus.STOPPED: ("{} was stopped.", " Press R to start it."),
+    ProcessStatus.PAUSED: ("{} is paused and cannot respond.", " Press P to resume it."),
 }
 """Templates for the cause and the remedy of each process state."""
 
 
-def explain_absence(
+def explain_outage(
     view: ClusterView, name: str, condition: Condition, now_ms: int, *, can_act: bool = True
 ) -> Explanation | None:
     """Explain why a node is suspect, down, paused or cut off. Return None if it is up or unknown.
@@ -60,45 +60,48 @@ def explain_absence(
     if condition in (Condition.UP, Condition.UNKNOWN):
         return None
     sentences = (
-        *_who_misses_it(view, name, now_ms),
-        *_causes(view, name, can_act),
-        _rule(view, name),
+        *_describe_lost_contact(view, name, now_ms),
+        *_describe_causes(view, name, can_act),
+        _describe_failure_detection(view, name),
     )
     state = "cut off" if condition is Condition.CUT else condition.value
     return Explanation(f"Why is {name} {state}?", sentences)
 
 
-def _who_misses_it(view: ClusterView, name: str, now_ms: int) -> Iterator[str]:
-    outage = _last_absence(view, name)
-    liveness = beliefs_about(view, name)
+def _describe_lost_contact(view: ClusterView, name: str, now_ms: int) -> Iterator[str]:
+    outage = _last_outage(view, name)
+    liveness = liveness_reports(view, name)
     suspecting = [
         observer for observer, entry in liveness.items() if entry.state in ("suspect", "down")
     ]
     if outage and suspecting:
-        reason, since_ms = reason_in(outage), outage[0].at_ms
+        reason, since_ms = outage_reason(outage), outage[0].at_ms
         yield (
-            f"{listed_names(suspecting)} lost contact with {name} at {clock_time(since_ms)[:8]} "
-            f"({_ago(now_ms - since_ms)}){reason and f': {reason}'}."
+            f"{format_names(suspecting)} lost contact with {name} at "
+            f"{format_local_time(since_ms)[:8]} "
+            f"({_format_ago(now_ms - since_ms)}){reason and f': {reason}'}."
         )
     elif suspecting:
-        observers = listed_names(suspecting)
+        observers = format_names(suspecting)
         yield f"{observers} lost contact with {name} before the dashboard was opened."
     elif liveness:
         yield "The other nodes have not detected the failure yet."
     if liveness:
         age_ms = min(entry.age_ms for entry in liveness.values())
-        last_heartbeat = clock_time(now_ms - age_ms)[:8]
-        yield f"The last heartbeat from {name} was seen at {last_heartbeat} ({_ago(age_ms)})."
+        last_heartbeat = format_local_time(now_ms - age_ms)[:8]
+        yield (
+            f"The last heartbeat from {name} was seen at {last_heartbeat} ({_format_ago(age_ms)})."
+        )
 
 
-def _last_absence(view: ClusterView, name: str) -> list[NodeEvent]:
+def _last_outage(view: ClusterView, name: str) -> list[NodeEvent]:
     """Return the events of the node's most recent outage, or an empty list if it has had none."""
-    events = [event for event in view.events if member_of(event) == name]
-    groups = incidents(events)
-    return next((group for group in reversed(groups) if group[0].kind in ABSENCE), [])
+    events = [event for event in view.events if liveness_subject(event) == name]
+    groups = group_events(events)
+    return next((group for group in reversed(groups) if group[0].kind in OUTAGE_KINDS), [])
 
 
-def _causes(view: ClusterView, name: str, can_act: bool) -> Iterator[str]:
+def _describe_causes(view: ClusterView, name: str, can_act: bool) -> Iterator[str]:
     node = view.nodes[name]
     if node.process in _CAUSES:
         cause, remedy = _CAUSES[node.process]
@@ -106,13 +109,13 @@ def _causes(view: ClusterView, name: str, can_act: bool) -> Iterator[str]:
     for fault in view.faults.values():
         others = {endpoint for link in fault.links if name in link for endpoint in link} - {name}
         if fault.cuts and others:
-            cause = f"Fault {fault.id} cuts links between {name} and {listed_names(others)}."
+            cause = f"Fault {fault.id} cuts links between {name} and {format_names(others)}."
             yield cause + f" Type :heal {fault.id} to remove it." * can_act
 
 
-def _rule(view: ClusterView, name: str) -> str:
+def _describe_failure_detection(view: ClusterView, name: str) -> str:
     """Describe the rule by which nodes mark a peer as suspect or down."""
-    down = [row for row in view.beliefs.values() if name in row and row[name].state == "down"]
+    down = [row for row in view.liveness.values() if name in row and row[name].state == "down"]
     if down:
         uses_fallbacks = view.quorum.mode == "sloppy" and len(view.nodes) > view.quorum.n
         handoff = (
@@ -131,7 +134,7 @@ def _rule(view: ClusterView, name: str) -> str:
     )
 
 
-def _ago(duration_ms: int) -> str:
+def _format_ago(duration_ms: int) -> str:
     return f"{format_duration(max(1000, duration_ms // 1000 * 1000) / 1000)} ago"
 
 
@@ -151,7 +154,7 @@ def explain_versions(view: ClusterView) -> Explanation | None:
     return Explanation(
         "Why do some nodes show a version number?",
         (
-            f"{still_run(others)}, but this dashboard is version {VERSION}.",
+            f"{describe_outdated_nodes(others)}, but this dashboard is version {VERSION}.",
             "Upgrading kvctl does not affect a running node until you restart it.",
             "Run `kvctl restart --all --rolling` to restart the nodes one at a time.",
         ),
@@ -177,7 +180,7 @@ def explain_quorum(quorum: QuorumConfig) -> Explanation:
         f"the replicas, and a read waits for R={r}.",
         *(guarantee.text for guarantee in explain(quorum).guarantees[:2]),
     ]
-    if isinstance(quorum, CenterQuorum) and quorum.level in _LEVELS:
+    if isinstance(quorum, MultiDcQuorum) and quorum.level in _LEVELS:
         sentences = [_LEVELS[quorum.level], "Run `kvctl config explain` for details."]
     return Explanation(f"What do N={n}, R={r} and W={w} mean?", tuple(sentences))
 
@@ -192,11 +195,14 @@ KEY_WIDTH = 24
 
 def explain_siblings(conflict: KeyConflict) -> Explanation:
     """Explain which writes each sibling has seen, and why none supersedes the others."""
-    return Explanation("How do I read a vector clock?", tuple(_siblings(conflict)))
+    return Explanation("How do I read a vector clock?", tuple(_describe_siblings(conflict)))
 
 
-def _siblings(conflict: KeyConflict) -> Iterator[str]:
-    key, (node, count) = cut_middle(steady(conflict.key), KEY_WIDTH), conflict.versions[0].dot
+def _describe_siblings(conflict: KeyConflict) -> Iterator[str]:
+    key, (node, count) = (
+        truncate_middle(stabilize_width(conflict.key), KEY_WIDTH),
+        conflict.versions[0].dot,
+    )
     yield "A key's vector clock records how many writes each node has coordinated."
     yield (
         f"A version of {key} is identified by its coordinator and a counter, such as "
@@ -218,7 +224,7 @@ def _siblings(conflict: KeyConflict) -> Iterator[str]:
 
 
 KEYS_NAMED_MAX = 3
-_PARTS = (
+_MERKLE_OVERVIEW = (
     "Each node hashes every key with its vector clock, then combines the hashes by leaf, by token "
     "range, and so on up to the root. The nodes compare their roots and descend only into the "
     "branches whose hashes differ."
@@ -226,7 +232,7 @@ _PARTS = (
 
 
 def explain_comparison(
-    pair: Pair, ring: PartitionMap, seen: LevelSeen | None, repair: NodeEvent | None
+    pair: Pair, ring: PartitionMap, diff: LevelDiff | None, repair: NodeEvent | None
 ) -> Explanation:
     """Explain how a pair of nodes finds the keys that differ.
 
@@ -235,42 +241,42 @@ def explain_comparison(
     """
     return Explanation(
         f"How do {pair[0]} and {pair[1]} find the keys that differ?",
-        (_PARTS, *_merged(pair, ring, repair), *_shown(seen)),
+        (_MERKLE_OVERVIEW, *_describe_repair(pair, ring, repair), *_describe_differences(diff)),
     )
 
 
-def path_to(pair: Pair, key: bytes, ring: PartitionMap) -> list[str]:
+def merkle_path(pair: Pair, key: bytes, ring: PartitionMap) -> list[str]:
     """Return the names of the subtrees that contain `key`, from the root down."""
     leaf = ring.partition_of(key) * LEAVES_PER_PARTITION + leaf_of(key)
-    return TreePosition(pair, Level.KEYS, leaf).path
+    return TreePosition(pair, TreeLevel.KEYS, leaf).path
 
 
-def _shown(seen: LevelSeen | None) -> Iterator[str]:
-    if seen is None or seen.problem:
+def _describe_differences(diff: LevelDiff | None) -> Iterator[str]:
+    if diff is None or diff.problem:
         return
-    if seen.place.level is Level.ROOT and not seen.differing:
+    if diff.position.level is TreeLevel.ROOT and not diff.differing:
         yield "The root hashes match, so one small request shows that the nodes are in sync."
-    leaf = seen.leaf or seen
+    leaf = diff.leaf or diff
     for key in [entry for entry in leaf.keys if not entry.is_equal][:KEYS_NAMED_MAX]:
         first, second = (
             "is missing" if clock is None else f"has vector clock {clock}" for clock in key.clocks
         )
-        node, peer = leaf.place.pair
+        node, peer = leaf.position.pair
         yield (
-            f"Key {key.key} ({' > '.join(leaf.place.path)}) {first} on {node} and {second} on "
+            f"Key {key.key} ({' > '.join(leaf.position.path)}) {first} on {node} and {second} on "
             f"{peer}."
         )
 
 
-def _merged(pair: Pair, ring: PartitionMap, repair: NodeEvent | None) -> Iterator[str]:
+def _describe_repair(pair: Pair, ring: PartitionMap, repair: NodeEvent | None) -> Iterator[str]:
     if repair is None:
         return
     keys = repair.fields.get("keys")
     names = [key for key in keys if isinstance(key, str)] if isinstance(keys, list) else []
-    repaired_at = clock_time(repair.at_ms)[:8]
+    repaired_at = format_local_time(repair.at_ms)[:8]
     for name in names[:KEYS_NAMED_MAX]:
-        path = " > ".join(path_to(pair, name.encode(), ring))
+        path = " > ".join(merkle_path(pair, name.encode(), ring))
         yield f"Key {name} was repaired at {repaired_at} after the hashes differed along {path}."
     more = int(repair.fields.get("count", len(names))) - len(names[:KEYS_NAMED_MAX])
     if more > 0:
-        yield f"{counted(more, 'more key was', 'more keys were')} repaired at the same time."
+        yield f"{pluralize(more, 'more key was', 'more keys were')} repaired at the same time."

@@ -22,9 +22,9 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 
-from kvctl.text.escaping import printable
+from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import natural_order
-from kvctl_node.protocol.event_clock import EVENTS_PER_LIFE
+from kvctl_node.protocol.event_clock import EVENTS_PER_GENERATION
 from kvctl_node.protocol.events import NodeEvent
 
 SHIVIZ_PATTERN = r"(?<host>\S+) (?<clock>\{.*\})\n(?<event>.*)"
@@ -33,7 +33,7 @@ SHIVIZ_PATTERN = r"(?<host>\S+) (?<clock>\{.*\})\n(?<event>.*)"
 EventKey = tuple[str, int, int]
 
 
-def key_of(event: NodeEvent) -> EventKey:
+def event_key(event: NodeEvent) -> EventKey:
     """Return the event's unique ID: its node, generation and sequence number."""
     return event.node, event.generation, event.seq
 
@@ -43,16 +43,16 @@ def own_count(event: NodeEvent) -> int:
     return event.clock.get(event.node, 0)
 
 
-def clock_text(clock: Mapping[str, int]) -> str:
+def format_trace_clock(clock: Mapping[str, int]) -> str:
     """Format a trace clock as a counter per node, with the generation if the node has restarted."""
     entries = []
     for node, count in sorted(clock.items(), key=lambda entry: natural_order(entry[0])):
-        restarts, counter = divmod(count, EVENTS_PER_LIFE)
+        restarts, counter = divmod(count, EVENTS_PER_GENERATION)
         entries.append(f"{node}:{counter}" + (f" (gen {restarts + 1})" if restarts else ""))
     return " ".join(entries)
 
 
-class Histories:
+class CausalIndex:
     """An index of the events that have a trace clock, by node and ordered by counter."""
 
     def __init__(self, events: Sequence[NodeEvent]) -> None:
@@ -65,18 +65,18 @@ class Histories:
             node_events.sort(key=own_count)
             self._counts[node] = [own_count(event) for event in node_events]
 
-    def place(self, node: str, count: int) -> int:
+    def count_up_to(self, node: str, count: int) -> int:
         """Return how many indexed events of `node` have a counter of at most `count`."""
         return bisect_right(self._counts.get(node, ()), count)
 
-    def causes_of(self, event: NodeEvent) -> list[NodeEvent]:
+    def direct_causes(self, event: NodeEvent) -> list[NodeEvent]:
         """Return the events on other nodes that immediately precede `event` in causal order."""
-        earlier = self.place(event.node, own_count(event) - 1)
+        earlier = self.count_up_to(event.node, own_count(event) - 1)
         before = self._events[event.node][earlier - 1].clock if earlier else {}
         candidates = []
         for node, count in event.clock.items():
-            newest = self.place(node, count)
-            if node != event.node and newest > self.place(node, before.get(node, 0)):
+            newest = self.count_up_to(node, count)
+            if node != event.node and newest > self.count_up_to(node, before.get(node, 0)):
                 candidates.append(self._events[node][newest - 1])
         return [
             candidate
@@ -89,7 +89,7 @@ class Histories:
         ]
 
 
-def in_causal_order(events: Iterable[NodeEvent]) -> list[NodeEvent]:
+def sort_causally(events: Iterable[NodeEvent]) -> list[NodeEvent]:
     """Sort events by time, while preserving causal order and each node's own order.
 
     Timestamps alone are not sufficient, because the clocks of different hosts can disagree.
@@ -101,7 +101,7 @@ def in_causal_order(events: Iterable[NodeEvent]) -> list[NodeEvent]:
     while queues:
         first = min((queue[0] for queue in queues.values()), key=lambda head: head.at_ms)
         visited = {first.node}
-        while (cause := _head_before(first, queues, visited)) is not None:
+        while (cause := _pending_cause(first, queues, visited)) is not None:
             first = cause
             visited.add(first.node)
         queue = queues[first.node]
@@ -111,36 +111,38 @@ def in_causal_order(events: Iterable[NodeEvent]) -> list[NodeEvent]:
     return ordered
 
 
-def _head_before(
-    event: NodeEvent, told: Mapping[str, deque[NodeEvent]], passed: Collection[str]
+def _pending_cause(
+    event: NodeEvent, queues: Mapping[str, deque[NodeEvent]], visited: Collection[str]
 ) -> NodeEvent | None:
     """Return an unvisited node's next queued event if it precedes `event`, or else None."""
     for node, count in event.clock.items():
-        if node in told and node not in passed and 0 < own_count(told[node][0]) <= count:
-            return told[node][0]
+        if node in queues and node not in visited and 0 < own_count(queues[node][0]) <= count:
+            return queues[node][0]
     return None
 
 
-def causes(events: Sequence[NodeEvent]) -> Mapping[EventKey, list[NodeEvent]]:
+def find_causes(events: Sequence[NodeEvent]) -> Mapping[EventKey, list[NodeEvent]]:
     """Map each event that has a trace clock to its direct causes."""
-    index = Histories(events)
-    return {key_of(event): index.causes_of(event) for event in events if own_count(event)}
+    index = CausalIndex(events)
+    return {event_key(event): index.direct_causes(event) for event in events if own_count(event)}
 
 
 def shiviz_log(events: Sequence[NodeEvent], details: Mapping[EventKey, str]) -> str:
     """Format the events that have a trace clock as two-line entries matching `SHIVIZ_PATTERN`."""
-    index = Histories(events)
+    index = CausalIndex(events)
     lines = []
     for event in events:
         if not own_count(event):
             continue
-        numbered = {node: index.place(node, count) for node, count in event.clock.items()}
-        clock = {_host(node): counter for node, counter in sorted(numbered.items()) if counter}
-        label = f"{printable(event.kind)} {details.get(key_of(event), '')}".rstrip()
-        lines.append(f"{_host(event.node)} {msgspec.json.encode(clock).decode()}\n{label}")
+        numbered = {node: index.count_up_to(node, count) for node, count in event.clock.items()}
+        clock = {
+            _shiviz_host(node): counter for node, counter in sorted(numbered.items()) if counter
+        }
+        label = f"{escape_unprintable(event.kind)} {details.get(event_key(event), '')}".rstrip()
+        lines.append(f"{_shiviz_host(event.node)} {msgspec.json.encode(clock).decode()}\n{label}")
     return "\n".join(lines) + "\n"
 
 
-def _host(node: str) -> str:
+def _shiviz_host(node: str) -> str:
     """Return the node's name without spaces, as `SHIVIZ_PATTERN` requires."""
-    return printable(node).replace(" ", "_")
+    return escape_unprintable(node).replace(" ", "_")

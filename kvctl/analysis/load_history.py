@@ -13,12 +13,12 @@ from typing import NamedTuple
 
 from kvctl.analysis.model.state import LoadSample
 
-STEP_MS = 2000
+BUCKET_MS = 2000
 RECENT_MS = 10_000
 """The time window of `summarize_recent_load`."""
 
 
-class Step(NamedTuple):
+class LoadBucket(NamedTuple):
     """The load during one time bucket."""
 
     rate: float | None = None
@@ -29,7 +29,7 @@ class Step(NamedTuple):
     """Whether a fault was active or a node was not responding."""
 
 
-class Figures(NamedTuple):
+class LoadSummary(NamedTuple):
     """Throughput, latency and failures over the last `RECENT_MS`."""
 
     operations_per_s: float
@@ -40,14 +40,14 @@ class Figures(NamedTuple):
     """The number of failed operations in the sample."""
 
 
-def steps_of(nodes: Sequence[Sequence[LoadSample]], now_ms: int, count: int) -> list[Step]:
+def bucket_load(nodes: Sequence[Sequence[LoadSample]], now_ms: int, count: int) -> list[LoadBucket]:
     """Return the combined load of `nodes` in the last `count` complete buckets, oldest first."""
-    end = now_ms // STEP_MS
-    buckets = [Step()] * count
+    end = now_ms // BUCKET_MS
+    buckets = [LoadBucket()] * count
     for samples in nodes:
         by_bucket: dict[int, list[LoadSample]] = defaultdict(list)
         for sample in reversed(samples):
-            index = sample.at_ms // STEP_MS - end + count
+            index = sample.at_ms // BUCKET_MS - end + count
             if index < 0:
                 break
             if index < count:
@@ -55,7 +55,7 @@ def steps_of(nodes: Sequence[Sequence[LoadSample]], now_ms: int, count: int) -> 
         for index, in_bucket in by_bucket.items():
             before = buckets[index]
             rate = sum(item.operations_per_s for item in in_bucket) / len(in_bucket)
-            buckets[index] = Step(
+            buckets[index] = LoadBucket(
                 (before.rate or 0.0) + rate,
                 max(
                     before.slowest_ms or 0.0,
@@ -66,7 +66,7 @@ def steps_of(nodes: Sequence[Sequence[LoadSample]], now_ms: int, count: int) -> 
     return buckets
 
 
-def recent_figures(nodes: Sequence[Sequence[LoadSample]], now_ms: int) -> Figures:
+def summarize_recent_load(nodes: Sequence[Sequence[LoadSample]], now_ms: int) -> LoadSummary:
     """Summarize the combined load of `nodes` over the last `RECENT_MS`."""
     rate, took_ms, failed = 0.0, list[float](), 0
     for samples in nodes:
@@ -78,12 +78,12 @@ def recent_figures(nodes: Sequence[Sequence[LoadSample]], now_ms: int) -> Figure
         for sample in recent:
             took_ms += sample.took_ms
             failed += sample.failed
-    return Figures(rate, percentile(took_ms, 0.5), percentile(took_ms, 0.99), failed)
+    return LoadSummary(rate, percentile(took_ms, 0.5), percentile(took_ms, 0.99), failed)
 
 
-def percentile(values: Iterable[float], share: float) -> float | None:
+def percentile(values: Iterable[float], fraction: float) -> float | None:
     """Return the quantile `fraction` (0 to 1) of `values`, or None if there are no values."""
     ordered = sorted(values)
     if not ordered:
         return None
-    return ordered[min(len(ordered) - 1, int(share * len(ordered)))]
+    return ordered[min(len(ordered) - 1, int(fraction * len(ordered)))]

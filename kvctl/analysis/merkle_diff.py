@@ -24,7 +24,7 @@ EMPTY_HASH = "0" * HASH_DIGITS
 Pair = tuple[str, str]
 
 
-class Level(IntEnum):
+class TreeLevel(IntEnum):
     """A level of the tree. The values match the node protocol, with `KEYS` added at the end."""
 
     ROOT = 0
@@ -42,44 +42,44 @@ class TreePosition(NamedTuple):
     """A position in a node pair's tree: a level, and the parent whose children are listed."""
 
     pair: Pair
-    level: Level = Level.ROOT
+    level: TreeLevel = TreeLevel.ROOT
     parent: int = 0
     """The index of the parent group, range or leaf, or 0 at the top two levels."""
 
-    def entered(self, child: int) -> TreePosition | None:
+    def descend(self, child: int) -> TreePosition | None:
         """Return the position inside `child`, or None if this is the key level."""
-        if self.level is Level.KEYS:
+        if self.level is TreeLevel.KEYS:
             return None
-        return TreePosition(self.pair, Level(self.level + 1), child)
+        return TreePosition(self.pair, TreeLevel(self.level + 1), child)
 
-    def left(self) -> TreePosition | None:
+    def ascend(self) -> TreePosition | None:
         """Return the position one level up, or None if this is the root."""
-        if self.level is Level.ROOT:
+        if self.level is TreeLevel.ROOT:
             return None
-        return TreePosition(self.pair, Level(self.level - 1), self.parent // _SIZES[self.level])
+        return TreePosition(self.pair, TreeLevel(self.level - 1), self.parent // _SIZES[self.level])
 
     @property
     def path(self) -> list[str]:
         """The names of the subtrees from the root to this position."""
-        above = self.left()
-        if above is None or above.level is Level.ROOT:
+        above = self.ascend()
+        if above is None or above.level is TreeLevel.ROOT:
             return ["root"]
         return [*above.path, child_name(above.level, self.parent)]
 
 
-def child_name(level: Level, number: int) -> str:
+def child_name(level: TreeLevel, number: int) -> str:
     """Return the display name of child `number` on `level`."""
-    if level is Level.ROOT:
+    if level is TreeLevel.ROOT:
         return "root"
-    if level is Level.GROUPS:
+    if level is TreeLevel.GROUPS:
         first = number * GROUP_PARTITIONS
         return f"group {first}-{first + GROUP_PARTITIONS - 1}"
-    if level is Level.PARTITIONS:
+    if level is TreeLevel.PARTITIONS:
         return f"range {number}"
     return f"leaf {number % LEAVES_PER_PARTITION}"
 
 
-class Child(NamedTuple):
+class SubtreeDiff(NamedTuple):
     """The hashes of the same subtree on both nodes."""
 
     number: int
@@ -96,7 +96,7 @@ class Child(NamedTuple):
         return self.hashes == (EMPTY_HASH, EMPTY_HASH)
 
 
-class KeySeen(NamedTuple):
+class KeyDiff(NamedTuple):
     """A key's digest and vector clock on both nodes, with None where a node lacks the key."""
 
     key: str
@@ -109,15 +109,15 @@ class KeySeen(NamedTuple):
         return self.digests[0] == self.digests[1]
 
 
-class LevelSeen(NamedTuple):
+class LevelDiff(NamedTuple):
     """Both nodes' hashes or keys at one position in the tree."""
 
-    place: TreePosition
-    children: tuple[Child, ...] = ()
-    keys: tuple[KeySeen, ...] = ()
+    position: TreePosition
+    children: tuple[SubtreeDiff, ...] = ()
+    keys: tuple[KeyDiff, ...] = ()
     problem: str = ""
     """Why the comparison is unavailable, or ""."""
-    leaf: LevelSeen | None = None
+    leaf: LevelDiff | None = None
     """The first differing leaf below this position, if it has been fetched."""
 
     @property
@@ -125,7 +125,7 @@ class LevelSeen(NamedTuple):
         """The position of the first child that differs, or None if no child does."""
         different = (child.number for child in self.children if not child.is_equal)
         number = next(different, None)
-        return None if number is None else self.place.entered(number)
+        return None if number is None else self.position.descend(number)
 
     @property
     def differing(self) -> int:
@@ -135,35 +135,35 @@ class LevelSeen(NamedTuple):
         )
 
 
-def with_leaf(seen: LevelSeen, look_up: Callable[[TreePosition], LevelSeen]) -> LevelSeen:
+def with_differing_leaf(diff: LevelDiff, look_up: Callable[[TreePosition], LevelDiff]) -> LevelDiff:
     """Return `diff` with the first differing leaf below it attached, using one lookup per level."""
-    below = seen
+    below = diff
     while (position := below.first_differing) is not None:
         below = look_up(position)
-    return seen._replace(leaf=below) if below.keys and below is not seen else seen
+    return diff._replace(leaf=below) if below.keys and below is not diff else diff
 
 
-def children_of(answers: Sequence[HashesAnswer]) -> tuple[Child, ...]:
+def compare_children(responses: Sequence[HashesAnswer]) -> tuple[SubtreeDiff, ...]:
     """Pair up the children in both nodes' `merkle_hashes` responses, in order.
 
     Nodes that temporarily have different rings may list different children. Only the children that
     both nodes list are compared.
     """
-    first, second = (_hashes(response) for response in answers)
+    first, second = (_split_hashes(response) for response in responses)
     return tuple(
-        Child(number, (first[number], second[number])) for number in first if number in second
+        SubtreeDiff(number, (first[number], second[number])) for number in first if number in second
     )
 
 
-def _hashes(answer: HashesAnswer) -> dict[int, str]:
-    digits = answer.hashes
+def _split_hashes(response: HashesAnswer) -> dict[int, str]:
+    digits = response.hashes
     return {
         child: digits[offset : offset + HASH_DIGITS]
-        for child, offset in zip(answer.children, range(0, len(digits), HASH_DIGITS), strict=True)
+        for child, offset in zip(response.children, range(0, len(digits), HASH_DIGITS), strict=True)
     }
 
 
-def keys_of(listings: Sequence[Sequence[KeyRow]]) -> tuple[KeySeen, ...]:
+def compare_keys(listings: Sequence[Sequence[KeyRow]]) -> tuple[KeyDiff, ...]:
     """Pair up the keys in both nodes' `merkle_keys` responses, with differing keys first."""
     first, second = (
         {row.key.decode("utf-8", "backslashreplace"): row for row in listing}
@@ -173,15 +173,15 @@ def keys_of(listings: Sequence[Sequence[KeyRow]]) -> tuple[KeySeen, ...]:
     for key in sorted(first.keys() | second.keys()):
         row, peer_row = first.get(key), second.get(key)
         digests = (row.digest if row else None, peer_row.digest if peer_row else None)
-        diffs.append(KeySeen(key, digests, (_clock(row), _clock(peer_row))))
+        diffs.append(KeyDiff(key, digests, (_format_clock(row), _format_clock(peer_row))))
     return tuple(sorted(diffs, key=lambda diff: diff.is_equal))
 
 
-def _clock(said: KeyRow | None) -> str | None:
+def _format_clock(row: KeyRow | None) -> str | None:
     """Format a vector clock such as `n1:3 n2:1`, adding the dots if the key has siblings."""
-    if said is None:
+    if row is None:
         return None
-    text = " ".join(f"{node}:{count}" for node, count in said.clock)
-    if len(said.dots) > 1:
-        text += f" ({', '.join(f'{node}:{count}' for node, count in said.dots)})"
+    text = " ".join(f"{node}:{count}" for node, count in row.clock)
+    if len(row.dots) > 1:
+        text += f" ({', '.join(f'{node}:{count}' for node, count in row.dots)})"
     return text

@@ -13,8 +13,8 @@ from itertools import permutations
 from random import Random
 from typing import NamedTuple
 
-from kvctl.cluster.faults.links import link_words
-from kvctl.text.command_hints import command_words
+from kvctl.cluster.faults.links import format_links
+from kvctl.text.command_hints import command_arguments
 
 BRIDGE = 0
 GROUPS_MAX = 9
@@ -27,7 +27,7 @@ class PartitionPlan(NamedTuple):
 
     groups: Mapping[str, int]
     """The group of each node, or `BRIDGE` if it has none."""
-    turned: frozenset[Link] = frozenset()
+    toggled: frozenset[Link] = frozenset()
     """The directed links whose state is the opposite of what the groups imply."""
 
     @property
@@ -39,7 +39,7 @@ class PartitionPlan(NamedTuple):
         """Return a plan with the node in `group`, keeping any toggled links."""
         return self._replace(groups={**self.groups, name: group})
 
-    def moved(self, name: str, by: int) -> PartitionPlan:
+    def with_group_shifted(self, name: str, by: int) -> PartitionPlan:
         """Return a plan with the node moved forward or backward by `by` groups.
 
         The cycle runs through the existing groups, one new group, and the bridge.
@@ -48,15 +48,15 @@ class PartitionPlan(NamedTuple):
         highest = min(GROUPS_MAX, max(others, default=BRIDGE) + 1)
         return self.with_group(name, (self.groups[name] + by) % (highest + 1))
 
-    def with_turned(self, link: Link) -> PartitionPlan:
+    def with_link_toggled(self, link: Link) -> PartitionPlan:
         """Return a plan with `link` cut, or restored if it was cut."""
-        return self._replace(turned=self.turned ^ {link})
+        return self._replace(toggled=self.toggled ^ {link})
 
     def cuts(self, link: Link) -> bool:
         """Return True if the plan cuts `link`."""
         source, target = (self.groups[name] for name in link)
         is_between_groups = BRIDGE not in (source, target) and source != target
-        return is_between_groups != (link in self.turned)
+        return is_between_groups != (link in self.toggled)
 
     def links(self) -> frozenset[Link]:
         """Return all directed links that the plan cuts."""
@@ -70,46 +70,46 @@ class PartitionPlan(NamedTuple):
             for group in groups
         ]
 
-    def words(self) -> tuple[str, ...]:
+    def command(self) -> tuple[str, ...]:
         """Return the equivalent `kvctl` arguments, or an empty tuple if no link is cut."""
         if not self.links():
             return ()
-        if not self.turned:
-            return command_words("partition", [",".join(side) for side in self.sides()])
-        return command_words("link", link_words(self.links()), ["--drop"])
+        if not self.toggled:
+            return command_arguments("partition", [",".join(side) for side in self.sides()])
+        return command_arguments("link", format_links(self.links()), ["--drop"])
 
 
 # ---------------------------------------------------------------- presets
 
 
-def whole(names: Iterable[str]) -> PartitionPlan:
+def connected_plan(names: Iterable[str]) -> PartitionPlan:
     """Return a plan with all nodes in group 1 and no links cut."""
     return PartitionPlan(dict.fromkeys(names, 1))
 
 
-def _against_the_rest(names: Iterable[str], first: Sequence[str]) -> PartitionPlan:
+def _split_off(names: Iterable[str], first: Sequence[str]) -> PartitionPlan:
     return PartitionPlan({name: 1 if name in first else 2 for name in names})
 
 
-def _bridge(names: Sequence[str], node: str) -> PartitionPlan:
+def _bridge_plan(names: Sequence[str], node: str) -> PartitionPlan:
     """Return a plan with two separated halves and `node` as the bridge between them."""
     others = [name for name in names if name != node]
-    halves = _against_the_rest(others, others[: len(others) // 2]).groups
+    halves = _split_off(others, others[: len(others) // 2]).groups
     return PartitionPlan({name: halves.get(name, BRIDGE) for name in names})
 
 
-def _random(names: Sequence[str], rng: Random) -> PartitionPlan:
+def _random_plan(names: Sequence[str], rng: Random) -> PartitionPlan:
     """Return a plan with two random, non-empty sides."""
     shuffled = rng.sample(list(names), len(names))
-    return _against_the_rest(names, shuffled[: rng.randint(1, max(1, len(names) - 1))])
+    return _split_off(names, shuffled[: rng.randint(1, max(1, len(names) - 1))])
 
 
 PRESETS: dict[str, Callable[[Sequence[str], str, Random], PartitionPlan]] = {
-    "halves": lambda names, node, rng: _against_the_rest(names, names[: len(names) // 2]),
-    "majority": lambda names, node, rng: _against_the_rest(names, names[: len(names) // 2 + 1]),
-    "isolate one": lambda names, node, rng: _against_the_rest(names, [node]),
-    "bridge": lambda names, node, rng: _bridge(names, node),
-    "random": lambda names, node, rng: _random(names, rng),
-    "clear": lambda names, node, rng: whole(names),
+    "halves": lambda names, node, rng: _split_off(names, names[: len(names) // 2]),
+    "majority": lambda names, node, rng: _split_off(names, names[: len(names) // 2 + 1]),
+    "isolate one": lambda names, node, rng: _split_off(names, [node]),
+    "bridge": lambda names, node, rng: _bridge_plan(names, node),
+    "random": lambda names, node, rng: _random_plan(names, rng),
+    "clear": lambda names, node, rng: connected_plan(names),
 }
 """Plan factories by name. Only `isolate one` and `bridge` use the selected node."""

@@ -8,7 +8,7 @@ from kvctl.analysis.model.state import ClusterView
 from kvctl.cluster.membership.progress import changes_document
 
 
-class Moves(NamedTuple):
+class RebalanceProgress(NamedTuple):
     """The work that remains in a topology change."""
 
     partitions: frozenset[int]
@@ -19,12 +19,12 @@ class Moves(NamedTuple):
     """The estimated time remaining, or None if unknown."""
 
 
-def moves_in(view: ClusterView) -> Moves | None:
+def estimate_rebalance(view: ClusterView) -> RebalanceProgress | None:
     """Return the progress of the pending topology change, or None if there is none."""
     if not view.changes:
         return None
     document = changes_document(view.changes, tuple(view.nodes))
-    return Moves(
+    return RebalanceProgress(
         frozenset(item for report in view.changes.values() for item in report.lacking),
         sum(item.keys_left or 0 for item in document.nodes),
         document.eta_ms,

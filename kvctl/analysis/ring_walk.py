@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.analysis.model.connectivity import cut_links, reach_of, serving_nodes
+from kvctl.analysis.model.connectivity import cut_links, reachability, serving_nodes
 from kvctl.analysis.model.state import ClusterView
-from kvctl_node.ring.preference_list import Slot, walk
+from kvctl_node.ring.preference_list import Slot, assign_slots
 
 
 class KeyWalk(NamedTuple):
@@ -28,11 +28,11 @@ def walk_key(view: ClusterView, key: str) -> KeyWalk | None:
         return None
     partition = ring.partition_of(key.encode("utf-8"))
     preference = ring.preference_list(partition)
-    sides = reach_of(serving_nodes(view), cut_links(view)).values()
+    sides = reachability(serving_nodes(view), cut_links(view)).values()
     usable: frozenset[str] = max(sides, key=len, default=frozenset())
     unreachable = [name for name in ring.members if name not in usable]
     node_dcs = {name: node.declared.dc for name, node in view.nodes.items()}
-    slots = walk(preference, unreachable, node_dcs)
+    slots = assign_slots(preference, unreachable, node_dcs)
     if view.quorum.mode == "strict":
         slots = [Slot(slot.primary, None if slot.hinted else slot.node) for slot in slots]
     active_fallbacks = {slot.node for slot in slots if slot.hinted}

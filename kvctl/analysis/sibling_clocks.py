@@ -20,7 +20,7 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
-from kvctl.analysis.model.observation import KeyConflict, VersionSeen
+from kvctl.analysis.model.observation import KeyConflict, SiblingVersion
 from kvctl.text.node_names import natural_order
 
 
@@ -55,27 +55,27 @@ def common_past(conflict: KeyConflict) -> dict[str, int]:
     return past
 
 
-def clock_of(conflict: KeyConflict, place: int) -> list[ClockEntry]:
+def sibling_clock(conflict: KeyConflict, index: int) -> list[ClockEntry]:
     """Return the vector clock of the sibling at `index`, sorted by node name."""
     past = common_past(conflict)
     tops = dict(conflict.clock)
     for version in conflict.versions:
         node, count = version.dot
         tops[node] = max(tops.get(node, 0), count)
-    own_node, own_count = conflict.versions[place].dot
+    own_node, own_count = conflict.versions[index].dot
     return [
         ClockEntry(node, past[node], own_count if node == own_node else None, tops[node])
         for node in sorted(past, key=natural_order)
     ]
 
 
-def bar(entry: ClockEntry, width: int, signs: tuple[str, str, str]) -> str:
+def draw_clock_bar(entry: ClockEntry, width: int, glyphs: tuple[str, str, str]) -> str:
     """Draw a clock entry with one character per write, in at most `width` characters.
 
     `glyphs` are the characters for seen, own and unseen writes. If the history is too long, its
     beginning is replaced by `<`.
     """
-    seen, own, unseen = signs
+    seen, own, unseen = glyphs
     first = max(1, entry.top - width + 1)
     line = "".join(
         seen if number <= entry.past else own if number == entry.own else unseen
@@ -84,7 +84,7 @@ def bar(entry: ClockEntry, width: int, signs: tuple[str, str, str]) -> str:
     return "<" + line[1:] if first > 1 else line
 
 
-def newest_of(conflict: KeyConflict) -> VersionSeen | None:
+def newest_sibling(conflict: KeyConflict) -> SiblingVersion | None:
     """Return the most recently written sibling, or None if the order is unknown.
 
     Writes from a single coordinator are ordered by counter. With several coordinators, every write
@@ -112,7 +112,7 @@ class SharedParts(NamedTuple):
         return (0, 0) if line in self.lines else (self.begin, len(line) - self.end)
 
 
-def shared_parts(conflict: KeyConflict) -> SharedParts:
+def find_shared_parts(conflict: KeyConflict) -> SharedParts:
     """Find the text common to all siblings, ignoring tombstones."""
     values = [version.value for version in conflict.versions if version.value is not None]
     if not values:
@@ -120,16 +120,18 @@ def shared_parts(conflict: KeyConflict) -> SharedParts:
     lines = frozenset.intersection(*(frozenset(value.split("\n")) for value in values))
     if any("\n" in value for value in values):
         return SharedParts(lines)
-    begin = _shared_length(values)
-    return SharedParts(lines, begin, _shared_length([value[begin:][::-1] for value in values]))
+    begin = _common_prefix_length(values)
+    return SharedParts(
+        lines, begin, _common_prefix_length([value[begin:][::-1] for value in values])
+    )
 
 
-def _shared_length(texts: Sequence[str]) -> int:
+def _common_prefix_length(texts: Sequence[str]) -> int:
     same = takewhile(lambda characters: len(set(characters)) == 1, zip(*texts, strict=False))
     return sum(1 for _ in same)
 
 
-def joined_lines(values: Sequence[bytes]) -> bytes:
+def merge_lines(values: Sequence[bytes]) -> bytes:
     """Merge values as a multiset union of their lines.
 
     Each line appears as many times as in the value that contains it most often. For example, with
@@ -142,7 +144,7 @@ def joined_lines(values: Sequence[bytes]) -> bytes:
     counts: Counter[bytes] = Counter()
     for value in values:
         value_counts: Counter[bytes] = Counter()
-        for line in _lines(value):
+        for line in _split_lines(value):
             value_counts[line] += 1
             if value_counts[line] > counts[line]:
                 counts[line] += 1
@@ -153,6 +155,6 @@ def joined_lines(values: Sequence[bytes]) -> bytes:
     return b"\n".join(merged) + (b"\n" if has_newline else b"")
 
 
-def _lines(value: bytes) -> list[bytes]:
+def _split_lines(value: bytes) -> list[bytes]:
     lines = value.split(b"\n")
     return lines if lines[-1] else lines[:-1]

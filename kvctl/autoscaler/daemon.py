@@ -22,12 +22,20 @@ from typing import Final
 
 import msgspec
 
-from kvctl.autoscaler.policy import OUT, STAY, AutoscaleLaw, Decision, Sample, ServerLoad, load_of
+from kvctl.autoscaler.policy import (
+    OUT,
+    STAY,
+    AutoscalePolicy,
+    Decision,
+    NodeLoad,
+    Sample,
+    cluster_load,
+)
 from kvctl.autoscaler.sampler import Sampler
 from kvctl.cluster.manager import ClusterManager
-from kvctl.cluster.membership.change_request import joining, leaving
-from kvctl.cluster.monitoring.admin_client import NodeCommands
-from kvctl.cluster.node_selectors import nodes_by_center
+from kvctl.cluster.membership.change_request import bootstrap_request, decommission_request
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.node_selectors import nodes_by_dc
 from kvctl.cluster.processes.discovery import DEFERRED_MODULE
 from kvctl.cluster.processes.spawn import start_autoscaling
 from kvctl.cluster.state.autoscale import read_state, write_state
@@ -35,19 +43,19 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import AUTOSCALED, CHANGES, AutoscaleNote
 
-SAMPLE_S: Final = 5.0
-RESTART_S: Final = 1.0
+SAMPLE_INTERVAL_S: Final = 5.0
+RESTART_DELAY_S: Final = 1.0
 
 
-def run_keeper(role: str, cluster: ClusterManager) -> None:
+def run_autoscaler(role: str, cluster: ClusterManager) -> None:
     """Run as the `watcher` or the `worker`, according to `role`, until autoscaling is disabled."""
     if role == "worker":
         Worker(cluster).run()
     else:
-        watch(cluster)
+        supervise_worker(cluster)
 
 
-def is_wanted(cluster: ClusterManager) -> bool:
+def is_enabled(cluster: ClusterManager) -> bool:
     """Return True if autoscaling is enabled, even if no node is running at the moment."""
     try:
         return cluster.config.autoscale.enabled
@@ -55,23 +63,23 @@ def is_wanted(cluster: ClusterManager) -> bool:
         return False
 
 
-def watch(cluster: ClusterManager) -> None:
+def supervise_worker(cluster: ClusterManager) -> None:
     """Run the worker process, and restart it whenever it exits."""
     arguments = sys.argv[1:]
     arguments[arguments.index("watcher")] = "worker"
-    while is_wanted(cluster):
+    while is_enabled(cluster):
         command = [sys.executable, "-P", "-m", DEFERRED_MODULE, *arguments]
         subprocess.run(command, check=False, cwd="/")
-        time.sleep(RESTART_S)
+        time.sleep(RESTART_DELAY_S)
 
 
-def busiest_center(config: ClusterConfig, servers: Sequence[ServerLoad]) -> str:
+def busiest_dc(config: ClusterConfig, loads: Sequence[NodeLoad]) -> str:
     """Return the data center with the highest load, or "" if the cluster has no data centers."""
-    dcs = nodes_by_center(config)
+    dcs = nodes_by_dc(config)
 
     def load(dc: str) -> float:
-        dc_loads = tuple(node for node in servers if node.name in dcs[dc])
-        return load_of(config.autoscale, dc_loads) if dc_loads else 0.0
+        dc_loads = tuple(node for node in loads if node.name in dcs[dc])
+        return cluster_load(config.autoscale, dc_loads) if dc_loads else 0.0
 
     return max(dcs, key=load, default="")
 
@@ -85,8 +93,8 @@ class Worker:
         self._sampler = Sampler()
         self._state = read_state(self._directory)
         self._settings = self._cluster.config.autoscale
-        self._law = AutoscaleLaw(self._settings)
-        self._told: tuple[str, ...] = ()
+        self._policy = AutoscalePolicy(self._settings)
+        self._reported_reasons: tuple[str, ...] = ()
         """The reasons last reported for a blocked change, used to suppress duplicate events."""
 
     def run(self) -> None:
@@ -94,76 +102,76 @@ class Worker:
         watcher = os.getppid()
         if self._directory.load().members_changed:
             self._cluster.members.resume()  # the previous worker may have been killed
-        while is_wanted(self._cluster):
+        while is_enabled(self._cluster):
             if os.getppid() != watcher:
                 start_autoscaling(self._directory)
                 return
             started_s = time.monotonic()
-            self._look()
-            time.sleep(max(0.0, started_s + SAMPLE_S - time.monotonic()))
+            self._evaluate()
+            time.sleep(max(0.0, started_s + SAMPLE_INTERVAL_S - time.monotonic()))
 
-    def _look(self) -> None:
+    def _evaluate(self) -> None:
         config = self._directory.load()
         if config.autoscale != self._settings:
-            self._settings, self._law = config.autoscale, AutoscaleLaw(config.autoscale)
+            self._settings, self._policy = config.autoscale, AutoscalePolicy(config.autoscale)
         # Drop nodes that have left, because their names can be reused. The command that removes a
         # node also updates this list, so reload it.
         added = read_state(self._directory).added
-        self._remember_added([name for name in added if name in config.names])
+        self._set_added([name for name in added if name in config.names])
         status = self._cluster.status()
-        with NodeCommands(self._directory, config) as nodes:
-            changes = nodes.told(CHANGES)
+        with AdminClient(self._directory, config) as nodes:
+            changes = nodes.broadcast(CHANGES)
             sample = self._sampler.take(status, changes, self._state.added, time.monotonic())
-            if not sample.servers:
+            if not sample.nodes:
                 return
-            decision = self._law.decide(sample)
-            self._tell(nodes, decision, len(sample.servers))
-        self._keep(decision)
+            decision = self._policy.decide(sample)
+            self._report(nodes, decision, len(sample.nodes))
+        self._save_decision(decision)
         if decision.action != STAY and not self._settings.dry_run:
-            self._carry_out(decision, sample)
+            self._apply(decision, sample)
 
-    def _carry_out(self, decision: Decision, sample: Sample) -> None:
+    def _apply(self, decision: Decision, sample: Sample) -> None:
         """Start a membership change without waiting for it; later samples track its progress."""
         members = self._cluster.members
         if decision.action == OUT:
-            change = joining(members.config, dc=busiest_center(members.config, sample.servers))
+            change = bootstrap_request(members.config, dc=busiest_dc(members.config, sample.nodes))
             # Record the node first, because a node missing from this list would never be removed.
-            self._remember_added((*self._state.added, change.joining[0].name))
+            self._set_added((*self._state.added, change.joining[0].name))
         else:
-            change = leaving(members.config, [sample.removable])
-        self._keep(decision)
+            change = decommission_request(members.config, [sample.removable])
+        self._save_decision(decision)
         try:
             members.begin(change)
         except StoreError as error:
-            self._keep(decision._replace(action=STAY, blocked=(error.message,)))
+            self._save_decision(decision._replace(action=STAY, blocked=(error.message,)))
             return
-        members.leave_going(change)
+        members.detach(change)
 
-    def _tell(self, nodes: NodeCommands, decision: Decision, servers: int) -> None:
+    def _report(self, nodes: AdminClient, decision: Decision, node_count: int) -> None:
         """Have a node log the decision if it is a change, or is blocked for new reasons."""
         # Ignore the numbers in parentheses, which change with every sample.
         reasons = tuple(reason.partition(" (")[0] for reason in decision.blocked)
-        if decision.action == STAY and reasons == self._told:
+        if decision.action == STAY and reasons == self._reported_reasons:
             return
-        self._told = reasons
+        self._reported_reasons = reasons
         if decision.action == STAY and not reasons:
             return
         note = AutoscaleNote(
             action=decision.action,
             load=round(decision.load, 3),
-            servers=servers,
+            servers=node_count,
             why=decision.why,
             blocked=decision.blocked,
             dry_run=self._settings.dry_run,
         )
         for name in nodes.names:
-            if nodes.ask({name: note}, AUTOSCALED):
+            if nodes.query({name: note}, AUTOSCALED):
                 return
 
-    def _remember_added(self, names: Sequence[str]) -> None:
+    def _set_added(self, names: Sequence[str]) -> None:
         self._state = msgspec.structs.replace(self._state, added=tuple(names))
 
-    def _keep(self, decision: Decision) -> None:
+    def _save_decision(self, decision: Decision) -> None:
         self._state = msgspec.structs.replace(
             self._state,
             at_ms=time.time_ns() // 1_000_000,

@@ -27,7 +27,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.config import AutoscaleConfig
 
 HALF_LIFE_S: Final = 30.0
@@ -35,8 +35,8 @@ WINDOW_S: Final = 10.0
 WINDOWS_OUT: Final = 6
 WINDOWS_IN: Final = 30
 WINDOWS_IN_MAX: Final = 480
-STANDS_S: Final = 3600.0
-AFTER_IN_MAX: Final = 0.65
+BACKOFF_RESET_S: Final = 3600.0
+LOAD_AFTER_SCALE_IN_MAX: Final = 0.65
 COOLDOWN_S: Final = 120.0
 STALE_S: Final = 15.0
 """The longest gap between samples before smoothing restarts."""
@@ -46,7 +46,7 @@ CPU_FULL: Final = 0.8
 OUT, IN, STAY = "out", "in", "stay"
 
 
-class ServerLoad(NamedTuple):
+class NodeLoad(NamedTuple):
     """The load on one node since the previous sample."""
 
     name: str
@@ -62,10 +62,10 @@ class Sample(NamedTuple):
 
     at_s: float
     """The time of the sample, on the monotonic clock."""
-    servers: tuple[ServerLoad, ...]
+    nodes: tuple[NodeLoad, ...]
     removable: str = ""
     """The node that the autoscaler added most recently and would remove next, or "" if none."""
-    moving: bool = False
+    rebalancing: bool = False
     """Whether membership is changing, or nodes still hold records for ranges they do not own."""
     obstacles: tuple[str, ...] = ()
     """Human-readable reasons that the cluster must not be scaled at the moment."""
@@ -83,133 +83,135 @@ class Decision(NamedTuple):
     """The reasons that a change is not made although the load calls for it."""
 
 
-def load_of(config: AutoscaleConfig, servers: tuple[ServerLoad, ...]) -> float:
+def cluster_load(config: AutoscaleConfig, nodes: tuple[NodeLoad, ...]) -> float:
     """Return the capacity-weighted mean load of the nodes, where 1 is full capacity."""
-    total = sum(node.capacity for node in servers)
-    return sum(node.capacity * _load_of_one(config, node) for node in servers) / total
+    total = sum(node.capacity for node in nodes)
+    return sum(node.capacity * _node_load(config, node) for node in nodes) / total
 
 
-def _load_of_one(config: AutoscaleConfig, server: ServerLoad) -> float:
+def _node_load(config: AutoscaleConfig, node: NodeLoad) -> float:
     """Return the utilization of the node's busiest resource: requests, CPU or disk."""
-    ops = server.ops_per_s / (config.ops_per_s * server.capacity)
-    disk = server.disk_bytes / config.disk_bytes if config.disk_bytes else 0.0
-    return max(ops, server.cpu / CPU_FULL, disk)
+    ops = node.ops_per_s / (config.ops_per_s * node.capacity)
+    disk = node.disk_bytes / config.disk_bytes if config.disk_bytes else 0.0
+    return max(ops, node.cpu / CPU_FULL, disk)
 
 
-class AutoscaleLaw:
+class AutoscalePolicy:
     """The smoothed load and the scaling history. Call `decide` with every sample."""
 
     def __init__(self, config: AutoscaleConfig) -> None:
         self._config = config
-        self._before_s: float | None = None
+        self._previous_sample_s: float | None = None
         self._load = 0.0
         self._window_ends_s = 0.0
-        self._high = self._low = 0
+        self._high_windows = self._low_windows = 0
         """The number of consecutive windows above `high` and below `low`."""
         self._windows_in = WINDOWS_IN
         """The number of low windows required for the first removal after an addition."""
         self._removed_s: float | None = None
         """The time of the last removal, or None if a node has been added since."""
-        self._rests_since_s: float | None = None
+        self._last_change_s: float | None = None
         """The time at which the last change completed, or None if there has been no change."""
 
     def decide(self, sample: Sample) -> Decision:
         """Record a sample, and return the resulting decision."""
-        if sample.moving:
-            self._begin_anew()
-            self._rests_since_s = sample.at_s
+        if sample.rebalancing:
+            self._reset_smoothing()
+            self._last_change_s = sample.at_s
             return Decision(
-                STAY, load_of(self._config, sample.servers), "a membership change is in progress"
+                STAY, cluster_load(self._config, sample.nodes), "a membership change is in progress"
             )
         self._smooth(sample)
-        action, why = self._wish()
+        action, why = self._desired_action()
         if action == STAY:
             return Decision(STAY, self._load, why)
         blocked = (
-            *self._bounds(action, sample),
-            *self._cooldown(sample),
-            *self._patience(action),
+            *self._size_blockers(action, sample),
+            *self._cooldown_blockers(sample),
+            *self._backoff_blockers(action),
             *sample.obstacles,
         )
         if blocked:
             return Decision(STAY, self._load, why, blocked)
-        self._begin_anew()
-        self._rests_since_s = sample.at_s
-        self._learn(action, sample.at_s)
+        self._reset_smoothing()
+        self._last_change_s = sample.at_s
+        self._update_backoff(action, sample.at_s)
         return Decision(action, self._load, why)
 
-    def _learn(self, action: str, at_s: float) -> None:
+    def _update_backoff(self, action: str, at_s: float) -> None:
         """Delay the next removal if the previous one had to be reversed soon afterward."""
         if action == OUT and self._removed_s is not None:
-            lasted = at_s - self._removed_s > STANDS_S
+            lasted = at_s - self._removed_s > BACKOFF_RESET_S
             self._windows_in = WINDOWS_IN if lasted else min(2 * self._windows_in, WINDOWS_IN_MAX)
         self._removed_s = at_s if action == IN else None
 
-    def _begin_anew(self) -> None:
-        self._before_s = None
-        self._high = self._low = 0
+    def _reset_smoothing(self) -> None:
+        self._previous_sample_s = None
+        self._high_windows = self._low_windows = 0
 
     def _smooth(self, sample: Sample) -> None:
         """Update the moving average, and compare it with the thresholds at the end of a window."""
-        load, previous_s = load_of(self._config, sample.servers), self._before_s
+        load, previous_s = cluster_load(self._config, sample.nodes), self._previous_sample_s
         if previous_s is None or sample.at_s - previous_s > STALE_S:
-            self._begin_anew()
+            self._reset_smoothing()
             self._load, self._window_ends_s = load, sample.at_s + WINDOW_S
         else:
             weight = 1 - 0.5 ** ((sample.at_s - previous_s) / HALF_LIFE_S)
             self._load += weight * (load - self._load)
-        self._before_s = sample.at_s
+        self._previous_sample_s = sample.at_s
         if sample.at_s >= self._window_ends_s:
             self._window_ends_s += WINDOW_S
-            self._high = self._high + 1 if self._load > self._config.high / 100 else 0
+            self._high_windows = (
+                self._high_windows + 1 if self._load > self._config.high / 100 else 0
+            )
             if self._load >= self._config.low / 100:
-                self._low = 0
+                self._low_windows = 0
             elif not sample.obstacles:
-                self._low += 1
+                self._low_windows += 1
 
-    def _wish(self) -> tuple[str, str]:
+    def _desired_action(self) -> tuple[str, str]:
         """Return the action that the load alone calls for, and the reason."""
         percent = f"{self._load:.0%}"
-        if self._high >= WINDOWS_OUT:
-            seconds = self._high * WINDOW_S
+        if self._high_windows >= WINDOWS_OUT:
+            seconds = self._high_windows * WINDOW_S
             return (
                 OUT,
                 f"load is {percent} and has been above {self._config.high}% for {seconds:.0f} s",
             )
-        if self._low >= WINDOWS_IN:
-            seconds = self._low * WINDOW_S
+        if self._low_windows >= WINDOWS_IN:
+            seconds = self._low_windows * WINDOW_S
             return (
                 IN,
                 f"load is {percent} and has been below {self._config.low}% for {seconds:.0f} s",
             )
         return STAY, f"load is {percent}"
 
-    def _bounds(self, action: str, sample: Sample) -> tuple[str, ...]:
-        count, config = len(sample.servers), self._config
+    def _size_blockers(self, action: str, sample: Sample) -> tuple[str, ...]:
+        count, config = len(sample.nodes), self._config
         if action == OUT:
-            why = f"the cluster is at its maximum size ({counted(count, 'node')})"
+            why = f"the cluster is at its maximum size ({pluralize(count, 'node')})"
             return (why,) if count >= config.max else ()
         if count <= config.min:
-            return (f"the cluster is at its minimum size ({counted(count, 'node')})",)
+            return (f"the cluster is at its minimum size ({pluralize(count, 'node')})",)
         if not sample.removable:
             return ("the autoscaler only removes nodes that it added, and there are none",)
-        total = sum(node.capacity for node in sample.servers)
-        removed = sum(node.capacity for node in sample.servers if node.name == sample.removable)
+        total = sum(node.capacity for node in sample.nodes)
+        removed = sum(node.capacity for node in sample.nodes if node.name == sample.removable)
         after = self._load * total / (total - removed)
-        if after >= AFTER_IN_MAX:
+        if after >= LOAD_AFTER_SCALE_IN_MAX:
             return (f"removing {sample.removable} would raise the load too much (to {after:.0%})",)
         return ()
 
-    def _cooldown(self, sample: Sample) -> tuple[str, ...]:
-        if self._rests_since_s is None:
+    def _cooldown_blockers(self, sample: Sample) -> tuple[str, ...]:
+        if self._last_change_s is None:
             return ()
-        left_s = self._rests_since_s + COOLDOWN_S - sample.at_s
+        left_s = self._last_change_s + COOLDOWN_S - sample.at_s
         why = "the cooldown after the last change has not ended"
         return (f"{why} ({left_s:.0f} s left)",) if left_s > 0 else ()
 
-    def _patience(self, action: str) -> tuple[str, ...]:
+    def _backoff_blockers(self, action: str) -> tuple[str, ...]:
         if action == OUT or self._removed_s is not None:
             return ()
-        left_s = (self._windows_in - self._low) * WINDOW_S
+        left_s = (self._windows_in - self._low_windows) * WINDOW_S
         why = "scale-in is delayed because a node had to be added soon after the last removal"
         return (f"{why} ({left_s:.0f} s left)",) if left_s > 0 else ()

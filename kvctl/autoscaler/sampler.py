@@ -7,8 +7,8 @@ from typing import Final, NamedTuple
 
 import psutil
 
-from kvctl.autoscaler.policy import Sample, ServerLoad
-from kvctl.cluster.membership.progress import newest_of
+from kvctl.autoscaler.policy import NodeLoad, Sample
+from kvctl.cluster.membership.progress import newest_response
 from kvctl.cluster.monitoring.models import UP, ClusterStatus
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import NodeSnapshot
@@ -17,7 +17,7 @@ HOST_BUSY: Final = 90.0
 """The host CPU usage, in percent, at which adding a node would not help."""
 
 
-class Totals(NamedTuple):
+class NodeCounters(NamedTuple):
     """The cumulative counters of a node process at one point in time."""
 
     at_s: float
@@ -30,7 +30,7 @@ class Sampler:
     """A converter from the nodes' cumulative counters to load samples."""
 
     def __init__(self) -> None:
-        self._before: dict[str, Totals] = {}
+        self._previous: dict[str, NodeCounters] = {}
         psutil.cpu_times_percent()  # the first call only sets the baseline
 
     def take(
@@ -47,34 +47,36 @@ class Sampler:
         """
         names = {node.id for node in status.nodes}
         removable = [name for name in added if name in names]
-        newest = newest_of(changes)
+        newest = newest_response(changes)
         known = names if newest is None else newest.members  # all nodes if none responds
         members = [node for node in status.nodes if node.id in known]
-        is_first = not self._before
+        is_first = not self._previous
         loads = [self._load(node.id, node.capacity, node.snapshot, now_s) for node in members]
         return Sample(
             at_s=now_s,
-            servers=() if is_first else tuple(loads),
+            nodes=() if is_first else tuple(loads),
             removable=removable[-1] if removable else "",
-            moving=any(response.pending or not response.clean for response in changes.values()),
+            rebalancing=any(
+                response.pending or not response.clean for response in changes.values()
+            ),
             obstacles=tuple(_obstacles(status, changes)),
         )
 
     def _load(
         self, name: str, capacity: float, snapshot: NodeSnapshot | None, now_s: float
-    ) -> ServerLoad:
+    ) -> NodeLoad:
         """Return the load since the last sample, with zero rates for a silent or restarted node."""
         if snapshot is None:
-            return ServerLoad(name, capacity)
-        totals = Totals(
+            return NodeLoad(name, capacity)
+        totals = NodeCounters(
             now_s, snapshot.nonce, snapshot.transport.clients.messages_in, snapshot.cpu_s
         )
-        previous, self._before[name] = self._before.get(name), totals
+        previous, self._previous[name] = self._previous.get(name), totals
         disk_bytes = snapshot.storage.sstable_bytes + snapshot.storage.memtable_bytes
         if previous is None or previous.nonce != totals.nonce or previous.at_s >= now_s:
-            return ServerLoad(name, capacity, disk_bytes=disk_bytes)
+            return NodeLoad(name, capacity, disk_bytes=disk_bytes)
         seconds = now_s - previous.at_s
-        return ServerLoad(
+        return NodeLoad(
             name,
             capacity,
             (totals.requests - previous.requests) / seconds,

@@ -18,15 +18,15 @@ from typing import NamedTuple
 import zmq
 
 from kvctl.client.client import Client
-from kvctl.cluster.monitoring.admin_connections import looks
+from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.errors import ClusterUnreachableError, KvctlError
 from kvctl_node.errors import UnavailableError
 
-LOOK_EVERY_S = 0.25
-PATIENCE_S = 30.0
+POLL_INTERVAL_S = 0.25
+COMPACTION_TIMEOUT_S = 30.0
 
 
-def await_quiet(client: Client) -> None:
+def wait_for_compaction(client: Client) -> None:
     """Wait up to 30 seconds for all nodes to finish compacting.
 
     Compaction continues for a few seconds after heavy writes. It would slow down the echo and make
@@ -34,12 +34,12 @@ def await_quiet(client: Client) -> None:
     `Client.describe` propagate.
     """
     members = client.describe().members
-    for _ in looks(PATIENCE_S, every_s=LOOK_EVERY_S):
-        if not any(_has_to_merge(client, member) for member in members):
+    for _ in poll(COMPACTION_TIMEOUT_S, every_s=POLL_INTERVAL_S):
+        if not any(_is_compaction_due(client, member) for member in members):
             return
 
 
-def _has_to_merge(client: Client, member: str) -> bool:
+def _is_compaction_due(client: Client, member: str) -> bool:
     try:
         return client.status(member).storage.compaction_due
     except (UnavailableError, ClusterUnreachableError):
@@ -48,11 +48,11 @@ def _has_to_merge(client: Client, member: str) -> bool:
 
 MESSAGE_BYTES = 150
 IN_FLIGHT = 64
-_PATIENCE_MS = 5_000
+_ECHO_TIMEOUT_MS = 5_000
 """The time without a message after which the other process is considered dead."""
 
 
-class Yardstick(NamedTuple):
+class Baseline(NamedTuple):
     """The result of `measure_echo`."""
 
     echo_per_s: float
@@ -60,13 +60,13 @@ class Yardstick(NamedTuple):
     echo_ms: float
     """The median round-trip time with one message in flight."""
 
-    def mean_with(self, other: Yardstick) -> Yardstick:
-        return Yardstick(
+    def mean_with(self, other: Baseline) -> Baseline:
+        return Baseline(
             (self.echo_per_s + other.echo_per_s) / 2, (self.echo_ms + other.echo_ms) / 2
         )
 
 
-def measure_echo(seconds: float) -> Yardstick:
+def measure_echo(seconds: float) -> Baseline:
     """Start an echo process, and measure throughput and latency for `seconds` each.
 
     Raise `KvctlError` if the process fails to start or stops responding.
@@ -88,7 +88,7 @@ def measure_echo(seconds: float) -> Yardstick:
         server.communicate()
 
 
-def _measure(endpoint: str, seconds: float) -> Yardstick:
+def _measure(endpoint: str, seconds: float) -> Baseline:
     with zmq.Context() as context, context.socket(zmq.DEALER) as socket:
         socket.linger = 0
         socket.connect(endpoint)
@@ -97,7 +97,7 @@ def _measure(endpoint: str, seconds: float) -> Yardstick:
         echoes = len(_exchange(socket, IN_FLIGHT, seconds))
         per_s = echoes / (time.perf_counter() - began)
         round_trips_s = _exchange(socket, 1, seconds)
-        return Yardstick(per_s, statistics.median(round_trips_s) * 1000)
+        return Baseline(per_s, statistics.median(round_trips_s) * 1000)
 
 
 def _exchange(socket: zmq.Socket[bytes], in_flight: int, seconds: float) -> list[float]:
@@ -116,7 +116,7 @@ def _exchange(socket: zmq.Socket[bytes], in_flight: int, seconds: float) -> list
     for _ in range(in_flight):
         socket.send(message)
     while outstanding:
-        if not poller.poll(_PATIENCE_MS):
+        if not poller.poll(_ECHO_TIMEOUT_MS):
             raise KvctlError("the echo process for --yardstick stopped responding")
         while outstanding:
             try:
@@ -142,7 +142,7 @@ def serve_echo() -> None:
         sys.stdout.flush()
         poller = zmq.Poller()
         poller.register(socket, zmq.POLLIN)
-        while poller.poll(_PATIENCE_MS):
+        while poller.poll(_ECHO_TIMEOUT_MS):
             while True:
                 try:
                     frames = socket.recv_multipart(zmq.NOBLOCK)

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections import Counter
 from math import exp, floor, log
 
-LEAST_S = 1e-6
+LATENCY_S_MIN = 1e-6
 """The value recorded for a latency of zero."""
 BUCKETS_PER_E = 100
 
@@ -24,7 +24,7 @@ class LatencyHistogram(Counter[int]):
 
     def record(self, latency_s: float) -> None:
         """Add one sample. HOT PATH."""
-        self[floor(log(latency_s or LEAST_S) * BUCKETS_PER_E)] += 1
+        self[floor(log(latency_s or LATENCY_S_MIN) * BUCKETS_PER_E)] += 1
 
     def percentile_s(self, percent: float) -> float | None:
         """Return the given percentile in seconds, to within 1%, or None if there are no samples."""

@@ -20,14 +20,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from kvctl.bench.baseline import Yardstick, await_quiet, measure_echo
+from kvctl.bench.baseline import Baseline, measure_echo, wait_for_compaction
 from kvctl.bench.histogram import LatencyHistogram
-from kvctl.bench.worker import WorkerOrder, measure_together
+from kvctl.bench.worker import WorkerConfig, run_workers
 from kvctl.bench.workload import KEY_PREFIX, Measurement, WorkloadClient, WorkloadOptions
 from kvctl.client.client import Client
 from kvctl.schemas.reports import BenchDocument
 from kvctl_node.errors import StoreError
-from kvctl_node.runtime.fd_limits import allow_open_files
+from kvctl_node.runtime.fd_limits import ensure_fd_limit
 
 
 def remove_keys(client: Client, run: int | None = None) -> int:
@@ -40,7 +40,7 @@ def remove_keys(client: Client, run: int | None = None) -> int:
     with client.batch() as batch:
         deletes = [batch.delete(key) for key in keys]
     for pending in deletes:
-        pending.answered()
+        pending.wait_for_reply()
     return len(keys)
 
 
@@ -72,7 +72,7 @@ class BenchReport(BenchDocument, kw_only=True):
 
 
 def run_bench(
-    order: WorkerOrder, *, clients: int = 1, yardstick: bool = False, keep: bool = False
+    config: WorkerConfig, *, clients: int = 1, baseline: bool = False, keep: bool = False
 ) -> BenchReport:
     """Benchmark a running store for the configured duration, after preloading and warm-up.
 
@@ -84,20 +84,20 @@ def run_bench(
     Raise `InvalidRequestError` if an option is invalid, and `KvctlError` if a subprocess fails.
     Client errors propagate if the cluster is unreachable.
     """
-    allow_open_files(_FILES + _FILES_PER_CLIENT * clients, f"this benchmark ({clients} clients)")
-    with order.connect() as client:
-        options = _completed(order.options, client.usual_in_flight // clients)
+    ensure_fd_limit(_FILES + _FILES_PER_CLIENT * clients, f"this benchmark ({clients} clients)")
+    with config.connect() as client:
+        options = _resolve_options(config.options, client.usual_in_flight // clients)
         options.validate()
-        order = replace(order, options=options)
+        config = replace(config, options=options)
         client.describe()  # Fail early if the cluster is unreachable.
-        echo = _echo(client, order) if yardstick else None
-        measurements = _measure(client, order, clients)
-        report = sum_up(options, measurements)
+        echo = _measure_baseline(client, config) if baseline else None
+        measurements = _measure(client, config, clients)
+        report = aggregate(options, measurements)
         if report.interrupted:
             return report
         try:
             if echo is not None:
-                echo = echo.mean_with(_echo(client, order))
+                echo = echo.mean_with(_measure_baseline(client, config))
                 report.echo_per_s = round(echo.echo_per_s, 1)
                 report.echo_ms = round(echo.echo_ms, 4)
             if not keep:
@@ -107,7 +107,7 @@ def run_bench(
         return report
 
 
-def _completed(options: WorkloadOptions, share: int) -> WorkloadOptions:
+def _resolve_options(options: WorkloadOptions, share: int) -> WorkloadOptions:
     """Fill in the per-run options. `share` is one client's share of the default in-flight limit."""
     return replace(
         options,
@@ -117,23 +117,23 @@ def _completed(options: WorkloadOptions, share: int) -> WorkloadOptions:
     )
 
 
-def _echo(client: Client, order: WorkerOrder) -> Yardstick:
-    if not order.target:
-        await_quiet(client)
-    return measure_echo(min(ECHO_S_MAX, order.options.seconds * ECHO_SHARE))
+def _measure_baseline(client: Client, config: WorkerConfig) -> Baseline:
+    if not config.target:
+        wait_for_compaction(client)
+    return measure_echo(min(ECHO_S_MAX, config.options.seconds * ECHO_SHARE))
 
 
-def _measure(client: Client, order: WorkerOrder, clients: int) -> list[Measurement]:
+def _measure(client: Client, config: WorkerConfig, clients: int) -> list[Measurement]:
     """Run the workload in this process for a single client, or else in one process per client."""
     if clients == 1:
-        workload = WorkloadClient(client, order.options, 1)
+        workload = WorkloadClient(client, config.options, 1)
         workload.preload()
         return [workload.run()]
     numbers = range(1, clients + 1)
-    return measure_together([replace(order, number=number) for number in numbers])
+    return run_workers([replace(config, number=number) for number in numbers])
 
 
-def sum_up(options: WorkloadOptions, measurements: Sequence[Measurement]) -> BenchReport:
+def aggregate(options: WorkloadOptions, measurements: Sequence[Measurement]) -> BenchReport:
     """Combine the measurements of all clients into one report."""
     histogram = LatencyHistogram()
     for measurement in measurements:
@@ -147,9 +147,9 @@ def sum_up(options: WorkloadOptions, measurements: Sequence[Measurement]) -> Ben
         errors=sum(measurement.errors for measurement in measurements),
         seconds=round(seconds, 3),
         ops_per_s=round(ops / seconds, 1) if seconds else 0.0,
-        p50_ms=_milliseconds(histogram, 50),
-        p95_ms=_milliseconds(histogram, 95),
-        p99_ms=_milliseconds(histogram, 99),
+        p50_ms=_percentile_ms(histogram, 50),
+        p95_ms=_percentile_ms(histogram, 95),
+        p99_ms=_percentile_ms(histogram, 99),
         in_flight=options.in_flight * len(measurements),
         clients=len(measurements),
         echo_per_s=None,
@@ -159,6 +159,6 @@ def sum_up(options: WorkloadOptions, measurements: Sequence[Measurement]) -> Ben
     )
 
 
-def _milliseconds(histogram: LatencyHistogram, percent: float) -> float | None:
+def _percentile_ms(histogram: LatencyHistogram, percent: float) -> float | None:
     latency_s = histogram.percentile_s(percent)
     return None if latency_s is None else round(latency_s * 1000, 4)

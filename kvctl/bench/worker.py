@@ -21,15 +21,15 @@ import msgspec
 from kvctl.bench.workload import Measurement, WorkloadClient, WorkloadOptions
 from kvctl.client.client import DEFAULT_TIMEOUT_S, Client, connect
 from kvctl.errors import KvctlError
-from kvctl.stores.client_adapter import StoreClient, connect_to
-from kvctl.stores.target import Asked
+from kvctl.stores.client_adapter import StoreClient, connect_external
+from kvctl.stores.target import RequestOptions
 from kvctl_node.errors import StoreError
 
 READY = "ready"
 GO = "go"
 
 
-class WorkerOrder(msgspec.Struct, frozen=True):
+class WorkerConfig(msgspec.Struct, frozen=True):
     """The workload and connection settings of one worker."""
 
     options: WorkloadOptions
@@ -49,23 +49,25 @@ class WorkerOrder(msgspec.Struct, frozen=True):
     def connect(self) -> Client:
         """Connect to the external store or the cluster. Connection errors propagate."""
         if self.target:
-            client = connect_to(self.target, Asked(self.r, self.w, self.level, self.dc))
-            cast(StoreClient, client).target.define()
+            client = connect_external(
+                self.target, RequestOptions(self.r, self.w, self.level, self.dc)
+            )
+            cast(StoreClient, client).target.create_schema()
             return client
         return connect(self.cluster, timeout_s=self.timeout_s, dc=self.dc, level=self.level)
 
 
-def measure_together(orders: Sequence[WorkerOrder]) -> list[Measurement]:
+def run_workers(configs: Sequence[WorkerConfig]) -> list[Measurement]:
     """Run one worker process per config concurrently, and return their measurements.
 
     Ctrl-C ends the measurement early. Raise `KvctlError` if a worker fails.
     """
     with ExitStack() as stack:
-        workers = [stack.enter_context(_started(config)) for config in orders]
+        workers = [stack.enter_context(_spawn_worker(config)) for config in configs]
         for worker in workers:
-            _hear(worker)  # Wait for `ready`.
+            _read_line(worker)  # Wait for `ready`.
         for worker in workers:
-            _tell(worker, GO)
+            _send_line(worker, GO)
         output = workers[-1].stdout
         assert output is not None
         try:
@@ -74,11 +76,11 @@ def measure_together(orders: Sequence[WorkerOrder]) -> list[Measurement]:
         except KeyboardInterrupt:
             for worker in workers:
                 worker.send_signal(signal.SIGINT)
-        return [msgspec.json.decode(_hear(worker), type=Measurement) for worker in workers]
+        return [msgspec.json.decode(_read_line(worker), type=Measurement) for worker in workers]
 
 
 @contextmanager
-def _started(order: WorkerOrder) -> Iterator[subprocess.Popen[str]]:
+def _spawn_worker(config: WorkerConfig) -> Iterator[subprocess.Popen[str]]:
     """Start a worker, send it `config`, and kill it when the block exits."""
     process = subprocess.Popen(
         [sys.executable, "-P", "-m", "kvctl.bench.worker"],
@@ -89,21 +91,21 @@ def _started(order: WorkerOrder) -> Iterator[subprocess.Popen[str]]:
         start_new_session=True,  # Only the parent receives Ctrl-C, and it forwards the signal.
     )
     try:
-        _tell(process, msgspec.json.encode(order).decode())
+        _send_line(process, msgspec.json.encode(config).decode())
         yield process
     finally:
         process.kill()
         process.communicate()
 
 
-def _tell(process: subprocess.Popen[str], line: str) -> None:
+def _send_line(process: subprocess.Popen[str], line: str) -> None:
     assert process.stdin is not None
     with suppress(BrokenPipeError):  # The worker exited; `_read_line` reports why.
         process.stdin.write(line + "\n")
         process.stdin.flush()
 
 
-def _hear(process: subprocess.Popen[str]) -> str:
+def _read_line(process: subprocess.Popen[str]) -> str:
     """Return the worker's next line of output. Raise `KvctlError` if the worker has exited."""
     assert process.stdout is not None
     assert process.stderr is not None
@@ -115,27 +117,27 @@ def _hear(process: subprocess.Popen[str]) -> str:
     return line
 
 
-def work(order: WorkerOrder) -> None:
+def run_worker(config: WorkerConfig) -> None:
     """Preload the keys, wait for `go`, run the workload and print the measurement."""
-    with order.connect() as client:
-        workload = WorkloadClient(client, order.options, order.number)
+    with config.connect() as client:
+        workload = WorkloadClient(client, config.options, config.number)
         workload.preload()
-        _say(READY)
+        _print_line(READY)
         if sys.stdin.readline().strip() == GO:
-            _say(msgspec.json.encode(workload.run()).decode())
+            _print_line(msgspec.json.encode(workload.run()).decode())
 
 
 def main() -> int:
     """Read a config from stdin, and write the measurement to stdout or an error to stderr."""
     try:
-        work(msgspec.json.decode(sys.stdin.readline(), type=WorkerOrder))
+        run_worker(msgspec.json.decode(sys.stdin.readline(), type=WorkerConfig))
     except StoreError as error:
         sys.stderr.write(f"{error.message}\n")
         return 1
     return 0
 
 
-def _say(line: str) -> None:
+def _print_line(line: str) -> None:
     sys.stdout.write(line + "\n")
     sys.stdout.flush()
 

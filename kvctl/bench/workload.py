@@ -39,7 +39,7 @@ KEY_PREFIX = "bench/"
 VALUE_BYTES_MIN = 8
 SECONDS_MAX = 86_400
 _ERROR_SAMPLES = 5
-_DRAWN_TOGETHER = 64
+_SAMPLE_BATCH = 64
 """The number of keys to read that are sampled in one call, which is cheaper than one by one."""
 
 
@@ -106,7 +106,7 @@ class _OwnedKey:
 
     def __init__(self, key: bytes) -> None:
         self.key = key  # The key includes the run ID.
-        self.mark = zlib.crc32(key).to_bytes(4, "big")
+        self.checksum = zlib.crc32(key).to_bytes(4, "big")
         self.sent = 0
         self.acked = 0
         self.busy = False
@@ -201,7 +201,7 @@ class WorkloadClient:
     def _reads(self) -> Iterator[bytes]:
         """Yield random idle keys, and mark each as busy."""
         while True:
-            for owned in self._rng.choices(self._keys, k=_DRAWN_TOGETHER):
+            for owned in self._rng.choices(self._keys, k=_SAMPLE_BATCH):
                 if not owned.busy:
                     owned.busy = True
                     yield owned.key
@@ -219,7 +219,7 @@ class WorkloadClient:
     def _next_value(self, owned: _OwnedKey) -> bytes:
         owned.sent += 1
         owned.busy = True
-        return owned.sent.to_bytes(4, "big") + owned.mark + self._padding
+        return owned.sent.to_bytes(4, "big") + owned.checksum + self._padding
 
     # ------------------------------------------------------------ verification
 
@@ -236,15 +236,15 @@ class WorkloadClient:
         owned = self._by_key[pending.key]
         owned.busy = False
         if isinstance(pending.reply, GetDone):
-            self._count(pending, self._complaint(owned, pending.reply, pending))
+            self._count(pending, self._verify_reply(owned, pending.reply, pending))
         else:
             assert pending.error is not None
             self._count(pending, pending.error.message)
 
-    def _complaint(self, owned: _OwnedKey, reply: GetDone, pending: Pending) -> str:
+    def _verify_reply(self, owned: _OwnedKey, reply: GetDone, pending: Pending) -> str:
         """Return an error message if the response to a get is wrong, or "" if it is correct."""
         if reply.content != owned.verified:
-            problem = self._look_inside(owned, reply.content, pending.result())
+            problem = self._verify_values(owned, reply.content, pending.result())
             if problem:
                 return problem
         newest = owned.newest
@@ -260,12 +260,12 @@ class WorkloadClient:
             )
         return ""
 
-    def _look_inside(self, owned: _OwnedKey, content: bytes, result: GetResult) -> str:
+    def _verify_values(self, owned: _OwnedKey, content: bytes, result: GetResult) -> str:
         """Return an error message if the response has an invalid value, or "" otherwise."""
         newest = 0
         try:
             for value in result.values:
-                sequence = self._sequence_of(owned, value)
+                sequence = self._parse_sequence(owned, value)
                 if sequence is None:
                     return f"{result.text} returned a value that this run never wrote to that key"
                 newest = max(newest, sequence)
@@ -274,18 +274,18 @@ class WorkloadClient:
         owned.verified, owned.newest = content, newest
         return ""
 
-    def _sequence_of(self, owned: _OwnedKey, value: bytes | None) -> int | None:
+    def _parse_sequence(self, owned: _OwnedKey, value: bytes | None) -> int | None:
         """Return the sequence number in `value`, or None if it is corrupt or not for this key."""
-        if value is None or value[4:] != owned.mark + self._padding:
+        if value is None or value[4:] != owned.checksum + self._padding:
             return None
         return int.from_bytes(value[:4], "big")
 
-    def _count(self, pending: Pending, complaint: str) -> None:
+    def _count(self, pending: Pending, problem: str) -> None:
         measured = self._measured
-        if complaint:
+        if problem:
             measured.errors += 1
             if len(measured.samples) < _ERROR_SAMPLES:
-                measured.samples.append(complaint)
+                measured.samples.append(problem)
         elif self._measure_from <= pending.finished_at <= self._measure_until:
             measured.ops += 1
             self._histogram.record(pending.finished_at - pending.started_at)

@@ -4,24 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
-from kvctl.check.checkers.counter import check_totals
-from kvctl.check.checkers.linearizability import STATES_MAX, Budget, check_linearizability
+from kvctl.check.checkers.counter import check_counters
+from kvctl.check.checkers.linearizability import STATES_MAX, SearchBudget, check_linearizability
 from kvctl.check.checkers.reads import (
     check_convergence,
     check_deletes,
     check_durability,
     check_recency,
-    check_refusals,
+    check_rejections,
     check_sessions,
     check_siblings,
 )
 from kvctl.check.checkers.serializability import check_serializability
-from kvctl.check.checkers.supersession import KeyAccount
+from kvctl.check.checkers.supersession import Subhistory
 from kvctl.check.guarantees import Guarantee
 from kvctl.check.history.history import History
 from kvctl.check.history.validation import HistoryError, Problem
 from kvctl.check.models import MODELS
-from kvctl.check.verdict import Finding, Verdict, conclude
+from kvctl.check.verdict import Finding, Verdict, build_verdict
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -60,8 +60,10 @@ def check(
             f"unknown workload {workload!r}", hint=f"choose one of: {', '.join(MODELS)}"
         )
     names = (promised,) if isinstance(promised, str) else promised or ()
-    required = frozenset(guarantee_named(name) for name in names)
-    if invalid := [(op, reason) for op in history.operations if (reason := model.misfit(op))]:
+    required = frozenset(parse_guarantee(name) for name in names)
+    if invalid := [
+        (op, reason) for op in history.operations if (reason := model.validation_error(op))
+    ]:
         line_numbers = dict(
             zip((op.index for op in history.lines), history.line_numbers, strict=True)
         )
@@ -73,24 +75,24 @@ def check(
             hint=f"specify the workload that produced the history: {', '.join(MODELS)}",
         )
     subhistories = [
-        KeyAccount(model, key, operations) for key, operations in history.by_key.items()
+        Subhistory(model, key, operations) for key, operations in history.by_key.items()
     ]
-    by_value = _by_elements(subhistories) if model.has_elements else check_totals(subhistories)
+    by_value = _check_elements(subhistories) if model.has_elements else check_counters(subhistories)
     findings = [
-        *(_less_the_unread(finding, subhistories) for finding in by_value),
+        *(_require_final_reads(finding, subhistories) for finding in by_value),
         check_convergence(history, subhistories),
-        check_linearizability(subhistories, Budget(states_max)),
+        check_linearizability(subhistories, SearchBudget(states_max)),
     ]
     if any(op.transaction is not None for op in history.operations):
         findings.append(check_serializability(history, subhistories))
     if promised is None:
         exercised = {finding.guarantee for finding in findings if finding.looked_at}
-        return conclude(history, findings, frozenset({Guarantee.LINEARIZABILITY, *exercised}))
+        return build_verdict(history, findings, frozenset({Guarantee.LINEARIZABILITY, *exercised}))
     applicable = {finding.guarantee for finding in findings}
-    return conclude(history, findings, required & applicable)
+    return build_verdict(history, findings, required & applicable)
 
 
-def guarantee_named(name: str) -> Guarantee:
+def parse_guarantee(name: str) -> Guarantee:
     """Return the guarantee called `name`. Raise `InvalidRequestError` if the name is unknown."""
     try:
         return Guarantee(name)
@@ -100,30 +102,30 @@ def guarantee_named(name: str) -> Guarantee:
         ) from error
 
 
-def _less_the_unread(finding: Finding, accounts: Sequence[KeyAccount]) -> Finding:
+def _require_final_reads(finding: Finding, subhistories: Sequence[Subhistory]) -> Finding:
     """Mark a finding about the final state as inconclusive if a key has no final read."""
     if finding.guarantee not in (Guarantee.DURABILITY, Guarantee.DELETES) or not finding.looked_at:
         return finding
-    unread = [subhistory.key for subhistory in accounts if subhistory.was_left_unread]
+    unread = [subhistory.key for subhistory in subhistories if subhistory.lacks_final_read]
     if unread:
         finding.gave_up = f"no final read of key {unread[0]} succeeded"
     return finding
 
 
-def _by_elements(accounts: Sequence[KeyAccount]) -> list[Finding]:
+def _check_elements(subhistories: Sequence[Subhistory]) -> list[Finding]:
     """Run the checkers that need unique values. They give up if a value was written twice."""
     findings = [
-        check_durability(accounts),
-        check_refusals(accounts),
-        check_deletes(accounts),
-        check_recency(accounts),
-        *check_sessions(accounts),
-        check_siblings(accounts),
+        check_durability(subhistories),
+        check_rejections(subhistories),
+        check_deletes(subhistories),
+        check_recency(subhistories),
+        *check_sessions(subhistories),
+        check_siblings(subhistories),
     ]
-    if accounts and accounts[0].model.may_return:
+    if subhistories and subhistories[0].model.allows_resurrection:
         findings = [finding for finding in findings if finding.guarantee is not Guarantee.DELETES]
-    duplicated = [subhistory for subhistory in accounts if subhistory.repeated is not None]
+    duplicated = [subhistory for subhistory in subhistories if subhistory.duplicate is not None]
     if not duplicated:
         return findings
-    reason = f"the value {duplicated[0].repeated} was written twice to key {duplicated[0].key}"
+    reason = f"the value {duplicated[0].duplicate} was written twice to key {duplicated[0].key}"
     return [Finding(finding.guarantee, 0, gave_up=reason) for finding in findings]

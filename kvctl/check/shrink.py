@@ -12,7 +12,7 @@ from typing import TypeVar
 Part = TypeVar("Part")
 
 
-def fewest(parts: Sequence[Part], suffices: Callable[[Sequence[Part]], bool]) -> list[Part]:
+def minimize(parts: Sequence[Part], predicate: Callable[[Sequence[Part]], bool]) -> list[Part]:
     """Return a small subsequence of `parts` that still satisfies `predicate`.
 
     The predicate must hold for all of `parts`. If it is monotonic (adding parts never makes it
@@ -24,7 +24,7 @@ def fewest(parts: Sequence[Part], suffices: Callable[[Sequence[Part]], bool]) ->
         start = 0
         while start < len(remaining):
             candidate = remaining[:start] + remaining[start + size :]
-            if suffices(candidate):
+            if predicate(candidate):
                 remaining = candidate
             else:
                 start += size

@@ -18,7 +18,7 @@ from kvctl.check.history.operation import Fault, Operation, Outcome
 
 VIOLATIONS_MAX = 20
 """The maximum number of violations stored for each guarantee. All violations are counted."""
-VIOLATIONS_TOLD = 3
+SUMMARY_VIOLATIONS_MAX = 3
 
 
 class Result(StrEnum):
@@ -137,7 +137,9 @@ class Verdict(NamedTuple):
             "verdict": str(self.result),
             "why": self.why,
             "operations": self.operations,
-            "faults": [{"kind": kind, "hits": hits} for kind, hits in hits_of(self.faults).items()],
+            "faults": [
+                {"kind": kind, "hits": hits} for kind, hits in hits_by_kind(self.faults).items()
+            ],
             "violations": [violation.to_json() for violation in self.violations],
             "guarantees": [
                 {
@@ -158,16 +160,16 @@ def summary_lines(verdict: Verdict) -> Iterator[str]:
     """Yield the lines of a text summary: the result, the counts and the first violations."""
     yield f"{verdict.result}: {verdict.why}"
     counts = ", ".join(f"{number:,} {name}" for name, number in verdict.operations.items())
-    hits = ", ".join(f"{kind} {number:,}" for kind, number in hits_of(verdict.faults).items())
+    hits = ", ".join(f"{kind} {number:,}" for kind, number in hits_by_kind(verdict.faults).items())
     yield f"operations: {counts}"
     yield f"messages or processes affected by faults: {hits}" if hits else "faults: none"
-    for violation in verdict.violations[1:VIOLATIONS_TOLD]:
+    for violation in verdict.violations[1:SUMMARY_VIOLATIONS_MAX]:
         yield f"another {violation.guarantee} violation: {violation.what}"
     violated = sum(
         finding.violated for finding in verdict.findings if finding.guarantee in verdict.promised
     )
-    if violated > VIOLATIONS_TOLD:
-        yield f"violations not shown: {violated - VIOLATIONS_TOLD:,}"
+    if violated > SUMMARY_VIOLATIONS_MAX:
+        yield f"violations not shown: {violated - SUMMARY_VIOLATIONS_MAX:,}"
 
 
 def result_labels(verdict: Verdict) -> dict[str, str]:
@@ -185,12 +187,12 @@ def tolerated_note(verdict: Verdict) -> str:
     if not names:
         return ""
     return (
-        f"Violations of {_listed(names)} do not affect the verdict. "
+        f"Violations of {_join_names(names)} do not affect the verdict. "
         "They are expected when a store does not offer the guarantee."
     )
 
 
-def _listed(names: Sequence[str]) -> str:
+def _join_names(names: Sequence[str]) -> str:
     """Join one or more names: `a, b and c`."""
     return f"{', '.join(names[:-1])} and {names[-1]}" if len(names) > 1 else names[0]
 
@@ -204,17 +206,17 @@ def _tolerated(verdict: Verdict) -> list[Guarantee]:
     ]
 
 
-def hits_of(faults: Sequence[Fault]) -> dict[str, int]:
+def hits_by_kind(faults: Sequence[Fault]) -> dict[str, int]:
     hits: dict[str, int] = {}
     for fault in faults:
         hits[fault.kind] = hits.get(fault.kind, 0) + fault.hits
     return hits
 
 
-def conclude(
+def build_verdict(
     history: History, findings: Sequence[Finding], promised: frozenset[Guarantee]
 ) -> Verdict:
-    result, why = _conclusion(
+    result, why = _decide(
         history, [finding for finding in findings if finding.guarantee in promised]
     )
     return Verdict(
@@ -227,7 +229,7 @@ def conclude(
     )
 
 
-def _conclusion(history: History, findings: Sequence[Finding]) -> tuple[Result, str]:
+def _decide(history: History, findings: Sequence[Finding]) -> tuple[Result, str]:
     violated = [finding for finding in findings if finding.result is Result.INVALID]
     if violated:
         return (
@@ -238,14 +240,14 @@ def _conclusion(history: History, findings: Sequence[Finding]) -> tuple[Result, 
         return Result.UNKNOWN, "The history contains no operations."
     if all(op.final or op.outcome is not Outcome.OK for op in history.operations):
         return Result.UNKNOWN, "No operation was acknowledged."
-    ineffective = [kind for kind, hits in hits_of(history.faults).items() if not hits]
+    ineffective = [kind for kind, hits in hits_by_kind(history.faults).items() if not hits]
     if ineffective:
         errors = [
             fault.error for fault in history.faults if fault.kind in ineffective and fault.error
         ]
         reason = f": {errors[0].rstrip('.')}" if errors else ""
         faults = "fault" if len(ineffective) == 1 else "faults"
-        return Result.UNKNOWN, f"The {_listed(ineffective)} {faults} had no effect{reason}."
+        return Result.UNKNOWN, f"The {_join_names(ineffective)} {faults} had no effect{reason}."
     gave_up = [finding for finding in findings if finding.gave_up]
     if gave_up:
         first = gave_up[0]

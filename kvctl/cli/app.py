@@ -9,9 +9,15 @@ import os
 import sys
 from collections.abc import Sequence
 
-from kvctl.cli.context import Command, GlobalOptions, commands_in, fields_of, take_options
-from kvctl.cli.error_handler import report
-from kvctl.cli.parameters import Given
+from kvctl.cli.context import (
+    Command,
+    GlobalOptions,
+    extract_options,
+    group_parameters,
+    load_commands,
+)
+from kvctl.cli.error_handler import report_exception
+from kvctl.cli.parameters import RawValues
 from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.cli.suggestions import hint_for_command, hint_for_subcommand
 from kvctl.errors import ExitCode
@@ -30,7 +36,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     words = list(sys.argv[1:] if arguments is None else arguments)
     if COMPLETION_VARIABLE in os.environ:
         words = ["completion", "offer"]
-    given: Given = {}
+    given: RawValues = {}
     try:
         return int(_run(words, given) or ExitCode.DONE)
     except KeyboardInterrupt:
@@ -39,12 +45,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return int(ExitCode.DONE)
     except Exception as error:  # noqa: BLE001 - this is the top-level error handler
         cluster = given["cluster"][-1] if "cluster" in given else None
-        return report(error, json=wants_json(words), debug="--debug" in words, cluster=cluster)
+        return report_exception(
+            error, json=wants_json(words), debug="--debug" in words, cluster=cluster
+        )
 
 
-def _run(words: list[str], given: Given) -> ExitCode | None:
-    command, rest = find(words, given)
-    rest = command.take(rest, given) if isinstance(command, Command) else rest
+def _run(words: list[str], given: RawValues) -> ExitCode | None:
+    command, rest = find_command(words, given)
+    rest = command.parse_options(rest, given) if isinstance(command, Command) else rest
     if "version" in given:
         Output(None).line(f"kvctl {VERSION}")
     elif "help" in given:
@@ -63,15 +71,15 @@ def _help(command: Command | str) -> str:
     return help_text(command) if isinstance(command, Command) else group_help(command)
 
 
-def find(words: Sequence[str], given: Given) -> tuple[Command | str, list[str]]:
+def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str, list[str]]:
     """Return the command that `words` names, and the arguments after the name.
 
     If no command is named, return the group name in its place ("" for the top level). Global
     options found along the way are added to `given`. Raises `InvalidRequestError` for an unknown
     command.
     """
-    options = fields_of(GlobalOptions)
-    rest = take_options("", list(words), options, given, to_the_end=False)
+    options = group_parameters(GlobalOptions)
+    rest = extract_options("", list(words), options, given, interspersed=False)
     if not rest:
         return "", []
     name, *rest = [*ALIASES.get(rest[0], (rest[0],)), *rest[1:]]
@@ -79,12 +87,12 @@ def find(words: Sequence[str], given: Given) -> tuple[Command | str, list[str]]:
         hint = hint_for_command(name, *rest)
         raise InvalidRequestError(f"unknown command {name!r}", hint=hint)
     entry = COMMANDS[name]
-    commands = commands_in(entry.module)
+    commands = load_commands(entry.module)
     if not entry.is_group:
         return commands[name], rest
-    if entry.usual and not commands.keys() & rest and not {"-h", "--help"} & {*rest}:
-        return commands[entry.usual], rest
-    rest = take_options(name, rest, options, given, to_the_end=False)
+    if entry.default_command and not commands.keys() & rest and not {"-h", "--help"} & {*rest}:
+        return commands[entry.default_command], rest
+    rest = extract_options(name, rest, options, given, interspersed=False)
     if not rest:
         return name, []
     if rest[0] not in commands:
@@ -101,6 +109,6 @@ def check_options(words: Sequence[str]) -> None:
     Raises `InvalidRequestError` if an option is unknown or lacks a value. The values themselves are
     not validated.
     """
-    command, rest = find(words, {})
+    command, rest = find_command(words, {})
     if isinstance(command, Command):
-        command.take(rest, {})
+        command.parse_options(rest, {})

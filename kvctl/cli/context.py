@@ -19,15 +19,15 @@ from typing import TYPE_CHECKING, Annotated, Any, Concatenate, ParamSpec, get_ty
 from msgspec import Struct
 
 import kvctl
-from kvctl.cli.error_handler import report, shown_hint
-from kvctl.cli.options import EVERYWHERE, At, known_clusters, known_nodes
-from kvctl.cli.parameters import Given, Parameter, Seconds, Unlisted
+from kvctl.cli.error_handler import hint_with_cluster, report_exception
+from kvctl.cli.options import DEFAULT_DC_OPTIONS, DcOptions, complete_clusters, known_nodes
+from kvctl.cli.parameters import Parameter, RawValues, Seconds, Unlisted
 from kvctl.cli.registry import COMMANDS
-from kvctl.cli.suggestions import help_of, hint_for_more_words
+from kvctl.cli.suggestions import hint_for_extra_argument, usage_hint
 from kvctl.cluster.state.lock import Caller
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.paths import choose_cluster, open_cluster
-from kvctl.terminal.output import DIAGRAMS, Output, OutputFormat
+from kvctl.terminal.output import DIAGRAM_FORMATS, Output, OutputFormat
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ class GlobalOptions(Struct, frozen=True):
         str | None,
         *("-c", "--cluster", "NAME"),
         "Cluster to use (default: $KVCTL_CLUSTER, or the only cluster if there is just one).",
-        known_clusters,
+        complete_clusters,
     ] = None
     output: Annotated[
         OutputFormat | None,
@@ -57,7 +57,7 @@ class GlobalOptions(Struct, frozen=True):
         "Output format. `table`: aligned columns (the default on a terminal). `plain`: "
         "tab-separated rows (the default in a pipe). `json`: a JSON document. `jsonl`: one JSON "
         "document per item.",
-        Unlisted(DIAGRAMS),
+        Unlisted(DIAGRAM_FORMATS),
     ] = None
     timeout: Annotated[
         Seconds | None,
@@ -83,81 +83,90 @@ def _output_option(diagrams: Sequence[OutputFormat]) -> Parameter:
     description = " ".join(
         ["Output format, including diagrams.", *(_DIAGRAM_HELP[name] for name in diagrams)]
     )
-    unlisted = Unlisted([name for name in DIAGRAMS if name not in diagrams])
+    unlisted = Unlisted([name for name in DIAGRAM_FORMATS if name not in diagrams])
     return Parameter(
         "output", Annotated[OutputFormat, "-o", "--output", description, unlisted], None
     )
 
 
 @cache
-def fields_of(group: type[Struct]) -> tuple[Parameter, ...]:
+def group_parameters(group: type[Struct]) -> tuple[Parameter, ...]:
     """Return a `Parameter` for each field of an option group."""
     hints = get_type_hints(group, include_extras=True)
     defaults = group()
     return tuple(Parameter(name, hints[name], getattr(defaults, name)) for name in hints)
 
 
-def take_options(
+def extract_options(
     command: str,
     words: list[str],
     options: Iterable[Parameter],
-    given: Given,
+    given: RawValues,
     *,
-    to_the_end: bool = True,
+    interspersed: bool = True,
 ) -> list[str]:
     """Add each option's raw values to `given`, and return the positional arguments.
 
     If `interspersed` is false, parsing stops at the first positional argument. Raises
     `InvalidRequestError` if an option is unknown or lacks a value.
     """
-    if not any(word.startswith("-") for word in (words if to_the_end else words[:1])):
+    if not any(word.startswith("-") for word in (words if interspersed else words[:1])):
         return words
     from kvctl.cli.typer_adapter import read_options  # noqa: PLC0415 - Typer is a third of a `get`'s run time
 
     flagged = [option for option in options if option.flags]
-    return read_options(command, list(words), flagged, given, to_the_end=to_the_end)
+    return read_options(command, list(words), flagged, given, interspersed=interspersed)
 
 
 class Invocation:
     """The context of a running command: its global options, output, cluster and client."""
 
     def __init__(
-        self, options: GlobalOptions, *, goes_on: bool = False, draws: bool = False
+        self,
+        options: GlobalOptions,
+        *,
+        ignore_broken_pipe: bool = False,
+        supports_diagrams: bool = False,
     ) -> None:
         """Create the context. See `command` for the meaning of `ignore_broken_pipe`.
 
         Raises `InvalidRequestError` if the command does not support the requested output format.
         """
-        if options.output in DIAGRAMS and not draws:
+        if options.output in DIAGRAM_FORMATS and not supports_diagrams:
             raise InvalidRequestError(
                 f"this command does not support -o {options.output}",
                 hint=f"run `kvctl events -o {options.output}` to export events in that format",
             )
         self.options = options
         self.out = Output(
-            options.output, quiet=options.quiet, color=not options.no_color, shown=self.shown
+            options.output,
+            quiet=options.quiet,
+            color=not options.no_color,
+            rewrite_message=self.with_cluster_option,
         )
-        self.out.goes_on = goes_on
+        self.out.ignore_broken_pipe = ignore_broken_pipe
         self.request_timeout_s = options.timeout or REQUEST_TIMEOUT_S
         """The timeout for a single request."""
         self.wait_timeout_s = options.timeout or WAIT_TIMEOUT_S
         """The maximum time to wait for nodes."""
-        self._works_on_cluster = False
+        self._uses_cluster = False
         """Whether the command has accessed its cluster. If not, errors are not attributed to it."""
 
     def open_cluster(self) -> tuple[ClusterDirectory, ClusterConfig]:
         """Return the cluster's directory and configuration, or raise `ClusterNotFoundError`."""
-        self._works_on_cluster = True
+        self._uses_cluster = True
         return open_cluster(self.options.cluster)
 
-    def connect(self, at: At = EVERYWHERE, *, r: int | None = None, w: int | None = None) -> Client:
+    def connect(
+        self, at: DcOptions = DEFAULT_DC_OPTIONS, *, r: int | None = None, w: int | None = None
+    ) -> Client:
         """Return a client for the cluster, to be used as a context manager.
 
         `r` and `w` are the quorums that the command will request. Raises `InvalidRequestError` if
         they exceed N or are combined with a consistency level.
         """
-        at.refuse_with(r, w)
-        self._works_on_cluster = True
+        at.reject_explicit_quorums(r, w)
+        self._uses_cluster = True
         client = kvctl.connect(
             self.options.cluster, timeout_s=self.request_timeout_s, dc=at.dc, level=at.level
         )
@@ -169,20 +178,22 @@ class Invocation:
 
         Raises `ClusterNotFoundError` if the cluster does not exist, unless `may_be_new` is true.
         """
-        self._works_on_cluster = True
+        self._uses_cluster = True
         if not may_be_new:
             self.open_cluster()
         caller = Caller("", self.wait_timeout_s, self.out.note, self.out.warn)
         name = choose_cluster(self.options.cluster)
         return kvctl.Cluster(name=name, timeout_s=self.wait_timeout_s, caller=caller)
 
-    def tell(self, error: StoreError) -> ExitCode:
+    def report_error(self, error: StoreError) -> ExitCode:
         """Print an error without ending the command, and return the matching exit code."""
-        return ExitCode(report(error, json=self.out.is_json, cluster=self.options.cluster))
+        return ExitCode(
+            report_exception(error, json=self.out.is_json, cluster=self.options.cluster)
+        )
 
-    def shown(self, text: str) -> str:
+    def with_cluster_option(self, text: str) -> str:
         """Add this invocation's `-c` option, if any, to the commands that `text` suggests."""
-        return shown_hint(text, self.options.cluster)
+        return hint_with_cluster(text, self.options.cluster)
 
     def note_if_stopped(self) -> None:
         """Print a note if no nodes are running, so that a waiting command does not seem to hang."""
@@ -193,9 +204,9 @@ class Invocation:
                 "run `kvctl up` to start it"
             )
 
-    def why_unreachable(self, error: ClusterUnreachableError) -> ClusterUnreachableError:
+    def diagnose_unreachable(self, error: ClusterUnreachableError) -> ClusterUnreachableError:
         """Return a more specific error if the cluster or node is not running, or else `error`."""
-        if not self._works_on_cluster:
+        if not self._uses_cluster:
             return error
         try:
             cluster = self.cluster()
@@ -227,11 +238,11 @@ class Command:
         self.name = name
         self.module = function.__module__
         self.function = function
-        self.goes_on = False
+        self.ignore_broken_pipe = False
         self.diagrams: Sequence[OutputFormat] = ()
         """The diagram formats that the help and shell completion list for this command."""
         text, _, self.examples = (inspect.getdoc(function) or "").partition("\n\nExamples:\n")
-        self.summary, _, self.about = text.partition("\n\n")
+        self.summary, _, self.description = text.partition("\n\n")
 
     @property
     def path(self) -> str:
@@ -253,25 +264,25 @@ class Command:
         parameters: list[Parameter] = []
         for name, parameter in list(inspect.signature(self.function).parameters.items())[1:]:
             if name in self._groups:
-                parameters += fields_of(self._groups[name])
+                parameters += group_parameters(self._groups[name])
             else:
                 is_argument = parameter.kind is not parameter.KEYWORD_ONLY
                 parameters.append(
                     Parameter(name, hints[name], parameter.default, is_argument=is_argument)
                 )
-        for option in fields_of(GlobalOptions):
+        for option in group_parameters(GlobalOptions):
             lists_diagrams = option.name == "output" and self.diagrams
             parameters.append(_output_option(self.diagrams) if lists_diagrams else option)
         return parameters
 
-    def take(self, words: list[str], given: Given) -> list[str]:
+    def parse_options(self, words: list[str], given: RawValues) -> list[str]:
         """Add the options in `words` to `given`, and return the positional arguments.
 
         Raises `InvalidRequestError` if an option is unknown or lacks a value.
         """
-        return take_options(self.path, words, self.parameters, given)
+        return extract_options(self.path, words, self.parameters, given)
 
-    def read(self, words: list[str], given: Given) -> dict[str, Any]:
+    def parse_values(self, words: list[str], given: RawValues) -> dict[str, Any]:
         """Bind the positional arguments, and return the converted value of every parameter.
 
         Raises `InvalidRequestError` if an argument is missing, unexpected or invalid.
@@ -279,43 +290,47 @@ class Command:
         for param in self.parameters:
             if not param.flags and words:
                 given[param.name], words = (
-                    (words, []) if param.takes_many else (words[:1], words[1:])
+                    (words, []) if param.is_variadic else (words[:1], words[1:])
                 )
         if words:
             nodes = known_nodes(given.get("cluster", [None])[-1])
             raise InvalidRequestError(
                 f"unexpected argument {words[0]!r}",
-                hint=hint_for_more_words(self.path, words[0], nodes),
+                hint=hint_for_extra_argument(self.path, words[0], nodes),
             )
         for param in self.parameters:
             if param.default is inspect.Parameter.empty and param.name not in given:
                 missing = f"missing {'option' if param.flags else 'argument'} {param}"
-                raise InvalidRequestError(missing, hint=help_of(self.path))
+                raise InvalidRequestError(missing, hint=usage_hint(self.path))
         return {
-            param.name: param.read(given[param.name]) if param.name in given else param.default
+            param.name: param.parse(given[param.name]) if param.name in given else param.default
             for param in self.parameters
         }
 
-    def run(self, words: list[str], given: Given) -> ExitCode | None:
+    def run(self, words: list[str], given: RawValues) -> ExitCode | None:
         """Convert the arguments and call the command function.
 
         Raises `InvalidRequestError` if the arguments are invalid.
         """
-        values = self.read(words, given)
+        values = self.parse_values(words, given)
         for name, group in self._groups.items():
             values[name] = group(**{field: values.pop(field) for field in group.__struct_fields__})
         options = values.pop("global_options")
-        invocation = Invocation(options, goes_on=self.goes_on, draws=bool(self.diagrams))
+        invocation = Invocation(
+            options,
+            ignore_broken_pipe=self.ignore_broken_pipe,
+            supports_diagrams=bool(self.diagrams),
+        )
         try:
             return self.function(invocation, **values)
         except ClusterUnreachableError as error:
-            raise invocation.why_unreachable(error) from error
+            raise invocation.diagnose_unreachable(error) from error
 
 
 _registered: list[Command] = []
 
 
-def commands_in(module: str) -> dict[str, Command]:
+def load_commands(module: str) -> dict[str, Command]:
     """Import a module and return its commands by name."""
     import_module(module)
     return {
@@ -326,7 +341,7 @@ def commands_in(module: str) -> dict[str, Command]:
 def all_commands() -> Iterator[Command]:
     """Yield every command, importing all command modules."""
     for module in dict.fromkeys(entry.module for entry in COMMANDS.values()):
-        yield from commands_in(module).values()
+        yield from load_commands(module).values()
 
 
 Parameters = ParamSpec("Parameters")
@@ -334,7 +349,7 @@ CommandFunction = Callable[Concatenate[Invocation, Parameters], ExitCode | None]
 
 
 def command(
-    name: str, *, goes_on: bool = False, draws: bool | Sequence[OutputFormat] = False
+    name: str, *, ignore_broken_pipe: bool = False, diagrams: bool | Sequence[OutputFormat] = False
 ) -> Callable[[CommandFunction[Parameters]], CommandFunction[Parameters]]:
     """Return a decorator that registers a function as a command.
 
@@ -348,8 +363,8 @@ def command(
 
     def register(function: CommandFunction[Parameters]) -> CommandFunction[Parameters]:
         definition = Command(name, function)
-        definition.goes_on = goes_on
-        definition.diagrams = DIAGRAMS if draws is True else draws or ()
+        definition.ignore_broken_pipe = ignore_broken_pipe
+        definition.diagrams = DIAGRAM_FORMATS if diagrams is True else diagrams or ()
         _registered.append(definition)
         return function
 

@@ -17,30 +17,32 @@ import msgspec
 from kvctl.cli.registry import COMMANDS
 from kvctl.errors import exit_code_of
 from kvctl.terminal.streams import print_error, print_error_lines
-from kvctl.text.command_hints import for_cluster
-from kvctl.text.escaping import printable, printable_json
+from kvctl.text.command_hints import add_cluster_option
+from kvctl.text.escaping import escape_unprintable, escape_unprintable_json
 from kvctl_node.errors import StoreError
 
-_FULL = "free some disk space and try again; acknowledged writes are not lost"
+_DISK_FULL_HINT = "free some disk space and try again; acknowledged writes are not lost"
 _HINTS = {
-    errno.ENOSPC: _FULL,
-    errno.EDQUOT: _FULL,
+    errno.ENOSPC: _DISK_FULL_HINT,
+    errno.EDQUOT: _DISK_FULL_HINT,
     errno.EROFS: "make the file system writable, or set KVCTL_HOME to a writable directory",
 }
 
 
-def report(error: Exception, *, json: bool, debug: bool = False, cluster: str | None = None) -> int:
+def report_exception(
+    error: Exception, *, json: bool, debug: bool = False, cluster: str | None = None
+) -> int:
     """Print any exception to stderr as an error message, and return the matching exit code.
 
     `cluster` is the value of `-c`, which is added to the commands that the hint suggests.
     """
     if debug:
         print_error_lines("".join(traceback.format_exception(error)))
-    kind, message, hint = _described(error, debug=debug)
-    hint = shown_hint(hint, cluster)
+    kind, message, hint = _describe_error(error, debug=debug)
+    hint = hint_with_cluster(hint, cluster)
     code = int(exit_code_of(error))
     if json:
-        print_error_document(code, kind, printable(message), printable(hint))
+        print_error_document(code, kind, escape_unprintable(message), escape_unprintable(hint))
         return code
     print_error(f"error: {message}")
     if hint:
@@ -48,7 +50,7 @@ def report(error: Exception, *, json: bool, debug: bool = False, cluster: str | 
     return code
 
 
-def _described(error: Exception, *, debug: bool) -> tuple[str, str, str]:
+def _describe_error(error: Exception, *, debug: bool) -> tuple[str, str, str]:
     """Return the error's kind, message and hint. An unexpected exception is reported as a bug."""
     if isinstance(error, StoreError):
         return error.kind, error.message, error.hint
@@ -61,12 +63,12 @@ def _described(error: Exception, *, debug: bool) -> tuple[str, str, str]:
     return "defect", f"internal error: {summary}", hint
 
 
-def shown_hint(hint: str, cluster: str | None) -> str:
+def hint_with_cluster(hint: str, cluster: str | None) -> str:
     """Add `-c CLUSTER` to the commands in a hint, unless `cluster` is None."""
-    return hint if cluster is None else for_cluster(hint, cluster, list(COMMANDS))
+    return hint if cluster is None else add_cluster_option(hint, cluster, list(COMMANDS))
 
 
 def print_error_document(code: int, kind: str, message: str, hint: str, **extra: Any) -> None:
     """Print an error to stderr as a single line of JSON."""
     details = {"code": code, "kind": kind, "message": message, "hint": hint, **extra}
-    print_error_lines(printable_json(msgspec.json.encode({"error": details}).decode()))
+    print_error_lines(escape_unprintable_json(msgspec.json.encode({"error": details}).decode()))

@@ -5,11 +5,13 @@ Only `kvctl --help` lists the global options. Every other help text refers to it
 
 from __future__ import annotations
 
-from kvctl.cli.context import Command, GlobalOptions, commands_in, fields_of
+from kvctl.cli.context import Command, GlobalOptions, group_parameters, load_commands
 from kvctl.cli.registry import COMMANDS, SECTIONS
-from kvctl.cli.typer_adapter import typer_command, written_help
+from kvctl.cli.typer_adapter import render_help, typer_command
 
-_ABOUT = "Run, inspect and break a leaderless, Dynamo-style key-value store on your own machine."
+_DESCRIPTION = (
+    "Run, inspect and break a leaderless, Dynamo-style key-value store on your own machine."
+)
 _ROOT_TEXTS = {
     "Getting started": "kvctl up\nkvctl put greeting hello",
     "More help": (
@@ -18,34 +20,40 @@ _ROOT_TEXTS = {
     ),
 }
 _GLOBAL_OPTIONS = "Run `kvctl --help` for -c, -o, -q, --timeout and the other global options."
-_COMMAND = "[OPTIONS] COMMAND [ARGS]..."
+_GROUP_USAGE = "[OPTIONS] COMMAND [ARGS]..."
 
 
 def help_text(command: Command) -> str:
     """Return a command's help: usage, description, arguments, options and examples."""
-    parameters = [param for param in command.parameters if param not in fields_of(GlobalOptions)]
-    page = typer_command(parameters, help=f"{command.summary}\n\n{command.about}")
+    parameters = [
+        param for param in command.parameters if param not in group_parameters(GlobalOptions)
+    ]
+    page = typer_command(parameters, help=f"{command.summary}\n\n{command.description}")
     page.texts = {"Global options": _GLOBAL_OPTIONS, "Examples": command.examples}
-    return written_help(command.path, page)
+    return render_help(command.path, page)
 
 
 def group_help(name: str) -> str:
     """Return the help for a command group, or for kvctl itself if `name` is empty."""
     if not name:
-        page = typer_command(fields_of(GlobalOptions), help=_ABOUT, options_metavar=_COMMAND)
+        page = typer_command(
+            group_parameters(GlobalOptions), help=_DESCRIPTION, options_metavar=_GROUP_USAGE
+        )
         page.options_title = "Global options"
         page.lists = {
             title: [(command_name, entry.summary) for command_name, entry in section.items()]
             for title, section in SECTIONS.items()
         }
         page.texts = _ROOT_TEXTS
-        return written_help(name, page)
+        return render_help(name, page)
     entry = COMMANDS[name]
-    commands = commands_in(entry.module)
-    examples = commands[entry.usual].examples if entry.usual else ""  # from the default command
-    page = typer_command((), help=entry.summary, options_metavar=_COMMAND)
+    commands = load_commands(entry.module)
+    examples = (
+        commands[entry.default_command].examples if entry.default_command else ""
+    )  # from the default command
+    page = typer_command((), help=entry.summary, options_metavar=_GROUP_USAGE)
     page.lists = {
         "Commands": [(command_name, command.summary) for command_name, command in commands.items()]
     }
     page.texts = {"Global options": _GLOBAL_OPTIONS, "Examples": examples}
-    return written_help(name, page)
+    return render_help(name, page)

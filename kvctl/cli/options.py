@@ -12,7 +12,7 @@ from typing import Annotated, Literal
 
 from msgspec import Struct
 
-from kvctl.cli.parameters import Between, Known, Seconds
+from kvctl.cli.parameters import Between, Completer, Seconds
 from kvctl.paths import cluster_names, open_cluster
 from kvctl_node.config import NODES_MAX
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -20,7 +20,7 @@ from kvctl_node.errors import InvalidRequestError, StoreError
 # ------------------------------------------------------------------ completers
 
 
-def known_clusters(_: str | None) -> Iterable[str]:
+def complete_clusters(_: str | None) -> Iterable[str]:
     return cluster_names()
 
 
@@ -33,15 +33,15 @@ def known_nodes(cluster: str | None) -> Sequence[str]:
     return [*config.names, *(f"@{dc}" for dc in config.replicas)]
 
 
-def known_centers(cluster: str | None) -> Iterable[str]:
+def complete_dcs(cluster: str | None) -> Iterable[str]:
     return (name[1:] for name in known_nodes(cluster) if name.startswith("@"))
 
 
-def among(words: Iterable[str]) -> Known:
+def complete_from(words: Iterable[str]) -> Completer:
     return lambda _: words
 
 
-def known_settings(names: Iterable[str]) -> Known:
+def complete_settings(names: Iterable[str]) -> Completer:
     """Return a completer that offers `NAME=`, with each value for settings that have choices."""
     choices = {"mode": ("sloppy", "strict"), "durability": ("os", "fsync")}
     return lambda _: (f"{name}={value}" for name in names for value in choices.get(name, ("",)))
@@ -85,7 +85,7 @@ For = Annotated[Seconds | None, "Time after which the action is undone automatic
 Explain = Annotated[bool, "Print an explanation of the output to stderr."]
 
 
-class At(Struct, frozen=True):
+class DcOptions(Struct, frozen=True):
     """The `--level` and `--dc` options for clusters with multiple data centers."""
 
     level: Annotated[
@@ -97,10 +97,10 @@ class At(Struct, frozen=True):
         str | None,
         "DC",
         "Data center to send requests to, as long as it is reachable.",
-        known_centers,
+        complete_dcs,
     ] = None
 
-    def refuse_with(self, r: int | None, w: int | None) -> None:
+    def reject_explicit_quorums(self, r: int | None, w: int | None) -> None:
         """Raise `InvalidRequestError` if `--level` is combined with `-r` or `-w`."""
         if self.level is not None and (r, w) != (None, None):
             raise InvalidRequestError(
@@ -110,12 +110,12 @@ class At(Struct, frozen=True):
             )
 
 
-EVERYWHERE = At()
+DEFAULT_DC_OPTIONS = DcOptions()
 
 # ------------------------------------------------------------------ validation
 
 
-def refuse_together(**given: object) -> None:
+def check_mutually_exclusive(**given: object) -> None:
     """Raise `InvalidRequestError` if more than one of these options was given."""
     present = [name for name, value in given.items() if value is not None and value is not False]
     flags = [f"--{name.strip('_').replace('_', '-')}" for name in present]
@@ -124,7 +124,7 @@ def refuse_together(**given: object) -> None:
         raise InvalidRequestError(f"{listed} cannot be used together")
 
 
-def refuse_file(directory: Path, hint: str) -> None:
+def check_directory_path(directory: Path, hint: str) -> None:
     """Raise `InvalidRequestError` with `hint` if `directory` or one of its parents is a file."""
     existing = next(existing for existing in (directory, *directory.parents) if existing.exists())
     if not existing.is_dir():

@@ -42,38 +42,38 @@ from pathlib import Path
 from types import NoneType
 from typing import Any, Literal, NamedTuple, NewType, get_args, get_origin
 
-from kvctl.text.durations import parse_duration, parse_share
+from kvctl.text.durations import parse_duration, parse_percentage
 from kvctl.text.node_names import split_list
 from kvctl_node.errors import InvalidRequestError
 
 Seconds = NewType("Seconds", float)
 Milliseconds = NewType("Milliseconds", int)
-Share = NewType("Share", float)
+Percentage = NewType("Percentage", float)
 Names = tuple[str, ...]
-Given = dict[str, list[str]]
+RawValues = dict[str, list[str]]
 """The unparsed command-line values of each parameter, by parameter name."""
-Known = Callable[[str | None], Iterable[str]]
+Completer = Callable[[str | None], Iterable[str]]
 """A function that returns completions for a cluster name (None for the default cluster)."""
 
 MAY_BE_EMPTY = frozenset(("value", "prefix", "words", "cluster"))
 """Parameters that accept an empty string: a value, a prefix that matches all keys, and another
 program's arguments. An empty cluster name gets a more specific error when the cluster is opened.
 """
-_STANDS_FOR = {
+_DEFAULT_METAVARS = {
     int: "N",
     float: "X",
     Path: "FILE",
     Seconds: "DURATION",
     Milliseconds: "DURATION",
-    Share: "P%",
+    Percentage: "P%",
 }
-_READERS: dict[Any, Callable[[str, str], Any]] = {
+_PARSERS: dict[Any, Callable[[str, str], Any]] = {
     bytes: lambda word, _: os.fsencode(word),
     Seconds: lambda word, label: parse_duration(word, option=label),
     Milliseconds: lambda word, label: max(
         1, round(parse_duration(word, option=label, bare=False) * 1000)
     ),
-    Share: lambda word, label: parse_share(word, option=label),
+    Percentage: lambda word, label: parse_percentage(word, option=label),
 }
 
 
@@ -84,8 +84,8 @@ class Between(NamedTuple):
     that fits. No real count reaches that value.
     """
 
-    least: float = -inf
-    most: float = inf
+    minimum: float = -inf
+    maximum: float = inf
 
 
 class Unlisted(NamedTuple):
@@ -102,7 +102,7 @@ class Parameter:
         kind, *metadata = get_args(hint)
         texts = [item for item in metadata if isinstance(item, str)]
         flags = [item for item in texts if item.startswith("-")]
-        *metavar, self.about = (item for item in texts if item not in flags)
+        *metavar, self.help = (item for item in texts if item not in flags)
         self.name = name
         self.default = default
         self.kind = get_args(kind)[0] if NoneType in get_args(kind) else kind
@@ -117,20 +117,22 @@ class Parameter:
         """All valid choices, including the unlisted ones that `choices` omits."""
         unlisted = next((item.choices for item in metadata if isinstance(item, Unlisted)), ())
         self.choices = tuple(choice for choice in self.choices if choice not in unlisted)
-        self.value = f"<{'|'.join(self.choices)}>" if self.choices else ""
+        self.metavar = f"<{'|'.join(self.choices)}>" if self.choices else ""
         """The placeholder for the value in help text."""
-        self.value = "".join(metavar) or self.value or _STANDS_FOR.get(self.kind, name.upper())
-        self.known: Known | None = next((item for item in metadata if callable(item)), None)
+        self.metavar = (
+            "".join(metavar) or self.metavar or _DEFAULT_METAVARS.get(self.kind, name.upper())
+        )
+        self.completer: Completer | None = next((item for item in metadata if callable(item)), None)
         self._limits = next((item for item in metadata if isinstance(item, Between)), Between())
 
     def __str__(self) -> str:
-        return max(self.flags, key=len, default=self.value.strip("[].,"))
+        return max(self.flags, key=len, default=self.metavar.strip("[].,"))
 
     @property
-    def takes_many(self) -> bool:
+    def is_variadic(self) -> bool:
         return get_origin(self.kind) in (list, tuple)
 
-    def read(self, words: Sequence[str]) -> Any:
+    def parse(self, words: Sequence[str]) -> Any:
         """Convert the raw strings to the parameter's type, or raise `InvalidRequestError`."""
         if self.kind is bool:
             return True
@@ -142,24 +144,26 @@ class Parameter:
             return tuple(split_list(words))
         if get_origin(self.kind) is dict:
             kind = get_args(self.kind)[1]
-            pairs = assignments(words, named=str(self), example=self.value)
-            return {name: self._read(text, kind, f"{self} for {name}") for name, text in pairs}
+            pairs = parse_assignments(words, label=str(self), example=self.metavar)
+            return {
+                name: self._parse_value(text, kind, f"{self} for {name}") for name, text in pairs
+            }
         if get_origin(self.kind) is list:
-            return [self._read(text, get_args(self.kind)[0], str(self)) for text in words]
-        return self._read(words[-1], self.kind, str(self))
+            return [self._parse_value(text, get_args(self.kind)[0], str(self)) for text in words]
+        return self._parse_value(words[-1], self.kind, str(self))
 
-    def _read(self, word: str, kind: Any, named: str) -> Any:
-        if kind in _READERS:
-            return _READERS[kind](word, named)
+    def _parse_value(self, word: str, kind: Any, label: str) -> Any:
+        if kind in _PARSERS:
+            return _PARSERS[kind](word, label)
         if kind in (int, float):
-            return self._number(word, kind, named)
+            return self._parse_number(word, kind, label)
         if self.choices and word not in self.accepted_choices:
             *others, last = self.choices
             expected = f"{', '.join(others)} or {last}" if others else last
-            raise InvalidRequestError(f"{named} must be {expected}, not {word!r}")
+            raise InvalidRequestError(f"{label} must be {expected}, not {word!r}")
         return kind(word) if isinstance(kind, type) else word
 
-    def _number(self, word: str, kind: Any, named: str) -> Any:
+    def _parse_number(self, word: str, kind: Any, label: str) -> Any:
         minimum, maximum = self._limits
         try:
             number = kind(word)
@@ -168,7 +172,7 @@ class Parameter:
         if minimum <= number <= maximum:
             return min(number, sys.maxsize) if kind is int and minimum > -inf else number
         expected = _describe_range(kind, self._limits)
-        raise InvalidRequestError(f"{named} must be {expected}, not {word[:80]!r}")
+        raise InvalidRequestError(f"{label} must be {expected}, not {word[:80]!r}")
 
 
 def _describe_range(kind: type, limits: Between) -> str:
@@ -184,13 +188,15 @@ def _describe_range(kind: type, limits: Between) -> str:
     return f"{noun} of at least {minimum:{spec}}"
 
 
-def assignments(words: Iterable[str], *, named: str, example: str) -> Iterable[tuple[str, str]]:
+def parse_assignments(
+    words: Iterable[str], *, label: str, example: str
+) -> Iterable[tuple[str, str]]:
     """Parse `n1=2,n2=1` into (name, value) pairs, or raise `InvalidRequestError`."""
     assigned: dict[str, str] = {}
     for part in split_list(words):
         name, _, value = part.partition("=")
         if not name or not value:
-            raise InvalidRequestError(f"{named} must have the form {example}, not {part!r}")
+            raise InvalidRequestError(f"{label} must have the form {example}, not {part!r}")
         if assigned.setdefault(name, value) != value:
-            raise InvalidRequestError(f"{named} has two different values for {name}")
+            raise InvalidRequestError(f"{label} has two different values for {name}")
     return assigned.items()

@@ -10,16 +10,16 @@ from __future__ import annotations
 from typing import NamedTuple
 
 
-class Entry(NamedTuple):
+class CommandEntry(NamedTuple):
     """The registry entry of a top-level command or command group."""
 
     module: str
     summary: str
     is_group: bool
     """Whether the module's commands are subcommands of this entry."""
-    usual: str
+    default_command: str
     """The subcommand to run if none is named, or "" if a subcommand is required."""
-    only_reads: bool
+    is_read_only: bool
 
 
 _TABLE = """
@@ -95,15 +95,15 @@ by the group's default subcommand.
 """
 
 
-def _read(table: str) -> dict[str, dict[str, Entry]]:
-    sections: dict[str, dict[str, Entry]] = {}
+def _parse_table(table: str) -> dict[str, dict[str, CommandEntry]]:
+    sections: dict[str, dict[str, CommandEntry]] = {}
     for line in table.strip().splitlines():
         if not line.startswith(" "):
             section = sections[line] = {}
             continue
         name, location, summary = line.split(maxsplit=2)
         module, group, default_command = location.partition("/")
-        entry = Entry(
+        entry = CommandEntry(
             f"kvctl.cli.commands.{module}",
             summary,
             bool(group),
@@ -114,7 +114,7 @@ def _read(table: str) -> dict[str, dict[str, Entry]]:
     return sections
 
 
-SECTIONS = _read(_TABLE)
+SECTIONS = _parse_table(_TABLE)
 """The command entries, grouped by their heading in `kvctl --help`."""
 COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 ALIASES: dict[str, tuple[str, ...]] = {

@@ -15,15 +15,15 @@ from functools import cache
 from kvctl.cli.registry import COMMANDS
 from kvctl.manual.pages import page_text
 from kvctl.text.command_hints import kvctl_command
-from kvctl.text.escaping import command as shell_join
-from kvctl_node.config.suggestions import did_you_mean, nearest
+from kvctl.text.escaping import shell_join
+from kvctl_node.config.suggestions import closest_matches, did_you_mean
 
 _ROW = re.compile(r"^\| (`[^|]+`) \| ([^|]+) \|", re.MULTILINE)
 _CODE = re.compile(r"`([^`]+)`")
 _OPTION = re.compile(r"(?<![\w-])--?[A-Za-z][\w-]*")
-_SLIP = 0.8
+_TYPO_CUTOFF = 0.8
 """Minimum similarity for a typo: one wrong letter, or two in a long word."""
-_SIMILAR = 0.7
+_SIMILARITY_CUTOFF = 0.7
 """Minimum similarity for any suggestion. Unrelated words reach 0.67 (`drain` and `ring`)."""
 
 
@@ -34,19 +34,19 @@ def equivalents() -> list[tuple[str, str]]:
 
 
 @cache
-def _meant() -> dict[str, str]:
+def _equivalents_by_input() -> dict[str, str]:
     return dict(equivalents())
 
 
-def habit(*words: str) -> str:
+def equivalent_hint(*words: str) -> str:
     """Return the manual's hint for these words, or "" if it has none."""
-    equivalent = _meant().get(" ".join(words), "")
+    equivalent = _equivalents_by_input().get(" ".join(words), "")
     hint = f"did you mean {equivalent}?" if _CODE.fullmatch(equivalent) else equivalent
     # On a terminal, commands keep their backticks and options do not.
     return _CODE.sub(lambda span: span[1] if span[1].startswith("-") else span[0], hint)
 
 
-def hint_for_command(wrong: str, *following: str) -> str:
+def hint_for_command(unknown: str, *following: str) -> str:
     """Return the hint for an unknown command, given the arguments that follow it.
 
     Candidates are tried in order: equivalents from other tools, anagrams, similar read-only
@@ -56,56 +56,64 @@ def hint_for_command(wrong: str, *following: str) -> str:
     """
     swapped = following[0] if following and following[0] in COMMANDS else ""
     read_only = [
-        name for name, entry in COMMANDS.items() if entry.only_reads and name[0] == wrong[:1]
+        name for name, entry in COMMANDS.items() if entry.is_read_only and name[0] == unknown[:1]
     ]
     return (
-        habit(wrong, *following[:1])
-        or habit(wrong)
-        or did_you_mean(wrong, [name for name in COMMANDS if sorted(name) == sorted(wrong)])
-        or did_you_mean(wrong, read_only, cutoff=_SIMILAR)
-        or did_you_mean(wrong, COMMANDS, cutoff=_SLIP)
-        or (swapped and f"did you mean `{shell_join(swapped, wrong)}`?")
+        equivalent_hint(unknown, *following[:1])
+        or equivalent_hint(unknown)
+        or did_you_mean(unknown, [name for name in COMMANDS if sorted(name) == sorted(unknown)])
+        or did_you_mean(unknown, read_only, cutoff=_SIMILARITY_CUTOFF)
+        or did_you_mean(unknown, COMMANDS, cutoff=_TYPO_CUTOFF)
+        or (swapped and f"did you mean `{shell_join(swapped, unknown)}`?")
         or "run `kvctl --help` to list the commands"
     )
 
 
-def hint_for_subcommand(group: str, wrong: str, known: Iterable[str]) -> str:
+def hint_for_subcommand(group: str, unknown: str, known: Iterable[str]) -> str:
     """Return the hint for a command that is not among the `known` commands of a group."""
-    return habit(group, wrong) or did_you_mean(wrong, known, cutoff=_SIMILAR) or help_of(group)
+    return (
+        equivalent_hint(group, unknown)
+        or did_you_mean(unknown, known, cutoff=_SIMILARITY_CUTOFF)
+        or usage_hint(group)
+    )
 
 
-def hint_for_option(command: str, wrong: str, known: Iterable[str], words: Sequence[str]) -> str:
+def hint_for_option(command: str, unknown: str, known: Iterable[str], words: Sequence[str]) -> str:
     """Return the hint for an option that is not among the `known` options of a command.
 
     `words` is the command line after the command's name.
     """
     known = list(known)
-    general = habit(wrong)
+    general = equivalent_hint(unknown)
     if command and not set(_OPTION.findall(general)).intersection(known):
         general = ""  # The hint suggests options that this command also lacks.
-    hint = habit(command, wrong) or general
-    name = wrong.lstrip("-")
+    hint = equivalent_hint(command, unknown) or general
+    name = unknown.lstrip("-")
     if hint or f"-{name}" in known:
         return hint or f"did you mean -{name}?"
     # Compare without the dashes, which would make all options look similar.
-    similar = nearest(name, (flag[2:] for flag in known if flag.startswith("--")), _SIMILAR)
+    similar = closest_matches(
+        name, (flag[2:] for flag in known if flag.startswith("--")), _SIMILARITY_CUTOFF
+    )
     if similar:
         return f"did you mean {' or '.join(f'--{flag}' for flag in similar)}?"
-    return (_may_be_value(wrong, words) and habit(command, "-...")) or help_of(command)
+    return (_may_be_value(unknown, words) and equivalent_hint(command, "-...")) or usage_hint(
+        command
+    )
 
 
-def _may_be_value(wrong: str, words: Sequence[str]) -> bool:
+def _may_be_value(unknown: str, words: Sequence[str]) -> bool:
     """Return True if the word does not look like an option (-5), or only a key accompanies it."""
-    return not _OPTION.fullmatch(wrong) or sum(not word.startswith("-") for word in words) == 1
+    return not _OPTION.fullmatch(unknown) or sum(not word.startswith("-") for word in words) == 1
 
 
-def hint_for_more_words(command: str, word: str, nodes: Iterable[str]) -> str:
+def hint_for_extra_argument(command: str, word: str, nodes: Iterable[str]) -> str:
     """Return the hint for an unexpected argument. `nodes` has the cluster's node names."""
-    node_hint = habit(command, "NODE").replace("NODE", word) if word in nodes else ""
-    return node_hint or habit(command, "...") or help_of(command)
+    node_hint = equivalent_hint(command, "NODE").replace("NODE", word) if word in nodes else ""
+    return node_hint or equivalent_hint(command, "...") or usage_hint(command)
 
 
-def help_of(command: str) -> str:
+def usage_hint(command: str) -> str:
     return f"run `{f'kvctl {command}'.strip()} --help` for usage"
 
 

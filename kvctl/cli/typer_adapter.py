@@ -16,8 +16,8 @@ import typer
 from typer.core import TyperCommand
 from typer.main import get_command
 
-from kvctl.cli.parameters import Given, Parameter, Seconds
-from kvctl.cli.suggestions import help_of, hint_for_option
+from kvctl.cli.parameters import Parameter, RawValues, Seconds
+from kvctl.cli.suggestions import hint_for_option, usage_hint
 from kvctl.text.durations import format_duration
 from kvctl_node.errors import InvalidRequestError
 
@@ -25,7 +25,7 @@ HELP_WIDTH = 80
 Rows = Sequence[tuple[str, str]]
 
 
-class ListedCommand(TyperCommand):
+class SectionedCommand(TyperCommand):
     """A Typer command whose help has extra sections, such as a list of subcommands."""
 
     arguments: Rows = ()
@@ -35,24 +35,24 @@ class ListedCommand(TyperCommand):
     """Sections after the lists, by title. Their lines are printed without wrapping."""
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
-        _write(formatter, "Arguments", self.arguments)
+        _write_section(formatter, "Arguments", self.arguments)
         records = (parameter.get_help_record(ctx) for parameter in self.get_params(ctx))
-        _write(formatter, self.options_title, [record for record in records if record])
+        _write_section(formatter, self.options_title, [record for record in records if record])
         for title, rows in self.lists.items():
-            _write(formatter, title, rows)
+            _write_section(formatter, title, rows)
         for title, text in self.texts.items():
             if text:
                 with formatter.section(title):
                     formatter.write(f"{indent(dedent(text), '  ')}\n")
 
 
-def _write(formatter: Any, title: str, rows: Rows) -> None:
+def _write_section(formatter: Any, title: str, rows: Rows) -> None:
     if rows:
         with formatter.section(title):
             formatter.write_dl(rows)
 
 
-def typer_command(parameters: Iterable[Parameter], **settings: Any) -> ListedCommand:
+def typer_command(parameters: Iterable[Parameter], **settings: Any) -> SectionedCommand:
     """Build a Typer command with these parameters. `settings` is passed to `Typer.command`."""
 
     def never_called() -> None:
@@ -64,7 +64,7 @@ def typer_command(parameters: Iterable[Parameter], **settings: Any) -> ListedCom
             param.name,
             SignatureParameter.KEYWORD_ONLY,
             default=_default(param),
-            annotation=_for_typer(param),
+            annotation=_typer_annotation(param),
         )
         for param in parameters
     ]
@@ -73,42 +73,49 @@ def typer_command(parameters: Iterable[Parameter], **settings: Any) -> ListedCom
         signature_param.name: signature_param.annotation for signature_param in signature_params
     }
     app = typer.Typer(add_completion=False, rich_markup_mode=None)
-    app.command(cls=ListedCommand, add_help_option=False, **settings)(never_called)
+    app.command(cls=SectionedCommand, add_help_option=False, **settings)(never_called)
     built = get_command(app)
-    assert isinstance(built, ListedCommand)
-    built.arguments = [(str(param), param.about) for param in parameters if not param.flags]
+    assert isinstance(built, SectionedCommand)
+    built.arguments = [(str(param), param.help) for param in parameters if not param.flags]
     return built
 
 
-def _default(one: Parameter) -> Any:
-    if one.kind is bool:
+def _default(param: Parameter) -> Any:
+    if param.kind is bool:
         return False
-    return SignatureParameter.empty if one.default is SignatureParameter.empty else None
+    return SignatureParameter.empty if param.default is SignatureParameter.empty else None
 
 
-def _for_typer(one: Parameter) -> Any:
-    if not one.flags:
+def _typer_annotation(param: Parameter) -> Any:
+    if not param.flags:
         # Hide the argument, because Typer's help would show the placeholder string type.
-        argument = typer.Argument(metavar=str(one), hidden=True)
-        return Annotated[list[str] if one.takes_many else str, argument]
-    description, default = one.about, one.default
-    if default and default is not SignatureParameter.empty and one.kind is not bool:
-        description += f" Default: {format_duration(default) if one.kind is Seconds else default}."
-    if one.kind is bool:
-        return Annotated[bool, typer.Option(*one.flags, help=description)]
+        argument = typer.Argument(metavar=str(param), hidden=True)
+        return Annotated[list[str] if param.is_variadic else str, argument]
+    description, default = param.help, param.default
+    if default and default is not SignatureParameter.empty and param.kind is not bool:
+        description += (
+            f" Default: {format_duration(default) if param.kind is Seconds else default}."
+        )
+    if param.kind is bool:
+        return Annotated[bool, typer.Option(*param.flags, help=description)]
     return Annotated[
-        list[str] | None, typer.Option(*one.flags, metavar=one.value, help=description)
+        list[str] | None, typer.Option(*param.flags, metavar=param.metavar, help=description)
     ]
 
 
-def written_help(path: str, command: ListedCommand) -> str:
+def render_help(path: str, command: SectionedCommand) -> str:
     """Return the `--help` text for a command. `path` is its full name, such as `node add`."""
     context = typer.Context(command, info_name=f"kvctl {path}".strip(), terminal_width=HELP_WIDTH)
     return f"{command.get_help(context)}\n"
 
 
 def read_options(
-    command: str, words: list[str], options: Sequence[Parameter], given: Given, *, to_the_end: bool
+    command: str,
+    words: list[str],
+    options: Sequence[Parameter],
+    given: RawValues,
+    *,
+    interspersed: bool,
 ) -> list[str]:
     """Parse options with Typer. This is the slow path of `context.extract_options`."""
     # Typer is slow to set up each option, so declare only those that might be on the line.
@@ -116,7 +123,7 @@ def read_options(
     parser = typer_command(
         option for option in options if any(flag.lstrip("-") in line for flag in option.flags)
     )
-    context = typer.Context(parser, allow_interspersed_args=to_the_end)
+    context = typer.Context(parser, allow_interspersed_args=interspersed)
     try:
         found, positional, _ = parser.make_parser(context).parse_args(list(words))
     except typer.TyperException as error:
@@ -137,4 +144,4 @@ def _usage_error(
         return InvalidRequestError(f"unknown option {name}", hint=hint)
     if by_flag[name].kind is bool:
         return InvalidRequestError(f"{name} does not take a value")
-    return InvalidRequestError(f"{name} requires a value", hint=help_of(command))
+    return InvalidRequestError(f"{name} requires a value", hint=usage_hint(command))

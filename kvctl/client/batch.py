@@ -13,30 +13,30 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from numbers import Real
 from typing import TYPE_CHECKING, TypeVar
 
-from kvctl.client.request import Pending, PendingGet, PendingPage, PendingPut, Place
-from kvctl.client.request_builder import RequestBuilder, wrong_type
+from kvctl.client.request import Pending, PendingGet, PendingPage, PendingPut, ScanCursor
+from kvctl.client.request_builder import RequestBuilder, wrong_type_error
 from kvctl.client.request_loop import RequestLoop
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl_node.causality.restore import KeptObject
+    from kvctl_node.causality.restore import BackupObject
 
 IN_FLIGHT_MAX = 65_536
 IN_FLIGHT_BYTES_MAX = 64 * 1024 * 1024
 """Limit on the keys and values outstanding in one batch. Large values reduce the batch's depth."""
-IN_FLIGHT_USUAL = 256
+IN_FLIGHT_DEFAULT = 256
 IN_FLIGHT_PER_NODE = 20
 
-Submitted = TypeVar("Submitted", bound=Pending)
+PendingT = TypeVar("PendingT", bound=Pending)
 
 
-def usual_in_flight(nodes: int) -> int:
+def default_in_flight(nodes: int) -> int:
     """Return the default depth of a batch: 256, or 20 per node if that is more.
 
     A node processes requests that arrive together as a group, so the cost of a request depends on
     the number in flight per node, not on the total.
     """
-    return max(IN_FLIGHT_USUAL, IN_FLIGHT_PER_NODE * nodes)
+    return max(IN_FLIGHT_DEFAULT, IN_FLIGHT_PER_NODE * nodes)
 
 
 class Batch:
@@ -76,7 +76,7 @@ class Batch:
         on_done: Callable[[Pending], None] | None = None,
     ) -> None:
         if not isinstance(in_flight, int | Real):
-            raise wrong_type(in_flight, "in_flight must be a number")
+            raise wrong_type_error(in_flight, "in_flight must be a number")
         if not 1 <= in_flight <= IN_FLIGHT_MAX:
             raise InvalidRequestError(
                 f"in_flight must be between 1 and {IN_FLIGHT_MAX}, not {in_flight}"
@@ -90,9 +90,9 @@ class Batch:
         self._loop = loop
         self._builder = builder
         self._on_done = on_done
-        self._last_of_key: dict[bytes, Pending] | None = {} if ordered else None
+        self._last_by_key: dict[bytes, Pending] | None = {} if ordered else None
         self._completed: deque[Pending] | None = deque() if collect else None
-        self._settle_bound = self._settle
+        self._on_complete_bound = self._on_complete
 
     def put(
         self,
@@ -130,7 +130,7 @@ class Batch:
             `InvalidRequestError`: An argument is invalid or the client is closed. All other
                 failures are stored in the returned request.
         """
-        options = self._builder.put_terms(w, mode, context, blind, timeout_s=timeout_s)
+        options = self._builder.put_options(w, mode, context, blind, timeout_s=timeout_s)
         return self._submit(self._builder.put(key, value, options), on_done, joins)
 
     def put_all(
@@ -159,7 +159,7 @@ class Batch:
             `InvalidRequestError`: An option or a pair is invalid, or the client is closed. Any
                 earlier pairs have already been submitted.
         """
-        put, options = self._builder.put, self._builder.put_terms(w, mode, blind=blind)
+        put, options = self._builder.put, self._builder.put_options(w, mode, blind=blind)
         for key, value in pairs:
             self._submit(put(key, value, options), on_done)
 
@@ -194,13 +194,13 @@ class Batch:
             `InvalidRequestError`: An argument is invalid or the client is closed. All other
                 failures are stored in the returned request.
         """
-        options = self._builder.put_terms(w, mode, context, blind, timeout_s=timeout_s)
+        options = self._builder.put_options(w, mode, context, blind, timeout_s=timeout_s)
         return self._submit(self._builder.delete(key, options), on_done, joins)
 
     def restore(
         self,
         key: str,
-        kept: KeptObject,
+        kept: BackupObject,
         *,
         context: str,
         on_done: Callable[[Pending], None] | None = None,
@@ -254,12 +254,12 @@ class Batch:
             `InvalidRequestError`: An argument is invalid or the client is closed. All other
                 failures, including an unknown `via` node, are stored in the returned request.
         """
-        options = self._builder.get_terms(r, mode, repair, via, timeout_s, lists=lists)
+        options = self._builder.get_options(r, mode, repair, via, timeout_s, lists=lists)
         return self._submit(self._builder.get(key, options), on_done)
 
     def scan(
         self,
-        place: Place,
+        place: ScanCursor,
         prefix: bytes = b"",
         *,
         limit: int,
@@ -306,7 +306,7 @@ class Batch:
             `InvalidRequestError`: An option or a key is invalid, or the client is closed. Any
                 earlier keys have already been submitted.
         """
-        get, options = self._builder.get, self._builder.get_terms(r, mode, repair)
+        get, options = self._builder.get, self._builder.get_options(r, mode, repair)
         for key in keys:
             self._submit(get(key, options), on_done)
 
@@ -332,7 +332,7 @@ class Batch:
         """
         key = self._builder.key_bytes(key)
         if context is not None:
-            self._builder.token(key, context)
+            self._builder.context_token(key, context)
         if value is not None:
             self._builder.value_bytes(value)
 
@@ -401,40 +401,40 @@ class Batch:
         if error is None:
             self.wait()
         else:
-            self._loop.abandon(self._settle_bound)
+            self._loop.abandon(self._on_complete_bound)
             self.outstanding = self._outstanding_bytes = 0
-            if self._last_of_key is not None:
-                self._last_of_key.clear()
+            if self._last_by_key is not None:
+                self._last_by_key.clear()
 
     def _submit(
         self,
-        pending: Submitted,
+        pending: PendingT,
         on_done: Callable[[Pending], None] | None,
         joins: bool = False,
-    ) -> Submitted:
+    ) -> PendingT:
         """Queue a request for the next turn, first waiting for a free slot. HOT PATH."""
         size = pending.content_bytes
         if (
             not 0 < self.outstanding < self._in_flight
             or self._outstanding_bytes + size > IN_FLIGHT_BYTES_MAX
         ):
-            self._make_room(size)
+            self._apply_backpressure(size)
             pending.restart_clock()
         pending.joins = joins
         self.outstanding += 1
         self._outstanding_bytes += size
-        pending.on_settled = self._settle_bound
+        pending.on_settled = self._on_complete_bound
         pending.on_done = on_done if on_done is not None else self._on_done
-        if self._last_of_key is not None:
-            previous = self._last_of_key.get(pending.key)
-            self._last_of_key[pending.key] = pending
+        if self._last_by_key is not None:
+            previous = self._last_by_key.get(pending.key)
+            self._last_by_key[pending.key] = pending
             if previous is not None:
                 previous.next = pending
                 return pending
         self._loop.submit(pending)
         return pending
 
-    def _make_room(self, size: int) -> None:
+    def _apply_backpressure(self, size: int) -> None:
         """Run the loop, blocking the caller, until a slot and `size` bytes are free.
 
         A request that exceeds the byte limit is sent alone. If nothing is outstanding, the loop may
@@ -447,7 +447,7 @@ class Batch:
         ):
             self._loop.turn()
 
-    def _settle(self, pending: Pending) -> None:
+    def _on_complete(self, pending: Pending) -> None:
         """Free a completed request's slot, and release the next request for the same key."""
         self.outstanding -= 1
         self._outstanding_bytes -= pending.content_bytes
@@ -455,15 +455,15 @@ class Batch:
             self.failed += 1
         if self._completed is not None:
             self._completed.append(pending)
-        if self._last_of_key is None:
+        if self._last_by_key is None:
             return
         successor = pending.next
         if successor is not None:
             pending.next = None
             successor.restart_clock()
             if pending.error is not None and successor.joins:
-                self._loop.refuse(successor, pending.error)
+                self._loop.fail_unsent(successor, pending.error)
             else:
                 self._loop.submit(successor)
         else:
-            del self._last_of_key[pending.key]
+            del self._last_by_key[pending.key]

@@ -18,15 +18,15 @@ from itertools import islice
 from pathlib import Path
 from typing import ParamSpec, SupportsIndex, TypeVar
 
-from kvctl.client.batch import Batch, usual_in_flight
-from kvctl.client.fork_safety import tell_of_fork
-from kvctl.client.request import Page, Pending, Place
-from kvctl.client.request_builder import RequestBuilder, as_bytes, wrong_type
+from kvctl.client.batch import Batch, default_in_flight
+from kvctl.client.fork_safety import register_for_fork
+from kvctl.client.request import Page, Pending, ScanCursor
+from kvctl.client.request_builder import RequestBuilder, as_bytes, wrong_type_error
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.results import GetResult, PutResult
 from kvctl.client.scans import Scan, ScanGaps
 from kvctl.client.sockets import NodeSockets
-from kvctl.client.topology import ClusterMap, map_from_description
+from kvctl.client.topology import ClusterMap, decode_topology
 from kvctl.paths import open_cluster
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError
@@ -38,15 +38,15 @@ from kvctl_node.protocol.client_messages import (
     StatusDone,
 )
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.runtime.fd_limits import allow_open_files, client_files
+from kvctl_node.runtime.fd_limits import client_fd_budget, ensure_fd_limit
 
 DEFAULT_TIMEOUT_S = 5.0
 SCAN_PAGE_KEYS = 500
-_REQUESTS_WITHOUT_MAP = 3
+_REQUESTS_BEFORE_TOPOLOGY = 3
 """A client that sends this many requests is long-lived enough to benefit from the topology."""
 
 Options = ParamSpec("Options")
-Asked = TypeVar("Asked", bound=Pending)
+PendingT = TypeVar("PendingT", bound=Pending)
 
 
 def connect(
@@ -131,14 +131,16 @@ class Client:
             `InvalidRequestError`: `timeout_s`, `dc` or `level` is invalid.
             `OpenFilesError`: The limit on open files is too low to connect to every node.
         """
-        allow_open_files(client_files(len(config.nodes)), f"a client for {len(config.nodes)} nodes")
+        ensure_fd_limit(
+            client_fd_budget(len(config.nodes)), f"a client for {len(config.nodes)} nodes"
+        )
         self.cluster = config.name
         """The cluster's name."""
         self._config = config
         self._loop = RequestLoop(config, NodeSockets(keys_dir), dc=dc)
         self._builder = RequestBuilder(config, self._loop, timeout_s, level)
-        self._requests = 0
-        tell_of_fork(self)
+        self._request_count = 0
+        register_for_fork(self)
 
     def get(
         self,
@@ -178,8 +180,8 @@ class Client:
             `InvalidRequestError`: An argument is invalid, both `r` and `level` were given, or
                 the key is too long (`TooLargeError`).
         """
-        options = self._builder.get_terms(r, mode, repair, via, timeout_s, explain, level)
-        return self._ask(self._builder.get, key, options).result()
+        options = self._builder.get_options(r, mode, repair, via, timeout_s, explain, level)
+        return self._send(self._builder.get, key, options).result()
 
     def put(
         self,
@@ -228,8 +230,8 @@ class Client:
             `WrongContextError`: The context is corrupt or belongs to another key or cluster.
             `InvalidRequestError`: Another argument is invalid, or two options conflict.
         """
-        options = self._builder.put_terms(w, mode, context, blind, via, timeout_s, level)
-        return self._ask(self._builder.put, key, value, options).result()
+        options = self._builder.put_options(w, mode, context, blind, via, timeout_s, level)
+        return self._send(self._builder.put, key, value, options).result()
 
     def delete(
         self,
@@ -272,8 +274,8 @@ class Client:
             `WrongContextError`: The context is corrupt or belongs to another key or cluster.
             `InvalidRequestError`: Another argument is invalid, or two options conflict.
         """
-        options = self._builder.put_terms(w, mode, context, blind, via, timeout_s, level)
-        return self._ask(self._builder.delete, key, options).result()
+        options = self._builder.put_options(w, mode, context, blind, via, timeout_s, level)
+        return self._send(self._builder.delete, key, options).result()
 
     def scan(
         self,
@@ -313,7 +315,7 @@ class Client:
             `InvalidRequestError`: An argument is invalid.
         """
         if not isinstance(limit, SupportsIndex | None):
-            raise wrong_type(limit, "limit must be an integer")
+            raise wrong_type_error(limit, "limit must be an integer")
         if limit is not None and limit < 0:
             raise InvalidRequestError(f"limit must be a non-negative integer, not {limit}")
         self.check_replicas(r=r)  # Fail now rather than on the first iteration.
@@ -325,8 +327,8 @@ class Client:
             conflicts_only=conflicts_only,
         )
 
-        def read_page(place: Place, *, r: int | None, via: str | None, partial: bool) -> Page:
-            return self._ask(build, place, r=r, via=via, partial=partial).result()
+        def read_page(place: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
+            return self._send(build, place, r=r, via=via, partial=partial).result()
 
         scan = Scan(read_page, self._config, r=r, via=via, gaps=gaps)
         results = (
@@ -361,8 +363,8 @@ class Client:
         Raises:
             `InvalidRequestError`: `in_flight` is not a number or is out of range.
         """
-        self._loop.upkeep.begin()
-        self._loop.upkeep.await_map()
+        self._loop.refresher.start()
+        self._loop.refresher.wait_for_topology()
         return Batch(
             self._loop,
             self._builder,
@@ -382,13 +384,13 @@ class Client:
         Raises:
             `InvalidRequestError`: `r` or `w` is not between 1 and the replication factor.
         """
-        self._builder.replicas("r", r)
-        self._builder.replicas("w", w)
+        self._builder.encode_quorum("r", r)
+        self._builder.encode_quorum("w", w)
 
     @property
     def usual_in_flight(self) -> int:
         """The default depth of a batch: 256, or 20 per known node if that is more."""
-        return usual_in_flight(len(self._loop.router.connections))
+        return default_in_flight(len(self._loop.router.connections))
 
     def status(self, node: str, *, timeout_s: float | None = None) -> NodeSnapshot:
         """Fetch a node's status.
@@ -405,8 +407,8 @@ class Client:
             `ClusterUnreachableError`: The request could not be sent to the node.
             `InvalidRequestError`: The node is unknown or the timeout is invalid.
         """
-        build = self._builder.question
-        reply = self._ask(build, Pending, ClientStatus(0), node, timeout_s).answered()
+        build = self._builder.generic_request
+        reply = self._send(build, Pending, ClientStatus(0), node, timeout_s).wait_for_reply()
         assert isinstance(reply, StatusDone)
         return reply.snapshot
 
@@ -424,9 +426,11 @@ class Client:
             `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
             `InvalidRequestError`: `via` is not a known node.
         """
-        reply = self._ask(self._builder.question, Pending, ClientDescribe(0), via).answered()
+        reply = self._send(
+            self._builder.generic_request, Pending, ClientDescribe(0), via
+        ).wait_for_reply()
         assert isinstance(reply, Description)
-        return map_from_description(reply)
+        return decode_topology(reply)
 
     def set_quorum(
         self, *, r: int, w: int, mode: str, nodes: Sequence[str] = ()
@@ -452,9 +456,9 @@ class Client:
             QuorumConfig(n=self._config.quorum.n, r=r, w=w, mode=mode).validate()
         except ConfigError as error:
             raise InvalidRequestError(error.message, hint=error.hint) from error
-        request, build = ClientSetQuorum(0, r, w, mode), self._builder.question
+        request, build = ClientSetQuorum(0, r, w, mode), self._builder.generic_request
         names = nodes or list(self._loop.router.connections)
-        requests = {name: self._ask(build, Pending, request, name) for name in names}
+        requests = {name: self._send(build, Pending, request, name) for name in names}
         for pending in requests.values():
             pending.wait()
         return tuple(name for name, pending in requests.items() if pending.error is None)
@@ -481,7 +485,7 @@ class Client:
             number: The request ID. IDs never decrease, so a number that is not higher than the
                 last ID has no effect.
         """
-        self._loop.number_next(number)
+        self._loop.set_next_id(number)
 
     @property
     def closed(self) -> bool:
@@ -494,8 +498,8 @@ class Client:
         A forked child process calls this automatically, so you do not need to. Requests that were
         in flight fail in the child, because the parent receives their responses.
         """
-        self._loop.begin_anew()
-        self._builder.begin_anew()
+        self._loop.reset_after_fork()
+        self._builder.renew_client_id()
 
     def close(self) -> None:
         """Close all connections, and fail any requests that are still in flight.
@@ -511,28 +515,28 @@ class Client:
     def __exit__(self, *exception: object) -> None:
         self.close()
 
-    def _ask(
+    def _send(
         self,
-        build: Callable[Options, Asked],
+        build: Callable[Options, PendingT],
         *arguments: Options.args,
         **options: Options.kwargs,
-    ) -> Asked:
+    ) -> PendingT:
         """Build and submit a request that the caller is about to wait for. HOT PATH."""
-        self._loop.catch_up(waits=True)
+        self._loop.catch_up(will_wait=True)
         pending = build(*arguments, **options)
         connections = self._loop.router.connections
         if pending.via is not None and str(pending.via) not in connections:
             if not isinstance(pending.via, str):
-                raise wrong_type(pending.via, "via must be a node name")
-            self._loop.renew_map()  # The node may have joined since the last refresh.
+                raise wrong_type_error(pending.via, "via must be a node name")
+            self._loop.refresh_topology()  # The node may have joined since the last refresh.
             pending.restart_clock()
             if pending.via not in connections:
                 raise InvalidRequestError(
                     f"unknown node {pending.via!r}",
                     hint=f"use one of these nodes: {', '.join(sorted(connections))}",
                 )
-        self._requests += 1
-        if self._requests == _REQUESTS_WITHOUT_MAP:
-            self._loop.upkeep.begin()
+        self._request_count += 1
+        if self._request_count == _REQUESTS_BEFORE_TOPOLOGY:
+            self._loop.refresher.start()
         self._loop.submit(pending)
         return pending

@@ -34,7 +34,7 @@ class ClientClock:
         """Return the number of seconds since the Unix epoch."""
         return monotonic() + self.ahead_s
 
-    def learn(self, wall_ms: int) -> float:
+    def synchronize(self, wall_ms: int) -> float:
         """Adopt the time that a node has just reported, and return the correction in seconds.
 
         Returns 0.0 if the clock is within tolerance, which means that the rejected request had

@@ -28,7 +28,7 @@ from kvctl.client.sockets import NodeSockets, Socket
 from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX, PutsDone, ReplyMessage
 from kvctl_node.protocol.codec import decode_replies, encode_frame
-from kvctl_node.runtime.transport.poller import TO_READ_OR_SEND, SocketPoll
+from kvctl_node.runtime.transport.poller import POLL_IN_OUT, SocketPoll
 
 # These are plain integers because comparing with an enum member costs as much as a frame.
 _NOBLOCK, _EVENTS = int(zmq.NOBLOCK), int(zmq.EVENTS)
@@ -40,7 +40,7 @@ _HANDSHAKE_FAILED = (
 )
 _CLOSED_EVENTS = zmq.EVENT_CLOSED | zmq.EVENT_DISCONNECTED | _HANDSHAKE_FAILED
 _EVENT = struct.Struct("=HI")
-GATHER_FROM = 16
+COALESCE_MIN_IN_FLIGHT = 16
 """While a node has fewer requests in flight than this, new requests are sent immediately."""
 _MESSAGE_OVERHEAD_BYTES = 128
 """Upper bound on the size of a request, excluding its key, value and context."""
@@ -55,30 +55,30 @@ class ConnectionState(IntEnum):
     BROKEN = 3
 
 
-class Wiring:
+class ConnectionGroup:
     """State shared by all connections of one client, including their poller."""
 
     def __init__(
-        self, sockets: NodeSockets, frame_bytes_max: int, on_health: Callable[[], None]
+        self, sockets: NodeSockets, frame_bytes_max: int, on_health_change: Callable[[], None]
     ) -> None:
         """`on_health_change` is called whenever the health of a connection may have changed."""
         self.sockets = sockets
         self.frame_bytes_max = frame_bytes_max
-        self.on_health = on_health
+        self.on_health_change = on_health_change
         self.poll = SocketPoll(forks=True)
         self.by_descriptor: dict[int, Connection] = {}
         """Connections by the descriptor of their socket or monitor."""
 
-    def begin_anew(self) -> None:
+    def reset_after_fork(self) -> None:
         """Replace the sockets and poller, which belong to the parent, in a forked child."""
-        self.sockets.begin_anew()
+        self.sockets.reset_after_fork()
         self.poll, self.by_descriptor = SocketPoll(forks=True), {}
 
 
 class Connection:
     """The connection to one node, with at most one open socket. Times are monotonic seconds."""
 
-    def __init__(self, name: str, endpoint: str, wiring: Wiring) -> None:
+    def __init__(self, name: str, endpoint: str, group: ConnectionGroup) -> None:
         self.name = name
         self.endpoint = endpoint
         self.state = ConnectionState.IDLE
@@ -91,21 +91,21 @@ class Connection:
         """Human-readable reason why the connection is broken."""
         self.unsent: list[Pending] = []
         """Requests that the socket has not accepted yet."""
-        self.under_way = 0
+        self.in_flight = 0
         """Approximate number of sent requests that await a response. Some never get one, so
         `Router.recount_in_flight` corrects the count periodically.
         """
-        self.crowded = False
+        self.congested = False
         """Whether this node has far more outstanding requests than others
         (`Router.update_congestion`).
         """
         self.descriptor = -1
         """The socket's file descriptor, valid while the socket is open."""
-        self.waits_to_send = False
+        self.is_send_blocked = False
         """Whether sending must wait for the handshake or for space in the socket's queue."""
         self.socket: Socket | None = None
         self.monitor: Socket | None = None
-        self._wiring = wiring
+        self._group = group
 
     @property
     def healthy(self) -> bool:
@@ -115,12 +115,12 @@ class Connection:
     @property
     def outstanding(self) -> int:
         """Approximate number of queued and in-flight requests for this node."""
-        return self.under_way + len(self.unsent)
+        return self.in_flight + len(self.unsent)
 
     def open(self, now: float) -> bool:
         """Start connecting. Return False if the node's public key is unavailable."""
         assert self.socket is None
-        group = self._wiring
+        group = self._group
         try:
             socket = group.sockets.open(self.name)
         except ConfigError:
@@ -128,9 +128,9 @@ class Connection:
             return False
         self.monitor = group.sockets.monitor(socket, _CLOSED_EVENTS)
         socket.connect(self.endpoint)
-        self.socket, self.waits_to_send = socket, True
-        self._change(ConnectionState.CONNECTING, now)
-        self.descriptor = group.poll.add_socket(socket, TO_READ_OR_SEND)
+        self.socket, self.is_send_blocked = socket, True
+        self._set_state(ConnectionState.CONNECTING, now)
+        self.descriptor = group.poll.add_socket(socket, POLL_IN_OUT)
         group.by_descriptor[self.descriptor] = self
         group.by_descriptor[group.poll.add_socket(self.monitor)] = self
         return True
@@ -138,7 +138,7 @@ class Connection:
     def close(self, now: float, failure: str = "") -> None:
         """Close the socket. The outcome of requests that await a response remains unknown."""
         if self.socket is not None:
-            group = self._wiring
+            group = self._group
             for descriptor in [
                 fd for fd, connection in group.by_descriptor.items() if connection is self
             ]:
@@ -146,28 +146,28 @@ class Connection:
                 group.poll.remove(descriptor)
             group.sockets.close(self.socket)
         self.socket = self.monitor = None
-        self.under_way = 0
+        self.in_flight = 0
         self.silent = False
         self.failure = failure
-        self._change(ConnectionState.BROKEN if failure else ConnectionState.IDLE, now)
+        self._set_state(ConnectionState.BROKEN if failure else ConnectionState.IDLE, now)
 
-    def ready(self, now: float) -> None:
+    def mark_ready(self, now: float) -> None:
         """Record that the handshake has completed, so requests can be sent."""
-        self._change(ConnectionState.READY, now)
+        self._set_state(ConnectionState.READY, now)
 
-    def note_silence(self) -> None:
+    def mark_silent(self) -> None:
         """Record that a request timed out without a response."""
         if self.healthy:
             self.silent = True
-            self._wiring.on_health()
+            self._group.on_health_change()
 
-    def flush_if_room(self, now: float) -> None:
+    def flush_if_writable(self, now: float) -> None:
         """Flush if the socket has become writable, after the handshake or after a blocked send."""
         if self.socket is not None and int(self.socket.get(_EVENTS)) & _POLLOUT:
-            self.waits_to_send = False
-            self._wiring.poll.watch_for(self.descriptor)
+            self.is_send_blocked = False
+            self._group.poll.set_events(self.descriptor)
             if self.state is ConnectionState.CONNECTING:
-                self.ready(now)
+                self.mark_ready(now)
             self.flush()
 
     def receive(self) -> Sequence[ReplyMessage] | None:
@@ -180,12 +180,12 @@ class Connection:
         replies = decode_replies(self.socket.recv(_NOBLOCK))
         if self.silent:
             self.silent = False
-            self._wiring.on_health()
+            self._group.on_health_change()
         response_count = sum(
             [len(reply.ids) if type(reply) is PutsDone else 1 for reply in replies]
         )
         # Clamp at zero, because an abandoned attempt has already been subtracted.
-        self.under_way = max(0, self.under_way - response_count)
+        self.in_flight = max(0, self.in_flight - response_count)
         return replies
 
     def read_monitor(self) -> str:
@@ -201,34 +201,34 @@ class Connection:
         return failure
 
     @property
-    def gathers(self) -> bool:
+    def should_coalesce(self) -> bool:
         """Whether to hold back the unsent requests so that more can share their frame.
 
         Requests are held while the node has more in flight than are queued here, because larger
         frames cost the node and its replicas less per request. This is Nagle's algorithm (RFC 896),
         with responses in place of acknowledgments. Under light load, requests are never held.
         """
-        return self.under_way >= GATHER_FROM and len(self.unsent) < self.under_way
+        return self.in_flight >= COALESCE_MIN_IN_FLIGHT and len(self.unsent) < self.in_flight
 
     def flush(self) -> None:
         """Send the queued requests until none is left or the socket would block."""
         assert self.socket is not None
         while self.unsent:
-            count = self._fitting()
+            count = self._count_for_frame()
             frame = encode_frame([pending.request for pending in self.unsent[:count]])
             try:
                 self.socket.send(frame, _NOBLOCK)
             except zmq.Again:  # The queue is full, or the node is gone (see the monitor).
-                self.waits_to_send = True
-                self._wiring.poll.watch_for(self.descriptor, TO_READ_OR_SEND)
+                self.is_send_blocked = True
+                self._group.poll.set_events(self.descriptor, POLL_IN_OUT)
                 break
-            self.under_way += count
+            self.in_flight += count
             del self.unsent[:count]
-        self._wiring.poll.ask_again(self.descriptor)
+        self._group.poll.recheck(self.descriptor)
 
-    def _fitting(self) -> int:
+    def _count_for_frame(self) -> int:
         """Return how many unsent requests fit in one frame (at least one)."""
-        unsent, bytes_max = self.unsent, self._wiring.frame_bytes_max
+        unsent, bytes_max = self.unsent, self._group.frame_bytes_max
         count = min(len(unsent), MESSAGES_PER_FRAME_MAX)
         total = count * _MESSAGE_OVERHEAD_BYTES + sum([queued.content_bytes for queued in unsent])
         if total <= bytes_max:
@@ -247,7 +247,7 @@ class Connection:
             return "closed the connection"
         return "refused the connection"
 
-    def _change(self, state: ConnectionState, now: float) -> None:
+    def _set_state(self, state: ConnectionState, now: float) -> None:
         self.state = state
         self.changed_at = now
-        self._wiring.on_health()
+        self._group.on_health_change()

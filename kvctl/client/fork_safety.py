@@ -23,24 +23,24 @@ class Forkable(Protocol):
         ...
 
 
-_TOLD: WeakSet[Forkable] = WeakSet()
+_REGISTERED: WeakSet[Forkable] = WeakSet()
 
 
-def tell_of_fork(one: Forkable) -> None:
+def register_for_fork(forkable: Forkable) -> None:
     """Arrange for `forkable.begin_anew` to be called in every child that this process forks."""
-    _TOLD.add(one)
+    _REGISTERED.add(forkable)
 
 
-def _in_child() -> None:
-    for forkable in list(_TOLD):
+def _after_fork_in_child() -> None:
+    for forkable in list(_REGISTERED):
         forkable.begin_anew()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_in_child)
+    os.register_at_fork(after_in_child=_after_fork_in_child)
 
 
-def error_of_second_user(thread: int) -> InvalidRequestError:
+def concurrent_use_error(thread: int) -> InvalidRequestError:
     """Return the error for waiting on a request loop that `thread` is already running."""
     if thread != get_ident():
         return InvalidRequestError(

@@ -55,11 +55,11 @@ from kvctl_node.protocol.client_messages import (
 
 _OVERWRITE = int(PutKind.OVERWRITE)
 _HINT_INDETERMINATE = "read the key to check whether the write was applied; it is safe to retry"
-_HINT_MAY_DOUBLE = (
+_HINT_MAY_DUPLICATE = (
     "read the key before you retry: if the write was applied, repeating it with --blind or an "
     "old --context creates a sibling"
 )
-_ABOUT_THE_KEY = "kvctl resolve KEY"
+_RESOLVE_PLACEHOLDER = "kvctl resolve KEY"
 _HINT_UNREACHABLE = "run `kvctl status` to check the nodes, or `kvctl up` to start them"
 
 
@@ -69,11 +69,11 @@ out still knows what was stored, so its response is worth waiting for.
 """
 ATTEMPT_SHARE = 0.5
 """Fraction of the remaining time that an attempt may take before another node is tried."""
-ATTEMPT_LEAST_S = 0.2
+ATTEMPT_MIN_S = 0.2
 """Minimum duration of an attempt. If its share would be shorter, it gets all the remaining time."""
 
 
-Place = tuple[int, bytes]
+ScanCursor = tuple[int, bytes]
 """The position at which a scan page starts: a token range and a key within it."""
 
 
@@ -86,7 +86,7 @@ def plan_attempt(left_s: float, *, writes: bool, skew_s: float) -> tuple[float, 
     """
     share_s = left_s * ATTEMPT_SHARE
     node_s = share_s - skew_s if writes else share_s
-    if node_s < ATTEMPT_LEAST_S:
+    if node_s < ATTEMPT_MIN_S:
         return left_s, left_s / (1 + GRACE_SHARE)
     return share_s, node_s if writes else left_s / (1 + GRACE_SHARE)
 
@@ -178,7 +178,7 @@ class Pending(msgspec.Struct, eq=False):
         if not self.done:
             self.driver.wait(self)
 
-    def answered(self) -> ClientReply:
+    def wait_for_reply(self) -> ClientReply:
         """Block until the request is done, then return the raw reply or raise its error."""
         if not self.done:
             self.driver.wait(self)
@@ -198,7 +198,7 @@ class Pending(msgspec.Struct, eq=False):
             `StoreError`: The request failed. This is the exception stored in `error`.
             `InvalidRequestError`: Waiting is not possible, as in `wait`.
         """
-        return self.answered()
+        return self.wait_for_reply()
 
     def restart_clock(self) -> None:
         """Restart the timeout of a request that had to wait before its first attempt."""
@@ -209,9 +209,9 @@ class Pending(msgspec.Struct, eq=False):
         self.started_at += delay_s
         self.deadline += delay_s
         self.attempt_ends += delay_s
-        self.shift_clock(int(delay_s * 1000))
+        self.shift_timestamps(int(delay_s * 1000))
 
-    def shift_clock(self, by_ms: int) -> None:
+    def shift_timestamps(self, by_ms: int) -> None:
         """Shift the request's wall-clock timestamps, after a delay or a clock correction."""
         request = self.request
         if isinstance(request, ClientPut):
@@ -223,7 +223,7 @@ class Pending(msgspec.Struct, eq=False):
         elif isinstance(request, ClientGet | ClientScan):
             self.request = msgspec.structs.replace(request, deadline_ms=request.deadline_ms + by_ms)
 
-    def fits(self, wall_ms: int, *, skew_ms: int) -> bool:
+    def is_valid_at(self, wall_ms: int, *, skew_ms: int) -> bool:
         """Return whether a node whose clock reads `wall_ms` would accept the request's times."""
         request = self.request
         if isinstance(request, ClientPut) and request.started_ms > wall_ms + skew_ms:
@@ -241,17 +241,17 @@ class Pending(msgspec.Struct, eq=False):
             deadline_ms = int((now + clock.ahead_s + node_s) * 1000)
             self.request = msgspec.structs.replace(self.request, deadline_ms=deadline_ms)
 
-    def abandon(self, why: str) -> None:
+    def abandon(self, reason: str) -> None:
         """Fail this request and any that are queued behind it, without running callbacks."""
         pending: Pending | None = self
         while pending is not None:
             pending.on_settled = pending.on_done = None
             if not pending.done:
-                pending.error = error_of_lost_answer(pending, why)
+                pending.error = lost_response_error(pending, reason)
                 pending.done, pending.finished_at = True, monotonic()
             pending = pending.next
 
-    def give_up_attempt(self) -> None:
+    def abandon_attempt(self) -> None:
         """Stop waiting for the current attempt, which was sent and may have been applied."""
         self.unanswered_by = self.unanswered_by or self.node or ""
         if isinstance(self.request, ClientPut):
@@ -271,7 +271,7 @@ class PendingPut(Pending):
             `IndeterminateError`: The write may have been applied, or may be applied later.
             `StoreError`: The write was not applied. `Client.put` lists the error types.
         """
-        reply = self.answered()
+        reply = self.wait_for_reply()
         assert isinstance(reply, PutDone)
         return PutResult(self.key, reply, cluster_id=self.driver.cluster_id)
 
@@ -287,7 +287,7 @@ class PendingGet(Pending):
         Raises:
             `StoreError`: The read failed. `Client.get` lists the error types.
         """
-        reply = self.answered()
+        reply = self.wait_for_reply()
         assert isinstance(reply, GetDone)
         return GetResult(
             self.key,
@@ -305,7 +305,7 @@ class Page(NamedTuple):
 
     entries: Sequence[tuple[bytes, bytes]]
     """(key, encoded object) pairs. In a keys-only scan, the objects contain no values."""
-    following: Place | None
+    following: ScanCursor | None
     """The position at which the next page starts, or None after the last page."""
     without_quorum: Sequence[int] = ()
     """In a partial scan, the page's token ranges that were read from fewer than R replicas."""
@@ -327,7 +327,7 @@ class PendingPage(Pending):
             `StoreError`: The read failed (`Client.scan` lists the error types), or the node
                 returned a page that does not advance the scan.
         """
-        reply, request = self.answered(), self.request
+        reply, request = self.wait_for_reply(), self.request
         assert isinstance(reply, ScanDone) and isinstance(request, ClientScan)
         following = reply.next_partition, reply.next_key
         if following == (request.partition, request.key):
@@ -336,43 +336,43 @@ class PendingPage(Pending):
         return Page(reply.entries, following if following[0] >= 0 else None, *gaps)
 
 
-def may_try_another(failed: Failed) -> bool:
+def is_retryable(failed: Failed) -> bool:
     """Return whether a rejection is definite and node-specific, so another node may succeed."""
     return failed.kind in (FailureKind.UNAVAILABLE, FailureKind.OVERLOADED)
 
 
-def error_of_refusal(pending: Pending, failed: Failed) -> StoreError:
+def rejection_error(pending: Pending, failed: Failed) -> StoreError:
     """Return the error for a request whose last attempt was rejected with `failed`."""
     hint = failed.hint
-    if _ABOUT_THE_KEY in hint:
+    if _RESOLVE_PLACEHOLDER in hint:
         # The node sends a placeholder because it cannot quote the key for a shell command.
-        hint = hint.replace(_ABOUT_THE_KEY, kvctl_command("resolve", pending.key.decode()))
+        hint = hint.replace(_RESOLVE_PLACEHOLDER, kvctl_command("resolve", pending.key.decode()))
     if failed.kind == FailureKind.INDETERMINATE and not hint:
-        hint = _hint_of_unknown_fate(pending)
+        hint = _indeterminate_hint(pending)
     error = ERROR_BY_FAILURE.get(failed.kind, StoreError)(failed.message, hint=hint)
     if pending.writes and pending.unanswered_by and not isinstance(error, IndeterminateError):
         return IndeterminateError(
             "an earlier attempt got no response and may have been applied; "
             f"the retry failed: {failed.message}",
-            hint=_hint_of_unknown_fate(pending),
+            hint=_indeterminate_hint(pending),
         )
     return error
 
 
-def error_of_lost_answer(pending: Pending, why: str) -> StoreError:
+def lost_response_error(pending: Pending, reason: str) -> StoreError:
     """Return the error for a request whose response this client will never read."""
     if pending.writes:
-        return IndeterminateError(why, hint=_hint_of_unknown_fate(pending))
-    return UnavailableError(why, hint="retry the request")
+        return IndeterminateError(reason, hint=_indeterminate_hint(pending))
+    return UnavailableError(reason, hint="retry the request")
 
 
-def _hint_of_unknown_fate(pending: Pending) -> str:
+def _indeterminate_hint(pending: Pending) -> str:
     """Return the hint for an indeterminate write. Only an overwrite is safe to repeat."""
     repeatable = pending.overwrites or not pending.writes
-    return _HINT_INDETERMINATE if repeatable else _HINT_MAY_DOUBLE
+    return _HINT_INDETERMINATE if repeatable else _HINT_MAY_DUPLICATE
 
 
-def error_of_silence(pending: Pending, sent: bool, circumstances: str) -> StoreError:
+def no_response_error(pending: Pending, sent: bool, details: str) -> StoreError:
     """Return the error for a request that ran out of time or nodes without a response.
 
     `sent` is whether the current attempt was sent. `details` describes the state of each node.
@@ -380,18 +380,18 @@ def error_of_silence(pending: Pending, sent: bool, circumstances: str) -> StoreE
     sent = sent or bool(pending.unanswered_by)
     if pending.writes and sent:
         return IndeterminateError(
-            f"no response before the timeout; the write may have been applied ({circumstances})",
-            hint=_hint_of_unknown_fate(pending),
+            f"no response before the timeout; the write may have been applied ({details})",
+            hint=_indeterminate_hint(pending),
         )
     if pending.refusal is not None:
-        return error_of_refusal(pending, pending.refusal)
+        return rejection_error(pending, pending.refusal)
     if sent:
         return UnavailableError(
-            f"no response before the timeout ({circumstances})", hint=_HINT_UNREACHABLE
+            f"no response before the timeout ({details})", hint=_HINT_UNREACHABLE
         )
     return ClusterUnreachableError(
-        f"cannot reach any node: {circumstances}"
+        f"cannot reach any node: {details}"
         if pending.via is None
-        else f"cannot send the request: {circumstances}",
+        else f"cannot send the request: {details}",
         hint=_HINT_UNREACHABLE,
     )

@@ -24,14 +24,14 @@ from kvctl.client.request import (
     PendingGet,
     PendingPage,
     PendingPut,
-    Place,
+    ScanCursor,
     plan_attempt,
 )
 from kvctl.client.request_loop import RequestLoop
 from kvctl_node.causality.context_token import decode_token, token_from_text
-from kvctl_node.causality.restore import encode_kept
+from kvctl_node.causality.restore import encode_backup_object
 from kvctl_node.config import ClusterConfig, QuorumMode
-from kvctl_node.config.data_centers import Level
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import ConfigError, InvalidRequestError, TooLargeError
 from kvctl_node.protocol.client_messages import (
     ClientGet,
@@ -43,26 +43,26 @@ from kvctl_node.protocol.client_messages import (
 )
 
 if TYPE_CHECKING:
-    from kvctl_node.causality.restore import KeptObject
+    from kvctl_node.causality.restore import BackupObject
 
 # These are plain integers because reading an enum member adds 10% to the cost of a request.
 _OVERWRITE, _CONTEXT, _BLIND, _RESTORE = (int(kind) for kind in PutKind)
-_REPAIRS = {"async": int(RepairMode.ASYNC), "blocking": int(RepairMode.BLOCKING)}
+_REPAIR_MODES = {"async": int(RepairMode.ASYNC), "blocking": int(RepairMode.BLOCKING)}
 
 
-SIBLING_BYTES = 256
+SIBLING_OVERHEAD_BYTES = 256
 """Upper bound on the size of a sibling, excluding its value."""
 
 
-_Time = tuple[float, float, int]
+_Timeouts = tuple[float, float, int]
 """(total seconds, seconds for the first attempt, milliseconds until the node's deadline)."""
-PutTerms = tuple[int, int, int, str | None, str | None, _Time]
+PutOptions = tuple[int, int, int, str | None, str | None, _Timeouts]
 """Validated write options: (kind, W, mode, context, via, timeouts)."""
-GetTerms = tuple[int, int, int, bool, bool, str | None, _Time]
+GetOptions = tuple[int, int, int, bool, bool, str | None, _Timeouts]
 """Validated read options: (R, mode, repair, explain, lists, via, timeouts)."""
 
 
-Question = TypeVar("Question", bound=Pending)
+PendingT = TypeVar("PendingT", bound=Pending)
 
 
 class RequestBuilder:
@@ -72,10 +72,10 @@ class RequestBuilder:
         self, config: ClusterConfig, loop: RequestLoop, timeout_s: float, level: str | None = None
     ) -> None:
         """`timeout_s` and `level` are the defaults for requests. Raises `InvalidRequestError`."""
-        self._has_centers = bool(config.replicas)
-        self._usual = 0
+        self._is_multi_dc = bool(config.replicas)
+        self._default_quorum = 0
         """Wire value of R and W for requests that specify neither a quorum nor a level."""
-        self._usual = self.replicas("", None, level)
+        self._default_quorum = self.encode_quorum("", None, level)
         self._loop = loop
         self._next_id = loop.next_id
         self._cluster_id = config.cluster_id
@@ -85,19 +85,19 @@ class RequestBuilder:
         self._n = config.quorum.n
         self._skew_s = config.timing.clock_skew_ms / 1000
         self._clock = loop.clock
-        self._usual_put = self._time(timeout_s, True)
-        self._usual_get = self._time(timeout_s, False)
-        self.begin_anew()
+        self._default_put_timeouts = self._plan_timeouts(timeout_s, True)
+        self._default_get_timeouts = self._plan_timeouts(timeout_s, False)
+        self.renew_client_id()
 
-    def begin_anew(self) -> None:
+    def renew_client_id(self) -> None:
         """Choose a new random client ID.
 
         A forked child needs its own ID, because nodes would otherwise mistake the writes of one
         process for retries from the other.
         """
-        self._client = SystemRandom().getrandbits(63)
+        self._client_id = SystemRandom().getrandbits(63)
 
-    def put_terms(
+    def put_options(
         self,
         w: int | None = None,
         mode: str | None = None,
@@ -106,7 +106,7 @@ class RequestBuilder:
         via: str | None = None,
         timeout_s: float | None = None,
         level: str | None = None,
-    ) -> PutTerms:
+    ) -> PutOptions:
         """Validate and encode the options of `Client.put`, for reuse across puts and deletes."""
         if blind and context is not None:
             raise InvalidRequestError(
@@ -115,29 +115,31 @@ class RequestBuilder:
             )
         return (
             _CONTEXT if context is not None else _BLIND if blind else _OVERWRITE,
-            self.replicas("w", w, level),
-            0 if mode is None else _number_of(QuorumMode, mode),
+            self.encode_quorum("w", w, level),
+            0 if mode is None else _parse_enum(QuorumMode, mode),
             context,
             via,
-            self._usual_put if timeout_s is None else self._time(timeout_s, True),
+            self._default_put_timeouts
+            if timeout_s is None
+            else self._plan_timeouts(timeout_s, True),
         )
 
-    def put(self, key: str | bytes, value: bytes | str, terms: PutTerms) -> PendingPut:
+    def put(self, key: str | bytes, value: bytes | str, options: PutOptions) -> PendingPut:
         """Build a put."""
-        return self._write(key, self.value_bytes(value), terms)
+        return self._write(key, self.value_bytes(value), options)
 
-    def delete(self, key: str | bytes, terms: PutTerms) -> PendingPut:
+    def delete(self, key: str | bytes, options: PutOptions) -> PendingPut:
         """Build a delete."""
-        return self._write(key, None, terms)
+        return self._write(key, None, options)
 
-    def _write(self, key: str | bytes, value: bytes | None, terms: PutTerms) -> PendingPut:
+    def _write(self, key: str | bytes, value: bytes | None, options: PutOptions) -> PendingPut:
         """Build a put, or a delete if `value` is None. HOT PATH."""
-        kind, quorum, mode, context, via, (budget_s, attempt_s, node_ms) = terms
+        kind, quorum, mode, context, via, (budget_s, attempt_s, node_ms) = options
         key = self.key_bytes(key)
         size = len(key) if value is None else len(key) + len(value)
         token = b""
         if context is not None:
-            token = self.token(key, context)
+            token = self.context_token(key, context)
             size += len(token)
         request_id = self._next_id()
         started_at = monotonic()
@@ -150,7 +152,7 @@ class RequestBuilder:
                 value,
                 kind,
                 started_ms + node_ms,
-                self._client,
+                self._client_id,
                 request_id,
                 started_ms,
                 0,
@@ -167,19 +169,19 @@ class RequestBuilder:
             size,
         )
 
-    def restore(self, key: str, kept: KeptObject, context: str) -> PendingPut:
+    def restore(self, key: str, kept: BackupObject, context: str) -> PendingPut:
         """Build a put that replaces the versions covered by `context` with those from a backup."""
         values = [value for _, _, value in kept.siblings]
         self.check_siblings(values)
         for value in filter(None, values):
             self.value_bytes(value)
-        pending = self.put(key, b"", self.put_terms(context=context))
-        content = encode_kept(kept)
+        pending = self.put(key, b"", self.put_options(context=context))
+        content = encode_backup_object(kept)
         pending.request = msgspec.structs.replace(pending.request, kind=_RESTORE, value=content)
         pending.content_bytes += len(content)
         return pending
 
-    def get_terms(
+    def get_options(
         self,
         r: int | None = None,
         mode: str | None = None,
@@ -189,23 +191,25 @@ class RequestBuilder:
         explain: bool = False,
         level: str | None = None,
         lists: bool = False,
-    ) -> GetTerms:
+    ) -> GetOptions:
         """Validate and encode the options of `Client.get` or `Batch.get`, for reuse across gets."""
-        if repair not in _REPAIRS:
+        if repair not in _REPAIR_MODES:
             raise InvalidRequestError(f"repair must be async or blocking, not {repair!r}")
         return (
-            self.replicas("r", r, level),
-            0 if mode is None else _number_of(QuorumMode, mode),
-            _REPAIRS[repair],
+            self.encode_quorum("r", r, level),
+            0 if mode is None else _parse_enum(QuorumMode, mode),
+            _REPAIR_MODES[repair],
             bool(explain),
             bool(lists),
             via,
-            self._usual_get if timeout_s is None else self._time(timeout_s, False),
+            self._default_get_timeouts
+            if timeout_s is None
+            else self._plan_timeouts(timeout_s, False),
         )
 
-    def get(self, key: str | bytes, terms: GetTerms) -> PendingGet:
+    def get(self, key: str | bytes, options: GetOptions) -> PendingGet:
         """Build a get. HOT PATH."""
-        quorum, mode, repair, explain, lists, via, (budget_s, attempt_s, node_ms) = terms
+        quorum, mode, repair, explain, lists, via, (budget_s, attempt_s, node_ms) = options
         key = self.key_bytes(key)
         request_id = self._next_id()
         started_at = monotonic()
@@ -223,7 +227,7 @@ class RequestBuilder:
 
     def page(
         self,
-        place: Place,
+        cursor: ScanCursor,
         prefix: bytes,
         *,
         limit: int,
@@ -234,37 +238,39 @@ class RequestBuilder:
         via: str | None = None,
     ) -> PendingPage:
         """Build a request for a scan page of at most `limit` keys, starting at `cursor`."""
-        partition, key = place
+        partition, key = cursor
         request = ClientScan(
             id=0,
             partition=partition,
             key=key,
             prefix=prefix,
             limit=limit,
-            deadline_ms=int(self._clock.wall_s() * 1000) + self._usual_get[2],
-            r=self.replicas("r", r),
+            deadline_ms=int(self._clock.wall_s() * 1000) + self._default_get_timeouts[2],
+            r=self.encode_quorum("r", r),
             keys_only=bool(keys_only),
             conflicts_only=bool(conflicts_only),
             partial=partial,
         )
-        return self.question(PendingPage, request, via)
+        return self.generic_request(PendingPage, request, via)
 
-    def question(
+    def generic_request(
         self,
-        kind: type[Question],
+        kind: type[PendingT],
         request: ClientRequest,
         via: str | None,
         timeout_s: float | None = None,
-    ) -> Question:
+    ) -> PendingT:
         """Assign an ID and a deadline to a request that is not a put or get."""
         request = msgspec.structs.replace(request, id=self._next_id())
         budget_s, attempt_s, _ = (
-            self._usual_get if timeout_s is None else self._time(timeout_s, False)
+            self._default_get_timeouts
+            if timeout_s is None
+            else self._plan_timeouts(timeout_s, False)
         )
         now = monotonic()
         return kind(self._loop, request, b"", now, now + budget_s, now + attempt_s, via)
 
-    def _time(self, timeout_s: float, writes: bool) -> _Time:
+    def _plan_timeouts(self, timeout_s: float, writes: bool) -> _Timeouts:
         budget_s = check_timeout(timeout_s) * (1 + GRACE_SHARE)
         attempt_s, node_s = plan_attempt(budget_s, writes=writes, skew_s=self._skew_s)
         return budget_s, attempt_s, int(node_s * 1000)
@@ -295,14 +301,16 @@ class RequestBuilder:
             raise TooLargeError(
                 f"the key would have {len(values)} siblings (the limit is {limits.siblings_max})"
             )
-        size_bytes = sum(len(value) + SIBLING_BYTES for value in values if value is not None)
+        size_bytes = sum(
+            len(value) + SIBLING_OVERHEAD_BYTES for value in values if value is not None
+        )
         if size_bytes > limits.record_bytes_max:
             raise TooLargeError(
                 f"the key's siblings would total {size_bytes} bytes "
                 f"(the limit is {limits.record_bytes_max})"
             )
 
-    def replicas(self, letter: str, count: int | None, level: str | None = None) -> int:
+    def encode_quorum(self, option_name: str, count: int | None, level: str | None = None) -> int:
         """Return the wire value for R or W: a count, a consistency level, or 0 for the default.
 
         In a single-data-center cluster, every level maps to the default. Raises
@@ -311,29 +319,29 @@ class RequestBuilder:
         """
         if level is not None:
             if count is not None:
-                raise InvalidRequestError(f"level and {letter} cannot be used together")
-            encoded = _number_of(Level, level)
-            return encoded if self._has_centers else 0
+                raise InvalidRequestError(f"level and {option_name} cannot be used together")
+            encoded = _parse_enum(ConsistencyLevel, level)
+            return encoded if self._is_multi_dc else 0
         if count is None:
-            return self._usual
+            return self._default_quorum
         if count not in range(1, self._n + 1):
-            self._loop.renew_map()  # N may have grown with the cluster.
-            topology = self._loop.router.map
+            self._loop.refresh_topology()  # N may have grown with the cluster.
+            topology = self._loop.router.topology
             self._n = self._n if topology is None else topology.quorum.n
         if count not in range(1, self._n + 1):
             raise InvalidRequestError(
-                f"{letter} must be between 1 and N={self._n}, not {count!r}",
+                f"{option_name} must be between 1 and N={self._n}, not {count!r}",
                 hint=f"use a quorum no larger than the replication factor ({self._n})",
             )
         return int(count)
 
-    def token(self, key: bytes, context: str) -> bytes:
+    def context_token(self, key: bytes, context: str) -> bytes:
         """Validate a causal context and return its binary token.
 
         Raises `InvalidRequestError` or `WrongContextError`.
         """
         if not isinstance(context, str):
-            raise wrong_type(
+            raise wrong_type_error(
                 context, "context must be a string", "pass the `.context` of a get or put result"
             )
         token = token_from_text(context)
@@ -362,7 +370,7 @@ def check_key(key: bytes, bytes_max: int) -> None:
 def check_timeout(timeout_s: float) -> float:
     """Return the timeout if it is between 1 ms and 1 day, or raise `InvalidRequestError`."""
     if not isinstance(timeout_s, float | Real):
-        raise wrong_type(timeout_s, "timeout must be a number of seconds")
+        raise wrong_type_error(timeout_s, "timeout must be a number of seconds")
     if not 0.001 <= timeout_s <= 86_400:
         raise InvalidRequestError(
             f"timeout must be between 1 millisecond and 1 day, not {timeout_s} seconds"
@@ -370,7 +378,7 @@ def check_timeout(timeout_s: float) -> float:
     return timeout_s
 
 
-def _number_of(kind: type[QuorumMode] | type[Level], text: str) -> int:
+def _parse_enum(kind: type[QuorumMode] | type[ConsistencyLevel], text: str) -> int:
     """Return the wire value of a quorum mode or consistency level."""
     try:
         return int(kind.parse(text))
@@ -378,25 +386,25 @@ def _number_of(kind: type[QuorumMode] | type[Level], text: str) -> int:
         raise InvalidRequestError(error.message) from error
 
 
-def wrong_type(given: object, rule: str, hint: str = "") -> InvalidRequestError:
+def wrong_type_error(value: object, requirement: str, hint: str = "") -> InvalidRequestError:
     """Return the error for an argument whose type violates `requirement`."""
-    return InvalidRequestError(f"{rule}, not {type(given).__name__}", hint=hint)
+    return InvalidRequestError(f"{requirement}, not {type(value).__name__}", hint=hint)
 
 
-def as_bytes(given: object, what: str) -> bytes:
+def as_bytes(value: object, argument_name: str) -> bytes:
     """Encode text as UTF-8, or copy a bytes-like object so that later changes have no effect.
 
     Raises `InvalidRequestError` for any other type, because a node could decode neither this
     request nor the others in its frame.
     """
-    if not isinstance(given, str):
-        if isinstance(given, bytes | bytearray | memoryview):
-            return bytes(given)
-        raise wrong_type(given, f"{what} must be bytes or str")
+    if not isinstance(value, str):
+        if isinstance(value, bytes | bytearray | memoryview):
+            return bytes(value)
+        raise wrong_type_error(value, f"{argument_name} must be bytes or str")
     try:
-        return given.encode("utf-8")
+        return value.encode("utf-8")
     except UnicodeEncodeError as error:
         raise InvalidRequestError(
-            f"{what} must be valid Unicode text",
+            f"{argument_name} must be valid Unicode text",
             hint="remove the unpaired surrogate; only values can hold arbitrary bytes",
         ) from error

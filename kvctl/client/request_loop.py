@@ -29,24 +29,24 @@ from collections.abc import Callable
 from threading import get_ident
 
 from kvctl.client.clock import ClientClock, monotonic
-from kvctl.client.connection import Connection, ConnectionState, Wiring
-from kvctl.client.fork_safety import error_of_second_user
+from kvctl.client.connection import Connection, ConnectionGroup, ConnectionState
+from kvctl.client.fork_safety import concurrent_use_error
 from kvctl.client.request import (
     Pending,
-    error_of_lost_answer,
-    error_of_refusal,
-    error_of_silence,
-    may_try_another,
+    is_retryable,
+    lost_response_error,
+    no_response_error,
+    rejection_error,
 )
-from kvctl.client.routing import CONNECT_PATIENCE_S, CROWDED_FROM, FAILED_BEFORE, Router
+from kvctl.client.routing import CONGESTION_MIN_REQUESTS, CONNECT_TIMEOUT_S, FAILED_BEFORE, Router
 from kvctl.client.sockets import NodeSockets
-from kvctl.client.topology_refresh import Upkeep
+from kvctl.client.topology_refresh import TopologyRefresher
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import FailureKind, InvalidRequestError, ProtocolError, StoreError
 from kvctl_node.protocol.client_messages import ClientReply, Failed, PutsDone
 
 SWEEP_INTERVAL_S = 0.05
-REFUSALS_MAX = 5
+REJECTIONS_MAX = 5
 """A request fails after this many different nodes have rejected it."""
 
 
@@ -61,21 +61,21 @@ class RequestLoop:
         self._skew_s = config.timing.clock_skew_ms / 1000
         self.clock = ClientClock(skew_s=self._skew_s)
         self._in_flight: dict[int, Pending] = {}
-        self._settled: deque[Pending] = deque()
+        self._completed: deque[Pending] = deque()
         """Completed requests whose callbacks run at the end of the turn."""
         self.remembered: deque[Pending] | None = None
         """The most recent requests regardless of outcome, or None unless `Client.remember` is on.
         """
         self._last_id = 0
         self._sweep_at = 0.0
-        self._turned_by = 0  # ID of the thread that is running a turn, or 0.
+        self._running_thread = 0  # ID of the thread that is running a turn, or 0.
         self.closed = False
         """Whether `close` has been called."""
         self.router = Router(config, dc, random.Random())
-        self._wiring = Wiring(
-            sockets, config.limits.frame_bytes_max // 2, self.router.forget_health
+        self._group = ConnectionGroup(
+            sockets, config.limits.frame_bytes_max // 2, self.router.invalidate_health_cache
         )
-        self.upkeep = Upkeep(self)
+        self.refresher = TopologyRefresher(self)
         """Keeps the topology and connections current for a long-lived client."""
         for spec in config.nodes:
             self.add_connection(spec.name, spec.client_endpoint)
@@ -87,27 +87,27 @@ class RequestLoop:
         self._last_id += 1
         return self._last_id
 
-    def number_next(self, number: int) -> None:
+    def set_next_id(self, number: int) -> None:
         """Make `number` the next request ID, unless that would reuse or lower an ID."""
         self._last_id = max(self._last_id, number - 1)
 
     def submit(self, pending: Pending) -> None:
         """Queue a request for the next turn. It may fail immediately if no node is available."""
         if self.closed:
-            raise _error_of_closed_client()
+            raise _closed_client_error()
         request_id = pending.request.id
         self._in_flight[request_id] = pending
         if self.remembered is not None:
             self.remembered.append(pending)
         if pending.via is None:
-            connection = self.router.quick(pending, request_id)
+            connection = self.router.choose_fast(pending, request_id)
             if connection is not None:
                 pending.node = connection.name
                 connection.unsent.append(pending)
                 return
         self._assign(pending, pending.started_at)
 
-    def refuse(self, pending: Pending, error: StoreError) -> None:
+    def fail_unsent(self, pending: Pending, error: StoreError) -> None:
         """Complete an unsubmitted request with `error`, running its callbacks as usual."""
         self._in_flight[pending.request.id] = pending
         self._fail(pending, error, monotonic())
@@ -120,114 +120,116 @@ class RequestLoop:
     def turn(self, *, blocks: bool = True) -> None:
         """Run one turn. With `blocks`, wait until input arrives or the next sweep is due."""
         if self.closed:
-            raise _error_of_closed_client()
-        if self._turned_by:
-            raise error_of_second_user(self._turned_by)
-        self._turned_by = get_ident()
+            raise _closed_client_error()
+        if self._running_thread:
+            raise concurrent_use_error(self._running_thread)
+        self._running_thread = get_ident()
         try:
             self._turn(blocks)
         finally:
-            self._turned_by = 0
+            self._running_thread = 0
 
     def wake_on(self, descriptor: int) -> None:
         """Make a turn also stop waiting when `descriptor` is readable. Idempotent."""
-        self._wiring.poll.add(descriptor)
+        self._group.poll.add(descriptor)
 
-    def catch_up(self, *, waits: bool = False) -> None:
+    def catch_up(self, *, will_wait: bool = False) -> None:
         """Process, without blocking, the connection events that arrived while the loop was idle.
 
         This lets the client reconnect to a node that has restarted instead of treating it as down.
         Pass `will_wait` if the caller is about to wait for a request. Raises `InvalidRequestError`
         if another thread is running the loop, or if a callback passes `will_wait`.
         """
-        if self._turned_by:
-            if waits or self._turned_by != get_ident():
-                raise error_of_second_user(self._turned_by)
-        elif self._wiring.by_descriptor:
+        if self._running_thread:
+            if will_wait or self._running_thread != get_ident():
+                raise concurrent_use_error(self._running_thread)
+        elif self._group.by_descriptor:
             self.turn(blocks=False)
 
-    def renew_map(self) -> None:
+    def refresh_topology(self) -> None:
         """Request the current topology, and wait for it unless called from a callback."""
-        self.upkeep.renew_map(monotonic())
-        if not self._turned_by:
-            self.upkeep.await_map()
+        self.refresher.refresh(monotonic())
+        if not self._running_thread:
+            self.refresher.wait_for_topology()
 
-    def begin_anew(self) -> None:
+    def reset_after_fork(self) -> None:
         """Replace the parent's connections and fail its in-flight requests, in a forked child."""
-        self._wiring.begin_anew()
-        self._turned_by = 0
+        self._group.reset_after_fork()
+        self._running_thread = 0
         for name, connection in list(self.router.connections.items()):
             self.add_connection(name, connection.endpoint)
-        self.router.wanted.clear()
-        self.router.forget_health()
+        self.router.to_connect.clear()
+        self.router.invalidate_health_cache()
         reason = "the request was sent before a fork, so the parent process receives the response"
         for pending in list(self._in_flight.values()):
-            self._fail(pending, error_of_lost_answer(pending, reason), monotonic())
+            self._fail(pending, lost_response_error(pending, reason), monotonic())
 
-    def abandon(self, settled_by: Callable[[Pending], None]) -> None:
+    def abandon(self, batch_callback: Callable[[Pending], None]) -> None:
         """Fail the requests of the batch that owns `batch_callback`, and ignore their responses."""
-        for pending in (*self._settled, *self._in_flight.values()):
-            if pending.on_settled == settled_by:
+        for pending in (*self._completed, *self._in_flight.values()):
+            if pending.on_settled == batch_callback:
                 self._in_flight.pop(pending.request.id, None)
-                self._take_back(pending)
+                self._dequeue(pending)
                 pending.abandon("an exception ended the batch before the response arrived")
 
     def add_connection(self, name: str, endpoint: str) -> None:
         """Register a node without connecting to it yet."""
-        self.router.connections[name] = Connection(name, endpoint, self._wiring)
+        self.router.connections[name] = Connection(name, endpoint, self._group)
 
     def close(self) -> None:
         """Close all sockets and fail the requests in flight. Idempotent."""
         self.closed = True
-        for pending in (*self._settled, *self._in_flight.values()):
+        for pending in (*self._completed, *self._in_flight.values()):
             pending.abandon("the client was closed before the response arrived")
         now = monotonic()
         for connection in self.router.connections.values():
             connection.close(now)
-        self._wiring.sockets.close_all()
+        self._group.sockets.close_all()
 
     # ------------------------------------------------------------ one turn
 
     def _turn(self, blocks: bool) -> None:
         started = monotonic()
         if started - self._sweep_at > SWEEP_INTERVAL_S:
-            self._make_up_for_standstill(started)
-        if self.router.wanted:
-            self._connect_wanted()
-        if len(self._in_flight) >= CROWDED_FROM:  # Otherwise, the sweep clears the flags.
-            self.router.note_crowds()
+            self._extend_unsent_deadlines(started)
+        if self.router.to_connect:
+            self._open_requested_connections()
+        if (
+            len(self._in_flight) >= CONGESTION_MIN_REQUESTS
+        ):  # Otherwise, the sweep clears the flags.
+            self.router.update_congestion()
         for candidate in self.router.connections.values():
             if (
                 candidate.unsent
                 and candidate.state is ConnectionState.READY
-                and not candidate.gathers
+                and not candidate.should_coalesce
             ):
                 candidate.flush()
-        wait_s = self._sweep_at - monotonic() if blocks and not self._settled else 0.0
-        ready = self._wiring.poll.wait(int(wait_s * 1000) + 1 if wait_s > 0.0 else 0)
+        wait_s = self._sweep_at - monotonic() if blocks and not self._completed else 0.0
+        ready = self._group.poll.wait(int(wait_s * 1000) + 1 if wait_s > 0.0 else 0)
         now = monotonic()
         changed: list[Connection] = []
         for descriptor in ready:
-            connection = self._wiring.by_descriptor.get(descriptor)
+            connection = self._group.by_descriptor.get(descriptor)
             if connection is None:
                 continue  # The connection broke in this turn, or this is a wakeup descriptor.
             if descriptor != connection.descriptor:
                 changed.append(connection)
                 continue
-            if connection.waits_to_send:
-                connection.flush_if_room(now)
+            if connection.is_send_blocked:
+                connection.flush_if_writable(now)
             self._drain(connection, now)
         for connection in changed:
             failure = connection.read_monitor()
             if failure:
                 self._drain(connection, now)
-                self._break(connection, failure, now)
+                self._on_connection_lost(connection, failure, now)
         if now >= self._sweep_at:
             self._sweep(now)
             self._sweep_at = now + SWEEP_INTERVAL_S
-        self._call_back()
+        self._run_callbacks()
 
-    def _make_up_for_standstill(self, now: float) -> None:
+    def _extend_unsent_deadlines(self, now: float) -> None:
         """Extend the deadlines of unsent requests by the time that the loop was not running.
 
         Otherwise, the requests of a batch that fills slowly would expire before they were sent.
@@ -237,9 +239,9 @@ class RequestLoop:
                 if not pending.unanswered_by:
                     pending.postpone(now - max(self._sweep_at, pending.started_at))
 
-    def _call_back(self) -> None:
+    def _run_callbacks(self) -> None:
         """Run the callbacks last in a turn, so that an exception leaves the loop consistent."""
-        completed = self._settled
+        completed = self._completed
         while completed:
             pending = completed.popleft()
             if pending.on_settled is not None:
@@ -254,15 +256,17 @@ class RequestLoop:
                 for reply in replies:
                     if type(reply) is PutsDone:
                         for request_id in reply.ids:
-                            self._take(connection, request_id, reply.done, now)
+                            self._on_reply(connection, request_id, reply.done, now)
                     else:
-                        self._take(connection, reply.id, reply, now)
+                        self._on_reply(connection, reply.id, reply, now)
         except ProtocolError:
-            self._break(connection, "sent a malformed response", now)
+            self._on_connection_lost(connection, "sent a malformed response", now)
 
-    def _take(self, connection: Connection, number: int, reply: ClientReply, now: float) -> None:
+    def _on_reply(
+        self, connection: Connection, request_id: int, reply: ClientReply, now: float
+    ) -> None:
         """Handle the reply to one request. HOT PATH."""
-        pending = self._in_flight.get(number)
+        pending = self._in_flight.get(request_id)
         if pending is None:
             return  # A late response to a request that has already completed.
         if type(reply) in pending.answer:
@@ -270,7 +274,7 @@ class RequestLoop:
             if connection.name not in pending.late or not pending.overwrites:
                 self._finish(pending, now)
         elif type(reply) is not Failed:
-            self._break(connection, "sent a response of the wrong type", now)
+            self._on_connection_lost(connection, "sent a response of the wrong type", now)
         elif connection.name == pending.node and pending.reply is None:
             # A rejection of an abandoned attempt is ignored: it says nothing about the current one.
             self._on_failed(pending, reply, now)
@@ -278,43 +282,43 @@ class RequestLoop:
     def _on_failed(self, pending: Pending, failed: Failed, now: float) -> None:
         if failed.kind == FailureKind.NOT_OWNER and pending.may_forward:
             return  # This responds to an earlier attempt.
-        self._take_back(pending)  # The rejection of an earlier attempt may have requeued it.
+        self._dequeue(pending)  # The rejection of an earlier attempt may have requeued it.
         if failed.kind == FailureKind.NOT_OWNER:
             pending.allow_forwarding()
             self._assign(pending, now)
             return
-        if failed.wall_ms and self._was_wrong(pending, failed.wall_ms):
+        if failed.wall_ms and self._correct_clock_skew(pending, failed.wall_ms):
             self._assign(pending, now)
             return
-        if may_try_another(failed):
-            if pending.refusal is not None and self.router.is_far(pending.node or ""):
+        if is_retryable(failed):
+            if pending.refusal is not None and self.router.is_remote(pending.node or ""):
                 failed = pending.refusal  # A remote node's rejection is less informative.
-            if len(pending.avoided) < REFUSALS_MAX - 1 and self.router.others_left(pending):
+            if len(pending.avoided) < REJECTIONS_MAX - 1 and self.router.has_untried_node(pending):
                 assert pending.node is not None
                 pending.refusal = failed
                 pending.avoided = (*pending.avoided, pending.node)
                 self._assign(pending, now)
                 return
-        self._fail(pending, error_of_refusal(pending, failed), now)
+        self._fail(pending, rejection_error(pending, failed), now)
 
-    def _was_wrong(self, pending: Pending, wall_ms: int) -> bool:
+    def _correct_clock_skew(self, pending: Pending, wall_ms: int) -> bool:
         """Synchronize the clock with a node, and return whether the request can be retried.
 
         A correction shifts the timestamps of all in-flight requests. Returns False if the request
         was rejected because it had expired rather than because of clock skew.
         """
-        offset_s = self.clock.learn(wall_ms)
+        offset_s = self.clock.synchronize(wall_ms)
         if offset_s:
             for request in self._in_flight.values():
-                request.shift_clock(int(offset_s * 1000))
-        return pending.fits(wall_ms, skew_ms=int(self._skew_s * 1000))
+                request.shift_timestamps(int(offset_s * 1000))
+        return pending.is_valid_at(wall_ms, skew_ms=int(self._skew_s * 1000))
 
     def _finish(self, pending: Pending, now: float) -> None:
         del self._in_flight[pending.request.id]
         pending.done = True
         pending.finished_at = now
         if pending.on_settled is not None or pending.on_done is not None:
-            self._settled.append(pending)
+            self._completed.append(pending)
 
     def _fail(self, pending: Pending, error: StoreError, now: float) -> None:
         pending.error = error
@@ -329,13 +333,13 @@ class RequestLoop:
             connection = self.router.choose(pending, now)
         if connection is None:
             pending.node = None
-            self._without_node(pending, now)
+            self._on_no_node(pending, now)
             return
         pending.node = connection.name
         pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
         connection.unsent.append(pending)
 
-    def _without_node(self, pending: Pending, now: float) -> None:
+    def _on_no_node(self, pending: Pending, now: float) -> None:
         """Fail a request for which no node is available, unless it is worth waiting.
 
         A put that may have been applied waits until its deadline for a node to return, because a
@@ -343,10 +347,10 @@ class RequestLoop:
         """
         worth_waiting = pending.writes and pending.unanswered_by
         if not worth_waiting or pending.refusal is not None:
-            details = self.router.circumstances(pending)
-            self._fail(pending, error_of_silence(pending, False, details), now)
+            details = self.router.describe_candidates(pending)
+            self._fail(pending, no_response_error(pending, False, details), now)
 
-    def _break(self, connection: Connection, failure: str, now: float) -> None:
+    def _on_connection_lost(self, connection: Connection, failure: str, now: float) -> None:
         """Close a broken connection and reroute its requests.
 
         Unsent requests are unaffected. Sent requests count as attempts without a response.
@@ -356,24 +360,24 @@ class RequestLoop:
         unsent_ids = {pending.request.id for pending in connection.unsent}
         connection.unsent = []
         connection.close(now, failure)
-        self.upkeep.doubt_map(now)
+        self.refresher.schedule_refresh(now)
         lost = [request for request in self._in_flight.values() if request.node == connection.name]
         for pending in lost:
             if pending.done:
                 continue
             if pending.request.id not in unsent_ids:
-                pending.give_up_attempt()
+                pending.abandon_attempt()
                 if pending.overwrites and pending.may_forward:
                     pending.node, pending.retry_at = None, pending.attempt_ends
                     continue
             self._assign(pending, now)
 
-    def _connect_wanted(self) -> None:
+    def _open_requested_connections(self) -> None:
         now = monotonic()
-        for connection in self.router.wanted:
+        for connection in self.router.to_connect:
             if connection.state is ConnectionState.IDLE:
                 connection.open(now)
-        self.router.wanted.clear()
+        self.router.to_connect.clear()
 
     # ------------------------------------------------------------ periodic sweep
 
@@ -382,7 +386,7 @@ class RequestLoop:
             if pending.done:
                 continue
             if pending.reply is not None and now >= pending.attempt_ends:
-                self._take_back(pending)  # An earlier attempt succeeded, and the retry has expired.
+                self._dequeue(pending)  # An earlier attempt succeeded, and the retry has expired.
                 self._finish(pending, now)
             elif now >= pending.deadline:
                 self._on_deadline(pending, now)
@@ -390,43 +394,43 @@ class RequestLoop:
                 if now >= pending.retry_at:
                     self._assign(pending, now)
             elif now >= pending.attempt_ends:
-                self._on_attempt_over(pending, now)
-        self.router.count_under_way(self._in_flight.values())
-        self.router.note_crowds()
+                self._on_attempt_timeout(pending, now)
+        self.router.recount_in_flight(self._in_flight.values())
+        self.router.update_congestion()
         for connection in list(self.router.connections.values()):
             if (
                 connection.unsent
                 and connection.state is ConnectionState.CONNECTING
-                and now - connection.changed_at >= CONNECT_PATIENCE_S
+                and now - connection.changed_at >= CONNECT_TIMEOUT_S
             ):
                 self._move_unsent(connection, now)
             if connection.unsent and connection.state is ConnectionState.READY:
                 connection.flush()
-        self.upkeep.on_sweep(now)
+        self.refresher.on_sweep(now)
 
     def _on_deadline(self, pending: Pending, now: float) -> None:
-        connection = self.router.asked(pending)
-        sent = connection is not None and not self._take_back(pending)
+        connection = self.router.current_connection(pending)
+        sent = connection is not None and not self._dequeue(pending)
         if sent and connection is not None:
-            connection.note_silence()
-        error = error_of_silence(pending, sent, self.router.circumstances(pending))
+            connection.mark_silent()
+        error = no_response_error(pending, sent, self.router.describe_candidates(pending))
         self._fail(pending, error, now)
 
-    def _on_attempt_over(self, pending: Pending, now: float) -> None:
+    def _on_attempt_timeout(self, pending: Pending, now: float) -> None:
         """Retry a request whose attempt has timed out, on another node if there is one."""
-        connection = self.router.asked(pending)
+        connection = self.router.current_connection(pending)
         assert connection is not None
         if pending in connection.unsent:
             # The connection is not established yet. `_move_unsent` looks for another one.
             pending.begin_attempt(now, self.clock, skew_s=self._skew_s)
             return
-        connection.note_silence()
-        other = self.router.choose(pending, now, besides=connection)
+        connection.mark_silent()
+        other = self.router.choose(pending, now, exclude=connection)
         if other is None and not pending.writes:
             pending.attempt_ends = pending.deadline
             return
         # With no other node, a put is retried on the same one, since its last attempt has expired.
-        pending.give_up_attempt()
+        pending.abandon_attempt()
         pending.late = (*pending.late, connection.name)
         if other is not None:
             pending.avoided = (*pending.avoided, connection.name)
@@ -434,21 +438,21 @@ class RequestLoop:
 
     def _move_unsent(self, connection: Connection, now: float) -> None:
         for pending in list(connection.unsent):
-            other = self.router.choose(pending, now, besides=connection, rank_max=FAILED_BEFORE)
+            other = self.router.choose(pending, now, exclude=connection, rank_max=FAILED_BEFORE)
             if other is not None:
                 connection.unsent.remove(pending)
                 self._assign(pending, now)
 
-    def _take_back(self, pending: Pending) -> bool:
+    def _dequeue(self, pending: Pending) -> bool:
         """Remove a request from its connection's queue. Return False if it was not queued."""
-        connection = self.router.asked(pending)
+        connection = self.router.current_connection(pending)
         if connection is None or pending not in connection.unsent:
             return False
         connection.unsent.remove(pending)
         return True
 
 
-def _error_of_closed_client() -> InvalidRequestError:
+def _closed_client_error() -> InvalidRequestError:
     return InvalidRequestError(
         "the client is closed", hint="create a new client with `kvctl.connect()`"
     )

@@ -113,7 +113,7 @@ class GetResult:
     @property
     def found(self) -> bool:
         """Whether the key has a value. False if it does not exist or has been deleted."""
-        return bool(self._versions())
+        return bool(self._live_siblings())
 
     @property
     def siblings(self) -> tuple[Version, ...]:
@@ -121,10 +121,10 @@ class GetResult:
 
         More than one version indicates a conflict.
         """
-        live = self._versions()
+        live = self._live_siblings()
         if not live:
             return ()
-        context = self._object().context
+        context = self._decoded_object().context
         clock = fold_version(context)
         return tuple(
             Version(sibling.value, sibling.value is None, clock, fold_dot(sibling.dot, context))
@@ -134,7 +134,7 @@ class GetResult:
     @property
     def values(self) -> tuple[bytes | None, ...]:
         """The value of each version in `siblings`, with None for a tombstone."""
-        return tuple(sibling.value for sibling in self._versions())
+        return tuple(sibling.value for sibling in self._live_siblings())
 
     @property
     def value(self) -> bytes | None:
@@ -143,7 +143,7 @@ class GetResult:
         Raises:
             `ConflictError`: The key has more than one sibling.
         """
-        live = self._versions()
+        live = self._live_siblings()
         if len(live) > 1:
             raise ConflictError(
                 f"key '{self.text}' has {len(live)} conflicting versions",
@@ -158,7 +158,7 @@ class GetResult:
         Available for `Client.scan(conflicts_only=True)` and `Batch.get(lists=True)`. Writes whose
         time the nodes have not retained are omitted.
         """
-        context = self._object().context
+        context = self._decoded_object().context
         entries = (self.explanation or {}).get("written_ms", ())
         return {fold_dot(Dot(actor, count), context): at_ms for actor, count, at_ms in entries}
 
@@ -166,7 +166,9 @@ class GetResult:
     def context(self) -> str:
         """The opaque causal context to pass to a write. It covers exactly these versions."""
         token = encode_token(
-            encode_context(self._object().context), cluster_id=self._cluster_id, key=self.key
+            encode_context(self._decoded_object().context),
+            cluster_id=self._cluster_id,
+            key=self.key,
         )
         return token_to_text(token)
 
@@ -191,17 +193,17 @@ class GetResult:
         return document
 
     def __repr__(self) -> str:
-        return f"GetResult({self.text!r}, {len(self._versions())} versions)"
+        return f"GetResult({self.text!r}, {len(self._live_siblings())} versions)"
 
-    def _object(self) -> StoredObject:
+    def _decoded_object(self) -> StoredObject:
         if self._stored is None:
             self._stored = decode_object(self._content) if self._content else EMPTY_OBJECT
         return self._stored
 
-    def _versions(self) -> tuple[Sibling, ...]:
+    def _live_siblings(self) -> tuple[Sibling, ...]:
         """Return one sibling per write, ordered by dot, or () for a deleted key."""
         if self._live is None:
-            stored = self._object()
+            stored = self._decoded_object()
             live = stored.versions
             if len(live) > 1:
                 # Sort by the displayed dot, so that the order is the same after a restore.
@@ -212,7 +214,7 @@ class GetResult:
         return self._live
 
 
-class KeyOnly(GetResult):
+class KeyOnlyResult(GetResult):
     """An entry of a keys-only scan, which is `found` but has no versions."""
 
     @property

@@ -30,23 +30,23 @@ from typing import TYPE_CHECKING
 from kvctl.client.connection import Connection, ConnectionState
 from kvctl.client.request import Pending
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.data_centers import Level, no_such_center
+from kvctl_node.config.data_centers import ConsistencyLevel, unknown_dc_error
 from kvctl_node.protocol.client_messages import ClientPut
 
 if TYPE_CHECKING:
     from kvctl.client.topology import ClusterMap
 
-CONNECT_PATIENCE_S = 0.25
+CONNECT_TIMEOUT_S = 0.25
 """After this long, other nodes are preferred to one that is still connecting (as in RFC 8305)."""
 RECONNECT_AFTER_S = 0.25
 """Delay before a request retries a node whose connection broke during that request."""
-CROWDED_FROM = 32
+CONGESTION_MIN_REQUESTS = 32
 """A node with fewer outstanding requests than this is never considered congested."""
-CROWDED_FACTOR = 2
+CONGESTION_FACTOR = 2
 """A congested node has at least this multiple of the least busy node's outstanding requests."""
 
 _HEALTHY, _TO_CONNECT, FAILED_BEFORE, _STUCK, _SILENT = range(5)
-_FAR = _TO_CONNECT + 0.5
+_REMOTE = _TO_CONNECT + 0.5
 """Rank of a node in another data center: after local nodes that are likely to respond, and before
 those that have failed.
 """
@@ -59,39 +59,39 @@ class Router:
         """`dc` is the client's data center (default: the first). Raises `InvalidRequestError`."""
         dcs = tuple(config.replicas)
         if dc is not None and dc not in dcs:
-            raise no_such_center(dc, dcs)
-        self._own = dc or next(iter(dcs), "")
+            raise unknown_dc_error(dc, dcs)
+        self._local_dc = dc or next(iter(dcs), "")
         self.connections: dict[str, Connection] = {}
-        self.map: ClusterMap | None = None
+        self.topology: ClusterMap | None = None
         self._rng = rng
         self._partition_of: Callable[[bytes], int] | None = None
-        self._healthy_owners: list[tuple[Connection, ...] | None] = []
-        self.centers = {spec.name: spec.dc for spec in config.nodes}
+        self._healthy_replicas: list[tuple[Connection, ...] | None] = []
+        self.node_dcs = {spec.name: spec.dc for spec in config.nodes}
         """Data center of each node. New nodes are added before the topology that includes them is
         set.
         """
         default_w = [0] if config.level == "local" else []
-        self._local = frozenset([int(Level.LOCAL), *default_w] if dcs else ())
+        self._local_w_values = frozenset([int(ConsistencyLevel.LOCAL), *default_w] if dcs else ())
         """Wire values of W that make a put wait only for its coordinator's data center."""
-        self.wanted: set[Connection] = set()
+        self.to_connect: set[Connection] = set()
         """Unconnected replicas that requests had to bypass, and that the loop should connect to."""
 
-    def set_map(self, known: ClusterMap) -> None:
+    def set_topology(self, topology: ClusterMap) -> None:
         """Route subsequent requests with this topology."""
-        self.map = known
-        self._partition_of = known.ring.partition_of
-        self.forget_health()
+        self.topology = topology
+        self._partition_of = topology.ring.partition_of
+        self.invalidate_health_cache()
 
-    def forget_health(self) -> None:
+    def invalidate_health_cache(self) -> None:
         """Discard the cached healthy replicas. Call this whenever a connection's health changes."""
-        if self.map is not None:
-            self._healthy_owners = [None] * len(self.map.ring.owners)
+        if self.topology is not None:
+            self._healthy_replicas = [None] * len(self.topology.ring.owners)
 
-    def is_far(self, name: str) -> bool:
+    def is_remote(self, name: str) -> bool:
         """Return whether a node is known to be outside the client's data center."""
-        return self.centers.get(name, self._own) != self._own
+        return self.node_dcs.get(name, self._local_dc) != self._local_dc
 
-    def quick(self, pending: Pending, rotation: int) -> Connection | None:
+    def choose_fast(self, pending: Pending, rotation: int) -> Connection | None:
         """Return a healthy replica of the key, or None if none is known. HOT PATH.
 
         `rotation` spreads reads over the replicas, and can be any number that varies between
@@ -100,13 +100,13 @@ class Router:
         if self._partition_of is None:
             return None
         partition = self._partition_of(pending.key)
-        replicas = self._healthy_owners[partition]
+        replicas = self._healthy_replicas[partition]
         if replicas is None:
-            replicas = self._find_healthy_owners(partition)
+            replicas = self._find_healthy_replicas(partition)
         if not replicas:
             return None
         replica = replicas[0] if pending.writes else replicas[rotation % len(replicas)]
-        if replica.crowded and not pending.overwrites:
+        if replica.congested and not pending.overwrites:
             return min(replicas, key=attrgetter("outstanding"))
         return replica
 
@@ -115,41 +115,41 @@ class Router:
         pending: Pending,
         now: float,
         *,
-        besides: Connection | None = None,
+        exclude: Connection | None = None,
         rank_max: int = _SILENT,
     ) -> Connection | None:
         """Return the best eligible connection other than `exclude`, or None if there is none."""
         best: Connection | None = None
         best_rank = _SILENT + 1.0
         for connection in self._candidates(pending):
-            if connection.name in pending.avoided or connection is besides:
+            if connection.name in pending.avoided or connection is exclude:
                 continue
             rank = _rank(connection, pending, now)
             if rank is None or rank > rank_max:
                 continue
-            adjusted_rank = _FAR + rank / 10 if self.is_far(connection.name) else rank
+            adjusted_rank = _REMOTE + rank / 10 if self.is_remote(connection.name) else rank
             if adjusted_rank < best_rank:
                 best, best_rank = connection, adjusted_rank
         return best
 
-    def asked(self, pending: Pending) -> Connection | None:
+    def current_connection(self, pending: Pending) -> Connection | None:
         """Return the connection of the request's current attempt, or None if it has no node."""
         return None if pending.node is None else self.connections.get(pending.node)
 
-    def others_left(self, pending: Pending) -> bool:
+    def has_untried_node(self, pending: Pending) -> bool:
         """Return whether there is an eligible node that the request has not tried."""
         return any(
             connection.name != pending.node and connection.name not in pending.avoided
             for connection in self._candidates(pending)
         )
 
-    def count_under_way(self, in_flight: Iterable[Pending]) -> None:
+    def recount_in_flight(self, in_flight: Iterable[Pending]) -> None:
         """Recompute each connection's number of sent requests that await a response."""
         counts = Counter(pending.node for pending in in_flight)
         for connection in self.connections.values():
-            connection.under_way = counts[connection.name] - len(connection.unsent)
+            connection.in_flight = counts[connection.name] - len(connection.unsent)
 
-    def note_crowds(self) -> None:
+    def update_congestion(self) -> None:
         """Update the `congested` flag of each healthy connection."""
         counts = [
             (connection.outstanding, connection)
@@ -158,11 +158,11 @@ class Router:
         ]
         if counts:
             fewest = min([count for count, _ in counts])
-            threshold = max(CROWDED_FROM, CROWDED_FACTOR * fewest)
+            threshold = max(CONGESTION_MIN_REQUESTS, CONGESTION_FACTOR * fewest)
             for count, connection in counts:
-                connection.crowded = count >= threshold
+                connection.congested = count >= threshold
 
-    def circumstances(self, pending: Pending) -> str:
+    def describe_candidates(self, pending: Pending) -> str:
         """Describe the connection state of each eligible node, for an error message."""
         ordered = sorted(self._candidates(pending), key=attrgetter("name"))
         if ordered:
@@ -175,10 +175,10 @@ class Router:
             only = self.connections.get(pending.via)
             return [] if only is None else [only]
         replicas: list[Connection] = []
-        if self.map is not None and pending.key:
+        if self.topology is not None and pending.key:
             replicas = [
                 self.connections[name]
-                for name in self.map.owners_of(pending.key)
+                for name in self.topology.owners_of(pending.key)
                 if name in self.connections
             ]
         others = [
@@ -186,29 +186,33 @@ class Router:
         ]
         self._rng.shuffle(others)
         return [
-            connection for connection in replicas + others if self._may_know(connection, pending)
+            connection
+            for connection in replicas + others
+            if self._can_deduplicate(connection, pending)
         ]
 
-    def _may_know(self, connection: Connection, pending: Pending) -> bool:
+    def _can_deduplicate(self, connection: Connection, pending: Pending) -> bool:
         """Return whether the node's data center can tell if an earlier attempt was applied."""
         request, silent_node = pending.request, pending.unanswered_by
-        if not (silent_node and isinstance(request, ClientPut) and request.w in self._local):
+        if not (
+            silent_node and isinstance(request, ClientPut) and request.w in self._local_w_values
+        ):
             return True
-        return self.centers.get(connection.name) == self.centers.get(silent_node)
+        return self.node_dcs.get(connection.name) == self.node_dcs.get(silent_node)
 
-    def _find_healthy_owners(self, partition: int) -> tuple[Connection, ...]:
-        assert self.map is not None
+    def _find_healthy_replicas(self, partition: int) -> tuple[Connection, ...]:
+        assert self.topology is not None
         healthy: list[Connection] = []
-        for name in self.map.ring.owners_of(partition):
+        for name in self.topology.ring.owners_of(partition):
             connection = self.connections.get(name)
             if connection is None:
                 continue
             if connection.healthy:
                 healthy.append(connection)
             elif connection.state is ConnectionState.IDLE:
-                self.wanted.add(connection)
-        healthy = [replica for replica in healthy if not self.is_far(replica.name)] or healthy
-        self._healthy_owners[partition] = replicas = tuple(healthy)
+                self.to_connect.add(connection)
+        healthy = [replica for replica in healthy if not self.is_remote(replica.name)] or healthy
+        self._healthy_replicas[partition] = replicas = tuple(healthy)
         return replicas
 
 
@@ -221,7 +225,7 @@ def _rank(connection: Connection, pending: Pending, now: float) -> int | None:
         return _TO_CONNECT
     age_s = now - connection.changed_at
     if state is ConnectionState.CONNECTING:
-        return _TO_CONNECT if age_s < CONNECT_PATIENCE_S else _STUCK
+        return _TO_CONNECT if age_s < CONNECT_TIMEOUT_S else _STUCK
     failed_before = connection.changed_at < pending.started_at
     return FAILED_BEFORE if failed_before or age_s >= RECONNECT_AFTER_S else None
 

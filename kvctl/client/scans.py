@@ -12,8 +12,8 @@ from contextlib import suppress
 from typing import Protocol
 
 from kvctl.client.batch import Batch
-from kvctl.client.request import Page, Place
-from kvctl.client.results import GetResult, KeyOnly
+from kvctl.client.request import Page, ScanCursor
+from kvctl.client.results import GetResult, KeyOnlyResult
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import OverloadedError, UnavailableError
@@ -57,7 +57,9 @@ class ScanGaps:
 class PageReader(Protocol):
     """A callable that reads the page starting at a cursor."""
 
-    def __call__(self, place: Place, *, r: int | None, via: str | None, partial: bool) -> Page: ...
+    def __call__(
+        self, place: ScanCursor, *, r: int | None, via: str | None, partial: bool
+    ) -> Page: ...
 
 
 class Scan:
@@ -82,7 +84,7 @@ class Scan:
 
     def entries(self, *, keys_only: bool) -> Iterator[GetResult]:
         """Yield every key that is not deleted."""
-        kind = KeyOnly if keys_only else GetResult
+        kind = KeyOnlyResult if keys_only else GetResult
         for page in self._pages():
             for key, content in page.entries:
                 result = kind(key, content, cluster_id=self._config.cluster_id)
@@ -100,7 +102,7 @@ class Scan:
                 reads = {
                     key: batch.get(key, r=self._r, via=self._via, lists=True)
                     for key, _ in page.entries
-                    if not (self._gaps and self._range_of(key) in self._gaps.ranges)
+                    if not (self._gaps and self._token_range(key) in self._gaps.ranges)
                 }
             results = []
             for key, content in page.entries:
@@ -108,46 +110,46 @@ class Scan:
                 if self._gaps is None or (read and not isinstance(read.error, UnavailableError)):
                     results.append(reads[key].result())
                 else:
-                    self._gaps.ranges.add(self._range_of(key))
+                    self._gaps.ranges.add(self._token_range(key))
                     results.append(GetResult(key, content, cluster_id=self._config.cluster_id))
             # Siblings from one retried request are not a conflict, which the nodes cannot detect.
             yield from (result for result in results if len(result.siblings) > 1)
 
-    def _range_of(self, key: bytes) -> int:
+    def _token_range(self, key: bytes) -> int:
         return partition_of(key, self._config.partitions)
 
     def _pages(self) -> Iterator[Page]:
-        cursor: Place | None = (0, b"")
+        cursor: ScanCursor | None = (0, b"")
         while cursor is not None:
             page = self._page(cursor)
             yield page
             cursor = page.following
 
-    def _page(self, place: Place) -> Page:
+    def _page(self, cursor: ScanCursor) -> Page:
         """Read a page, accepting gaps only after every coordinator has failed to complete one."""
         if self._gaps:
-            return self._partial_page(place, self._gaps)
+            return self._partial_page(cursor, self._gaps)
         try:
-            return self._read_page(place, r=self._r, via=self._via, partial=False)
+            return self._read_page(cursor, r=self._r, via=self._via, partial=False)
         except UnavailableError as error:
             if self._gaps is None or isinstance(error, OverloadedError):
                 raise
-            return self._partial_page(place, self._gaps)
+            return self._partial_page(cursor, self._gaps)
 
-    def _partial_page(self, place: Place, gaps: ScanGaps) -> Page:
+    def _partial_page(self, cursor: ScanCursor, gaps: ScanGaps) -> Page:
         try:
-            page = self._read_page(place, r=self._r, via=self._via, partial=True)
+            page = self._read_page(cursor, r=self._r, via=self._via, partial=True)
         except OverloadedError:
             raise
         except UnavailableError:
             # Nodes up to release 0.3.0 reject the page instead of reporting its gaps.
-            page = self._read_page(place, r=1, via=self._via, partial=False)
+            page = self._read_page(cursor, r=1, via=self._via, partial=False)
             gaps.is_exact = False
             last = self._config.partitions - 1 if page.following is None else page.following[0]
-            gaps.ranges.update(range(place[0], last + 1))
+            gaps.ranges.update(range(cursor[0], last + 1))
             return page
         if page.without_quorum and self._via is None:
-            page = self._from_largest_side(place, page)
+            page = self._from_largest_side(cursor, page)
             self._via = page.responded[0]
         if page.without_quorum:
             gaps.ranges.update(page.without_quorum)
@@ -155,7 +157,7 @@ class Scan:
             gaps.unreachable.update(page.unreachable)
         return page
 
-    def _from_largest_side(self, place: Place, page: Page) -> Page:
+    def _from_largest_side(self, cursor: ScanCursor, page: Page) -> Page:
         """Retry the page through the nodes its coordinator missed, if they are the larger side."""
         untried = list(page.unreachable)
         for _ in range(OTHER_COORDINATORS_MAX):
@@ -163,7 +165,7 @@ class Scan:
                 break
             # A node that is down is already listed among the unreachable nodes of `page`.
             with suppress(UnavailableError, ClusterUnreachableError):
-                other = self._read_page(place, r=self._r, via=untried.pop(), partial=True)
+                other = self._read_page(cursor, r=self._r, via=untried.pop(), partial=True)
                 untried = [name for name in untried if name not in other.responded]
                 if len(other.responded) > len(page.responded):
                     page = other

@@ -38,22 +38,22 @@ class NodeSockets:
         Raises `ConfigError` if the client key cannot be loaded.
         """
         self._keys_dir = keys_dir
-        self._own = load_key(key_path(keys_dir, CLIENT_KEY_NAME))
+        self._client_key = load_key(key_path(keys_dir, CLIENT_KEY_NAME))
         self._public_keys: dict[str, str] = {}
-        self._begin()
+        self._create_context()
 
-    def begin_anew(self) -> None:
+    def reset_after_fork(self) -> None:
         """Create a new context in a forked child. Only the parent can close the old sockets."""
         self._close_all.detach()
-        self._begin()
+        self._create_context()
 
-    def _begin(self) -> None:
+    def _create_context(self) -> None:
         self._context: Context = zmq.Context()
         self._context.set(zmq.MAX_SOCKETS, SOCKETS_MAX)
-        self._monitor_of: dict[Socket, Socket | None] = {}
+        self._monitors: dict[Socket, Socket | None] = {}
         """Every open socket, mapped to its monitor socket if it has one."""
         # The finalizer must not reference `self`, or the object would never be collected.
-        self._close_all = weakref.finalize(self, _close_all, self._context, self._monitor_of)
+        self._close_all = weakref.finalize(self, _close_all, self._context, self._monitors)
         self._close_all.atexit = False
 
     def open(self, node: str, *, kind: int = zmq.DEALER, reconnect_ms: int = -1) -> Socket:
@@ -64,7 +64,7 @@ class NodeSockets:
         """
         server_key = self._public_key(node)
         socket = zmq.Socket.__new__(zmq.Socket)
-        self._monitor_of[socket] = None
+        self._monitors[socket] = None
         zmq.Socket.__init__(socket, self._context, kind)
         socket.setsockopt(zmq.LINGER, 0)
         socket.setsockopt(zmq.IMMEDIATE, 1)
@@ -73,14 +73,14 @@ class NodeSockets:
         socket.setsockopt(zmq.SNDHWM, 0)
         socket.setsockopt(zmq.RCVHWM, 0)
         socket.setsockopt_string(zmq.CURVE_SERVERKEY, server_key)
-        socket.setsockopt_string(zmq.CURVE_PUBLICKEY, self._own.public)
-        socket.setsockopt_string(zmq.CURVE_SECRETKEY, self._own.secret)
+        socket.setsockopt_string(zmq.CURVE_PUBLICKEY, self._client_key.public)
+        socket.setsockopt_string(zmq.CURVE_SECRETKEY, self._client_key.secret)
         return socket
 
     def monitor(self, socket: Socket, events: int) -> Socket:
         """Return a monitor that receives the given `events` of `socket` and is closed with it."""
         monitor = zmq.Socket.__new__(zmq.Socket)
-        self._monitor_of[socket] = monitor
+        self._monitors[socket] = monitor
         zmq.Socket.__init__(monitor, self._context, zmq.PAIR)
         address = f"inproc://monitor-{next(_monitor_numbers)}"
         monitor.connect(address)  # Connect first, because an event with no receiver would block.
@@ -89,8 +89,8 @@ class NodeSockets:
 
     def close(self, socket: Socket) -> None:
         """Close one socket and discard its unsent messages."""
-        _close(socket, self._monitor_of[socket])
-        del self._monitor_of[socket]
+        _close(socket, self._monitors[socket])
+        del self._monitors[socket]
 
     def close_all(self) -> None:
         """Close every socket and terminate the context. Idempotent."""
@@ -104,9 +104,9 @@ class NodeSockets:
         return public_key
 
 
-def _close_all(context: Context, monitor_of: dict[Socket, Socket | None]) -> None:
-    while monitor_of:
-        _close(*monitor_of.popitem())
+def _close_all(context: Context, monitors: dict[Socket, Socket | None]) -> None:
+    while monitors:
+        _close(*monitors.popitem())
     context.term()
 
 

@@ -49,7 +49,7 @@ class ClusterMap(NamedTuple):
         return self.ring.owners_of(self.ring.partition_of(key))
 
 
-def map_from_description(reply: Description) -> ClusterMap:
+def decode_topology(reply: Description) -> ClusterMap:
     """Decode and validate a node's `Description`. Raises `ProtocolError`."""
     n, r, w, mode = reply.quorum
     return ClusterMap(

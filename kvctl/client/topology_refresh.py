@@ -13,18 +13,18 @@ from kvctl.client.clock import monotonic
 from kvctl.client.connection import ConnectionState
 from kvctl.client.request import Driver, Pending
 from kvctl.client.routing import RECONNECT_AFTER_S, Router
-from kvctl.client.topology import map_from_description
+from kvctl.client.topology import decode_topology
 from kvctl_node.errors import ProtocolError
 from kvctl_node.protocol.client_messages import ClientDescribe, Description
 
-MAP_REFRESH_S = 2.0
+TOPOLOGY_REFRESH_S = 2.0
 """Bounds how long a client keeps using a node that is leaving (`kvctl_node.topology.active`)."""
-MAP_AFTER_FAILURE_S = 0.25
+REFRESH_AFTER_FAILURE_S = 0.25
 PROBE_INTERVAL_S = 1.0
 """Interval between health checks of an unresponsive node."""
 
 
-class Loop(Driver, Protocol):
+class RefreshLoop(Driver, Protocol):
     """The part of the request loop that `TopologyRefresher` uses."""
 
     router: Router
@@ -35,38 +35,38 @@ class Loop(Driver, Protocol):
     def add_connection(self, name: str, endpoint: str) -> None: ...
 
 
-class Upkeep:
+class TopologyRefresher:
     """The refresher of one request loop, inactive until `start`. Times are monotonic seconds."""
 
-    def __init__(self, loop: Loop) -> None:
+    def __init__(self, loop: RefreshLoop) -> None:
         self._loop = loop
-        self._map_due_at = 0.0
-        self._map_request: Pending | None = None
+        self._refresh_due_at = 0.0
+        self._last_request: Pending | None = None
         """The latest topology request, or None if the refresher has not been started."""
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Start tracking the topology, without blocking. Idempotent."""
-        if self._map_request is None:
-            self._request_map(monotonic())
+        if self._last_request is None:
+            self._request_topology(monotonic())
 
-    def await_map(self) -> None:
+    def wait_for_topology(self) -> None:
         """Block until the latest topology request has succeeded or failed."""
-        while self._map_request is not None and not self._map_request.done:
+        while self._last_request is not None and not self._last_request.done:
             self._loop.turn()
 
-    def renew_map(self, now: float) -> None:
+    def refresh(self, now: float) -> None:
         """Request the topology without blocking, unless it was requested very recently."""
-        last = self._map_request
-        if last is None or now - last.started_at >= MAP_AFTER_FAILURE_S:
-            self._request_map(now)
+        last = self._last_request
+        if last is None or now - last.started_at >= REFRESH_AFTER_FAILURE_S:
+            self._request_topology(now)
 
-    def doubt_map(self, now: float) -> None:
+    def schedule_refresh(self, now: float) -> None:
         """Bring the next refresh forward, because a connection has broken."""
-        self._map_due_at = min(self._map_due_at, now + MAP_AFTER_FAILURE_S)
+        self._refresh_due_at = min(self._refresh_due_at, now + REFRESH_AFTER_FAILURE_S)
 
     def on_sweep(self, now: float) -> None:
         """Reconnect broken connections, probe silent nodes, and refresh the topology if due."""
-        if self._map_request is None:
+        if self._last_request is None:
             return
         for connection in self._loop.router.connections.values():
             if connection.state is ConnectionState.BROKEN:
@@ -75,12 +75,12 @@ class Upkeep:
             elif connection.silent and now - connection.probed_at >= PROBE_INTERVAL_S:
                 connection.probed_at = now
                 self._describe(now, via=connection.name)
-        if now >= self._map_due_at and self._map_request.done:
-            self._request_map(now)
+        if now >= self._refresh_due_at and self._last_request.done:
+            self._request_topology(now)
 
-    def _request_map(self, now: float) -> None:
-        self._map_due_at = now + MAP_REFRESH_S
-        self._map_request = self._describe(now, via=None)
+    def _request_topology(self, now: float) -> None:
+        self._refresh_due_at = now + TOPOLOGY_REFRESH_S
+        self._last_request = self._describe(now, via=None)
 
     def _describe(self, now: float, via: str | None) -> Pending:
         ends = now + PROBE_INTERVAL_S
@@ -96,7 +96,7 @@ class Upkeep:
         if not isinstance(reply, Description):
             return
         try:
-            topology = map_from_description(reply)
+            topology = decode_topology(reply)
         except ProtocolError:
             return  # A node that cannot describe the ring can still serve requests.
         connections = self._loop.router.connections
@@ -109,5 +109,5 @@ class Upkeep:
         for name in [name for name in connections if name not in topology.clients]:
             if connections[name].socket is None:
                 del connections[name]
-        self._loop.router.centers.update(reply.centers)
-        self._loop.router.set_map(topology)
+        self._loop.router.node_dcs.update(reply.centers)
+        self._loop.router.set_topology(topology)

@@ -24,31 +24,31 @@ from msgspec.structs import replace
 
 from kvctl.cluster.lifecycle.nodes import resume_nodes, stop_nodes
 from kvctl.cluster.lifecycle.scheduled_actions import RESUME
-from kvctl.cluster.lifecycle.sidecars import WORDS_BESIDE, missing_beside, start_beside
-from kvctl.cluster.membership.finalize import dispensable, resume_change
-from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.lifecycle.sidecars import SIDECAR_LABELS, missing_sidecars, start_sidecar
+from kvctl.cluster.membership.finalize import removable_nodes, resume_change
+from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.models import DoctorFinding
-from kvctl.cluster.monitoring.status import without_writes
+from kvctl.cluster.monitoring.status import write_rejection_warnings
 from kvctl.cluster.permissions import (
     Diagnosis,
+    collect_findings,
     foreign_diagnosis,
     permission_diagnoses,
-    settle,
     shared_home_diagnoses,
 )
 from kvctl.cluster.processes.discovery import (
-    FoundNode,
+    NodeProcess,
     ProcessIdentity,
-    end_processes,
-    find_deferred,
+    find_background_processes,
     find_nodes,
-    running_among,
+    running_nodes,
+    terminate_processes,
 )
-from kvctl.cluster.processes.orphans import is_stray
+from kvctl.cluster.processes.orphans import is_orphan
 from kvctl.cluster.processes.ports import check_ports
-from kvctl.cluster.processes.version_skew import other_releases, still_run
+from kvctl.cluster.processes.version_skew import describe_releases, other_releases
 from kvctl.cluster.state.lock import LockHolder, hold_lock, is_held, read_holder
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.registry import RUNNING, ClusterRun, NodeRun, Registry, RegistryError
 from kvctl.errors import (
     CopiedClusterError,
@@ -58,14 +58,14 @@ from kvctl.errors import (
     PortTakenError,
 )
 from kvctl.paths import REMOVED_MARK, ClusterDirectory, cluster_directories
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import NODES_FOLDER, read_exit_record
 from kvctl_node.errors import ConfigError, StoreError
 from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
-from kvctl_node.storage.offline_identity import read_past_identity
+from kvctl_node.storage.offline_identity import read_offline_identity
 
 Processes = Mapping[str, ProcessIdentity]
 
@@ -73,18 +73,18 @@ _OVERDUE_MS = 60_000
 """How late a scheduled action can be, while it waits for a lock, before it counts as overdue."""
 
 
-def examine(home: Path, *, lock_wait_s: float, fix: bool) -> list[DoctorFinding]:
+def diagnose_home(home: Path, *, lock_wait_s: float, fix: bool) -> list[DoctorFinding]:
     """Return all findings for a home directory in a stable order, applying fixes if `fix` is set.
 
     `lock_wait_s` is how long to wait for a cluster that another command is modifying.
     """
     found = find_nodes()
     if not home.exists():
-        return settle(_orphan_diagnoses(home, found), fix)
-    findings = settle(_home_diagnoses(home), fix)
+        return collect_findings(_orphan_diagnoses(home, found), fix)
+    findings = collect_findings(_home_diagnoses(home), fix)
     for directory in cluster_directories(home):
-        findings += _examine_cluster(directory, lock_wait_s, fix)
-    findings += settle(_orphan_diagnoses(home, found), fix)
+        findings += _diagnose_cluster(directory, lock_wait_s, fix)
+    findings += collect_findings(_orphan_diagnoses(home, found), fix)
     return findings
 
 
@@ -92,7 +92,7 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
     registry = Registry(home)
     yield from shared_home_diagnoses(home)
     for path in sorted((home / "clusters").glob(f".*{REMOVED_MARK}*")):
-        yield _leftover(str(path), path, "`kvctl down --purge`")
+        yield _leftover_diagnosis(str(path), path, "`kvctl down --purge`")
     try:
         registered = registry.read_all()
     except RegistryError as error:
@@ -111,14 +111,14 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
                 name,
                 f"the registry lists cluster {name!r}, but its directory does not exist",
                 "remove the registry entry",
-                partial(registry.forget, name),
+                partial(registry.delete, name),
             )
 
 
-def _orphan_diagnoses(home: Path, found: list[FoundNode]) -> Iterator[Diagnosis]:
+def _orphan_diagnoses(home: Path, found: list[NodeProcess]) -> Iterator[Diagnosis]:
     """Report nodes whose cluster was deleted. Only those in this home can be fixed."""
     for node in found:
-        if not is_stray(node):
+        if not is_orphan(node):
             continue
         pid = node.identity.pid
         is_in_home = node.directory.parent.parent.resolve() == home.resolve()
@@ -130,42 +130,42 @@ def _orphan_diagnoses(home: Path, found: list[FoundNode]) -> Iterator[Diagnosis]
             "stop the process"
             if is_in_home
             else f"run `kill {pid}` to stop it; the process belongs to a different KVCTL_HOME",
-            partial(end_processes, [node.identity]) if is_in_home else None,
+            partial(terminate_processes, [node.identity]) if is_in_home else None,
         )
 
 
-def _examine_cluster(
+def _diagnose_cluster(
     directory: ClusterDirectory, lock_wait_s: float, fix: bool
 ) -> list[DoctorFinding]:
     if not directory.exists() and directory.foreign_entries():
-        return settle([foreign_diagnosis(directory)], fix)  # create no lock file here
+        return collect_findings([foreign_diagnosis(directory)], fix)  # create no lock file here
     interrupted = None if is_held(directory.lock_path) else read_holder(directory.lock_path)
     try:
         with hold_lock(directory.lock_path, wait_s=lock_wait_s):
-            return settle(_cluster_diagnoses(directory, interrupted), fix)
+            return collect_findings(_cluster_diagnoses(directory, interrupted), fix)
     except LockedError as error:
         advice = "run `kvctl doctor` again when that command has finished"
-        return settle([Diagnosis("busy", directory.name, error.message, advice)], fix)
+        return collect_findings([Diagnosis("busy", directory.name, error.message, advice)], fix)
 
 
 def _cluster_diagnoses(
-    directory: ClusterDirectory, interrupted: LockHolder | None
+    directory: ClusterDirectory, interrupted_holder: LockHolder | None
 ) -> Iterator[Diagnosis]:
     name = directory.name
     private = [directory.path, directory.keys, directory.config_path]
     private += sorted(directory.keys.glob("*.key"))
     yield from permission_diagnoses(name, private)
     yield from _leftover_diagnoses(directory)
-    if interrupted is not None:
+    if interrupted_holder is not None:
         yield Diagnosis(
             "interrupted_command",
             name,
-            f"{interrupted} died while modifying cluster {name!r}",
+            f"{interrupted_holder} died while modifying cluster {name!r}",
             f"clear the stale lock record; run `kvctl -c {name} status` to check the cluster",
             lambda: None,  # taking the lock has already cleared the record
         )
     if not directory.exists():
-        yield _half_created(directory)
+        yield _half_created_diagnosis(directory)
         return
     config = None
     try:
@@ -173,7 +173,7 @@ def _cluster_diagnoses(
     except (NewerFormatError, CopiedClusterError) as error:
         yield Diagnosis(error.kind, name, error.message, error.hint)
     except HomeError as error:
-        yield Diagnosis("damaged_format", name, error.message, error.hint, directory.mend_format)
+        yield Diagnosis("damaged_format", name, error.message, error.hint, directory.repair_format)
     except ConfigError as error:
         advice = (
             f"fix the file manually (the data is intact), or run `kvctl -c {name} down --purge` "
@@ -183,7 +183,7 @@ def _cluster_diagnoses(
     if config is not None:
         yield from _key_diagnoses(directory, config)
         try:
-            state = HeldState(directory, config)
+            state = LockedState(directory, config)
         except RegistryError:
             return  # already reported; it stays unreadable without `fix`
         yield from _registry_diagnoses(state, Registry(directory.home).read(name))
@@ -198,25 +198,25 @@ def _cluster_diagnoses(
 def _leftover_diagnoses(directory: ClusterDirectory) -> Iterator[Diagnosis]:
     """Report files left behind by an interrupted wipe or an interrupted atomic write."""
     for path in sorted((directory.path / NODES_FOLDER).glob(".*.wiped-*")):
-        yield _leftover(directory.name, path, "wipe")
+        yield _leftover_diagnosis(directory.name, path, "wipe")
     written = (*directory.path.glob(".cluster.json.*"), *directory.path.glob(".format.*"))
     for path in sorted(written):
-        yield _leftover(directory.name, path, "write")
+        yield _leftover_diagnosis(directory.name, path, "write")
 
 
-def _leftover(subject: str, path: Path, what: str) -> Diagnosis:
+def _leftover_diagnosis(subject: str, path: Path, operation: str) -> Diagnosis:
     delete = partial(shutil.rmtree, path) if path.is_dir() else path.unlink
-    message = f"{path} is left over from an interrupted {what}"
+    message = f"{path} is left over from an interrupted {operation}"
     return Diagnosis("leftover", subject, message, "delete it", delete)
 
 
-def _half_created(directory: ClusterDirectory) -> Diagnosis:
+def _half_created_diagnosis(directory: ClusterDirectory) -> Diagnosis:
     databases = directory.databases()
     if databases:
         return Diagnosis(
             "missing_config",
             directory.name,
-            f"{directory.path} contains data for {counted(len(databases), 'node')}, but "
+            f"{directory.path} contains data for {pluralize(len(databases), 'node')}, but "
             "cluster.json is missing",
             "restore cluster.json or delete the directory manually; --fix never deletes data",
         )
@@ -249,40 +249,40 @@ def _key_diagnoses(directory: ClusterDirectory, config: ClusterConfig) -> Iterat
         )
 
 
-def _registry_diagnoses(held: HeldState, remembered: ClusterRun) -> Iterator[Diagnosis]:
-    if remembered.cluster_id != held.config.cluster_id:
+def _registry_diagnoses(state: LockedState, registered: ClusterRun) -> Iterator[Diagnosis]:
+    if registered.cluster_id != state.config.cluster_id:
         yield Diagnosis(
             "missing_registry",
-            held.config.name,
-            f"cluster {held.config.name!r} is missing from the registry",
+            state.config.name,
+            f"cluster {state.config.name!r} is missing from the registry",
             "rebuild the registry entry from the node directories and running processes",
-            partial(_rebuild, held),
+            partial(_rebuild_registry, state),
         )
 
 
-def _rebuild(held: HeldState) -> None:
+def _rebuild_registry(state: LockedState) -> None:
     """Rebuild the registry entry from processes and disks. Down nodes count as stopped."""
-    processes = held.processes()
+    processes = state.processes()
     nodes = {}
-    for name in held.config.names:
+    for name in state.config.names:
         running = processes.get(name)
         # A running node has its database open, so it is queried below instead.
-        disk = None if running else read_past_identity(held.directory.node(name))
+        disk = None if running else read_offline_identity(state.directory.node(name))
         nodes[name] = NodeRun(
             wanted=RUNNING if running else NodeRun().wanted,
             generation=disk.generation if disk else 0,
             actor_epoch=disk.actor_epoch if disk else 0,
             **(running._asdict() if running else {}),
         )
-    held.remember_cluster(ClusterRun(cluster_id=held.config.cluster_id, nodes=nodes))
-    held.remember_snapshots(held.ask_running())
+    state.record_cluster(ClusterRun(cluster_id=state.config.cluster_id, nodes=nodes))
+    state.record_snapshots(state.query_running())
 
 
-def _process_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:
-    for name in held.config.names:
-        node_run = held.run.node(name)
+def _process_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagnosis]:
+    for name in state.config.names:
+        node_run = state.run.node(name)
         actual = processes.get(name)
-        exit_record = read_exit_record(held.directory.node(name), node_run.nonce)
+        exit_record = read_exit_record(state.directory.node(name), node_run.nonce)
         if exit_record is not None and node_run.wanted == RUNNING and actual is None:
             # The node exited on its own, and its exit record gives the reason and a fix.
             yield Diagnosis("ended_by_itself", name, exit_record.message, exit_record.hint)
@@ -292,9 +292,9 @@ def _process_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
                 "stale_process",
                 name,
                 f"{name} {verb}, but its registered process {node_run.pid} no longer exists",
-                f"remove the stale process record; run `kvctl -c {held.config.name} up` to start "
+                f"remove the stale process record; run `kvctl -c {state.config.name} up` to start "
                 "the node",
-                partial(held.remember_gone, [name]),
+                partial(state.record_exited, [name]),
             )
         elif actual is not None and actual != node_run.identity:
             yield Diagnosis(
@@ -302,53 +302,53 @@ def _process_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
                 name,
                 f"{name} is running as process {actual.pid}, which is not in the registry",
                 "add the process to the registry",
-                partial(held.remember_of, [name], wanted=RUNNING, **actual._asdict()),
+                partial(state.update_nodes, [name], wanted=RUNNING, **actual._asdict()),
             )
     outdated = other_releases(processes)
     if outdated:
         yield Diagnosis(
             "other_version",
-            held.config.name,
-            f"{still_run(outdated)}, but the installed version is {VERSION}",
-            f"run `kvctl -c {held.config.name} restart --all` to upgrade all nodes to {VERSION}",
+            state.config.name,
+            f"{describe_releases(outdated)}, but the installed version is {VERSION}",
+            f"run `kvctl -c {state.config.name} restart --all` to upgrade all nodes to {VERSION}",
         )
-    for name in missing_beside(held) if processes else ():
+    for name in missing_sidecars(state) if processes else ():
         yield Diagnosis(
             "stale_process",
-            held.config.name,
-            f"{WORDS_BESIDE[name]} is enabled but not running",
+            state.config.name,
+            f"{SIDECAR_LABELS[name]} is enabled but not running",
             "restart it",
-            partial(start_beside, held, name),
+            partial(start_sidecar, state, name),
         )
-    for node in held.found:
-        is_ours = node.directory == held.directory.path and not is_stray(node)
-        if is_ours and node.name not in held.config.names:
+    for node in state.host_nodes:
+        is_ours = node.directory == state.directory.path and not is_orphan(node)
+        if is_ours and node.name not in state.config.names:
             yield Diagnosis(
                 "orphan_process",
                 str(node.identity.pid),
                 f"process {node.identity.pid} is running as {node.name}, which is not a node of "
-                f"cluster {held.config.name!r}",
+                f"cluster {state.config.name!r}",
                 "stop the process",
-                partial(end_processes, [node.identity]),
+                partial(terminate_processes, [node.identity]),
             )
 
 
-def _overdue_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:
+def _overdue_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagnosis]:
     cutoff_ms = time.time_ns() // 1_000_000 - _OVERDUE_MS
-    expiry = held.run.expiry
+    expiry = state.run.expiry
     if expiry is not None and expiry.due_ms < cutoff_ms and processes:
         yield Diagnosis(
             "overdue",
-            held.config.name,
-            f"cluster {held.config.name!r} is still running after its --ttl expired",
+            state.config.name,
+            f"cluster {state.config.name!r} is still running after its --ttl expired",
             "stop the cluster",
-            partial(_stop_all, held),
+            partial(_stop_all, state),
         )
-    for name, node_run in held.run.nodes.items():
+    for name, node_run in state.run.nodes.items():
         if node_run.deferred is None or node_run.deferred.due_ms >= cutoff_ms:
             continue
         if node_run.deferred.action != RESUME:
-            advice = f"run `kvctl -c {held.config.name} start {name}`"
+            advice = f"run `kvctl -c {state.config.name} start {name}`"
             yield Diagnosis(
                 "overdue", name, f"{name} was not restarted when its --for duration ended", advice
             )
@@ -358,40 +358,40 @@ def _overdue_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagno
                 name,
                 f"{name} was not resumed when its --for duration ended",
                 "resume the node",
-                partial(resume_nodes, held, [name]),
+                partial(resume_nodes, state, [name]),
             )
 
 
-def _stop_all(held: HeldState) -> None:
+def _stop_all(state: LockedState) -> None:
     """Stop the cluster's nodes and background processes."""
-    stop_nodes(held)
-    held.remember_cluster(replace(held.run, expiry=None))
-    end_processes(find_deferred(held.directory.path))
+    stop_nodes(state)
+    state.record_cluster(replace(state.run, expiry=None))
+    terminate_processes(find_background_processes(state.directory.path))
 
 
-def _member_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:
+def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagnosis]:
     """Report nodes left behind by a command that was killed during a membership change."""
-    if not held.config.members_changed:
+    if not state.config.members_changed:
         return
     try:
-        with NodeCommands(held.directory, held.config) as nodes:
-            responses = nodes.told(CHANGES, running_among(processes))
+        with AdminClient(state.directory, state.config) as nodes:
+            responses = nodes.broadcast(CHANGES, running_nodes(processes))
     except StoreError:
         return  # a missing key or a version mismatch, which is reported separately
-    for name in dispensable(held.config.names, responses, held.run):
+    for name in removable_nodes(state.config.names, responses, state.run):
         yield Diagnosis(
             "no_member",
             name,
             f"{name} is left over from a membership change and is not a member of the ring",
             "stop the node and remove it from the cluster",
-            partial(resume_change, held),
+            partial(resume_change, state),
         )
 
 
-def _write_diagnoses(held: HeldState) -> Iterator[Diagnosis]:
+def _write_diagnoses(state: LockedState) -> Iterator[Diagnosis]:
     """Report nodes that are up but reject writes."""
-    name = held.config.name
-    for node, message in sorted(without_writes(held.ask_running()).items()):
+    name = state.config.name
+    for node, message in sorted(write_rejection_warnings(state.query_running()).items()):
         advice = (
             f"free some disk space so that writes can resume; run `kvctl -c {name} status` for "
             "details"
@@ -399,9 +399,9 @@ def _write_diagnoses(held: HeldState) -> Iterator[Diagnosis]:
         yield Diagnosis("no_writes", node, message, advice)
 
 
-def _port_diagnoses(held: HeldState, processes: Processes) -> Iterator[Diagnosis]:
+def _port_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagnosis]:
     """Report ports of stopped nodes that another process has taken."""
-    for spec in held.config.nodes:
+    for spec in state.config.nodes:
         if spec.name in processes:
             continue
         try:

@@ -16,7 +16,7 @@ from kvctl.paths import ClusterDirectory
 from kvctl_node.errors import ConfigError
 
 
-def environment_of(directory: ClusterDirectory) -> dict[str, str]:
+def cluster_environment(directory: ClusterDirectory) -> dict[str, str]:
     """Return `KVCTL_CLUSTER`, `KVCTL_HOME` and, if a gateway is configured, `REDIS_URL`.
 
     Raises `NodeStartError` if the gateway is configured but not running, and `ConfigError`
@@ -37,14 +37,14 @@ def environment_of(directory: ClusterDirectory) -> dict[str, str]:
 
 def _redis_url(directory: ClusterDirectory, settings: GatewaySettings) -> str:
     if not is_serving(directory, settings):
-        raise _not_running(directory.name, settings.port)
+        raise _not_running_error(directory.name, settings.port)
     password = settings.password()
     # redis-cli reads `:password@` as the password of a user with an empty name.
     credentials = f"default:{quote(password, safe='')}@" if password else ""
     return f"redis://{credentials}{HOST}:{settings.port}/0"
 
 
-def _not_running(cluster: str, port: int) -> NodeStartError:
+def _not_running_error(cluster: str, port: int) -> NodeStartError:
     """Build the error for a gateway that is down, naming any process that holds its port."""
     message = f"the Redis gateway of cluster {cluster!r} is not running"
     remedy = f"run `kvctl -c {cluster} up --redis` to start it"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from kvctl.cluster.doctor import examine
+from kvctl.cluster.doctor import diagnose_home
 from kvctl.cluster.monitoring.models import ClusterSummary, DoctorFinding
-from kvctl.cluster.monitoring.status import locate
+from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.processes.discovery import find_nodes
 from kvctl.cluster.state.registry import ClusterRun, Registry
 from kvctl.errors import CopiedClusterError
@@ -56,7 +56,7 @@ class Home:
             problem = ""
             try:
                 config = directory.load()
-                names, run = config.names, run.of(config.cluster_id)
+                names, run = config.names, run.for_cluster(config.cluster_id)
             except CopiedClusterError as error:
                 run, problem = ClusterRun(), error.message
             except StoreError as error:
@@ -65,7 +65,7 @@ class Home:
                 ClusterSummary(
                     name=directory.name,
                     nodes=len(names),
-                    running=len(locate(directory, run, names, search=lambda: found)),
+                    running=len(locate_processes(directory, run, names, search=lambda: found)),
                     ephemeral=run.ephemeral,
                     expires_ms=run.expiry.due_ms if run.expiry else 0,
                     directory=str(directory.path),
@@ -87,4 +87,4 @@ class Home:
         Raises:
             `KvctlError`: The home directory cannot be read or locked.
         """
-        return examine(self.path, lock_wait_s=self._lock_wait_s, fix=fix)
+        return diagnose_home(self.path, lock_wait_s=self._lock_wait_s, fix=fix)

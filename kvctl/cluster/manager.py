@@ -21,19 +21,23 @@ from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected, Netwo
 from kvctl.cluster.lifecycle import nodes as single_nodes
 from kvctl.cluster.lifecycle import scheduled_actions, sidecars
 from kvctl.cluster.lifecycle.up_down import bring_up, take_down
-from kvctl.cluster.membership.change_request import joining, leaving, replacing
+from kvctl.cluster.membership.change_request import (
+    bootstrap_request,
+    decommission_request,
+    replacement_request,
+)
 from kvctl.cluster.membership.manager import Members
-from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.models import ClusterStatus, UpReport
-from kvctl.cluster.monitoring.status import observe
+from kvctl.cluster.monitoring.status import run_health_check
 from kvctl.cluster.monitoring.wait import wait_for
 from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.cluster.processes.temporary_home import TemporaryHome
-from kvctl.cluster.processes.version_skew import refuse_strangers
+from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
 from kvctl.cluster.repair import Replicas
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.cluster.state.lock import Caller
-from kvctl.cluster.state.locked_state import HeldState, hold
+from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl.cluster.state.registry import STOPPED
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.settings import GatewaySettings
@@ -46,7 +50,7 @@ from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.link_fault import LinkFault
 
-REMEMBERED = 40
+RECENT_REQUESTS_MAX = 40
 """The number of recent requests that a client keeps for failure reports."""
 
 
@@ -136,14 +140,14 @@ class ClusterManager:
         )
         self.name = name or "local"
         """The cluster's name within its home directory."""
-        self._lasts = bool(name)
+        self._is_persistent = bool(name)
         self._home = (home or home_directory()).absolute() if name else None
         self._temporary: TemporaryHome | None = None
         self.timeout_s = timeout_s
         """Seconds to wait for nodes to become ready or to agree on a change."""
         self._caller = caller
         self._clients: list[Client] = []
-        self._first_quorum: QuorumConfig | None = None
+        self._initial_quorum: QuorumConfig | None = None
         """The quorum settings after `start_all`, which `reset` restores."""
 
     def __enter__(self) -> Self:
@@ -151,7 +155,7 @@ class ClusterManager:
         return self
 
     def __exit__(self, *exception: object) -> None:
-        if self._lasts:
+        if self._is_persistent:
             self._close_clients()
         else:
             self.remove()
@@ -164,17 +168,17 @@ class ClusterManager:
         Entering a `with` block calls this method. A temporary cluster can be started only once
         until it is removed, and is removed if it fails to start. Raises the same errors as `up`.
         """
-        if not self._lasts:
+        if not self._is_persistent:
             assert self._temporary is None, "the cluster has already been started"
             self._temporary = TemporaryHome()
             self._home = self._temporary.path
         try:
             self.up(self._options)
         except BaseException:
-            if not self._lasts:
+            if not self._is_persistent:
                 self.remove()
             raise
-        self._first_quorum = self.config.quorum
+        self._initial_quorum = self.config.quorum
 
     def up(self, options: UpOptions | None = None, *, wait: bool = True) -> UpReport:
         """Create the cluster if necessary, and start or resume its nodes. This is idempotent.
@@ -221,7 +225,7 @@ class ClusterManager:
         """
         self._close_clients()
         temporary = self._temporary
-        if not self._lasts and (temporary is None or not temporary.is_ours):
+        if not self._is_persistent and (temporary is None or not temporary.is_owned):
             return
         try:
             # The temporary home is deleted too, so stop any other clusters in it.
@@ -246,13 +250,13 @@ class ClusterManager:
 
         Raises `WaitTimeoutError` if the cluster does not converge, and the same errors as `up`.
         """
-        if self._first_quorum is not None and self._home is None:
+        if self._initial_quorum is not None and self._home is None:
             self.start_all()
-        elif self._first_quorum is not None and not self.directory.exists():
+        elif self._initial_quorum is not None and not self.directory.exists():
             self.up()
         self.resume()  # a node that is healed while paused keeps its faults for up to a second
         self.heal()
-        quorum = self._first_quorum or self.config.quorum
+        quorum = self._initial_quorum or self.config.quorum
         if self.config.quorum != quorum:
             self.set_quorum(r=quorum.r, w=quorum.w, mode=quorum.mode)
         if not self.status().healthy:
@@ -299,7 +303,7 @@ class ClusterManager:
         Returns:
             The client. Raises the same errors as `kvctl.connect`.
         """
-        client = connect(self.name, home=self.home, **{"remember": REMEMBERED, **options})
+        client = connect(self.name, home=self.home, **{"remember": RECENT_REQUESTS_MAX, **options})
         self._clients = [*self.clients, client]
         return client
 
@@ -313,9 +317,9 @@ class ClusterManager:
             client.close()
         self._clients.clear()
 
-    def asking(self) -> NodeCommands:
+    def admin_client(self) -> AdminClient:
         """Return a context manager that sends admin commands directly to the nodes."""
-        return NodeCommands(self.directory, self.config)
+        return AdminClient(self.directory, self.config)
 
     # ------------------------------------------------------------------ node lifecycle
 
@@ -334,7 +338,7 @@ class ClusterManager:
             `NodeStartError`: A node failed to start.
             `WaitTimeoutError`: The nodes were not ready within `timeout_s`.
         """
-        with self._held() as state:
+        with self._lock() as state:
             return single_nodes.start_nodes(
                 state, nodes, timeout_s=self.timeout_s if wait else None
             )
@@ -352,9 +356,9 @@ class ClusterManager:
         Returns:
             The nodes that were running.
         """
-        with self._held() as state:
+        with self._lock() as state:
             stop = partial(single_nodes.stop_nodes, state, nodes, grace_s=grace_s)
-            return scheduled_actions.for_a_time(
+            return scheduled_actions.apply_temporarily(
                 state, lambda: stop()[0], scheduled_actions.START, for_s
             )
 
@@ -376,13 +380,13 @@ class ClusterManager:
             `ClusterUnreachableError`: A running node uses an incompatible protocol version.
         """
         if not rolling:
-            with self._held() as locked:
+            with self._lock() as locked:
                 return single_nodes.restart_nodes(
                     locked, nodes, timeout_s=self.timeout_s if wait else None
                 )
         state = self._state
-        names = state.chosen(nodes)
-        refuse_strangers(state.processes())  # they could not report convergence
+        names = state.select_nodes(nodes)
+        reject_incompatible_nodes(state.processes())  # they could not report convergence
         for name in names:
             self.wait("converged", timeout_s=self.timeout_s)
             self.restart(name)
@@ -402,9 +406,9 @@ class ClusterManager:
         Returns:
             The nodes that were running.
         """
-        with self._held() as state:
+        with self._lock() as state:
             kill = partial(single_nodes.kill_nodes, state, nodes)
-            return scheduled_actions.for_a_time(state, kill, scheduled_actions.START, for_s)
+            return scheduled_actions.apply_temporarily(state, kill, scheduled_actions.START, for_s)
 
     def pause(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
         """Freeze nodes with SIGSTOP. Their sockets stay open, but they do not respond.
@@ -419,9 +423,11 @@ class ClusterManager:
         Raises:
             `ContradictionError`: A named node is not running.
         """
-        with self._held() as state:
+        with self._lock() as state:
             pause = partial(single_nodes.pause_nodes, state, nodes)
-            return scheduled_actions.for_a_time(state, pause, scheduled_actions.RESUME, for_s)
+            return scheduled_actions.apply_temporarily(
+                state, pause, scheduled_actions.RESUME, for_s
+            )
 
     def resume(self, *nodes: str) -> tuple[str, ...]:
         """Resume paused nodes with SIGCONT.
@@ -435,7 +441,7 @@ class ClusterManager:
         Raises:
             `ContradictionError`: A named node has no process.
         """
-        with self._held() as state:
+        with self._lock() as state:
             return single_nodes.resume_nodes(state, nodes)
 
     def wipe(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
@@ -455,7 +461,7 @@ class ClusterManager:
             `NodeStartError`: A node failed to restart.
             `WaitTimeoutError`: The nodes were not ready within `timeout_s`.
         """
-        with self._held() as state:
+        with self._lock() as state:
             return single_nodes.wipe_nodes(state, nodes, timeout_s=self.timeout_s if wait else None)
 
     # ------------------------------------------------------------------ membership
@@ -490,8 +496,8 @@ class ClusterManager:
             `KvctlError`: The change was rolled back.
         """
         names = () if name is None else (name,)
-        change = joining(self.config, names, capacity=capacity, zone=zone, dc=dc)
-        self.members.carry_out(change, timeout_s=self.timeout_s)
+        change = bootstrap_request(self.config, names, capacity=capacity, zone=zone, dc=dc)
+        self.members.execute(change, timeout_s=self.timeout_s)
         return change.joining[0].name
 
     def remove_node(self, *nodes: str, lost: bool = False) -> None:
@@ -512,8 +518,8 @@ class ClusterManager:
                 within 10 minutes. A change that has started continues in the background.
             `KvctlError`: The change was rolled back.
         """
-        change = leaving(self.config, nodes, gives_up=lost)
-        self.members.carry_out(change, timeout_s=self.timeout_s)
+        change = decommission_request(self.config, nodes, gives_up=lost)
+        self.members.execute(change, timeout_s=self.timeout_s)
 
     def replace_node(self, node: str, *, lost: bool = False) -> str:
         """Replace a node with a new one that has the same capacity, zone and data center.
@@ -525,8 +531,8 @@ class ClusterManager:
         Returns:
             The name of the new node. Raises the same errors as `add_node` and `remove_node`.
         """
-        change = replacing(self.config, node, gives_up=lost)
-        self.members.carry_out(change, timeout_s=self.timeout_s)
+        change = replacement_request(self.config, node, gives_up=lost)
+        self.members.execute(change, timeout_s=self.timeout_s)
         return change.joining[0].name
 
     # ------------------------------------------------------------------ network faults
@@ -628,7 +634,7 @@ class ClusterManager:
             `StoreError`: Reading failed, as it can for `Client.scan`.
         """
         with self.client() as client:
-            r = backups.r_for_all_writes(self.config.quorum)
+            r = backups.overlapping_read_quorum(self.config.quorum)
             return backups.write_backup(client, self.name, Path(directory), r=r)
 
     def restore(self, directory: Path | str, *, replace: bool = False) -> None:
@@ -644,7 +650,7 @@ class ClusterManager:
                 `replace` is false.
             `StoreError`: A record could not be stored. The first such error is raised.
         """
-        backups.read_summary(Path(directory))
+        backups.read_manifest(Path(directory))
         failures: list[StoreError] = []
         with self.client() as client:
             restorer = backups.Restorer(client, lambda _, key, error: failures.append(error))
@@ -665,9 +671,9 @@ class ClusterManager:
             The state of each node, and the active faults. `healthy` is true if all nodes are up.
         """
         state = self._state
-        status = observe(state.directory, state.config, state.run, timeout_s=timeout_s)
-        missing = sidecars.missing_beside(state) if status.runs else []
-        return status.among(self.network.remembered(), tuple(missing))
+        status = run_health_check(state.directory, state.config, state.run, timeout_s=timeout_s)
+        missing = sidecars.missing_sidecars(state) if status.runs else []
+        return status.with_details(self.network.persisted_faults(), tuple(missing))
 
     def wait(self, condition: str, *, timeout_s: float = 30.0) -> float:
         """Wait until a condition holds, as `kvctl wait` does.
@@ -740,7 +746,7 @@ class ClusterManager:
             The quorum settings, with the other changed values in `at_start`. Raises the same
             errors as `set_quorum`.
         """
-        with self._held() as state:
+        with self._lock() as state:
             return change_settings(state, wanted)
 
     def set_autoscale(self, **changes: Any) -> None:
@@ -770,14 +776,14 @@ class ClusterManager:
             `NodeStartError`: The port is in use, or the gateway failed to start.
             `WaitTimeoutError`: The gateway did not accept connections in time.
         """
-        with self._held() as state:
+        with self._lock() as state:
             sidecars.set_gateway(state, settings)
 
     def gateway(self) -> GatewayDocument:
         """Return the Redis gateway's port and pid, and whether it is accepting connections."""
         return sidecars.gateway_document(self.directory)
 
-    def run_deferred(self, action_id: str) -> None:
+    def run_scheduled_action(self, action_id: str) -> None:
         """Run a scheduled action, unless a later command has canceled it.
 
         The background processes behind `for_s` and `--ttl` call this method.
@@ -785,15 +791,19 @@ class ClusterManager:
         Args:
             action_id: The ID under which the action is recorded in the registry.
         """
-        with self._held() as state:
-            has_expired = scheduled_actions.act(state, action_id)
+        with self._lock() as state:
+            has_expired = scheduled_actions.run_action(state, action_id)
         if has_expired:
             self.down()
 
-    def _held(self) -> AbstractContextManager[HeldState]:
-        return hold(self.directory, self._caller)
+    def _lock(self) -> AbstractContextManager[LockedState]:
+        return lock_cluster(self.directory, self._caller)
 
     @property
-    def _state(self) -> HeldState:
+    def _state(self) -> LockedState:
         """The current configuration and run state, loaded without the lock for read-only use."""
-        return HeldState(self.directory, self.config)
+        return LockedState(self.directory, self.config)
+
+    # Names from earlier releases
+    asking = admin_client
+    run_deferred = run_scheduled_action

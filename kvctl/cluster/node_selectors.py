@@ -6,38 +6,38 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from kvctl.text.node_names import split_list
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.data_centers import no_such_center
+from kvctl_node.config.data_centers import unknown_dc_error
 from kvctl_node.errors import InvalidRequestError
 
-CENTER_MARK = "@"
+DC_PREFIX = "@"
 
 
-def nodes_by_center(config: ClusterConfig) -> dict[str, list[str]]:
+def nodes_by_dc(config: ClusterConfig) -> dict[str, list[str]]:
     """Return the node names in each data center, or an empty dict if there are no data centers."""
     return {dc: [spec.name for spec in config.nodes if spec.dc == dc] for dc in config.replicas}
 
 
-def nodes_meant(centers: Mapping[str, Sequence[str]], words: Iterable[str]) -> list[str]:
+def expand_selectors(dc_nodes: Mapping[str, Sequence[str]], selectors: Iterable[str]) -> list[str]:
     """Expand each `@dc` selector to its nodes, and return all node names without duplicates.
 
     Raises `InvalidRequestError` for an unknown data center.
     """
     names: dict[str, None] = {}
-    for selector in words:
+    for selector in selectors:
         selected: Sequence[str] = [selector]
-        if selector.startswith(CENTER_MARK):
-            selected = _nodes_of(centers, selector.removeprefix(CENTER_MARK))
+        if selector.startswith(DC_PREFIX):
+            selected = _nodes_in_dc(dc_nodes, selector.removeprefix(DC_PREFIX))
         names.update(dict.fromkeys(selected))
     return list(names)
 
 
-def chosen_nodes(config: ClusterConfig, words: Iterable[str]) -> tuple[str, ...]:
+def select_nodes(config: ClusterConfig, selectors: Iterable[str]) -> tuple[str, ...]:
     """Return the distinct nodes that the selectors match, or all nodes if there are no selectors.
 
     A selector can be a comma-separated list. Raises `ConfigError` for an unknown node, and
     `InvalidRequestError` for an unknown data center.
     """
-    names = nodes_meant(nodes_by_center(config), split_list(words))
+    names = expand_selectors(nodes_by_dc(config), split_list(selectors))
     return tuple(config.node(name).name for name in names) or config.names
 
 
@@ -50,7 +50,7 @@ def check_names(names: Sequence[str], given: Iterable[str]) -> None:
             )
 
 
-def _nodes_of(centers: Mapping[str, Sequence[str]], center: str) -> Sequence[str]:
-    if center not in centers:
-        raise no_such_center(center, centers)
-    return centers[center]
+def _nodes_in_dc(dc_nodes: Mapping[str, Sequence[str]], dc: str) -> Sequence[str]:
+    if dc not in dc_nodes:
+        raise unknown_dc_error(dc, dc_nodes)
+    return dc_nodes[dc]

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from kvctl.cluster.monitoring.models import DoctorFinding
 from kvctl.cluster.state.registry import Registry
 from kvctl.paths import ClusterDirectory
-from kvctl.text.escaping import quoted
+from kvctl.text.escaping import shell_quote
 from kvctl_node.errors import StoreError
 
 
@@ -31,11 +31,11 @@ class Diagnosis(NamedTuple):
     message: str
     fix: str
     """A description of what `apply_fix` does, or instructions for the user."""
-    mend: Callable[[], object] | None = None
+    apply_fix: Callable[[], object] | None = None
     """The function that fixes the problem, or None if it must be fixed manually."""
 
 
-def settle(diagnoses: Iterable[Diagnosis], fix: bool) -> list[DoctorFinding]:
+def collect_findings(diagnoses: Iterable[Diagnosis], fix: bool) -> list[DoctorFinding]:
     """Convert diagnoses to findings. With `fix`, apply each fix before running the next check."""
     findings = []
     for diagnosis in diagnoses:
@@ -66,7 +66,7 @@ def shared_home_diagnoses(home: Path) -> Iterator[Diagnosis]:
             "shared_home",
             str(home),
             f"other users can replace files in {home} (mode {mode:o})",
-            f"run `chmod go-w {quoted(str(home))}`, or set KVCTL_HOME to a private directory",
+            f"run `chmod go-w {shell_quote(str(home))}`, or set KVCTL_HOME to a private directory",
         )
 
 

@@ -11,16 +11,16 @@ from collections.abc import Callable, Mapping, Sequence
 from msgspec.structs import replace
 
 from kvctl.client import Client, connect
-from kvctl.cluster.monitoring.admin_client import NodeCommands
-from kvctl.cluster.monitoring.admin_connections import looks
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.node_selectors import check_names
-from kvctl.cluster.repair_sessions import Rows, compare, repair, repair_center
+from kvctl.cluster.repair_sessions import Rows, compare, repair, repair_dc
 from kvctl.errors import ClusterUnreachableError
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.replication import HintsDocument
 from kvctl.text.node_names import split_list
-from kvctl.transfer.loader import delete_found
-from kvctl_node.config.data_centers import no_such_center
+from kvctl.transfer.loader import delete_scanned
+from kvctl_node.config.data_centers import unknown_dc_error
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (
     GOSSIP,
@@ -50,13 +50,13 @@ class Replicas:
 
     def hints(self) -> HintsDocument:
         """Return the hints that are pending on each node."""
-        with self._nodes() as nodes:
-            return hints_document(nodes.ask_all(HINTS, NoArguments()), nodes.names)
+        with self._admin_client() as nodes:
+            return hints_document(nodes.query_all(HINTS, NoArguments()), nodes.names)
 
     def hold_hints(self, held: bool) -> HintsDocument:
         """Pause hint delivery, or resume it if `held` is false. A restart also resumes it."""
-        with self._nodes() as nodes:
-            return hints_document(nodes.ask_all(HINTS_HOLD, HoldHints(held)), nodes.names)
+        with self._admin_client() as nodes:
+            return hints_document(nodes.query_all(HINTS_HOLD, HoldHints(held)), nodes.names)
 
     def push_hints(self, *holders: str, timeout_s: float = 0.0) -> HintsDocument:
         """Deliver the hints stored on `holders` (default: all nodes) immediately.
@@ -64,34 +64,34 @@ class Replicas:
         Returns the remaining hints when the timeout expires, or as soon as none of them can be
         delivered because delivery is paused or their targets are down.
         """
-        with self._nodes() as nodes:
-            names = _checked(nodes, holders)
-            responses = nodes.told(HANDOFF, names)
+        with self._admin_client() as nodes:
+            names = _resolve_names(nodes, holders)
+            responses = nodes.broadcast(HANDOFF, names)
             if not responses:
                 verb = "is" if len(names) == 1 else "are"
                 raise ClusterUnreachableError(
                     f"{', '.join(names)} {verb} not responding",
                     hint="run `kvctl status` to see why",
                 )
-            for _ in looks(timeout_s, every_s=POLL_INTERVAL_S):
-                if not timeout_s or _are_stuck(nodes, responses):
+            for _ in poll(timeout_s, every_s=POLL_INTERVAL_S):
+                if not timeout_s or _are_undeliverable(nodes, responses):
                     break
-                responses = {**responses, **nodes.told(HANDOFF, responses)}
+                responses = {**responses, **nodes.broadcast(HANDOFF, responses)}
         return hints_document(responses, names)
 
     # ------------------------------------------------------------------ keys
 
     def delete_all(self) -> None:
         """Delete every key on all of its replicas, so that no value can reappear."""
-        with self._connected() as client:
+        with self._connect() as client:
             n = client.describe().quorum.n
-            delete_found(client, client.scan(r=n), w=n)
+            delete_scanned(client, client.scan(r=n), w=n)
 
     # ------------------------------------------------------------------ comparisons
 
     def begin_comparison(self, one: str, other: str) -> None:
         """Start a read-only comparison of two nodes' Merkle trees, without waiting for it."""
-        with self._nodes() as nodes:
+        with self._admin_client() as nodes:
             next(compare(nodes, one, other, None, timeout_s=None))
 
     def compare(
@@ -103,16 +103,16 @@ class Replicas:
         and `WaitTimeoutError`.
         """
         result = None
-        with self._nodes() as nodes:
-            _checked(nodes, [one, other])
+        with self._admin_client() as nodes:
+            _resolve_names(nodes, [one, other])
             for rows in compare(nodes, one, other, partition, timeout_s=timeout_s):
                 result = next(iter(rows.values()), result)
         return result
 
     def begin_repair(self, *nodes: str) -> None:
         """Start a repair between `nodes` (default: all) and their peers, without waiting for it."""
-        with self._nodes() as admin:
-            next(repair(admin, _checked(admin, nodes), timeout_s=None))
+        with self._admin_client() as admin:
+            next(repair(admin, _resolve_names(admin, nodes), timeout_s=None))
 
     def repair(
         self,
@@ -128,71 +128,71 @@ class Replicas:
         an unknown node or data center, and `WaitTimeoutError`.
         """
         rows: Rows = {}
-        with self._nodes() as admin:
+        with self._admin_client() as admin:
             if dc and nodes:
                 raise InvalidRequestError(
                     "--dc cannot be combined with node names",
                     hint="omit the node names; --dc repairs every node in the data center",
                 )
             if dc:
-                progress = repair_center(admin, dc, self._owners(admin, dc), timeout_s=timeout_s)
+                progress = repair_dc(admin, dc, self._replica_sets(admin, dc), timeout_s=timeout_s)
             else:
-                progress = repair(admin, _checked(admin, nodes), timeout_s=timeout_s)
+                progress = repair(admin, _resolve_names(admin, nodes), timeout_s=timeout_s)
             for rows in progress:
                 on_progress(rows)
         return tuple(rows.values())
 
-    def _owners(self, nodes: NodeCommands, dc: str) -> Sequence[Sequence[str]]:
+    def _replica_sets(self, nodes: AdminClient, dc: str) -> Sequence[Sequence[str]]:
         """Return each range's replicas. Raises `InvalidRequestError` if `dc` is unknown."""
-        dcs = sorted(set(nodes.centers.values()) - {""})
+        dcs = sorted(set(nodes.dcs.values()) - {""})
         if dc not in dcs:
-            raise no_such_center(dc, dcs)
-        with self._connected() as client:
+            raise unknown_dc_error(dc, dcs)
+        with self._connect() as client:
             return client.describe().ring.owners
 
-    def _connected(self) -> Client:
+    def _connect(self) -> Client:
         return connect(self._directory.name, home=self._directory.home)
 
-    def _nodes(self) -> NodeCommands:
-        return NodeCommands(self._directory, self._directory.load())
+    def _admin_client(self) -> AdminClient:
+        return AdminClient(self._directory, self._directory.load())
 
 
-def _checked(nodes: NodeCommands, given: Sequence[str]) -> Sequence[str]:
+def _resolve_names(nodes: AdminClient, given: Sequence[str]) -> Sequence[str]:
     """Return the given nodes, or all nodes if none. Raises `InvalidRequestError` if unknown."""
     names = split_list(given)
     check_names(nodes.names, names)
     return names or nodes.names
 
 
-def hints_document(answers: Mapping[str, HintsAnswer], asked: Sequence[str]) -> HintsDocument:
-    queues = _queues(answers)
+def hints_document(responses: Mapping[str, HintsAnswer], queried: Sequence[str]) -> HintsDocument:
+    queues = _pending_queues(responses)
     return HintsDocument(
         total=sum(queue.count for queue in queues),
         queues=tuple(queues),
-        dropped=sum(response.dropped for response in answers.values()),
-        silent=tuple(name for name in asked if name not in answers),
+        dropped=sum(response.dropped for response in responses.values()),
+        silent=tuple(name for name in queried if name not in responses),
     )
 
 
-def _queues(answers: Mapping[str, HintsAnswer]) -> list[HintQueueRow]:
+def _pending_queues(responses: Mapping[str, HintsAnswer]) -> list[HintQueueRow]:
     """Return the non-empty hint queues of all nodes, each labeled with its holder."""
     return [
         replace(queue, holder=holder)
-        for holder, response in sorted(answers.items())
+        for holder, response in sorted(responses.items())
         for queue in response.queues
         if queue.count
     ]
 
 
-def _are_stuck(nodes: NodeCommands, answers: Mapping[str, HintsAnswer]) -> bool:
+def _are_undeliverable(nodes: AdminClient, responses: Mapping[str, HintsAnswer]) -> bool:
     """Return True if every remaining hint queue is paused or its target is down."""
-    rows = nodes.told(GOSSIP, answers)
+    rows = nodes.broadcast(GOSSIP, responses)
 
     def is_target_down(queue: HintQueueRow) -> bool:
         liveness = rows.get(queue.holder, {})
-        targets = [name for name, dc in nodes.centers.items() if queue.target in (name, f"@{dc}")]
+        targets = [name for name, dc in nodes.dcs.items() if queue.target in (name, f"@{dc}")]
         return bool(targets) and all(
             name in liveness and liveness[name].state != "up" for name in targets
         )
 
-    return all(queue.held or is_target_down(queue) for queue in _queues(answers))
+    return all(queue.held or is_target_down(queue) for queue in _pending_queues(responses))

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from msgspec.structs import replace
 
-from kvctl.cluster.monitoring.admin_client import NodeCommands
-from kvctl.cluster.monitoring.admin_connections import looks
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (
@@ -27,31 +27,31 @@ from kvctl_node.protocol.admin_messages import (
 )
 
 INTERRUPTED = "interrupted"
-_PAUSE_S = 0.05
+_POLL_INTERVAL_S = 0.05
 _MISSES_MAX = 5
 """The number of consecutive missed polls after which a node's sessions count as interrupted."""
 
 Pair = tuple[str, str]
-Row = Sequence[str]
+ReplicaSet = Sequence[str]
 Rows = dict[Pair, ComparisonRow]
 
 
 def compare(
-    nodes: NodeCommands, one: str, other: str, partition: int | None, *, timeout_s: float | None
+    nodes: AdminClient, node: str, peer: str, partition: int | None, *, timeout_s: float | None
 ) -> Iterator[Rows]:
     """Compare two nodes without repairing them, yielding progress until the session finishes.
 
     Raises `InvalidRequestError`, `ClusterUnreachableError` or `WaitTimeoutError`.
     """
-    if one == other:
-        raise InvalidRequestError(f"cannot compare {one} with itself")
-    session = nodes.ask_one(one, MERKLE, CompareRequest(other, partition)).session
-    tracker = _Followed(nodes, {one: {other: session}}, {})
+    if node == peer:
+        raise InvalidRequestError(f"cannot compare {node} with itself")
+    session = nodes.query_one(node, MERKLE, CompareRequest(peer, partition)).session
+    tracker = _SessionTracker(nodes, {node: {peer: session}}, {})
     yield from tracker.until_finished(timeout_s)
 
 
 def repair(
-    nodes: NodeCommands, chosen: Sequence[str], *, timeout_s: float | None
+    nodes: AdminClient, selected: Sequence[str], *, timeout_s: float | None
 ) -> Iterator[Rows]:
     """Repair each selected node (default: all) against every other node.
 
@@ -59,27 +59,27 @@ def repair(
     respond gets an `interrupted` row. Raises `ClusterUnreachableError` if no node responds, and
     `WaitTimeoutError`.
     """
-    yield from _repair_pairs(nodes, _all_pairs(chosen or nodes.names, nodes.names), timeout_s)
+    yield from _repair_pairs(nodes, _all_pairs(selected or nodes.names, nodes.names), timeout_s)
 
 
-def repair_center(
-    nodes: NodeCommands, center: str, rows: Iterable[Row], *, timeout_s: float | None
+def repair_dc(
+    nodes: AdminClient, dc: str, replica_sets: Iterable[ReplicaSet], *, timeout_s: float | None
 ) -> Iterator[Rows]:
     """Bring a data center up to date with the others, then repair its nodes against each other.
 
     Each range is transferred only once from each remote data center. `replica_sets` lists the
     replicas of each range. Yields and raises as `repair` does.
     """
-    local_nodes = [name for name in nodes.names if nodes.centers[name] == center]
+    local_nodes = [name for name in nodes.names if nodes.dcs[name] == dc]
     cross_dc: Rows = {}
-    for cross_dc in _repair_pairs(nodes, pairs_across(rows, nodes.centers, center), timeout_s):
+    for cross_dc in _repair_pairs(nodes, cross_dc_pairs(replica_sets, nodes.dcs, dc), timeout_s):
         yield cross_dc
     for progress in _repair_pairs(nodes, _all_pairs(local_nodes, local_nodes), timeout_s):
         yield {**cross_dc, **progress}
 
 
-def pairs_across(
-    rows: Iterable[Row], centers: Mapping[str, str], center: str
+def cross_dc_pairs(
+    replica_sets: Iterable[ReplicaSet], dcs: Mapping[str, str], dc: str
 ) -> dict[str, list[str]]:
     """Return the remote peers that each node in a data center should be repaired against.
 
@@ -88,11 +88,11 @@ def pairs_across(
     """
     pairs: dict[str, list[str]] = {}
     shared: dict[str, dict[Pair, set[int]]] = {}
-    for partition, replicas in enumerate(rows):
+    for partition, replicas in enumerate(replica_sets):
         for remote in replicas:
             for local in replicas:
-                if centers[local] == center != centers[remote]:
-                    ranges_by_pair = shared.setdefault(centers[remote], {})
+                if dcs[local] == dc != dcs[remote]:
+                    ranges_by_pair = shared.setdefault(dcs[remote], {})
                     ranges_by_pair.setdefault((local, remote), set()).add(partition)
     for ranges_by_pair in shared.values():
         uncovered = set().union(*ranges_by_pair.values())
@@ -105,24 +105,24 @@ def pairs_across(
     return pairs
 
 
-def _all_pairs(chosen: Iterable[str], names: Iterable[str]) -> dict[str, list[str]]:
+def _all_pairs(selected: Iterable[str], names: Iterable[str]) -> dict[str, list[str]]:
     """Pair each selected node with every other node, listing each pair only once."""
     pairs: dict[str, list[str]] = {}
-    for name in chosen:
+    for name in selected:
         pairs[name] = [peer for peer in names if peer != name and peer not in pairs]
     return {name: peers for name, peers in pairs.items() if peers}
 
 
 def _repair_pairs(
-    nodes: NodeCommands, wanted: Mapping[str, Sequence[str]], timeout_s: float | None
+    nodes: AdminClient, pairs: Mapping[str, Sequence[str]], timeout_s: float | None
 ) -> Iterator[Rows]:
     """Start and follow the repairs in `pairs`, which maps each initiating node to its peers."""
-    responses = nodes.ask(
-        {name: RepairRequest(tuple(peers)) for name, peers in wanted.items()}, REPAIR
+    responses = nodes.query(
+        {name: RepairRequest(tuple(peers)) for name, peers in pairs.items()}, REPAIR
     )
-    if wanted and not responses:
+    if pairs and not responses:
         raise ClusterUnreachableError(
-            f"cannot start the repair: no response from {', '.join(wanted)}",
+            f"cannot start the repair: no response from {', '.join(pairs)}",
             hint="run `kvctl status` to see why",
         )
     sessions = {name: dict(response.sessions) for name, response in responses.items()}
@@ -130,19 +130,17 @@ def _repair_pairs(
         (name, peer): ComparisonRow(
             a=name, b=peer, state=INTERRUPTED, reason=f"{name} is not responding"
         )
-        for name, peers in wanted.items()
+        for name, peers in pairs.items()
         if name not in responses
         for peer in peers
     }
-    yield from _Followed(nodes, sessions, rows).until_finished(timeout_s)
+    yield from _SessionTracker(nodes, sessions, rows).until_finished(timeout_s)
 
 
-class _Followed:
+class _SessionTracker:
     """The sessions in progress, indexed by initiating node and peer."""
 
-    def __init__(
-        self, nodes: NodeCommands, sessions: dict[str, dict[str, int]], rows: Rows
-    ) -> None:
+    def __init__(self, nodes: AdminClient, sessions: dict[str, dict[str, int]], rows: Rows) -> None:
         self._nodes = nodes
         self._sessions = sessions
         self._rows = rows
@@ -153,8 +151,8 @@ class _Followed:
 
     def until_finished(self, timeout_s: float | None) -> Iterator[Rows]:
         """Yield the rows after every poll, until all sessions have finished."""
-        for _ in looks(math.inf if timeout_s is None else timeout_s, every_s=_PAUSE_S):
-            self._look()
+        for _ in poll(math.inf if timeout_s is None else timeout_s, every_s=_POLL_INTERVAL_S):
+            self._poll()
             yield {
                 pair: row
                 for pair, row in self._rows.items()
@@ -168,35 +166,37 @@ class _Followed:
             hint="the nodes continue in the background; run `kvctl repair` to follow the progress",
         )
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         requests = {
             name: SessionsRequest(tuple(sessions.values()))
             for name, sessions in self._sessions.items()
         }
-        responses = self._nodes.ask(requests, REPAIR_STATUS) if requests else {}
+        responses = self._nodes.query(requests, REPAIR_STATUS) if requests else {}
         for name in list(self._sessions):
             if name in responses:
                 self._misses[name] = 0
-                self._take(name, responses[name].pairs)
+                self._update(name, responses[name].pairs)
             else:
                 self._misses[name] += 1
                 if self._misses[name] >= _MISSES_MAX:
-                    self._give_up(name, list(self._sessions[name]), f"{name} is not responding")
+                    self._mark_interrupted(
+                        name, list(self._sessions[name]), f"{name} is not responding"
+                    )
             if not self._sessions[name]:
                 del self._sessions[name]
 
-    def _take(self, name: str, pairs: Sequence[ComparisonRow]) -> None:
+    def _update(self, name: str, pairs: Sequence[ComparisonRow]) -> None:
         by_session = {row.session: row for row in pairs}
         for peer, session in list(self._sessions[name].items()):
             row = by_session.get(session)
             if row is None:
-                self._give_up(name, [peer], f"{name} was restarted")
+                self._mark_interrupted(name, [peer], f"{name} was restarted")
                 continue
             self._rows[name, peer] = row
             if row.finished:
                 del self._sessions[name][peer]
 
-    def _give_up(self, name: str, peers: list[str], reason: str) -> None:
+    def _mark_interrupted(self, name: str, peers: list[str], reason: str) -> None:
         for peer in peers:
             row = self._rows[name, peer]
             self._rows[name, peer] = replace(row, state=INTERRUPTED, reason=reason, finished=True)

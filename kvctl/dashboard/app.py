@@ -18,12 +18,12 @@ from textual.widgets import ContentSwitcher
 
 from kvctl.dashboard import keymap
 from kvctl.dashboard.actions.commands import USAGES
-from kvctl.dashboard.actions.controller import ActingApp
+from kvctl.dashboard.actions.controller import WritableApp
 from kvctl.dashboard.app_base import wall_clock_ms
-from kvctl.dashboard.command_line import completed, parse_command
+from kvctl.dashboard.command_line import complete_line, parse_command
 from kvctl.dashboard.dialogs.common import HelpDialog, MenuDialog
-from kvctl.dashboard.dialogs.help_text import explanations_of, help_text
-from kvctl.dashboard.export import without_outside_fonts, write_new_file
+from kvctl.dashboard.dialogs.help_text import collect_explanations, help_text
+from kvctl.dashboard.export import strip_web_fonts, write_new_file
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.screens import Dialog
@@ -33,23 +33,23 @@ from kvctl.dashboard.widgets.prompt import PromptLine
 from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
-    from kvctl.dashboard.actions.menu import Choice
+    from kvctl.dashboard.actions.menu import MenuItem
 
 __all__ = ["KvctlApp", "wall_clock_ms"]
 
-PAGES_BEFORE_MAX = 20
+PAGE_HISTORY_MAX = 20
 
 
-class KvctlApp(ActingApp):
+class KvctlApp(WritableApp):
     """The interactive dashboard for one cluster."""
 
     BINDINGS: ClassVar[list[BindingType]] = keymap.BINDINGS
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        self._pages_before: list[str] = []
+        self._page_history: list[str] = []
         """The pages that Escape returns to, most recent last."""
-        self._is_told_of_k = False
+        self._k_notice_shown = False
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Disable priority bindings while the user is typing or a dialog needs their keys.
@@ -67,7 +67,7 @@ class KvctlApp(ActingApp):
             return not isinstance(screen, ModalScreen)
         return True
 
-    def _leave_dialog(self) -> None:
+    def _close_dialog(self) -> None:
         """Dismiss any open dialog, so that the prompt can take the focus."""
         if isinstance(self.screen, Dialog):
             self.screen.dismiss()
@@ -80,13 +80,13 @@ class KvctlApp(ActingApp):
 
     def action_renamed(self, before: str, now: str, what: str) -> None:
         """Show the new binding for a key that has been remapped."""
-        self.notify_line(f"{before} has been remapped; press {now} to {what}", DIM)
+        self.show_status(f"{before} has been remapped; press {now} to {what}", DIM)
 
     def action_tell_of_k(self) -> None:
         """Show a one-time notice that `k` moves the cursor up and that `K` kills a node."""
-        if not self._is_told_of_k and not self.is_read_only:
-            self._is_told_of_k = True
-            self.notify_line(
+        if not self._k_notice_shown and not self.is_read_only:
+            self._k_notice_shown = True
+            self.show_status(
                 "k has been remapped to move the cursor up; press K to kill a node", DIM
             )
         raise SkipAction
@@ -96,15 +96,15 @@ class KvctlApp(ActingApp):
     def action_show_page(self, name: str) -> None:
         """Switch to a page, and remember the current one for Escape."""
         if name != self.page.NAME:
-            self._pages_before = [*self._pages_before[-PAGES_BEFORE_MAX:], self.page.NAME]
+            self._page_history = [*self._page_history[-PAGE_HISTORY_MAX:], self.page.NAME]
         self._show_page(name)
 
     def _show_page(self, name: str) -> None:
         self.page = self.query_one(f"#page-{name}", Page)
         self.query_one("#pages", ContentSwitcher).current = self.page.id
-        self.look_now()
+        self.request_lookup()
         self.paint()
-        self.page.focus_first()
+        self.page.focus_main_widget()
 
     def action_show_node(self, page: str, node: str) -> None:
         """Switch to `page` and select `node` on it."""
@@ -113,67 +113,69 @@ class KvctlApp(ActingApp):
 
     def action_open(self) -> None:
         """Open the context menu for the item under the cursor."""
-        menu = None if self.scene is None else self.page.menu(self.scene)
+        menu = None if self.render_context is None else self.page.menu(self.render_context)
         if menu is None:
-            self.notify_line("nothing is selected", DIM)
+            self.show_status("nothing is selected", DIM)
             return
-        allowed = [item for item in menu.choices if not (item.acts and self.is_read_only)]
+        allowed = [
+            item for item in menu.choices if not (item.modifies_cluster and self.is_read_only)
+        ]
         dialog = MenuDialog(menu._replace(choices=allowed), self.cluster_option)
         self.push_screen(dialog, self._on_choice)
 
-    async def _on_choice(self, choice: Choice | None) -> None:
+    async def _on_choice(self, choice: MenuItem | None) -> None:
         if choice is None:
             return
-        if isinstance(choice.does, str):
-            await self.run_action(choice.does, default_namespace=self.page)
+        if isinstance(choice.command, str):
+            await self.run_action(choice.command, default_namespace=self.page)
         else:
-            self.act(*choice.does)
+            self.submit_command(*choice.command)
 
     def action_go_on(self) -> None:
-        if self.story is not None:
-            self.story.go_on()
+        if self.narration is not None:
+            self.narration.proceed()
 
     def action_export_screen(self) -> None:
         """Save a screenshot as an SVG file in the working directory."""
         if self.is_web:
-            self.notify_line("the web dashboard cannot save files", DIM)
+            self.show_status("the web dashboard cannot save files", DIM)
             return
         try:
-            svg = without_outside_fonts(self.export_screenshot(title="kvctl"))
+            svg = strip_web_fonts(self.export_screenshot(title="kvctl"))
             name = write_new_file(f"kvctl-{self.page.NAME}", "svg", svg)
         except StoreError as error:
-            self.notify_line(error.message, BAD, error.hint)
+            self.show_status(error.message, BAD, error.hint)
         else:
-            self.notify_line(f"saved screenshot to {name}", OK)
+            self.show_status(f"saved screenshot to {name}", OK)
 
     def action_filter(self) -> None:
         """Prompt for a filter, and apply it to the current page as the user types."""
-        self._leave_dialog()
-        self.query_one(PromptLine).ask("/", self._set_filter, before=self.text_filter)
+        self._close_dialog()
+        self.query_one(PromptLine).open("/", self._set_filter, restore=self.text_filter)
 
     def _set_filter(self, text: str) -> None:
         self.filters[self.page.NAME] = text
         self.paint()
-        if self.page.choosing_table is not None:
+        if self.page.selection_table is not None:
             # Filtering down to a node counts as selecting it deliberately.
-            self.page.choosing_table.has_strayed = False
+            self.page.selection_table.cursor_drifted = False
 
     def action_step_back(self) -> None:
         """Clear the filter, go back within the page, or return to the previous page."""
         if self.text_filter:
             self._set_filter("")
-        elif not self.page.step_back() and self._pages_before:
-            self._show_page(self._pages_before.pop())
+        elif not self.page.step_back() and self._page_history:
+            self._show_page(self._page_history.pop())
 
     def action_walk(self) -> None:
         """Prompt for a key and show its replicas on the ring."""
-        self._leave_dialog()
-        self.query_one(PromptLine).ask("locate key: ", self.action_walk_key)
+        self._close_dialog()
+        self.query_one(PromptLine).open("locate key: ", self.action_walk_key)
 
     def action_walk_key(self, key: str) -> None:
         """Show the replicas of `key` on the overview page."""
         self.action_show_page(OverviewPage.NAME)
-        self.query_one(OverviewPage).walk(key)
+        self.query_one(OverviewPage).locate(key)
         self.paint()
 
     def action_help(self) -> None:
@@ -181,7 +183,11 @@ class KvctlApp(ActingApp):
             if key:
                 self.call_later(self.simulate_key, key)
 
-        explanations = [] if self.scene is None else explanations_of(self.page, self.scene)
+        explanations = (
+            []
+            if self.render_context is None
+            else collect_explanations(self.page, self.render_context)
+        )
         can_act = not self.is_read_only
         pages = [
             Key(key, f"{name}: {self.page_class(name).SUMMARY}") for key, name in self.PAGES.items()
@@ -191,7 +197,7 @@ class KvctlApp(ActingApp):
             explanations,
             can_act=can_act,
             pages=pages,
-            commands=self.typed_commands(),
+            commands=self.command_usages(),
         )
         self.push_screen(HelpDialog(text), press)
 
@@ -204,40 +210,40 @@ class KvctlApp(ActingApp):
         for name in self.PAGES.values():
             summary = self.page_class(name).SUMMARY
             yield SystemCommand(name, summary, partial(self.action_show_page, name))
-        for usage, summary in self.typed_commands():
+        for usage, summary in self.command_usages():
             # Titles are parsed as markup, so `[ID]` would be read as a style. Textual's `escape`
             # handles only lower-case tags.
-            open_prompt = partial(self._ask_command, f"{usage.split()[0]} ")
+            open_prompt = partial(self._open_command_prompt, f"{usage.split()[0]} ")
             yield SystemCommand(usage.replace("[", r"\["), summary, open_prompt)
 
     # ------------------------------------------------------------ commands
 
-    def typed_commands(self) -> Sequence[tuple[str, str]]:
+    def command_usages(self) -> Sequence[tuple[str, str]]:
         """Return the usage line and summary of each command that can be typed."""
         return USAGES
 
     def complete_command(self, text: str) -> str:
         """Return `text` with its last word completed, or "" if there is no completion."""
-        return completed(text, self.view, tuple(self.PAGES.values()))
+        return complete_line(text, self.view, tuple(self.PAGES.values()))
 
     def action_command(self) -> None:
-        self._ask_command()
+        self._open_command_prompt()
 
-    def _ask_command(self, value: str = "") -> None:
-        self._leave_dialog()
-        self.query_one(PromptLine).ask(
+    def _open_command_prompt(self, value: str = "") -> None:
+        self._close_dialog()
+        self.query_one(PromptLine).open(
             ":", self.run_command, value=value, complete=self.complete_command
         )
 
     def run_command(self, text: str) -> None:
         """Run a typed command."""
         pages = tuple(self.PAGES.values())
-        resolved = self.understood(parse_command, text, self.view, pages) if text else None
+        resolved = self.try_resolve(parse_command, text, self.view, pages) if text else None
         if isinstance(resolved, str):
             self.call_next(self.run_action, resolved)
         elif resolved is not None:
-            self.query_one(OverviewPage).walk("")  # let the ring show the new operation
-            self.do(resolved)
+            self.query_one(OverviewPage).locate("")  # let the ring show the new operation
+            self.submit_action(resolved)
             if resolved.words[0] == "merkle":
                 self.action_show_page("merkle")
                 self.page.show_pair(*resolved.words[1:])
@@ -246,4 +252,4 @@ class KvctlApp(ActingApp):
     def action_quorum(self) -> None:
         """Open the prompt with a command that changes R, W or the quorum mode."""
         quorum = self.view.quorum
-        self._ask_command(f"config set r={quorum.r} w={quorum.w} mode={quorum.mode}")
+        self._open_command_prompt(f"config set r={quorum.r} w={quorum.w} mode={quorum.mode}")

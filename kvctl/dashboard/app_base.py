@@ -33,29 +33,29 @@ from textual.widgets import ContentSwitcher
 
 from kvctl.analysis.explain import other_versions
 from kvctl.analysis.feeds.base import Clock, Feed, FeedError
-from kvctl.analysis.feeds.recorder import Recorder
-from kvctl.analysis.feeds.refresh_rate import QUIET_INTERVAL_MS, until_next_paint_s
+from kvctl.analysis.feeds.recorder import FeedRecorder
+from kvctl.analysis.feeds.refresh_rate import IDLE_INTERVAL_MS, next_paint_delay_s
 from kvctl.analysis.feeds.replay import ReplayFeed
-from kvctl.analysis.model.observation import NodeAnswered, NodeSilent, Observation
+from kvctl.analysis.model.observation import NodeResponse, NodeSilent, Observation
 from kvctl.analysis.model.reducer import reduce
 from kvctl.analysis.model.state import ClusterView
-from kvctl.dashboard.keymap import keys_for, keys_lines
+from kvctl.dashboard.keymap import active_keys, footer_lines
 from kvctl.dashboard.pages import PAGES, page_class
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.overview import OverviewPage
-from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen
-from kvctl.dashboard.web.launch import end_without_server
+from kvctl.dashboard.web.launch import exit_with_server
 from kvctl.dashboard.widgets.glyphs import OK, WARN
 from kvctl.dashboard.widgets.header import header_text
-from kvctl.dashboard.widgets.narration_pane import Story, StoryPane
+from kvctl.dashboard.widgets.narration_pane import Narration, NarrationPane
 from kvctl.dashboard.widgets.prompt import PromptLine
 from kvctl.dashboard.widgets.replay_control import ReplayBar, change_speed, progress_text
-from kvctl.dashboard.widgets.status_bar import NoticeLine
-from kvctl.dashboard.widgets.terminal_compat import InAscii, OnBlack
+from kvctl.dashboard.widgets.status_bar import StatusBar
+from kvctl.dashboard.widgets.terminal_compat import AsciiFilter, BlackBackgroundFilter
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 from kvctl.text.command_hints import command_line
-from kvctl.text.node_names import still_run
+from kvctl.text.node_names import describe_outdated_nodes
 from kvctl_node import VERSION
 from kvctl_node.errors import StoreError
 
@@ -63,7 +63,7 @@ if TYPE_CHECKING:
     from kvctl.dashboard.lookups import Lookups
 
 PAINTS_PER_S = 3
-FIRST_PICTURE_S = 0.3
+FIRST_FRAME_TIMEOUT_S = 0.3
 """How long the first frame waits for all nodes to respond."""
 FEED_RETRY_S = 2.0
 LOOKUP_INTERVAL_S = 1.0
@@ -75,7 +75,7 @@ SEEK_MS = 5000
 """How far one seek step moves in a replay."""
 
 
-class WatchingApp(App[None]):
+class ReadOnlyApp(App[None]):
     """A dashboard that displays one cluster without changing it."""
 
     TITLE = "kvctl dashboard"
@@ -106,11 +106,11 @@ class WatchingApp(App[None]):
         *,
         clock: Clock,
         open_lookups: Callable[[], Lookups] | None = None,
-        recorder: Recorder | None = None,
+        recorder: FeedRecorder | None = None,
         ascii: bool = False,
         paints_per_s: int = PAINTS_PER_S,
         cluster_option: str = "",
-        story: Story | None = None,
+        narration: Narration | None = None,
     ) -> None:
         """Create the application.
 
@@ -121,22 +121,22 @@ class WatchingApp(App[None]):
         """
         # Textual omits color codes only if NO_COLOR is combined with ANSI colors.
         super().__init__(ansi_color=True if "NO_COLOR" in os.environ else None)
-        self._for_terminal: list[LineFilter] = [InAscii()] if ascii else []
+        self._terminal_filters: list[LineFilter] = [AsciiFilter()] if ascii else []
         if self.console.color_system == "standard":
             # None of the 16 colors is close to the default theme's backgrounds, so use a theme
             # without backgrounds.
             self.theme = "ansi-dark"
-            self._for_terminal.append(OnBlack())
+            self._terminal_filters.append(BlackBackgroundFilter())
         self.set_class(ascii, "-ascii")
-        self.set_class(story is not None, "-told")
+        self.set_class(narration is not None, "-told")
         self.page: Page = OverviewPage()
         """The current page."""
         self.view = ClusterView()
         """The latest view, which keeps updating while the display is frozen."""
-        self.scene: Scene | None = None
+        self.render_context: RenderContext | None = None
         """The context of the most recent paint."""
         self.frozen: ClusterView | None = None
-        self.story = story
+        self.narration = narration
         self.cluster_option = cluster_option
         self.filters: dict[str, str] = {}
         """The filter text of each page, by page name."""
@@ -145,17 +145,17 @@ class WatchingApp(App[None]):
         self._clock = clock
         self._open_lookups = open_lookups
         self._lookups: Lookups | None = None
-        self._look_now = asyncio.Event()
+        self._lookup_requested = asyncio.Event()
         self._recorder = recorder
-        self._in_signs = ascii or self.no_color
+        self._use_symbols = ascii or self.no_color
         self._paints_per_s = paints_per_s
         self._painted: tuple[object, ...] = ()
         self._problem = ""
-        self._waiting = 0
-        self._told_versions: set[str] = set()
+        self._observed_while_frozen = 0
+        self._reported_skew: set[str] = set()
         """The nodes that have already been reported as running a different version."""
         self._loading = asyncio.Lock()
-        self._is_whole = False
+        self._is_fully_loaded = False
         """Whether all pages and the prompt are mounted."""
 
     def page_class(self, name: str) -> type[Page]:
@@ -164,7 +164,7 @@ class WatchingApp(App[None]):
 
     def get_line_filters(self) -> Sequence[LineFilter]:
         """Add the filters for limited terminals, which Textual applies to all output."""
-        return [*super().get_line_filters(), *self._for_terminal]
+        return [*super().get_line_filters(), *self._terminal_filters]
 
     def get_default_screen(self) -> MainScreen:
         """Return the main screen, with its size classes already set."""
@@ -175,17 +175,17 @@ class WatchingApp(App[None]):
         with ContentSwitcher(id="pages", initial=self.page.id):
             yield self.page
         with Vertical(id="bottom"):
-            if self.story is not None:
-                yield StoryPane(self.story)
-            yield NoticeLine()
+            if self.narration is not None:
+                yield NarrationPane(self.narration)
+            yield StatusBar()
             if self._replay is not None:
                 yield ReplayBar(self._replay)
             yield WrappedText(id="keys")
 
-    async def load_rest(self) -> None:
+    async def finish_loading(self) -> None:
         """Mount the remaining pages and the prompt, unless they are already mounted."""
         async with self._loading:
-            if self._is_whole:
+            if self._is_fully_loaded:
                 return
             others = [name for name in self.PAGES.values() if name != self.page.NAME]
             pages = [self.page_class(name)() for name in others]
@@ -194,7 +194,7 @@ class WatchingApp(App[None]):
             mounted = self.query_one("#pages").mount(*pages)
             await self.query_one("#bottom").mount(PromptLine())
             await mounted
-            self._is_whole = True
+            self._is_fully_loaded = True
 
     async def run_action(
         self,
@@ -203,7 +203,7 @@ class WatchingApp(App[None]):
         namespaces: Mapping[str, DOMNode] | None = None,
     ) -> bool:
         """Run a Textual action once loading has finished, then schedule a repaint."""
-        await self.load_rest()
+        await self.finish_loading()
         is_handled = await super().run_action(action, default_namespace, namespaces)
         self.page.revision += 1
         self.call_later(self.paint)  # a burst of keys is painted only once
@@ -213,16 +213,16 @@ class WatchingApp(App[None]):
         """Start the feed, paint and lookup workers."""
         # Redraw after a suspend, because the shell's output has overwritten the screen.
         self.app_resume_signal.subscribe(self, lambda _: self.refresh(layout=True))
-        self.run_worker(self._watch(), name="feed")
+        self.run_worker(self._run_feed(), name="feed")
         if self._paints_per_s:
-            self.run_worker(self._paint_for_ever(), name="paints")
-            self.run_worker(self._look_up_for_ever(), name="lookups")
+            self.run_worker(self._paint_forever(), name="paints")
+            self.run_worker(self._look_up_forever(), name="lookups")
         if self.is_web:
-            end_without_server()
-        self.page.focus_first()
-        if self._replay is not None and self._replay.recording.is_cut_off:
-            self.notify_line(
-                "the recording is truncated; the replay will end early", WARN, stays=True
+            exit_with_server()
+        self.page.focus_main_widget()
+        if self._replay is not None and self._replay.recording.is_truncated:
+            self.show_status(
+                "the recording is truncated; the replay will end early", WARN, sticky=True
             )
         self.call_after_refresh(self.paint)
 
@@ -248,7 +248,7 @@ class WatchingApp(App[None]):
 
     # ------------------------------------------------------------ feed
 
-    async def _watch(self) -> None:
+    async def _run_feed(self) -> None:
         """Run the feed. If it fails, show the error and retry."""
         while True:
             try:
@@ -265,30 +265,30 @@ class WatchingApp(App[None]):
             self.on_another_cluster()
         self._problem = ""
         if self.frozen is not None:
-            self._waiting += 1
+            self._observed_while_frozen += 1
         if self._recorder is not None:
             self._recorder.record(observation)
-        if isinstance(observation, NodeAnswered | NodeSilent) and self._replay is None:
-            self._tell_versions()
+        if isinstance(observation, NodeResponse | NodeSilent) and self._replay is None:
+            self._report_version_skew()
 
-    def _tell_versions(self) -> None:
+    def _report_version_skew(self) -> None:
         """Warn when more nodes are found to run a different version, and report when none do."""
         others = other_versions(self.view)
-        if others.keys() - self._told_versions:
-            self._told_versions |= others.keys()
-            message = still_run(others)
-            self.notify_line(message, WARN, command=("restart", "--all"), stays=True)
-        elif self._told_versions and not others:
-            self._told_versions = set()
-            self.notify_line(f"no nodes are running a version other than {VERSION}", OK)
+        if others.keys() - self._reported_skew:
+            self._reported_skew |= others.keys()
+            message = describe_outdated_nodes(others)
+            self.show_status(message, WARN, command=("restart", "--all"), sticky=True)
+        elif self._reported_skew and not others:
+            self._reported_skew = set()
+            self.show_status(f"no nodes are running a version other than {VERSION}", OK)
 
     def on_another_cluster(self) -> None:
         """Reset the pages after the cluster was purged and recreated with the same name."""
         self._lookups = None
         for page in self.query(Page):
-            page.forget()
+            page.reset_lookups()
         name = self.view.cluster
-        self.notify_line(f"cluster {name!r} was recreated; cleared the dashboard's history")
+        self.show_status(f"cluster {name!r} was recreated; cleared the dashboard's history")
 
     def replace(self, view: ClusterView) -> None:
         """Replace the view after a replay seeks to another position."""
@@ -306,10 +306,10 @@ class WatchingApp(App[None]):
         """Freeze or unfreeze the display. In a replay, pause or resume playback."""
         if self._replay is not None:
             self._replay.paused = not self._replay.paused
-            self.notify_line("replay paused" if self._replay.paused else "replay resumed")
+            self.show_status("replay paused" if self._replay.paused else "replay resumed")
         else:
             self.frozen = self.view if self.frozen is None else None
-            self._waiting = 0
+            self._observed_while_frozen = 0
 
     def action_seek(self, steps: int) -> None:
         """Seek a replay forward or backward in steps of `SEEK_MS`."""
@@ -323,22 +323,22 @@ class WatchingApp(App[None]):
 
     # ------------------------------------------------------------ lookups
 
-    def look_now(self) -> None:
+    def request_lookup(self) -> None:
         """Run the current page's lookup as soon as possible."""
-        self._look_now.set()
+        self._lookup_requested.set()
 
-    async def _look_up_for_ever(self) -> None:
+    async def _look_up_forever(self) -> None:
         """Run the current page's lookup about once per second."""
         while True:
             started_s = time.monotonic()
-            self._look_now.clear()
+            self._lookup_requested.clear()
             await self.look_up()
             pause_s = max(LOOKUP_INTERVAL_S, (time.monotonic() - started_s) / LOOKUP_SHARE_MAX)
             if self.page.awaits_recovery:
                 pause_s = min(pause_s, LOOKUP_RETRY_MAX_S)
             with suppress(TimeoutError):
                 async with asyncio.timeout(pause_s):
-                    await self._look_now.wait()
+                    await self._lookup_requested.wait()
 
     async def look_up(self) -> None:
         """Run the current page's lookup in a thread."""
@@ -358,27 +358,27 @@ class WatchingApp(App[None]):
         if cluster_id == self.view.cluster_id:
             if isinstance(result, Observation):
                 self.observe(result)
-            page.take(result)
+            page.receive_lookup(result)
 
     # ------------------------------------------------------------ painting
 
-    async def _paint_for_ever(self) -> None:
+    async def _paint_forever(self) -> None:
         """Paint the first frame as soon as possible, then repaint a few times per second."""
         with suppress(TimeoutError):  # the frame will show which nodes are not responding
-            async with asyncio.timeout(FIRST_PICTURE_S):
+            async with asyncio.timeout(FIRST_FRAME_TIMEOUT_S):
                 while not self.view.is_complete:
                     await asyncio.sleep(0.01)
         self.paint()
         is_drawn = asyncio.Event()
         self.call_after_refresh(is_drawn.set)
         await is_drawn.wait()
-        await self.load_rest()
+        await self.finish_loading()
         # The CLI disabled garbage collection for startup. Everything loaded so far is permanent, so
         # exclude it from collection.
         gc.freeze()
         gc.enable()
         while True:
-            await asyncio.sleep(until_next_paint_s(self._clock(), self._paints_per_s))
+            await asyncio.sleep(next_paint_delay_s(self._clock(), self._paints_per_s))
             self.paint()
 
     def paint(self) -> None:
@@ -386,37 +386,37 @@ class WatchingApp(App[None]):
         if not self.is_running:
             return
         page, replay = self.page, self._replay
-        context = Scene(
+        context = RenderContext(
             self.view if self.frozen is None else self.frozen,
             now_ms=self.now_ms,
             kind=self._feed.kind,
             problem=self._problem,
             frozen=self.frozen is not None,
-            waiting=self._waiting,
+            observed_while_frozen=self._observed_while_frozen,
             filter=self.text_filter,
             recording=self._recorder is not None and not self._recorder.problem,
             replay="" if replay is None else progress_text(replay),
             read_only=self.is_read_only,
-            in_signs=self._in_signs,
+            use_symbols=self._use_symbols,
         )
         # Displayed ages must advance with the clock even if no response triggers a repaint.
-        tick, sizes = context.now_ms // QUIET_INTERVAL_MS, self._sizes()
+        tick, sizes = context.now_ms // IDLE_INTERVAL_MS, self._sizes()
         painted = (context, tick, page.NAME, page.revision, sizes)
         if painted == self._painted:
             return
-        self._painted, self.scene = painted, context
+        self._painted, self.render_context = painted, context
         page.paint(context)
         # Do not repeat a name that the page shares with the cluster, as it does in the lab.
         page_name = "" if context.view.cluster == page.NAME else page.NAME
-        header = header_text(context, max(20, self.size.width), [page_name, page.trail])
+        header = header_text(context, max(20, self.size.width), [page_name, page.breadcrumb])
         self.query_one("#header", TextPane).show(header)
-        keys = keys_for(page, can_act=not self.is_read_only, is_replay=replay is not None)
-        lines = keys_lines(tuple(self.PAGES.items()), page.NAME, keys, self.size)
+        keys = active_keys(page, can_act=not self.is_read_only, is_replay=replay is not None)
+        lines = footer_lines(tuple(self.PAGES.items()), page.NAME, keys, self.size)
         self.query_one("#keys", WrappedText).show(*lines)
         if replay is not None:
             self.query_one(ReplayBar).paint()
         if isinstance(self.screen, Dialog):
-            self.screen.renew()
+            self.screen.update_content()
         self.call_after_refresh(self._paint_if_resized, sizes)
 
     def _sizes(self) -> tuple[Size, ...]:
@@ -432,21 +432,21 @@ class WatchingApp(App[None]):
         """Repaint after the user clicks on the replay bar."""
         self.paint()
 
-    def notify_line(
+    def show_status(
         self,
-        sentence: str,
+        message: str,
         style: str = "",
         hint: str = "",
         command: Sequence[str] = (),
         *,
-        stays: bool = False,
+        sticky: bool = False,
     ) -> None:
         """Show a message in the status bar, with the equivalent `kvctl` arguments in `command`.
 
         The message expires after a while. If `sticky` is set, it remains until the next message.
         """
         line = command_line(command, self.cluster_option)
-        self.query_one(NoticeLine).say(sentence, style, hint, line, stays=stays)
+        self.query_one(StatusBar).show_message(message, style, hint, line, sticky=sticky)
 
 
 def wall_clock_ms() -> int:

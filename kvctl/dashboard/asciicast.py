@@ -27,12 +27,12 @@ from kvctl.errors import OutputError
 
 WIDTH: Final = 120
 HEIGHT: Final = 35
-STILL_S: Final = 1.0
+LAST_FRAME_S: Final = 1.0
 """How long the last frame is held, in seconds."""
-_START_S: Final = 30.0
-_LEAVE_S: Final = 5.0
+_START_TIMEOUT_S: Final = 30.0
+_EXIT_TIMEOUT_S: Final = 5.0
 _READ_BYTES: Final = 64 * 1024
-_OF_THIS_TERMINAL: Final = frozenset(("COLUMNS", "LINES", "NO_COLOR"))
+_TERMINAL_VARIABLES: Final = frozenset(("COLUMNS", "LINES", "NO_COLOR"))
 
 
 def write_cast(out: IO[str], command: Sequence[str], *, seconds: float, title: str) -> int:
@@ -50,7 +50,7 @@ def write_cast(out: IO[str], command: Sequence[str], *, seconds: float, title: s
     }
     out.write(json.dumps(header) + "\n")
     decode = codecs.getincrementaldecoder("utf-8")("replace").decode
-    event_count, started_s, deadline_s = 0, 0.0, time.monotonic() + _START_S
+    event_count, started_s, deadline_s = 0, 0.0, time.monotonic() + _START_TIMEOUT_S
     with _hidden_terminal(command) as terminal:
         while (remaining_s := deadline_s - time.monotonic()) > 0:
             if not select.select([terminal], [], [], remaining_s)[0]:
@@ -63,7 +63,7 @@ def write_cast(out: IO[str], command: Sequence[str], *, seconds: float, title: s
                 raise OutputError("the replay exited early; see the cast file for its output")
             now_s = time.monotonic()
             if not event_count:
-                started_s, deadline_s = now_s, now_s + seconds + STILL_S
+                started_s, deadline_s = now_s, now_s + seconds + LAST_FRAME_S
             event_count += 1
             event = [round(now_s - started_s, 6), "o", decode(data)]
             out.write(json.dumps(event, ensure_ascii=False) + "\n")
@@ -75,7 +75,9 @@ def _hidden_terminal(command: Sequence[str]) -> Iterator[int]:
     """Run `command` on a pseudo-terminal and yield the master end. Stop the command on exit."""
     master, slave = os.openpty()
     termios.tcsetwinsize(slave, (HEIGHT, WIDTH))
-    environment = {name: text for name, text in os.environ.items() if name not in _OF_THIS_TERMINAL}
+    environment = {
+        name: text for name, text in os.environ.items() if name not in _TERMINAL_VARIABLES
+    }
     process = subprocess.Popen(
         command,
         stdin=slave,
@@ -90,7 +92,7 @@ def _hidden_terminal(command: Sequence[str]) -> Iterator[int]:
     finally:
         process.terminate()
         try:
-            process.wait(_LEAVE_S)
+            process.wait(_EXIT_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from kvctl.analysis.model.state import ClusterView
-from kvctl.dashboard.actions.commands import COMMANDS, Meaning, meaning
+from kvctl.dashboard.actions.commands import COMMANDS, ResolvedCommand, resolve_command
 from kvctl.text.command_hints import command_line
-from kvctl.text.shell_split import words_of
+from kvctl.text.shell_split import split_command_line
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
 
-IN_A_SHELL = frozenset(
+SHELL_ONLY_COMMANDS = frozenset(
     (
         *("autoscale", "backup", "bench", "check", "completion", "dashboard", "demo", "doctor"),
         *("down", "dump", "exec", "gateway", "lab", "ls", "resolve", "restore", "run", "scan"),
@@ -27,20 +27,20 @@ IN_A_SHELL = frozenset(
 _SEE_HELP = "type `:help` to list the commands"
 
 
-def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Meaning:
+def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> ResolvedCommand:
     """Resolve a typed line to an action. Raise `InvalidRequestError` if the line is invalid."""
     try:
-        words = words_of(text)
+        words = split_command_line(text)
     except ValueError as error:
         raise InvalidRequestError("unterminated quoted string") from error
     if words and words[0] == "kvctl":
-        words = _without_cluster(words[1:], view)
+        words = _strip_cluster_option(words[1:], view)
     if not words:
         raise InvalidRequestError("missing command", hint=_SEE_HELP)
     name, *arguments = words
     if name in pages and not (name in COMMANDS and arguments):
         return f"app.show_page('{name}')"
-    if name in IN_A_SHELL:
+    if name in SHELL_ONLY_COMMANDS:
         raise InvalidRequestError(
             f"`{name}` is not available in the dashboard",
             hint=f"run `{command_line(words) or f'kvctl {name}'}` in a shell",
@@ -53,10 +53,10 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Meaning
     if "--" in arguments:
         # `--` only marks the end of the options, so it can be dropped here.
         arguments.remove("--")
-    return meaning(view, name, *arguments)
+    return resolve_command(view, name, *arguments)
 
 
-def completed(text: str, view: ClusterView, pages: Sequence[str]) -> str:
+def complete_line(text: str, view: ClusterView, pages: Sequence[str]) -> str:
     """Return `text` with its last word completed, or "" if there is no completion.
 
     The first matching command, page or argument wins. As in a shell, a space is appended to a
@@ -71,7 +71,7 @@ def completed(text: str, view: ClusterView, pages: Sequence[str]) -> str:
         group_prefix, comma, word = word.rpartition(",")
         before = f"{before} {group_prefix}{comma}" if comma else f"{before} "
         used = set(given.replace(",", " ").split()) | set(group_prefix.split(","))
-        choices = [choice for choice in COMMANDS[name].arguments(view) if choice not in used]
+        choices = [choice for choice in COMMANDS[name].completions(view) if choice not in used]
     else:
         return ""
     completion = next((choice for choice in choices if choice.startswith(word)), "") if word else ""
@@ -81,7 +81,7 @@ def completed(text: str, view: ClusterView, pages: Sequence[str]) -> str:
     return f"{before}{completion}{' ' * takes_more}"
 
 
-def _without_cluster(words: list[str], view: ClusterView) -> list[str]:
+def _strip_cluster_option(words: list[str], view: ClusterView) -> list[str]:
     """Remove the `-c` option that a pasted command may have, and reject any other cluster."""
     if words[:1] != ["-c"]:
         return words

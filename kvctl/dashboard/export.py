@@ -9,8 +9,8 @@ from pathlib import Path
 from kvctl.errors import HomeError
 
 _NUMBERS_MAX = 1000
-_NOT_IN_NAMES = re.compile(r"[^A-Za-z0-9._-]")
-_OUTSIDE_FONTS = re.compile(r"@font-face\s*\{[^}]*\}")
+_UNSAFE_CHARACTERS = re.compile(r"[^A-Za-z0-9._-]")
+_WEB_FONTS = re.compile(r"@font-face\s*\{[^}]*\}")
 
 
 def write_new_file(stem: str, suffix: str, content: str) -> str:
@@ -20,7 +20,7 @@ def write_new_file(stem: str, suffix: str, content: str) -> str:
     able to point to another directory. The file is readable only by its owner because it may
     contain keys. Raise `HomeError` if the file cannot be created.
     """
-    stem = _NOT_IN_NAMES.sub("_", stem)
+    stem = _UNSAFE_CHARACTERS.sub("_", stem)
     for number in range(1, _NUMBERS_MAX):
         name = f"{stem}.{suffix}" if number == 1 else f"{stem}-{number}.{suffix}"
         try:
@@ -35,6 +35,6 @@ def write_new_file(stem: str, suffix: str, content: str) -> str:
     raise HomeError(f"too many files named {stem}*.{suffix} in the current directory")
 
 
-def without_outside_fonts(svg: str) -> str:
+def strip_web_fonts(svg: str) -> str:
     """Remove web fonts from a screenshot, so that viewing it makes no network requests."""
-    return _OUTSIDE_FONTS.sub("", svg)
+    return _WEB_FONTS.sub("", svg)

@@ -11,11 +11,11 @@ from collections import deque
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
-from kvctl.analysis.feeds.merkle_lookup import look_into
-from kvctl.analysis.merkle_diff import LevelSeen, TreePosition
-from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, VersionSeen
+from kvctl.analysis.feeds.merkle_lookup import fetch_level
+from kvctl.analysis.merkle_diff import LevelDiff, TreePosition
+from kvctl.analysis.model.observation import ConflictScan, KeyConflict, SiblingVersion
 from kvctl.client import ScanGaps
-from kvctl.cluster.monitoring.logs import NodeFiles, stamped
+from kvctl.cluster.monitoring.logs import NodeLogTails, with_timestamps
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S
 from kvctl_node.config.node_layout import LOG_FILE
 
@@ -52,34 +52,34 @@ class Lookups:
         self._stamps: dict[str, str] = {}
 
     @cached_property
-    def _logs(self) -> NodeFiles:
-        return NodeFiles(self._cluster.directory, LOG_FILE)
+    def _logs(self) -> NodeLogTails:
+        return NodeLogTails(self._cluster.directory, LOG_FILE)
 
-    def conflicts(self) -> ConflictsSeen:
+    def conflicts(self) -> ConflictScan:
         """Scan the reachable ranges for keys with siblings."""
         gaps = ScanGaps()
         with self._cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
             found = list(client.scan("", conflicts_only=True, limit=CONFLICTS_MAX + 1, gaps=gaps))
-        keys = [conflict_of(item) for item in found[:CONFLICTS_MAX] if len(item.siblings) > 1]
-        return ConflictsSeen(
+        keys = [to_key_conflict(item) for item in found[:CONFLICTS_MAX] if len(item.siblings) > 1]
+        return ConflictScan(
             time.time_ns() // 1_000_000,
             tuple(sorted(keys, key=lambda item: item.key)),
             len(found) > CONFLICTS_MAX,
             str(gaps) if gaps else "",
         )
 
-    def merkle_level(self, place: TreePosition) -> LevelSeen:
+    def merkle_level(self, position: TreePosition) -> LevelDiff:
         """Fetch both nodes' hashes or keys at `position` in their Merkle trees."""
-        with self._cluster.asking() as nodes:
-            return look_into(nodes, place)
+        with self._cluster.admin_client() as nodes:
+            return fetch_level(nodes, position)
 
     def new_log_lines(self) -> list[LogLine]:
         """Return new log lines sorted by time. The first call returns the tail of each log."""
         lines: list[LogLine] = []
-        self._logs.look_for_nodes()
+        self._logs.refresh_nodes()
         for name, file in self._logs.by_name.items():
             tail = deque(file.new_lines(), maxlen=LOG_LINES_MAX)
-            for timestamp, line in stamped(tail, self._stamps.get(name, "")):
+            for timestamp, line in with_timestamps(tail, self._stamps.get(name, "")):
                 self._stamps[name] = timestamp
                 self._lines_read[name] = number = self._lines_read.get(name, 0) + 1
                 lines.append(
@@ -88,7 +88,7 @@ class Lookups:
         return sorted(lines, key=lambda line: line.at)
 
 
-def conflict_of(result: GetResult) -> KeyConflict:
+def to_key_conflict(result: GetResult) -> KeyConflict:
     """Convert a read result to a `KeyConflict`, truncating long values."""
     key = result.key.decode("utf-8", "backslashreplace")
     versions, written_ms = [], result.written_ms
@@ -99,6 +99,8 @@ def conflict_of(result: GetResult) -> KeyConflict:
         text = value[:VALUE_CHARACTERS_MAX] if is_truncated else value
         size = 0 if version.value is None else len(version.value)
         at_ms = written_ms.get(version.dot, 0)
-        versions.append(VersionSeen(version.dot, text, document["enc"], is_truncated, size, at_ms))
+        versions.append(
+            SiblingVersion(version.dot, text, document["enc"], is_truncated, size, at_ms)
+        )
     clock = result.siblings[0].version if result.siblings else []
     return KeyConflict(key, tuple(clock), tuple(versions))

@@ -6,16 +6,16 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from kvctl.analysis.availability import Service, outlook_of, served_by
+from kvctl.analysis.availability import RangeHealth, predict_availability, ring_availability
 from kvctl.analysis.feeds.base import FeedKind, is_stale
-from kvctl.analysis.model.connectivity import conditions_of, phis_of, unproven_copies
+from kvctl.analysis.model.connectivity import median_phis, node_conditions, rebuilding_ranges
 from kvctl.analysis.model.state import ClusterView, Condition
-from kvctl.analysis.rebalance_progress import Moves, moves_in
+from kvctl.analysis.rebalance_progress import RebalanceProgress, estimate_rebalance
 from kvctl.schemas.faults import ClusterOutlook
 
 
 @dataclass(frozen=True)
-class Scene:
+class RenderContext:
     """Everything that a page can display. Equality ignores the current time."""
 
     view: ClusterView
@@ -24,7 +24,7 @@ class Scene:
     problem: str = ""
     """The feed's error message, or "" if it is working."""
     frozen: bool = False
-    waiting: int = 0
+    observed_while_frozen: int = 0
     """The number of observations received since the display was frozen."""
     filter: str = ""
     """The text typed after `/`."""
@@ -33,16 +33,16 @@ class Scene:
     """The playback position as text, or "" for a live cluster."""
     read_only: bool = False
     """Whether the dashboard cannot change the cluster."""
-    in_signs: bool = False
+    use_symbols: bool = False
     """Whether the ring is drawn with plain symbols instead of colored blocks."""
 
     @cached_property
     def conditions(self) -> Mapping[str, Condition]:
-        return conditions_of(self.view)
+        return node_conditions(self.view)
 
     @cached_property
     def phis(self) -> Mapping[str, float]:
-        return phis_of(self.view)
+        return median_phis(self.view)
 
     @cached_property
     def stale(self) -> bool:
@@ -51,20 +51,20 @@ class Scene:
     @cached_property
     def outlook(self) -> ClusterOutlook | None:
         """The cluster's availability, or None until the ring is known and all nodes were polled."""
-        return outlook_of(self.view) if self.view.is_complete else None
+        return predict_availability(self.view) if self.view.is_complete else None
 
     @cached_property
-    def moves(self) -> Moves | None:
+    def rebalance(self) -> RebalanceProgress | None:
         """The progress of the pending topology change, or None if there is none."""
-        return moves_in(self.view)
+        return estimate_rebalance(self.view)
 
     @cached_property
-    def places(self) -> Mapping[str, int]:
+    def node_indexes(self) -> Mapping[str, int]:
         """Each node's index in the configuration, which determines its color and symbol."""
         return {name: index for index, name in enumerate(self.view.nodes)}
 
     @cached_property
-    def health(self) -> tuple[Service, ...]:
+    def health(self) -> tuple[RangeHealth, ...]:
         """The health of each range, or an empty tuple until the ring is known.
 
         All ranges count as healthy until every node has been polled.
@@ -73,9 +73,9 @@ class Scene:
         if view.ring is None:
             return ()
         if outlook is None:
-            return (Service.FULL,) * view.ring.partitions
+            return (RangeHealth.FULL,) * view.ring.partitions
         sides = tuple(frozenset(side.nodes) for side in outlook.sides)
-        ranges = served_by(view.ring, view.quorum, sides, unproven_copies(view))
+        ranges = ring_availability(view.ring, view.quorum, sides, rebuilding_ranges(view))
         return tuple(availability.health for availability in ranges)
 
     def matches(self, *texts: str) -> bool:
@@ -83,7 +83,7 @@ class Scene:
         needle = self.filter.casefold()
         return not needle or any(needle in text.casefold() for text in texts)
 
-    def why_empty(self, sentence: str, in_replay: str = "") -> str:
+    def empty_message(self, default: str, in_replay: str = "") -> str:
         """Return the text for an empty table.
 
         This is `in_replay` during a replay if it is given, a "no matches" message if a filter is
@@ -91,4 +91,4 @@ class Scene:
         """
         if in_replay and self.kind is FeedKind.REPLAY:
             return in_replay
-        return f"no matches for '{self.filter}'" if self.filter else sentence
+        return f"no matches for '{self.filter}'" if self.filter else default

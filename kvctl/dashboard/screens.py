@@ -16,7 +16,7 @@ WIDE_WIDTH, VAST_WIDTH = 100, 150
 WIDTHS = [(0, "-tiny"), (72, "-narrow"), (WIDE_WIDTH, "-wide"), (VAST_WIDTH, "-vast")]
 HEIGHTS = [(0, "-low"), (16, "-high"), (50, "-tall")]
 
-Answer = TypeVar("Answer")
+DialogResult = TypeVar("DialogResult")
 
 
 class MainScreen(Screen[None]):
@@ -30,11 +30,11 @@ class MainScreen(Screen[None]):
     AUTO_FOCUS = ""
 
     def __init__(self, size: Size) -> None:
-        classes = (_class_of(size.width, WIDTHS), _class_of(size.height, HEIGHTS))
+        classes = (_size_class(size.width, WIDTHS), _size_class(size.height, HEIGHTS))
         super().__init__(id="_default", classes=" ".join(classes))
 
 
-class Dialog(ModalScreen[Answer]):
+class Dialog(ModalScreen[DialogResult]):
     """A modal screen above the pages, which is dismissed with a result."""
 
     DEFAULT_CSS = """
@@ -55,11 +55,11 @@ class Dialog(ModalScreen[Answer]):
     then on the page.
     """
 
-    def dismiss(self, result: Answer | None = None) -> AwaitComplete:
+    def dismiss(self, result: DialogResult | None = None) -> AwaitComplete:
         """Close the dialog, ignoring any repeated dismissal caused by a burst of keys."""
         return super().dismiss(result) if self.is_active else AwaitComplete()
 
-    def renew(self) -> None:
+    def update_content(self) -> None:
         """Update the dialog after the page behind it was painted."""
 
     def action_scroll(self, by: int) -> None:
@@ -68,5 +68,5 @@ class Dialog(ModalScreen[Answer]):
             pane.scroll_relative(y=by, animate=False)
 
 
-def _class_of(length: int, classes: Iterable[tuple[int, str]]) -> str:
+def _size_class(length: int, classes: Iterable[tuple[int, str]]) -> str:
     return max(entry for entry in classes if entry[0] <= length)[1]

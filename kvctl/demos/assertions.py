@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from kvctl.demos.selectors import NothingThereError, check_selection, select
+from kvctl.demos.selectors import NothingThereError, select, validate_selector
 from kvctl.demos.variables import Variables
 from kvctl.errors import ExitCode
 from kvctl_node.errors import ConfigError
@@ -86,9 +86,9 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
             )
         name, expected = self.comparison
         for selector in (self.value, expected) if name == "less_than" else (self.value,):
-            check_selection(selector.replace("$", ""))
+            validate_selector(selector.replace("$", ""))
 
-    def texts(self) -> list[str]:
+    def templates(self) -> list[str]:
         """Return every string in the check that can contain variables."""
         return [self.claim, self.value, *_strings(self.comparison[1])]
 
@@ -108,7 +108,7 @@ class CheckResult(msgspec.Struct, frozen=True):
     """Why the check did not pass; empty if it passed."""
 
 
-def _numbers(compare: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool]:
+def _numeric(compare: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool]:
     """Wrap a comparison so that it returns False unless both operands are numbers."""
     return lambda actual, expected: (
         _is_number(actual) and _is_number(expected) and compare(actual, expected)
@@ -119,14 +119,14 @@ def _is_number(value: Any) -> bool:
     return isinstance(value, int | float) and not isinstance(value, bool)
 
 
-def _has(found: list[Any] | str, it: Any) -> bool:
+def _contains(container: list[Any] | str, item: Any) -> bool:
     """Test for membership. When searching a string, encode a non-string item as JSON first."""
-    if isinstance(found, str) and not isinstance(it, str):
-        it = msgspec.json.encode(it).decode()
-    return it in found
+    if isinstance(container, str) and not isinstance(item, str):
+        item = msgspec.json.encode(item).decode()
+    return item in container
 
 
-def _sorted(values: list[Any]) -> list[bytes]:
+def _canonical_order(values: list[Any]) -> list[bytes]:
     """Return the values as sorted JSON, which gives values of mixed types a total order."""
     return sorted(msgspec.json.encode(value) for value in values)
 
@@ -136,35 +136,37 @@ _COMPARISONS: dict[str, tuple[str, Callable[[Any, Any], bool]]] = {
     "differs_from": ("anything but {}", operator.ne),
     "any_order": (
         "{} in any order",
-        lambda actual, expected: isinstance(actual, list) and _sorted(actual) == _sorted(expected),
+        lambda actual, expected: (
+            isinstance(actual, list) and _canonical_order(actual) == _canonical_order(expected)
+        ),
     ),
     "contains": (
         "a value containing {}",
-        lambda actual, item: isinstance(actual, list | str) and _has(actual, item),
+        lambda actual, item: isinstance(actual, list | str) and _contains(actual, item),
     ),
     "lacks": (
         "a value not containing {}",
-        lambda actual, item: isinstance(actual, list | str) and not _has(actual, item),
+        lambda actual, item: isinstance(actual, list | str) and not _contains(actual, item),
     ),
-    "at_least": ("at least {}", _numbers(operator.ge)),
-    "at_most": ("at most {}", _numbers(operator.le)),
-    "less_than": ("less than {}", _numbers(operator.lt)),
+    "at_least": ("at least {}", _numeric(operator.ge)),
+    "at_most": ("at most {}", _numeric(operator.le)),
+    "less_than": ("less than {}", _numeric(operator.lt)),
 }
 """For each comparison, a template for the text after "expected", and its predicate."""
 
 
-def judge(
+def evaluate_check(
     check: Check, document: Any, variables: Variables, *, step: int, refutes: bool
 ) -> CheckResult:
     """Evaluate a check against a command's output.
 
     A mismatch has the verdict `NO` if `refutes` is True, and `UNDECIDED` otherwise.
     """
-    claim = variables.fill(check.claim)
+    claim = variables.expand(check.claim)
     try:
-        actual = select(document, variables.fill(check.value))
+        actual = select(document, variables.expand(check.value))
         comparison, expected = check.comparison
-        expected = variables.fill_all(expected)
+        expected = variables.expand_value(expected)
         if comparison == "less_than":
             expected = select(document, expected)
     except NothingThereError as error:

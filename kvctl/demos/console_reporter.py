@@ -13,12 +13,12 @@ import textwrap
 from collections.abc import Sequence
 
 from kvctl.demos.assertions import CheckResult, Verdict
-from kvctl.demos.runner import Audience, Result, check_label, explained
+from kvctl.demos.runner import Result, ScenarioReporter, check_label, explain_failure
 from kvctl.demos.scenario import Question, Scenario
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import write_stderr
 from kvctl.text.durations import format_duration
-from kvctl.text.escaping import printable
+from kvctl.text.escaping import escape_unprintable
 
 WIDTH_MAX = 88
 _INDENT = "       "
@@ -32,7 +32,7 @@ _COLORS = {
 """The ANSI color codes for green, red and yellow."""
 
 
-class Narrator(Audience):
+class ConsoleReporter(ScenarioReporter):
     """A reporter that prints a scenario's transcript."""
 
     def __init__(self, out: Output, *, by_step: bool) -> None:
@@ -40,39 +40,39 @@ class Narrator(Audience):
         self._by_step = by_step
         columns = shutil.get_terminal_size((WIDTH_MAX, 24)).columns
         self._width = max(40, min(columns, WIDTH_MAX))
-        self._head = ""
+        self._pending_label = ""
         """The number of a step without narration, to be printed before its command."""
 
-    def opening(self, scenario: Scenario, stage: Sequence[str]) -> None:
+    def print_intro(self, scenario: Scenario, cluster_description: Sequence[str]) -> None:
         """Print the scenario's title and question, and a description of its cluster."""
         self._line(self._style(scenario.title, bold=True))
         if scenario.question:
             self._paragraphs(scenario.question, "")
         self._line("")
-        for sentence in stage:
+        for sentence in cluster_description:
             self._paragraphs(sentence, "")
         self._paragraphs("Lines that start with # are commentary, not command output.", "")
 
-    def on_step(self, number: int, total: int, words: str) -> None:
+    def on_step(self, number: int, total: int, narration: str) -> None:
         if self._by_step and number > 1:
             self._wait_for_enter()
         self._line("")
         label = f"{f'{number}/{total}':<{len(_INDENT)}}"
-        self._head = "" if words else label
-        if words:
-            self._paragraphs(words, label)
+        self._pending_label = "" if narration else label
+        if narration:
+            self._paragraphs(narration, label)
 
     def on_command(self, line: str, waits_s: float) -> None:
-        if not self._head:
+        if not self._pending_label:
             self._line("")
         retries = f"  # retried for up to {format_duration(waits_s)}" if waits_s else ""
         styled = self._style(f"$ {line}", bold=True) + (retries and self._style(retries, dim=True))
-        self._line(f"{self._head or _INDENT}{styled}")
-        self._head = ""
+        self._line(f"{self._pending_label or _INDENT}{styled}")
+        self._pending_label = ""
 
     def on_output(self, lines: Sequence[str]) -> None:
         for line in lines:
-            self._line(f"{_INDENT}{printable(line, keep=_TAB)}")
+            self._line(f"{_INDENT}{escape_unprintable(line, keep=_TAB)}")
 
     def on_notes(self, notes: Sequence[str]) -> None:
         for note in notes:
@@ -81,10 +81,10 @@ class Narrator(Audience):
     def on_result(self, result: CheckResult) -> None:
         self._comment(f"{check_label(result)}: {result.claim}", _COLORS[result.verdict])
         if result.verdict is not Verdict.HOLDS:
-            self._comment(f"  {explained(result)}")
+            self._comment(f"  {explain_failure(result)}")
 
-    def closing(
-        self, result: Result, conclusion: str, quiz: Sequence[Question], *, by_hand: bool
+    def print_verdict(
+        self, result: Result, conclusion: str, quiz: Sequence[Question], *, interactive: bool
     ) -> None:
         """Print the verdict, the conclusion and the quiz.
 
@@ -94,14 +94,14 @@ class Narrator(Audience):
         verdict = self._style(
             result.verdict.value.upper(), color=_COLORS[result.verdict], bold=True
         )
-        reason = printable(result.reason)
+        reason = escape_unprintable(result.reason)
         self._line(f"verdict: {verdict}, {reason} ({format_duration(result.seconds)})")
         if conclusion:
             self._paragraphs(conclusion, "")
             for question in quiz:
                 self._line("")
                 self._paragraphs(question.ask, "question: ")
-                if by_hand:
+                if interactive:
                     write_stderr("          Press Enter to see the answer ")
                     sys.stdin.readline()
                 self._paragraphs(question.answer, "answer:   ")
@@ -115,7 +115,7 @@ class Narrator(Audience):
     def _comment(self, text: str, color: int = 0) -> None:
         """Print commentary, wrapped so that every line starts with `#`."""
         for line in textwrap.wrap(
-            printable(text.replace(_TAB, "  ")),
+            escape_unprintable(text.replace(_TAB, "  ")),
             self._width - len(_INDENT),
             initial_indent="# ",
             subsequent_indent="#     ",
@@ -131,7 +131,7 @@ class Narrator(Audience):
             if number:
                 self._line("")
             for line in textwrap.wrap(
-                printable(" ".join(paragraph.split())),
+                escape_unprintable(" ".join(paragraph.split())),
                 self._width,
                 initial_indent=blank if number else head,
                 subsequent_indent=blank,
@@ -144,7 +144,7 @@ class Narrator(Audience):
         self._out.write(text.encode() + b"\n")
 
     def _style(self, text: str, *, color: int = 0, bold: bool = False, dim: bool = False) -> str:
-        text = printable(text)
+        text = escape_unprintable(text)
         codes = [str(code) for code in (color, 1 * bold, 2 * dim) if code]
         if not self._out.color or not codes:
             return text

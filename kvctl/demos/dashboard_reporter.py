@@ -13,14 +13,20 @@ from functools import partial
 from rich.text import Text
 from textual.app import App
 
-from kvctl.cli.commands.dashboard import watching_app
+from kvctl.cli.commands.dashboard import create_live_app
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
-from kvctl.dashboard.widgets.narration_pane import Story
+from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.demos.assertions import CheckResult, Verdict
-from kvctl.demos.executor import run_apart
-from kvctl.demos.fixture import Stage
-from kvctl.demos.rendering import omitted
-from kvctl.demos.runner import Audience, Result, Runner, check_label, explained
+from kvctl.demos.executor import run_in_subprocess
+from kvctl.demos.fixture import ClusterFixture
+from kvctl.demos.rendering import omission_note
+from kvctl.demos.runner import (
+    Result,
+    ScenarioReporter,
+    ScenarioRunner,
+    check_label,
+    explain_failure,
+)
 from kvctl.demos.scenario import Scenario
 from kvctl.terminal.output import Output
 
@@ -39,66 +45,72 @@ PAGES = {
 _STYLES = {Verdict.HOLDS: OK, Verdict.NO: BAD, Verdict.UNDECIDED: WARN}
 
 
-class StoryTeller(Audience):
+class DashboardReporter(ScenarioReporter):
     """A reporter that writes a scenario's transcript to the dashboard's narration pane."""
 
-    def __init__(self, story: Story, scenario: Scenario, pages: Mapping[str, str] = PAGES) -> None:
+    def __init__(
+        self, narration: Narration, scenario: Scenario, pages: Mapping[str, str] = PAGES
+    ) -> None:
         """Create the reporter. `pages` maps command names to the dashboard pages to display."""
-        self._story = story
+        self._narration = narration
         self._scenario = scenario
         self._pages = pages
 
-    def on_step(self, number: int, total: int, words: str) -> None:
+    def on_step(self, number: int, total: int, narration: str) -> None:
         """Start a new page, unless the step has no narration and continues the previous one."""
-        if words or number == 1:
-            self._story.turn(f"{self._scenario.title} (step {number} of {total})")
-            self._paragraphs(words)
+        if narration or number == 1:
+            self._narration.next_step(f"{self._scenario.title} (step {number} of {total})")
+            self._paragraphs(narration)
 
     def on_command(self, line: str, waits_s: float) -> None:
-        self._story.page = self._pages.get(line.split()[1], self._story.page)
-        self._story.tell(Text(f"$ {line}", "bold"))
+        self._narration.page = self._pages.get(line.split()[1], self._narration.page)
+        self._narration.add_lines(Text(f"$ {line}", "bold"))
 
     def on_output(self, lines: Sequence[str]) -> None:
         # Plain output separates columns with tabs, which the pane would display as escapes.
         visible = (line.replace("\t", "  ") for line in lines[:OUTPUT_LINES_MAX])
-        self._story.tell(*(Text(line) for line in visible))
+        self._narration.add_lines(*(Text(line) for line in visible))
         if len(lines) > OUTPUT_LINES_MAX:
-            self.on_notes([omitted(len(lines) - OUTPUT_LINES_MAX)])
+            self.on_notes([omission_note(len(lines) - OUTPUT_LINES_MAX)])
 
     def on_notes(self, notes: Sequence[str]) -> None:
-        self._story.tell(*(Text(f"# {note}".replace("\t", "  "), DIM) for note in notes))
+        self._narration.add_lines(*(Text(f"# {note}".replace("\t", "  "), DIM) for note in notes))
 
     def on_result(self, result: CheckResult) -> None:
-        self._story.tell(Text(f"# {check_label(result)}: {result.claim}", _STYLES[result.verdict]))
+        self._narration.add_lines(
+            Text(f"# {check_label(result)}: {result.claim}", _STYLES[result.verdict])
+        )
         if result.verdict is not Verdict.HOLDS:
-            self.on_notes([f"  {explained(result)}"])
+            self.on_notes([f"  {explain_failure(result)}"])
 
-    def closing(self, result: Result, conclusion: str) -> None:
+    def show_verdict(self, result: Result, conclusion: str) -> None:
         """Show the verdict and the conclusion on a final page."""
-        self._story.turn(f"{self._scenario.title} (verdict: {result.verdict.value})")
-        self._story.tell(Text(result.reason, _STYLES[result.verdict]))
+        self._narration.next_step(f"{self._scenario.title} (verdict: {result.verdict.value})")
+        self._narration.add_lines(Text(result.reason, _STYLES[result.verdict]))
         self._paragraphs(conclusion)
-        self._story.hint = "q quit"
+        self._narration.hint = "q quit"
 
     def _paragraphs(self, text: str) -> None:
         paragraphs = (" ".join(paragraph.split()) for paragraph in text.strip().split("\n\n"))
-        self._story.tell(*(Text(paragraph) for paragraph in paragraphs if paragraph))
+        self._narration.add_lines(*(Text(paragraph) for paragraph in paragraphs if paragraph))
 
 
-def play_beside(app: App[None], runner: Runner, story: Story, teller: StoryTeller) -> Result:
+def run_with_app(
+    app: App[None], runner: ScenarioRunner, narration: Narration, reporter: DashboardReporter
+) -> Result:
     """Run a scenario on a worker thread while `app` displays its narration.
 
     Propagate the runner's exceptions, and raise `KeyboardInterrupt` if the user quits early.
     """
 
     def run_and_report() -> Result:
-        result = runner.play()
-        teller.closing(result, runner.conclusion())
+        result = runner.run()
+        reporter.show_verdict(result, runner.conclusion())
         return result
 
     def on_end(finished: Future[Result]) -> None:
         # The dashboard may not be running yet, so set a flag that it polls.
-        story.is_broken_off = finished.exception() is not None
+        narration.has_failed = finished.exception() is not None
 
     with ThreadPoolExecutor(1) as pool:
         future = pool.submit(run_and_report)
@@ -106,25 +118,25 @@ def play_beside(app: App[None], runner: Runner, story: Story, teller: StoryTelle
         try:
             app.run()
         finally:
-            story.leave()
+            narration.close()
         return future.result()
 
 
-def perform_there(scenario: Scenario, out: Output, stage: Stage) -> Result:
+def run_on_dashboard(scenario: Scenario, out: Output, fixture: ClusterFixture) -> Result:
     """Run a scenario on the dashboard. Raise the same errors as `play.run_scenario`."""
-    story = Story()
-    reporter = StoryTeller(story, scenario)
-    runner = Runner(
+    story = Narration()
+    reporter = DashboardReporter(story, scenario)
+    runner = ScenarioRunner(
         scenario,
-        partial(run_apart, stage.cluster, lambda: story.is_left),
+        partial(run_in_subprocess, fixture.cluster, lambda: story.is_closed),
         reporter,
-        keys=stage.keys,
+        keys=fixture.keys,
         pause=story.pause,
     )
     try:
-        app = watching_app(stage.cluster, read_only=True, story=story)
-        return play_beside(app, runner, story, reporter)
+        app = create_live_app(fixture.cluster, read_only=True, story=story)
+        return run_with_app(app, runner, story, reporter)
     finally:
-        if stage.lives_on:
-            for problem in runner.tidy_up():
+        if fixture.needs_cleanup:
+            for problem in runner.clean_up():
                 out.warn(problem)

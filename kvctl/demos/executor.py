@@ -22,7 +22,7 @@ from kvctl.cli.app import main
 from kvctl.errors import ExitCode
 from kvctl.text.command_hints import wants_json
 
-LOOK_INTERVAL_S = 0.2
+POLL_INTERVAL_S = 0.2
 KVCTL = (sys.executable, "-P", "-m", "kvctl")
 CLUSTER_VARIABLE = "KVCTL_CLUSTER"
 """Selects the cluster. With `-c`, hints would mention an option that the transcript omits."""
@@ -51,13 +51,13 @@ class CommandResult(NamedTuple):
         except msgspec.DecodeError:
             return None
         if not lines and self.code != ExitCode.DONE:
-            return _error_in(self.stderr)
+            return _parse_error(self.stderr)
         if len(lines) == 1 and "jsonl" not in " ".join(arguments):
             return lines[0]
         return lines
 
 
-def _error_in(stderr: str) -> Any:
+def _parse_error(stderr: str) -> Any:
     for line in stderr.splitlines():
         if line.startswith('{"error"'):
             return msgspec.json.decode(line)
@@ -71,14 +71,14 @@ It raises `KeyboardInterrupt` if the command is interrupted.
 """
 
 
-def run_here(cluster: str, arguments: Sequence[str], stdin: bytes) -> CommandResult:
+def run_in_process(cluster: str, arguments: Sequence[str], stdin: bytes) -> CommandResult:
     """Run a command in this process."""
     out = io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True)
     err = io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True)
     stdin_before = sys.stdin
     sys.stdin = io.TextIOWrapper(io.BytesIO(stdin), encoding="utf-8")
     try:
-        with redirect_stdout(out), redirect_stderr(err), variable_set(CLUSTER_VARIABLE, cluster):
+        with redirect_stdout(out), redirect_stderr(err), temporary_env(CLUSTER_VARIABLE, cluster):
             code = main(_with_options(cluster, arguments))
     finally:
         sys.stdin = stdin_before
@@ -87,9 +87,9 @@ def run_here(cluster: str, arguments: Sequence[str], stdin: bytes) -> CommandRes
     return CommandResult(code, _content(out), _content(err).decode("utf-8", "replace"))
 
 
-def run_apart(
+def run_in_subprocess(
     cluster: str,
-    is_left: Callable[[], bool],
+    is_canceled: Callable[[], bool],
     arguments: Sequence[str],
     stdin: bytes,
     *,
@@ -99,16 +99,16 @@ def run_apart(
 
     Interrupt the command if `is_canceled()` changes from False to True while it runs.
     """
-    was_canceled, unsent = is_left(), stdin or None
+    was_canceled, unsent = is_canceled(), stdin or None
     argv = [*program, *_with_options(cluster, arguments)]
     env = os.environ | {CLUSTER_VARIABLE: cluster}
     with Popen(argv, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=env) as process:
         while True:
             try:
-                out, err = process.communicate(unsent, timeout=LOOK_INTERVAL_S)
+                out, err = process.communicate(unsent, timeout=POLL_INTERVAL_S)
             except TimeoutExpired:
                 unsent = None
-                if is_left() and not was_canceled:
+                if is_canceled() and not was_canceled:
                     process.send_signal(SIGINT)
                     raise KeyboardInterrupt from None
             else:
@@ -122,7 +122,7 @@ def _with_options(cluster: str, arguments: Sequence[str]) -> list[str]:
 
 
 @contextmanager
-def variable_set(name: str, value: str) -> Iterator[None]:
+def temporary_env(name: str, value: str) -> Iterator[None]:
     """Set an environment variable for the duration of a `with` block."""
     before = os.environ.get(name)
     os.environ[name] = value

@@ -19,14 +19,14 @@ from typing import Literal
 import msgspec
 
 from kvctl.api import Cluster
-from kvctl.demos.executor import variable_set
+from kvctl.demos.executor import temporary_env
 from kvctl.demos.scenario import Scenario
 from kvctl.errors import ContradictionError
 from kvctl.paths import open_cluster
-from kvctl.text.escaping import quoted
+from kvctl.text.escaping import shell_quote
 from kvctl_node.config import ClusterConfig, TimingConfig
 
-FAST = 4
+FAST_FACTOR = 4
 """The factor by which `fast` timing shortens gossip, failure detection and handoff intervals."""
 HOME_VARIABLE = "KVCTL_HOME"
 
@@ -36,62 +36,66 @@ Timing = Literal["real", "fast"]
 
 
 @dataclass(frozen=True, slots=True)
-class Stage:
+class ClusterFixture:
     """A running cluster, ready for a scenario."""
 
     cluster: str
     keys: dict[str, str]
     """The actual key for each of the scenario's key variables."""
-    sentences: list[str]
+    description: list[str]
     """Sentences that describe the cluster to the user."""
-    lives_on: bool
+    needs_cleanup: bool
     """True if the cluster outlives the scenario, so that changes must be undone."""
 
 
 @contextmanager
-def own_stage(scenario: Scenario, timing: Timing, *, timeout_s: float) -> Iterator[Stage]:
+def temporary_fixture(
+    scenario: Scenario, timing: Timing, *, timeout_s: float
+) -> Iterator[ClusterFixture]:
     """Start a cluster for a scenario and remove it on exit. Raise the same errors as `kvctl up`."""
     config = scenario.cluster.to_config()
     if timing == "fast":
-        config = msgspec.structs.replace(config, timing=faster(config.timing))
-    with Cluster(config=config, timeout_s=timeout_s) as cluster, home_set_to(str(cluster.home)):
+        config = msgspec.structs.replace(config, timing=fast_timing(config.timing))
+    with Cluster(config=config, timeout_s=timeout_s) as cluster, temporary_home(str(cluster.home)):
         sentences = [
-            f"Running on a temporary cluster: {_words(cluster.config)}.",
+            f"Running on a temporary cluster: {_describe_cluster(cluster.config)}.",
             "To watch it from another terminal: "
-            f"{HOME_VARIABLE}={quoted(str(cluster.home))} kvctl dashboard",
+            f"{HOME_VARIABLE}={shell_quote(str(cluster.home))} kvctl dashboard",
         ]
-        yield Stage(cluster.name, {key: key for key in scenario.keys}, sentences, lives_on=False)
+        yield ClusterFixture(
+            cluster.name, {key: key for key in scenario.keys}, sentences, needs_cleanup=False
+        )
 
 
-def standing_stage(scenario: Scenario, name: str) -> Stage:
+def existing_fixture(scenario: Scenario, name: str) -> ClusterFixture:
     """Return a fixture for a cluster that is already running.
 
     Raise `ClusterNotFoundError` if the cluster does not exist, or `ContradictionError` if the
     scenario needs more nodes, different quorum settings or a fresh cluster.
     """
     directory, config = open_cluster(name)
-    _check_fits(scenario, config)
+    _check_compatible(scenario, config)
     suffix = secrets.token_hex(3)
-    return Stage(
+    return ClusterFixture(
         directory.name,
         {key: f"{key}-{suffix}" for key in scenario.keys},
-        [f"Running on cluster {directory.name!r}: {_words(config)}."],
-        lives_on=True,
+        [f"Running on cluster {directory.name!r}: {_describe_cluster(config)}."],
+        needs_cleanup=True,
     )
 
 
-def faster(timing: TimingConfig) -> TimingConfig:
+def fast_timing(timing: TimingConfig) -> TimingConfig:
     """Return `timing` with shorter background intervals. Request timeouts are unchanged."""
     return msgspec.structs.replace(
         timing,
-        gossip_interval_ms=max(1, timing.gossip_interval_ms // FAST),
-        suspect_after_ms=timing.suspect_after_ms // FAST,
-        link_dead_after_ms=timing.link_dead_after_ms // FAST,
-        handoff_interval_ms=max(1, timing.handoff_interval_ms // FAST),
+        gossip_interval_ms=max(1, timing.gossip_interval_ms // FAST_FACTOR),
+        suspect_after_ms=timing.suspect_after_ms // FAST_FACTOR,
+        link_dead_after_ms=timing.link_dead_after_ms // FAST_FACTOR,
+        handoff_interval_ms=max(1, timing.handoff_interval_ms // FAST_FACTOR),
     )
 
 
-def _check_fits(scenario: Scenario, config: ClusterConfig) -> None:
+def _check_compatible(scenario: Scenario, config: ClusterConfig) -> None:
     spec, quorum = scenario.cluster, config.quorum
     hint = "omit -c to run it on a temporary cluster"
     if scenario.own_cluster_only:
@@ -122,13 +126,13 @@ def _check_fits(scenario: Scenario, config: ClusterConfig) -> None:
             )
 
 
-def _words(config: ClusterConfig) -> str:
+def _describe_cluster(config: ClusterConfig) -> str:
     quorum = config.quorum
     names = [spec.name for spec in config.nodes]
     nodes = f"{len(names)} nodes ({names[0]} to {names[-1]})" if names[1:] else "1 node"
     return f"{nodes}, N={quorum.n} R={quorum.r} W={quorum.w}, {quorum.mode} quorum"
 
 
-def home_set_to(path: str) -> AbstractContextManager[None]:
+def temporary_home(path: str) -> AbstractContextManager[None]:
     """Set `KVCTL_HOME` to `path` for the duration of a `with` block."""
-    return variable_set(HOME_VARIABLE, path)
+    return temporary_env(HOME_VARIABLE, path)

@@ -12,12 +12,12 @@ from typing import Any
 
 import msgspec
 
-from kvctl.demos.executor import CommandResult, run_here
-from kvctl.demos.runner import Audience, Runner
+from kvctl.demos.executor import CommandResult, run_in_process
+from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import Scenario, ScenarioCluster
-from kvctl.lab.cli_emulator.commands import LabShell
+from kvctl.lab.cli_emulator.commands import CliEmulator
 from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import read_settings
+from kvctl.lab.steps.settings import parse_settings
 from kvctl.text.command_hints import wants_json
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
@@ -25,10 +25,10 @@ PAUSE = "settle 500ms"
 """The step to take before retrying a command."""
 WITHOUT_CLUSTER = ("config", "explain")
 """The only command in the demos that needs no cluster."""
-_NAMES = {"replicas": "n"}
+_SETTING_NAMES = {"replicas": "n"}
 
 
-def run_of(scenario: Scenario) -> Run:
+def create_lab_run(scenario: Scenario) -> Run:
     """Return a new run with the scenario's cluster settings, or raise `ConfigError`."""
     settings, defaults = (
         msgspec.to_builtins(item) for item in (scenario.cluster, ScenarioCluster())
@@ -50,34 +50,36 @@ def run_of(scenario: Scenario) -> Run:
                 if item != defaults[name].get(field)
             ]
         elif value != defaults[name] and name not in ("nodes", "dc"):
-            assignments.append(f"{_NAMES.get(name, name)}={value}")
-    return Run(read_settings(assignments))
+            assignments.append(f"{_SETTING_NAMES.get(name, name)}={value}")
+    return Run(parse_settings(assignments))
 
 
-def runner_in(
+def create_lab_runner(
     run: Run,
     scenario: Scenario,
-    audience: Audience,
+    reporter: ScenarioReporter,
     take: Callable[[str], Any] | None = None,
-) -> Runner:
+) -> ScenarioRunner:
     """Return a runner that executes a scenario in a lab run.
 
     If a UI displays the run, pass its step function as `take`. Raise `InvalidRequestError` if the
     scenario uses a command that the lab does not support.
     """
     take = take or run.take
-    emulator = LabShell(run, take)
+    emulator = CliEmulator(run, take)
     commands = [step.arguments for step in scenario.steps if step.run]
-    missing = emulator.lacks(argv[0] for argv in commands if tuple(argv[:2]) != WITHOUT_CLUSTER)
+    missing = emulator.unsupported(
+        argv[0] for argv in commands if tuple(argv[:2]) != WITHOUT_CLUSTER
+    )
     if missing:
         raise InvalidRequestError(
             f"scenario {scenario.name!r} uses `kvctl {missing[0]}`, which the lab does not support",
             hint="omit --lab to run the scenario on real nodes",
         )
-    return Runner(
+    return ScenarioRunner(
         scenario,
         partial(_execute, emulator),
-        audience,
+        reporter,
         keys={key: key for key in scenario.keys},
         clock=lambda: run.cluster.time_s,
         pause=lambda _: take(PAUSE) and None,
@@ -85,9 +87,9 @@ def runner_in(
     )
 
 
-def _execute(shell: LabShell, arguments: Sequence[str], stdin: bytes) -> CommandResult:
+def _execute(emulator: CliEmulator, arguments: Sequence[str], stdin: bytes) -> CommandResult:
     if tuple(arguments[:2]) == WITHOUT_CLUSTER:
-        return run_here("", arguments, stdin)
-    result = shell(arguments, stdin)
+        return run_in_process("", arguments, stdin)
+    result = emulator(arguments, stdin)
     stdout = result.stdout(as_json=wants_json(list(arguments)))
     return CommandResult(result.code, stdout, result.stderr)

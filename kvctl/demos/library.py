@@ -20,7 +20,7 @@ def scenario_names() -> list[str]:
     return sorted(file.stem for file in _FOLDER.glob("*.toml"))
 
 
-def shipped_scenario(name: str) -> Scenario:
+def load_bundled_scenario(name: str) -> Scenario:
     """Load a bundled scenario. Raise `InvalidRequestError` if the name is unknown."""
     return parse_scenario(scenario_text(name), source=name, name=name)
 

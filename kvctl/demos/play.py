@@ -7,16 +7,16 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 
-from kvctl.demos.console_reporter import Narrator
-from kvctl.demos.executor import run_here
-from kvctl.demos.fixture import Stage, Timing, own_stage, standing_stage
-from kvctl.demos.runner import Audience, Result, Runner
+from kvctl.demos.console_reporter import ConsoleReporter
+from kvctl.demos.executor import run_in_process
+from kvctl.demos.fixture import ClusterFixture, Timing, existing_fixture, temporary_fixture
+from kvctl.demos.runner import Result, ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import Scenario
 from kvctl.terminal.output import Output
 from kvctl.terminal.tty import check_terminal
 
 
-def perform(
+def run_scenario(
     scenario: Scenario,
     out: Output,
     *,
@@ -31,64 +31,73 @@ def perform(
     Cluster startup errors and `KeyboardInterrupt` propagate. In every case, a temporary cluster is
     removed and an existing one is cleaned up.
     """
-    fixture_context: AbstractContextManager[Stage] = (
-        own_stage(scenario, timing, timeout_s=start_timeout_s)
+    fixture_context: AbstractContextManager[ClusterFixture] = (
+        temporary_fixture(scenario, timing, timeout_s=start_timeout_s)
         if cluster is None
-        else nullcontext(standing_stage(scenario, cluster))
+        else nullcontext(existing_fixture(scenario, cluster))
     )
     with fixture_context as fixture:
         if on_dashboard:
-            from kvctl.demos.dashboard_reporter import perform_there  # noqa: PLC0415 - Textual takes half a second
+            from kvctl.demos.dashboard_reporter import run_on_dashboard  # noqa: PLC0415 - Textual takes half a second
 
-            return perform_there(scenario, out, fixture)
-        runner = partial(Runner, scenario, partial(run_here, fixture.cluster), keys=fixture.keys)
-        return _tell(
-            scenario, runner, fixture.sentences, out, by_step=by_step, tidies_up=fixture.lives_on
+            return run_on_dashboard(scenario, out, fixture)
+        runner = partial(
+            ScenarioRunner, scenario, partial(run_in_process, fixture.cluster), keys=fixture.keys
+        )
+        return _run_on_console(
+            scenario,
+            runner,
+            fixture.description,
+            out,
+            by_step=by_step,
+            needs_cleanup=fixture.needs_cleanup,
         )
 
 
-def perform_in_lab(scenario: Scenario, out: Output) -> Result:
+def run_scenario_in_lab(scenario: Scenario, out: Output) -> Result:
     """Run a scenario in the lab UI, or print its transcript if there is no terminal.
 
     Raise `KeyboardInterrupt` if the user quits the UI early.
     """
-    from kvctl.demos.lab_backend import run_of, runner_in  # noqa: PLC0415 - loads the nodes' own code
+    from kvctl.demos.lab_backend import create_lab_run, create_lab_runner  # noqa: PLC0415 - loads the nodes' own code
 
     if out.is_terminal and sys.stdin.isatty() and not (out.is_json or out.quiet):
         check_terminal()
-        from kvctl.demos.lab_reporter import perform_on_lab  # noqa: PLC0415 - Textual takes half a second
+        from kvctl.demos.lab_reporter import run_in_lab_app  # noqa: PLC0415 - Textual takes half a second
 
-        return perform_on_lab(scenario)
+        return run_in_lab_app(scenario)
     description = ["Running in the lab, on a simulated cluster. Some commands show no output here."]
-    return _tell(scenario, partial(runner_in, run_of(scenario), scenario), description, out)
+    return _run_on_console(
+        scenario, partial(create_lab_runner, create_lab_run(scenario), scenario), description, out
+    )
 
 
-def _tell(
+def _run_on_console(
     scenario: Scenario,
-    runner_for: Callable[[Audience], Runner],
-    stage: Sequence[str],
+    make_runner: Callable[[ScenarioReporter], ScenarioRunner],
+    cluster_description: Sequence[str],
     out: Output,
     *,
     by_step: bool = False,
-    tidies_up: bool = False,
+    needs_cleanup: bool = False,
 ) -> Result:
     """Run a scenario and print its transcript.
 
     JSON output has no transcript, and `-q` prints only the verdict. Set `needs_cleanup` if the
     cluster outlives the scenario.
     """
-    reporter = Narrator(out, by_step=by_step)
+    reporter = ConsoleReporter(out, by_step=by_step)
     is_silent = out.is_json or out.quiet
-    runner = runner_for(Audience() if is_silent else reporter)
+    runner = make_runner(ScenarioReporter() if is_silent else reporter)
     if not is_silent:
-        reporter.opening(scenario, stage)
+        reporter.print_intro(scenario, cluster_description)
     try:
-        result = runner.play()
+        result = runner.run()
     finally:
-        if tidies_up:
-            for problem in runner.tidy_up():
+        if needs_cleanup:
+            for problem in runner.clean_up():
                 out.warn(problem)
     if not out.is_json:
         interactive = by_step or (out.is_terminal and sys.stdin.isatty())
-        reporter.closing(result, runner.conclusion(), scenario.quiz, by_hand=interactive)
+        reporter.print_verdict(result, runner.conclusion(), scenario.quiz, interactive=interactive)
     return result

@@ -31,8 +31,8 @@ class Transcript(NamedTuple):
     notes: list[str]
 
 
-def transcript(
-    outcome: CommandResult,
+def build_transcript(
+    result: CommandResult,
     arguments: Sequence[str],
     show: Sequence[str] | None,
     *,
@@ -43,9 +43,9 @@ def transcript(
     `show` selects JSON fields to summarize in place of the output. The lab only approximates what
     commands print, so a `simulated` result is all commentary.
     """
-    stdout = outcome.stdout.decode("utf-8", "replace").splitlines()
-    stderr = outcome.stderr.splitlines()
-    document = outcome.document(arguments) if wants_json(list(arguments)) else None
+    stdout = result.stdout.decode("utf-8", "replace").splitlines()
+    stderr = result.stderr.splitlines()
+    document = result.document(arguments) if wants_json(list(arguments)) else None
     notes = []
     if show is not None and document is not None:
         notes = _summary(document, show)
@@ -56,14 +56,14 @@ def transcript(
     elif show == [] and stdout:
         stdout, notes = [], ["output omitted"]
     elif len(stdout) > LINES_SHOWN_MAX:
-        stdout, notes = stdout[:LINES_SHOWN_MAX], [omitted(len(stdout) - LINES_SHOWN_MAX)]
+        stdout, notes = stdout[:LINES_SHOWN_MAX], [omission_note(len(stdout) - LINES_SHOWN_MAX)]
     output = [*stdout, *stderr]
     if simulated and output:
         return Transcript([], ["simulated result:", *(f"  {line}" for line in output), *notes])
     return Transcript(output, notes)
 
 
-def omitted(count: int) -> str:
+def omission_note(count: int) -> str:
     """Return the note for output that was cut short by `count` lines."""
     return f"{count} more {'line' if count == 1 else 'lines'} of output omitted"
 
@@ -84,40 +84,42 @@ def _summary(document: Any, show: Sequence[str]) -> list[str]:
     if not show:
         return []
     width = max(map(len, show))
-    rows = (f"  {path:<{width}}  {_selected(document, path)}" for path in show)
+    rows = (f"  {path:<{width}}  {_format_selected(document, path)}" for path in show)
     return ["summary of the JSON output:", *rows]
 
 
-def _selected(document: Any, path: str) -> str:
+def _format_selected(document: Any, path: str) -> str:
     try:
         value = select(document, path)
     except NothingThereError as error:
         return f"({error.message})"
-    return _cut(value, FIELD_SHOWN_MAX) if isinstance(value, str) else brief(value)
+    return _truncate(value, FIELD_SHOWN_MAX) if isinstance(value, str) else format_brief(value)
 
 
-def brief(value: Any) -> str:
+def format_brief(value: Any) -> str:
     """Format a value on one line, truncating it if it is long."""
-    return _cut(_written(value), VALUE_SHOWN_MAX)
+    return _truncate(_format_value(value), VALUE_SHOWN_MAX)
 
 
-def _cut(text: str, length: int) -> str:
+def _truncate(text: str, length: int) -> str:
     return text if len(text) <= length else text[: length - 3] + "..."
 
 
-def _written(value: Any, *, within: bool = False) -> str:
+def _format_value(value: Any, *, nested: bool = False) -> str:
     if isinstance(value, str):
-        text = _cut(value, TEXT_SHOWN_MAX)
+        text = _truncate(value, TEXT_SHOWN_MAX)
         return (
             f'"{text}"' if "," in text or not text else text
         )  # Quotes distinguish it from a list.
     if isinstance(value, list):
         if _is_clock_entry(value):
             return f"{value[0]}:{value[1]}"
-        inner = ", ".join(_written(item, within=True) for item in value)
-        return f"[{inner}]" if within or not value else inner
+        inner = ", ".join(_format_value(item, nested=True) for item in value)
+        return f"[{inner}]" if nested or not value else inner
     if isinstance(value, dict):
-        inner = ", ".join(f"{key}: {_written(item, within=True)}" for key, item in value.items())
+        inner = ", ".join(
+            f"{key}: {_format_value(item, nested=True)}" for key, item in value.items()
+        )
         return f"{{{inner}}}"
     return f"{value:g}" if isinstance(value, float) else msgspec.json.encode(value).decode()
 

@@ -18,17 +18,17 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from kvctl.demos.assertions import CheckResult, Verdict, judge
+from kvctl.demos.assertions import CheckResult, Verdict, evaluate_check
 from kvctl.demos.executor import CommandResult, Execute
-from kvctl.demos.rendering import brief, input_note, transcript
+from kvctl.demos.rendering import build_transcript, format_brief, input_note
 from kvctl.demos.scenario import Scenario, Step
 from kvctl.demos.selectors import NothingThereError, select
 from kvctl.demos.variables import Variables
 from kvctl.errors import ExitCode
-from kvctl.text.escaping import command
+from kvctl.text.escaping import shell_join
 
-REPEAT_PAUSE_S = 0.1
-NOT_RUN = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, ExitCode.TIMED_OUT)
+RETRY_DELAY_S = 0.1
+INCONCLUSIVE_CODES = (ExitCode.USAGE, ExitCode.UNREACHABLE, ExitCode.FAILED, ExitCode.TIMED_OUT)
 """Exit codes that reveal nothing about the store, because the command was invalid or did not run.
 """
 READING_COMMANDS = ("get", "scan", "dump", "conflicts")
@@ -63,10 +63,10 @@ class Result(msgspec.Struct, frozen=True):
     """Elapsed time in seconds."""
 
 
-class Audience:
+class ScenarioReporter:
     """A receiver of a scenario's progress events. This base class ignores them all."""
 
-    def on_step(self, number: int, total: int, words: str) -> None:
+    def on_step(self, number: int, total: int, narration: str) -> None:
         """Report the start of a step. An implementation may block to wait for the user."""
 
     def on_command(self, line: str, waits_s: float) -> None:
@@ -82,26 +82,26 @@ class Audience:
         """Report the result of a check."""
 
 
-class _Look(NamedTuple):
+class _Attempt(NamedTuple):
     """The result of running a step's command once."""
 
-    outcome: CommandResult
+    command_result: CommandResult
     results: list[CheckResult]
-    names: dict[str, Any]
+    variables: dict[str, Any]
 
     @property
-    def is_as_wanted(self) -> bool:
+    def passed(self) -> bool:
         return all(result.verdict is Verdict.HOLDS for result in self.results)
 
 
-class Runner:
+class ScenarioRunner:
     """A single-use executor of one scenario."""
 
     def __init__(
         self,
         scenario: Scenario,
         execute: Execute,
-        audience: Audience,
+        reporter: ScenarioReporter,
         *,
         keys: dict[str, str],
         clock: Callable[[], float] = time.monotonic,
@@ -115,7 +115,7 @@ class Runner:
         """
         self._scenario = scenario
         self._execute = execute
-        self._audience = audience
+        self._reporter = reporter
         self._variables = Variables(keys)
         self._clock = clock
         self._pause = pause
@@ -124,15 +124,15 @@ class Runner:
         self._done: set[tuple[str, bytes]] = set()
         """The command line and standard input of each step that passed."""
 
-    def play(self) -> Result:
+    def run(self) -> Result:
         """Execute steps until one fails, and return the result. `KeyboardInterrupt` propagates."""
         began_s = self._clock()
         steps = self._scenario.steps
         steps_run = 0
         for number, step in enumerate(steps, start=1):
             steps_run = number
-            self._audience.on_step(number, len(steps), self._variables.fill(step.say))
-            if step.run and not self._play_step(number, step):
+            self._reporter.on_step(number, len(steps), self._variables.expand(step.say))
+            if step.run and not self._run_step(number, step):
                 break
         verdict, reason = self._verdict()
         return Result(
@@ -147,9 +147,9 @@ class Runner:
     def conclusion(self) -> str:
         """Return the conclusion with its variables expanded, or "" if the scenario did not pass."""
         holds = self._verdict()[0] is Verdict.HOLDS
-        return self._variables.fill(self._scenario.conclusion) if holds else ""
+        return self._variables.expand(self._scenario.conclusion) if holds else ""
 
-    def tidy_up(self) -> list[str]:
+    def clean_up(self) -> list[str]:
         """Run the `[[finally]]` steps, and return a message for each one that failed.
 
         Skip a step that uses an unset variable, since there is then nothing to undo. Also skip a
@@ -160,87 +160,93 @@ class Runner:
             if not step.run:
                 continue
             try:
-                arguments = [self._variables.fill(word) for word in step.arguments]
-                stdin = self._input_of(step)
+                arguments = [self._variables.expand(word) for word in step.arguments]
+                stdin = self._render_input(step)
             except KeyError:
                 continue
-            line = command("kvctl", *arguments)
+            line = shell_join("kvctl", *arguments)
             if (line, stdin) in self._done:
                 continue
-            self._audience.on_command(line, 0.0)
+            self._reporter.on_command(line, 0.0)
             if stdin:
-                self._audience.on_notes([input_note(stdin)])
+                self._reporter.on_notes([input_note(stdin)])
             result = self._execute(arguments, stdin)
             self._show(result, arguments, None)
             if result.code != (step.exit or ExitCode.DONE):
                 problems.append(f"cleanup command `{line}` exited with code {result.code}")
         return problems
 
-    def _input_of(self, step: Step) -> bytes:
+    def _render_input(self, step: Step) -> bytes:
         return b"" if step.input is None else step.input.render(self._variables)
 
-    def _play_step(self, number: int, step: Step) -> bool:
+    def _run_step(self, number: int, step: Step) -> bool:
         """Run a step's command, retrying if allowed. Return True if all of its checks passed."""
-        arguments = [self._variables.fill(word) for word in step.arguments]
-        line = command("kvctl", *arguments)
-        self._audience.on_command(line, step.within_s)
-        stdin = self._input_of(step)
+        arguments = [self._variables.expand(word) for word in step.arguments]
+        line = shell_join("kvctl", *arguments)
+        self._reporter.on_command(line, step.within_s)
+        stdin = self._render_input(step)
         if stdin:
-            self._audience.on_notes([input_note(stdin)])
-        attempt = self._look(number, step, arguments, stdin)
+            self._reporter.on_notes([input_note(stdin)])
+        attempt = self._attempt(number, step, arguments, stdin)
         deadline_s = self._clock() + step.within_s
-        while not attempt.is_as_wanted and self._clock() < deadline_s:
-            self._pause(REPEAT_PAUSE_S)
-            attempt = self._look(number, step, arguments, stdin)
-        show = None if step.show is None else [self._variables.fill(item) for item in step.show]
-        self._show(attempt.outcome, arguments, show)
-        self._variables.update(attempt.names)
-        explicit = [item for item in attempt.results if item.claim != _ran(arguments)]
-        for result in explicit if attempt.is_as_wanted else attempt.results:
+        while not attempt.passed and self._clock() < deadline_s:
+            self._pause(RETRY_DELAY_S)
+            attempt = self._attempt(number, step, arguments, stdin)
+        show = None if step.show is None else [self._variables.expand(item) for item in step.show]
+        self._show(attempt.command_result, arguments, show)
+        self._variables.update(attempt.variables)
+        explicit = [
+            item for item in attempt.results if item.claim != _implicit_assertion(arguments)
+        ]
+        for result in explicit if attempt.passed else attempt.results:
             self._results.append(result)
-            self._audience.on_result(result)
-        if attempt.is_as_wanted:
+            self._reporter.on_result(result)
+        if attempt.passed:
             self._done.add((line, stdin))
-        return attempt.is_as_wanted
+        return attempt.passed
 
     def _show(
-        self, outcome: CommandResult, arguments: Sequence[str], show: Sequence[str] | None
+        self, result: CommandResult, arguments: Sequence[str], show: Sequence[str] | None
     ) -> None:
-        output, notes = transcript(outcome, arguments, show, simulated=self._simulated)
-        self._audience.on_output(output)
-        self._audience.on_notes(notes)
+        output, notes = build_transcript(result, arguments, show, simulated=self._simulated)
+        self._reporter.on_output(output)
+        self._reporter.on_notes(notes)
 
-    def _look(self, number: int, step: Step, arguments: Sequence[str], stdin: bytes) -> _Look:
+    def _attempt(self, number: int, step: Step, arguments: Sequence[str], stdin: bytes) -> _Attempt:
         """Run the command once and check its output."""
         outcome = self._execute(arguments, stdin)
         document = outcome.document(arguments)
-        results = [_judge_exit(number, step, arguments, outcome)]
+        results = [_check_exit_code(number, step, arguments, outcome)]
         bindings: dict[str, Any] = {}
         if results[0].verdict is not Verdict.HOLDS:
-            return _Look(outcome, results, bindings)
+            return _Attempt(outcome, results, bindings)
         for name, selector in step.let.items():
             try:
-                bindings[name] = select(document, self._variables.fill(selector))
+                bindings[name] = select(document, self._variables.expand(selector))
             except NothingThereError as error:
                 reason = f"cannot set variable {name!r}: {error.message}"
                 results.append(
-                    CheckResult(number, _ran(arguments), Verdict.UNDECIDED, None, reason)
+                    CheckResult(
+                        number, _implicit_assertion(arguments), Verdict.UNDECIDED, None, reason
+                    )
                 )
-                return _Look(outcome, results, bindings)
+                return _Attempt(outcome, results, bindings)
         variables = Variables(self._variables | bindings)
         for check in step.require:
-            results.append(judge(check, document, variables, step=number, refutes=False))
+            results.append(evaluate_check(check, document, variables, step=number, refutes=False))
         if all(result.verdict is Verdict.HOLDS for result in results):
             for check in step.check:
-                results.append(judge(check, document, variables, step=number, refutes=True))
-        return _Look(outcome, results, bindings)
+                results.append(
+                    evaluate_check(check, document, variables, step=number, refutes=True)
+                )
+        return _Attempt(outcome, results, bindings)
 
     def _verdict(self) -> tuple[Verdict, str]:
         for verdict in (Verdict.NO, Verdict.UNDECIDED):
             for result in self._results:
                 if result.verdict is verdict:
                     where = f"{check_label(result)} in step {result.step}"
-                    return verdict, f"{where}: {result.claim}; {explained(result)}"
+                    return verdict, f"{where}: {result.claim}; {explain_failure(result)}"
         if not any(step.check or step.exit is not None for step in self._scenario.steps):
             return Verdict.UNDECIDED, "the scenario has no checks, so nothing was tested"
         count = len(self._results)
@@ -252,34 +258,34 @@ def check_label(result: CheckResult) -> str:
     return f"check {_CHECK_LABELS[result.verdict]}"
 
 
-def explained(result: CheckResult) -> str:
+def explain_failure(result: CheckResult) -> str:
     """Describe the expected and actual values of a check that did not pass."""
-    return result.problem + ("" if result.found is None else f", got {brief(result.found)}")
+    return result.problem + ("" if result.found is None else f", got {format_brief(result.found)}")
 
 
-def _ran(arguments: Sequence[str]) -> str:
+def _implicit_assertion(arguments: Sequence[str]) -> str:
     """Return the text of the assertion implied by a step without `exit`: the command succeeds."""
-    return f"`{command('kvctl', *arguments[:2])}` succeeds"
+    return f"`{shell_join('kvctl', *arguments[:2])}` succeeds"
 
 
-def _judge_exit(
-    number: int, step: Step, arguments: Sequence[str], outcome: CommandResult
+def _check_exit_code(
+    number: int, step: Step, arguments: Sequence[str], result: CommandResult
 ) -> CheckResult:
     """Compare a command's exit code with the step's `exit`, which defaults to 0."""
     expected = ExitCode.DONE if step.exit is None else step.exit
-    claim = _ran(arguments)
+    claim = _implicit_assertion(arguments)
     if step.exit is not None:
-        claim = f"`{arguments[0]}` exits with code {_labeled(expected, arguments)}"
-    if outcome.code == expected:
-        return CheckResult(number, claim, Verdict.HOLDS, outcome.code)
-    is_unavailable_read = arguments[0] in READING_COMMANDS and outcome.code == ExitCode.UNAVAILABLE
-    is_inconclusive = step.exit is None or outcome.code in NOT_RUN or is_unavailable_read
-    problem = f"expected exit code {int(expected)}, got {_labeled(outcome.code, arguments)}"
+        claim = f"`{arguments[0]}` exits with code {_format_exit_code(expected, arguments)}"
+    if result.code == expected:
+        return CheckResult(number, claim, Verdict.HOLDS, result.code)
+    is_unavailable_read = arguments[0] in READING_COMMANDS and result.code == ExitCode.UNAVAILABLE
+    is_inconclusive = step.exit is None or result.code in INCONCLUSIVE_CODES or is_unavailable_read
+    problem = f"expected exit code {int(expected)}, got {_format_exit_code(result.code, arguments)}"
     verdict = Verdict.UNDECIDED if is_inconclusive else Verdict.NO
     return CheckResult(number, claim, verdict, None, problem)
 
 
-def _labeled(code: int, arguments: Sequence[str]) -> str:
+def _format_exit_code(code: int, arguments: Sequence[str]) -> str:
     is_missing_key = code == ExitCode.NO and arguments[0] == "get"
     label = "key not found" if is_missing_key else _EXIT_LABELS.get(code)
     return f"{int(code)} ({label})" if label else str(int(code))

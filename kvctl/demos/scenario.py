@@ -39,25 +39,30 @@ from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import hint_for_command
 from kvctl.cluster.config.up_options import UpOptions, new_config
 from kvctl.demos.assertions import Check
-from kvctl.demos.selectors import check_selection
-from kvctl.demos.variables import NAME, Variables, names_in
+from kvctl.demos.selectors import validate_selector
+from kvctl.demos.variables import NAME, Variables, variable_names
 from kvctl.text.durations import parse_duration
-from kvctl.text.escaping import printable
+from kvctl.text.escaping import escape_unprintable
 from kvctl_node.config import ClusterConfig, LimitsConfig, RepairConfig, StorageConfig, TimingConfig
-from kvctl_node.config.parsing import UNREADABLE, plain_text, read_toml, why_unreadable
-from kvctl_node.config.suggestions import hint_for_name, plain_reason
+from kvctl_node.config.parsing import (
+    DECODE_ERRORS,
+    describe_decode_error,
+    normalize_text,
+    read_toml,
+)
+from kvctl_node.config.suggestions import simplify_reason, unknown_field_hint
 from kvctl_node.errors import ConfigError, StoreError
 
 STEPS_MAX = 200
 SCENARIO_BYTES_MAX = 1024 * 1024
 LINES_MAX = 100_000
 COUNTER = "n"
-REFUSED_COMMANDS = ("up", "down", "demo", "run", "dashboard", "autoscale")
+FORBIDDEN_COMMANDS = ("up", "down", "demo", "run", "dashboard", "autoscale")
 """Commands that start or stop a cluster, run another scenario, or never exit."""
 ENDLESS_OPTIONS = ("-f", "--follow", "--watch")
 
 _HEADER = re.compile(r"^[ \t]*\[\[[ \t]*(step|finally)[ \t]*\]\]", re.MULTILINE)
-_PLACE = re.compile(r" - at `\$\.(step|finally)\[(\d+)\](.*)`$")
+_ERROR_PATH = re.compile(r" - at `\$\.(step|finally)\[(\d+)\](.*)`$")
 
 
 class ScenarioError(ConfigError):
@@ -74,7 +79,7 @@ class Lines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def render(self, variables: Variables) -> bytes:
         return b"".join(
-            Variables(variables | {COUNTER: number}).fill(self.line).encode() + b"\n"
+            Variables(variables | {COUNTER: number}).expand(self.line).encode() + b"\n"
             for number in range(1, self.count + 1)
         )
 
@@ -108,7 +113,7 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             tokens = shlex.split(self.run)
         except ValueError as error:
             raise ConfigError(
-                f"cannot parse command {self.run!r}: {_lowered(str(error))}"
+                f"cannot parse command {self.run!r}: {_lower_first(str(error))}"
             ) from error
         if tokens[:1] != ["kvctl"] or len(tokens) < 2:
             raise ConfigError(
@@ -134,22 +139,22 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         else:
             _check_command(self.arguments)
         checks = (*self.check, *self.require)
-        _check_names((self.say, self.run), known)
+        _check_variables_defined((self.say, self.run), known)
         templates = [
             *self.let.values(),
             *(self.show or ()),
-            *chain(*(check.texts() for check in checks)),
+            *chain(*(check.templates() for check in checks)),
         ]
-        _check_names(templates, known | self.let.keys())
+        _check_variables_defined(templates, known | self.let.keys())
         for name, selector in self.let.items():
             _check_name(name, "variable")
-            check_selection(selector.replace("$", ""))
+            validate_selector(selector.replace("$", ""))
         for selector in self.show or ():
-            check_selection(selector.replace("$", ""))
+            validate_selector(selector.replace("$", ""))
         for check in checks:
             check.validate()
         if self.input is not None:
-            _check_names((self.input.line,), known | {COUNTER})
+            _check_variables_defined((self.input.line,), known | {COUNTER})
             if not 1 <= self.input.count <= LINES_MAX:
                 raise ConfigError(f"`input.count` must be between 1 and {LINES_MAX}")
         assert self.within_s >= 0  # Accessing the property validates the duration.
@@ -236,17 +241,17 @@ def parse_scenario(text: str, *, source: str, name: str = "") -> Scenario:
     """Decode and validate a scenario. Raise `ScenarioError`, naming `source`, if it is invalid."""
     try:
         scenario = read_toml(text.encode(), Scenario)
-    except UNREADABLE as error:
-        reason = why_unreadable(error, text.encode())
+    except DECODE_ERRORS as error:
+        reason = describe_decode_error(error, text.encode())
         raise ScenarioError(
-            _located(reason, text, source), hint=hint_for_name(error, Scenario)
+            _locate_error(reason, text, source), hint=unknown_field_hint(error, Scenario)
         ) from error
     for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
         if len(steps) > STEPS_MAX:
             raise ScenarioError(
                 f"{source}: too many steps ({len(steps)}); the limit is {STEPS_MAX}"
             )
-        known = set(scenario.keys) if section == "step" else _all_names(scenario)
+        known = set(scenario.keys) if section == "step" else _all_variables(scenario)
         _check_steps(section, steps, text, source, partial(Step.validate, known=known))
     if not scenario.steps:
         raise ScenarioError(f"{source}: the scenario has no steps", hint="add a [[step]] section")
@@ -254,7 +259,7 @@ def parse_scenario(text: str, *, source: str, name: str = "") -> Scenario:
         scenario.cluster.to_config()
         for key in scenario.keys:
             _check_name(key, "key")
-        _check_names((scenario.conclusion,), _all_names(scenario))
+        _check_variables_defined((scenario.conclusion,), _all_variables(scenario))
     except ConfigError as error:
         raise ScenarioError(f"{source}: {error.message}", hint=error.hint) from error
     return msgspec.structs.replace(scenario, name=name or source)
@@ -270,12 +275,12 @@ def load_scenario(path: Path) -> Scenario:
     if len(data) > SCENARIO_BYTES_MAX:
         raise ScenarioError(f"scenario file {path} is larger than {SCENARIO_BYTES_MAX} bytes")
     try:
-        text = plain_text(data).decode("utf-8")
-    except UNREADABLE as error:
+        text = normalize_text(data).decode("utf-8")
+    except DECODE_ERRORS as error:
         raise ScenarioError(
-            f"invalid scenario file {path}: {why_unreadable(error, data)}"
+            f"invalid scenario file {path}: {describe_decode_error(error, data)}"
         ) from error
-    scenario = parse_scenario(text, source=str(path), name=printable(path.stem))
+    scenario = parse_scenario(text, source=str(path), name=escape_unprintable(path.stem))
     for section, steps in (("step", scenario.steps), ("finally", scenario.finally_)):
         _check_steps(section, steps, text, str(path), _check_options)
     return scenario
@@ -289,14 +294,14 @@ def _check_steps(
         try:
             check(step)
         except StoreError as error:
-            location = _place(section, index, text)
+            location = _step_location(section, index, text)
             raise ScenarioError(
                 f"{source}, {location}: {error.message}", hint=error.hint
             ) from error
 
 
 def _check_command(arguments: list[str]) -> None:
-    if arguments[0] in REFUSED_COMMANDS:
+    if arguments[0] in FORBIDDEN_COMMANDS:
         raise ConfigError(
             f"`kvctl {arguments[0]}` is not allowed in a scenario",
             hint="remove this step; a scenario cannot create or shut down its cluster, "
@@ -328,9 +333,9 @@ def _check_options(step: Step) -> None:
     check_options(step.arguments if step.run else ["version"])
 
 
-def _check_names(texts: Iterable[str], known: set[str]) -> None:
+def _check_variables_defined(texts: Iterable[str], known: set[str]) -> None:
     for text in texts:
-        for name in names_in(text):
+        for name in variable_names(text):
             if name not in known:
                 hint = f'define it in an earlier step with `let = {{ {name} = "SELECTOR" }}`'
                 if known:
@@ -346,26 +351,26 @@ def _check_name(name: str, what: str) -> None:
         )
 
 
-def _all_names(scenario: Scenario) -> set[str]:
+def _all_variables(scenario: Scenario) -> set[str]:
     return {*scenario.keys, *(name for step in scenario.steps for name in step.let)}
 
 
-def _located(message: str, text: str, source: str) -> str:
+def _locate_error(message: str, text: str, source: str) -> str:
     """Rewrite a msgspec error message to give the step and line instead of a JSON path."""
-    match = _PLACE.search(message)
+    match = _ERROR_PATH.search(message)
     if match is None:
-        return f"{source}: {_lowered(plain_reason(message))}"
-    location = _place(match[1], int(match[2]), text)
+        return f"{source}: {_lower_first(simplify_reason(message))}"
+    location = _step_location(match[1], int(match[2]), text)
     field = match[3].lstrip(".")
-    sentence = _lowered(plain_reason(message[: match.start()]))
+    sentence = _lower_first(simplify_reason(message[: match.start()]))
     return f"{source}, {location}: {f'{field}: ' if field else ''}{sentence}"
 
 
-def _lowered(sentence: str) -> str:
+def _lower_first(sentence: str) -> str:
     return sentence[:1].lower() + sentence[1:]
 
 
-def _place(section: str, index: int, text: str) -> str:
+def _step_location(section: str, index: int, text: str) -> str:
     headers = [match for match in _HEADER.finditer(text) if match[1] == section]
     location = f"{section} {index + 1}"
     if index < len(headers):

@@ -23,7 +23,7 @@ from typing import Any
 from kvctl_node.errors import StoreError
 
 _CALL = re.compile(r"(?P<function>[a-z]+)\((?P<path>.*)\)\Z")
-_STEP = re.compile(
+_SEGMENT = re.compile(
     r"\.?(?P<name>[A-Za-z_][\w-]*)|\[(?P<index>\d+|\*)\]|\[(?P<field>[\w-]+)=(?P<wanted>[^\]]*)\]"
 )
 
@@ -60,7 +60,7 @@ def _numbers(values: list[Any]) -> list[float]:
 _FUNCTIONS: dict[str, Callable[[list[Any]], Any]] = {"count": len, "sum": _total, "max": _maximum}
 
 
-def check_selection(text: str) -> None:
+def validate_selector(text: str) -> None:
     """Raise `SelectionSyntaxError` if `text` is not a valid selector."""
     _parse(text)
 
@@ -95,7 +95,7 @@ def _parse(text: str) -> tuple[Callable[[list[Any]], Any] | None, list[re.Match[
     segments: list[re.Match[str]] = []
     offset = 0
     while offset < len(path):
-        segment = _STEP.match(path, offset)
+        segment = _SEGMENT.match(path, offset)
         if segment is None:
             raise SelectionSyntaxError(
                 f"invalid selector {text!r}: syntax error at {path[offset:]!r}",
@@ -108,31 +108,31 @@ def _parse(text: str) -> tuple[Callable[[list[Any]], Any] | None, list[re.Match[
     return function, segments
 
 
-def _follow(value: Any, steps: list[re.Match[str]]) -> Any:
-    for index, segment in enumerate(steps):
+def _follow(value: Any, segments: list[re.Match[str]]) -> Any:
+    for index, segment in enumerate(segments):
         if segment["index"] == "*":
             if not isinstance(value, list):
                 raise NothingThereError(f"[*] expects a list, got {value!r}")
-            return [_follow(item, steps[index + 1 :]) for item in value]
-        value = _take(value, segment)
+            return [_follow(item, segments[index + 1 :]) for item in value]
+        value = _apply_segment(value, segment)
     return value
 
 
-def _take(value: Any, step: re.Match[str]) -> Any:
-    if step["name"] is not None:
-        if not isinstance(value, dict) or step["name"] not in value:
-            raise NothingThereError(f"field {step['name']!r} not found")
-        return value[step["name"]]
+def _apply_segment(value: Any, segment: re.Match[str]) -> Any:
+    if segment["name"] is not None:
+        if not isinstance(value, dict) or segment["name"] not in value:
+            raise NothingThereError(f"field {segment['name']!r} not found")
+        return value[segment["name"]]
     if not isinstance(value, list):
-        raise NothingThereError(f"{step[0]} expects a list, got {value!r}")
-    if step["index"] is not None:
-        index = int(step["index"])
+        raise NothingThereError(f"{segment[0]} expects a list, got {value!r}")
+    if segment["index"] is not None:
+        index = int(segment["index"])
         if index >= len(value):
             raise NothingThereError(
                 f"index {index} is out of range for a list of length {len(value)}"
             )
         return value[index]
     for item in value:
-        if isinstance(item, dict) and str(item.get(step["field"])) == step["wanted"]:
+        if isinstance(item, dict) and str(item.get(segment["field"])) == segment["wanted"]:
             return item
-    raise NothingThereError(f"no list element has {step['field']}={step['wanted']}")
+    raise NothingThereError(f"no list element has {segment['field']}={segment['wanted']}")

@@ -16,7 +16,7 @@ VARIABLE = re.compile(r"\$(?:(?P<name>[a-z][a-z0-9_]*)|(?P<dollar>\$)|(?P<wrong>
 NAME = re.compile(r"[a-z][a-z0-9_]*\Z")
 
 
-def names_in(text: str) -> list[str]:
+def variable_names(text: str) -> list[str]:
     """Return the variables that `text` references. Raise `ConfigError` for a stray `$`."""
     names = []
     for match in VARIABLE.finditer(text):
@@ -33,22 +33,22 @@ def names_in(text: str) -> list[str]:
 class Variables(dict[str, Any]):
     """The variable bindings of a running scenario."""
 
-    def fill(self, text: str) -> str:
+    def expand(self, text: str) -> str:
         """Return `text` with every variable replaced by its value."""
-        return VARIABLE.sub(self._written, text)
+        return VARIABLE.sub(self._replacement, text)
 
-    def fill_all(self, value: Any) -> Any:
+    def expand_value(self, value: Any) -> Any:
         """Expand variables in a string or list. A string that is one variable becomes its value."""
         if isinstance(value, list):
-            return [self.fill_all(item) for item in value]
+            return [self.expand_value(item) for item in value]
         if not isinstance(value, str):
             return value
         match = VARIABLE.fullmatch(value)
         if match is not None and match["name"]:
             return self[match["name"]]
-        return self.fill(value)
+        return self.expand(value)
 
-    def _written(self, match: re.Match[str]) -> str:
+    def _replacement(self, match: re.Match[str]) -> str:
         if match["dollar"]:
             return "$"
         value = self[match["name"]]

@@ -11,34 +11,34 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from kvctl.client.batch import Batch
-from kvctl.gateway.key_scheduler import KeyQueue
-from kvctl.gateway.session import Answer, Session
+from kvctl.gateway.key_scheduler import KeyScheduler
+from kvctl.gateway.session import RedisSession, ReplySlot
 from kvctl_node.config import ClusterConfig
 
 
-class Store:
+class GatewayContext:
     """Gateway-wide state: the key scheduler, cluster configuration, sessions and counters."""
 
     def __init__(
         self,
         batch: Batch,
         config: ClusterConfig,
-        table: Mapping[bytes, Command],
+        command_table: Mapping[bytes, RedisCommand],
         *,
         port: int,
         password: bytes,
     ) -> None:
         """Create the context. An empty `password` disables authentication."""
-        self.table = table
+        self.command_table = command_table
         self.batch = batch
-        self.keys = KeyQueue(batch)
+        self.scheduler = KeyScheduler(batch)
         self.config = config
         self.port = port
         self.password = password
-        self.sessions: dict[int, Session] = {}
+        self.sessions: dict[int, RedisSession] = {}
         """Open sessions by ID."""
-        self.accepted = 0
-        self.commands = 0
+        self.connections_accepted = 0
+        self.commands_processed = 0
         self._began_s = time.monotonic()
 
     @property
@@ -47,10 +47,10 @@ class Store:
         return int(time.monotonic() - self._began_s)
 
 
-class Command(NamedTuple):
+class RedisCommand(NamedTuple):
     """A command's handler and the metadata that `COMMAND INFO` reports."""
 
-    run: Callable[[Store, Answer, list[bytes]], None]
+    run: Callable[[GatewayContext, ReplySlot, list[bytes]], None]
     arity: int
     """The argument count, including the command name. A value of -N means at least N."""
     keys: tuple[int, int, int] = (0, 0, 0)
@@ -58,6 +58,6 @@ class Command(NamedTuple):
     writes: bool = False
     """True if the command can modify data."""
 
-    def accepts(self, words: int) -> bool:
+    def accepts(self, count: int) -> bool:
         """Return True if `count` arguments, including the command name, satisfy the arity."""
-        return words == self.arity if self.arity >= 0 else words >= -self.arity
+        return count == self.arity if self.arity >= 0 else count >= -self.arity

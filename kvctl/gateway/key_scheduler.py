@@ -27,59 +27,65 @@ import msgspec
 
 from kvctl.client.batch import Batch
 from kvctl.client.clock import monotonic
-from kvctl.client.request import ATTEMPT_LEAST_S, Pending, Place
+from kvctl.client.request import ATTEMPT_MIN_S, Pending, ScanCursor
 from kvctl.client.results import GetResult
 from kvctl_node.errors import StoreError, UnavailableError
 
 Outcome = GetResult | StoreError | None
-Take = Callable[[Outcome], None]
+OutcomeCallback = Callable[[Outcome], None]
 
 GET: Final = 0
 PUT: Final = 1
 WITH_CONTEXT: Final = 2
 
-ANSWER_S: Final = 2.6
+OPERATION_TIMEOUT_S: Final = 2.6
 """The timeout of an operation. By default, go-redis and Redisson wait 3 s and redis-py 5 s."""
-LATE_S: Final = 0.1
+QUEUE_GRACE_S: Final = 0.1
 """An operation that was queued for less than this still gets the full timeout."""
 
 
-class _Step(msgspec.Struct, gc=False):
+class _KeyRequest(msgspec.Struct, gc=False):
     """A request to the cluster on behalf of one or more coalesced operations."""
 
     kind: int
     replicas: int | None
     """R or W, or None for the cluster default."""
-    takers: list[Take]
+    callbacks: list[OutcomeCallback]
     since: float
     """The arrival time of the request's first operation."""
     value: bytes | None = None
     """The value to write, or None to delete the key."""
     context: str | None = None
-    joins: bool = False
+    chained: bool = False
     """If True, the request fails without being sent when the previous request fails."""
 
 
-class KeyQueue:
+class KeyScheduler:
     """A scheduler that keeps at most one request per key in flight and queues the rest."""
 
     def __init__(self, batch: Batch) -> None:
         self._batch = batch
-        self._under_way: dict[bytes, _Step] = {}
-        self._waiting: dict[bytes, deque[_Step]] = {}
+        self._active: dict[bytes, _KeyRequest] = {}
+        self._waiting: dict[bytes, deque[_KeyRequest]] = {}
         self._unsent: deque[bytes] = deque()
         """Keys whose active request has not been sent yet."""
         self._unsent_scans: deque[Callable[[], object]] = deque()
         self._now = monotonic()
         """The start time of the current event loop iteration."""
 
-    def get(self, key: bytes, r: int | None, take: Take) -> None:
+    def get(self, key: bytes, r: int | None, callback: OutcomeCallback) -> None:
         """Queue a read. Raise `InvalidRequestError` if the key is invalid."""
         self._batch.check(key, None)
-        self._add(key, GET, r, take, None)
+        self._add(key, GET, r, callback, None)
 
     def put(
-        self, key: bytes, value: bytes | None, w: int | None, take: Take, *, joins: bool = False
+        self,
+        key: bytes,
+        value: bytes | None,
+        w: int | None,
+        callback: OutcomeCallback,
+        *,
+        chained: bool = False,
     ) -> None:
         """Queue an overwrite, or a delete if `value` is None.
 
@@ -87,24 +93,31 @@ class KeyQueue:
         Raise `InvalidRequestError` if the key or value is invalid.
         """
         self._batch.check(key, value)
-        self._add(key, PUT, w, take, value, joins)
+        self._add(key, PUT, w, callback, value, chained)
 
-    def put_over(
-        self, key: bytes, value: bytes | None, context: str, w: int | None, take: Take
+    def put_with_context(
+        self,
+        key: bytes,
+        value: bytes | None,
+        context: str,
+        w: int | None,
+        callback: OutcomeCallback,
     ) -> None:
         """Queue a write that supersedes only the versions that `context` covers.
 
         Raise `InvalidRequestError` if an argument is invalid.
         """
         self._batch.check(key, value, context=context)
-        self._begin_or_wait(key, _Step(WITH_CONTEXT, w, [take], self._now, value, context))
+        self._activate_or_queue(
+            key, _KeyRequest(WITH_CONTEXT, w, [callback], self._now, value, context)
+        )
 
     def scan(
-        self, place: Place, prefix: bytes, *, limit: int, on_done: Callable[[Pending], None]
+        self, cursor: ScanCursor, prefix: bytes, *, limit: int, on_done: Callable[[Pending], None]
     ) -> None:
         """Queue a `Batch.scan` for one page. Scans are not ordered relative to key operations."""
         self._unsent_scans.append(
-            partial(self._batch.scan, place, prefix, limit=limit, on_done=on_done)
+            partial(self._batch.scan, cursor, prefix, limit=limit, on_done=on_done)
         )
 
     def submit(self) -> None:
@@ -120,15 +133,15 @@ class KeyQueue:
 
         Return False if the batch has no room.
         """
-        request = self._under_way[key]
-        left_s = request.since + ANSWER_S - self._now
-        if left_s < ATTEMPT_LEAST_S:
+        request = self._active[key]
+        left_s = request.since + OPERATION_TIMEOUT_S - self._now
+        if left_s < ATTEMPT_MIN_S:
             reason = "the request timed out in the queue behind earlier requests and was not sent"
-            self._end(key, UnavailableError(reason))
+            self._complete(key, UnavailableError(reason))
             return True
         if not self._batch.room:
             return False
-        timeout_s = None if left_s > ANSWER_S - LATE_S else left_s
+        timeout_s = None if left_s > OPERATION_TIMEOUT_S - QUEUE_GRACE_S else left_s
         if request.kind == GET:
             self._batch.get(key, r=request.replicas, timeout_s=timeout_s, on_done=self._on_get)
             return True
@@ -149,47 +162,49 @@ class KeyQueue:
         key: bytes,
         kind: int,
         replicas: int | None,
-        take: Take,
+        callback: OutcomeCallback,
         value: bytes | None,
-        joins: bool = False,
+        chained: bool = False,
     ) -> None:
         """Merge an operation into the key's last queued request, or queue a new one. HOT PATH."""
         if waiting := self._waiting.get(key):
             last = waiting[-1]
-            if last.kind == kind and last.replicas == replicas and last.joins == joins:
-                last.takers.append(take)
+            if last.kind == kind and last.replicas == replicas and last.chained == chained:
+                last.callbacks.append(callback)
                 last.value = value
                 return
-        self._begin_or_wait(key, _Step(kind, replicas, [take], self._now, value, None, joins))
+        self._activate_or_queue(
+            key, _KeyRequest(kind, replicas, [callback], self._now, value, None, chained)
+        )
 
-    def _begin_or_wait(self, key: bytes, step: _Step) -> None:
-        if key in self._under_way:
-            self._waiting.setdefault(key, deque()).append(step)
+    def _activate_or_queue(self, key: bytes, request: _KeyRequest) -> None:
+        if key in self._active:
+            self._waiting.setdefault(key, deque()).append(request)
         else:
-            self._begin(key, step)
+            self._activate(key, request)
 
-    def _begin(self, key: bytes, step: _Step) -> None:
+    def _activate(self, key: bytes, request: _KeyRequest) -> None:
         """Leave a request for the next `submit`, since a completion callback must not block."""
-        self._under_way[key] = step
+        self._active[key] = request
         self._unsent.append(key)
 
     def _on_get(self, pending: Pending) -> None:
         error = pending.error
-        self._end(pending.key, pending.result() if error is None else error)
+        self._complete(pending.key, pending.result() if error is None else error)
 
     def _on_put(self, pending: Pending) -> None:
-        self._end(pending.key, pending.error)
+        self._complete(pending.key, pending.error)
 
-    def _end(self, key: bytes, outcome: Outcome) -> None:
+    def _complete(self, key: bytes, outcome: Outcome) -> None:
         """Deliver the outcome and activate the key's next request. HOT PATH."""
-        request = self._under_way.pop(key)
-        callbacks = request.takers
+        request = self._active.pop(key)
+        callbacks = request.callbacks
         waiting = self._waiting.get(key)
         if waiting:
-            if waiting[0].joins and isinstance(outcome, StoreError):
-                callbacks = callbacks + waiting.popleft().takers
+            if waiting[0].chained and isinstance(outcome, StoreError):
+                callbacks = callbacks + waiting.popleft().callbacks
             if waiting:
-                self._begin(key, waiting.popleft())
+                self._activate(key, waiting.popleft())
             if not waiting:
                 del self._waiting[key]
         for callback in callbacks:

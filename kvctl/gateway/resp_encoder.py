@@ -15,7 +15,7 @@ from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 OK: Final = b"+OK\r\n"
 PONG: Final = b"+PONG\r\n"
-NOTHING: Final = {2: b"$-1\r\n", 3: b"_\r\n"}
+NULL: Final = {2: b"$-1\r\n", 3: b"_\r\n"}
 """The encoding of null, by protocol version."""
 
 Value = bytes | str | int | list["Value"] | Mapping[str, "Value"] | None
@@ -31,14 +31,14 @@ def error(text: str, code: str = "ERR") -> bytes:
     return f"-{code} {' '.join(text.split())}\r\n".encode()
 
 
-def failure(what: StoreError) -> bytes:
+def failure(cause: StoreError) -> bytes:
     """Encode the error reply for a failed request."""
     code = "ERR"
-    if isinstance(what, IndeterminateError):
+    if isinstance(cause, IndeterminateError):
         code = "INDETERMINATE"
-    elif isinstance(what, UnavailableError | ClusterUnreachableError):
+    elif isinstance(cause, UnavailableError | ClusterUnreachableError):
         code = "UNAVAILABLE"
-    return error(what.message, code)
+    return error(cause.message, code)
 
 
 def conflict(key: bytes, count: int) -> bytes:
@@ -54,7 +54,7 @@ def conflict(key: bytes, count: int) -> bytes:
 def encode(value: Value, protocol: int) -> bytes:
     """Encode a value, including nested lists and maps. A `str` becomes a bulk string."""
     if value is None:
-        return NOTHING[protocol]
+        return NULL[protocol]
     if isinstance(value, bytes):
         return bulk(value)
     if isinstance(value, str):

@@ -27,8 +27,8 @@ ARGUMENTS_MAX: Final = 65_536
 ARGUMENT_BYTES_MAX: Final = 16 * 1024 * 1024
 """Larger than any valid value, so that an oversized value gets an error that reports its size."""
 LINE_BYTES_MAX: Final = 64 * 1024
-STRANGER_ARGUMENTS_MAX: Final = 10
-STRANGER_BYTES_MAX: Final = 16 * 1024
+UNAUTHENTICATED_ARGUMENTS_MAX: Final = 10
+UNAUTHENTICATED_BYTES_MAX: Final = 16 * 1024
 """The limits that apply before a client authenticates."""
 _DIGITS_MAX = 10
 _ARGUMENT_DIGITS_MAX = 20
@@ -38,7 +38,7 @@ _COUNTS = {b"*%d" % count: count for count in range(1, 17)}
 _SIZES = [b"$%d" % size for size in range(1025)]
 """Precomputed bulk string headers by length, because a lookup is faster than formatting."""
 _ARRAY, _BULK = ord("*"), ord("$")
-_WORD = re.compile(
+_INLINE_ARGUMENT = re.compile(
     rb"""\s*+ ([^\s"']*+) (?: "((?:[^"\\]|\\.)*+)" | '((?:[^'\\]|\\'|\\(?!'))*+)' )? (?=\s|\Z)""",
     re.VERBOSE | re.DOTALL,
 )
@@ -58,15 +58,15 @@ class RespParser:
         self.trusted = True
         """True if the client is authenticated, so that the regular limits apply."""
         self._buffer = b""
-        self._at = 0
+        self._offset = 0
         self._arguments: list[bytes] = []
         self._missing = 0
         """The number of arguments of the current command that have yet to arrive."""
 
     @property
-    def is_amid_command(self) -> bool:
+    def has_partial_command(self) -> bool:
         """True if an incomplete command is buffered."""
-        return self._missing > 0 or self._at < len(self._buffer)
+        return self._missing > 0 or self._offset < len(self._buffer)
 
     def read(self, data: bytes) -> Iterator[list[bytes]]:
         """Yield the commands that `data` completes, with [] for an empty command.
@@ -89,56 +89,56 @@ class RespParser:
                 begin = end
                 yield arguments
             data = pieces[last] if begin == last else _END.join(pieces[begin:])
-        self._buffer = self._buffer[self._at :] + data
-        self._at = 0
+        self._buffer = self._buffer[self._offset :] + data
+        self._offset = 0
         while (command := self._next_command()) is not None:
             yield command
-        if self._at == len(self._buffer):
+        if self._offset == len(self._buffer):
             self._buffer = b""
-            self._at = 0
+            self._offset = 0
 
     def _next_command(self) -> list[bytes] | None:
         """Return the next command, or None if it is incomplete."""
         buffer = self._buffer
         if not self._missing:
-            if self._at >= len(buffer):
+            if self._offset >= len(buffer):
                 return None
-            if buffer[self._at] != _ARRAY:
-                return self._next_line()
-            count = self._number("the argument count")
+            if buffer[self._offset] != _ARRAY:
+                return self._next_inline_command()
+            count = self._read_length("the argument count")
             if count is None:
                 return None
-            if count > (ARGUMENTS_MAX if self.trusted else STRANGER_ARGUMENTS_MAX):
+            if count > (ARGUMENTS_MAX if self.trusted else UNAUTHENTICATED_ARGUMENTS_MAX):
                 raise FrameError(f"too many arguments ({count})")
             if not count:
                 return []
             self._missing, self._arguments = count, []
         while self._missing:
-            before = self._at
+            before = self._offset
             if before >= len(buffer):
                 return None
             if buffer[before] != _BULK:
                 raise FrameError(f"expected '$', got {buffer[before : before + 1]!r}")
-            size = self._number("the argument length")
+            size = self._read_length("the argument length")
             if size is None:
                 return None
-            if size > (ARGUMENT_BYTES_MAX if self.trusted else STRANGER_BYTES_MAX):
+            if size > (ARGUMENT_BYTES_MAX if self.trusted else UNAUTHENTICATED_BYTES_MAX):
                 raise FrameError(f"argument is too large ({size} bytes)")
-            start = self._at
+            start = self._offset
             end = start + size
             if len(buffer) < end + 2:
-                self._at = before
+                self._offset = before
                 return None
             if buffer[end : end + 2] != _END:
                 raise FrameError("argument is longer than its declared length")
             self._arguments.append(buffer[start:end])
-            self._at = end + 2
+            self._offset = end + 2
             self._missing -= 1
         return self._arguments
 
-    def _number(self, what: str) -> int | None:
+    def _read_length(self, what: str) -> int | None:
         """Parse the number after a line's type byte. Return None if the line is incomplete."""
-        start = self._at + 1
+        start = self._offset + 1
         end = self._buffer.find(_END, start, start + _DIGITS_MAX + 2)
         if end < 0:
             if len(self._buffer) - start >= _DIGITS_MAX + 2:
@@ -147,44 +147,44 @@ class RespParser:
         digits = self._buffer[start:end]
         if not digits.isdigit():
             raise FrameError(f"{what} is not a number: {digits!r}")
-        self._at = end + 2
+        self._offset = end + 2
         return int(digits)
 
-    def _next_line(self) -> list[bytes] | None:
-        end = self._buffer.find(b"\n", self._at, self._at + LINE_BYTES_MAX)
+    def _next_inline_command(self) -> list[bytes] | None:
+        end = self._buffer.find(b"\n", self._offset, self._offset + LINE_BYTES_MAX)
         if end < 0:
-            if len(self._buffer) - self._at >= LINE_BYTES_MAX:
+            if len(self._buffer) - self._offset >= LINE_BYTES_MAX:
                 raise FrameError("inline command is too long")
             return None
-        arguments = _words(self._buffer[self._at : end])
-        self._at = end + 1
+        arguments = _split_inline(self._buffer[self._offset : end])
+        self._offset = end + 1
         if arguments and (arguments[-1].startswith(b"HTTP/") or arguments[0].lower() == b"host:"):
             # A web page can make a browser send an HTTP request with commands in its body.
             raise FrameError("received an HTTP request on the Redis port")
         return arguments
 
 
-def number_in(word: bytes) -> int:
+def parse_uint(argument: bytes) -> int:
     """Parse a non-negative integer. Return -1 if it is invalid or too long for Redis."""
-    return int(word) if word.isdigit() and len(word) <= _ARGUMENT_DIGITS_MAX else -1
+    return int(argument) if argument.isdigit() and len(argument) <= _ARGUMENT_DIGITS_MAX else -1
 
 
-def _words(line: bytes) -> list[bytes]:
+def _split_inline(line: bytes) -> list[bytes]:
     """Split an inline command. Raise `FrameError` if a quote is unclosed or closes mid-argument."""
     if b'"' not in line and b"'" not in line:
         return line.split()
     line, offset = line.strip(), 0
     arguments = []
     while offset < len(line):
-        match = _WORD.match(line, offset)
+        match = _INLINE_ARGUMENT.match(line, offset)
         if match is None:
             raise FrameError("unbalanced quotes in request")
         plain, double, single = match.groups(b"")
-        arguments.append(plain + _ESCAPE.sub(_unescaped, double) + single.replace(b"\\'", b"'"))
+        arguments.append(plain + _ESCAPE.sub(_unescape, double) + single.replace(b"\\'", b"'"))
         offset = match.end()
     return arguments
 
 
-def _unescaped(found: re.Match[bytes]) -> bytes:
-    digits, letter = found.groups()
+def _unescape(match: re.Match[bytes]) -> bytes:
+    digits, letter = match.groups()
     return bytes.fromhex(digits.decode()) if digits else _CONTROLS.get(letter, letter)

@@ -15,25 +15,25 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from kvctl.client.request import Page, Pending, Place
-from kvctl.gateway.context import Command, Store
-from kvctl.gateway.resp_parser import number_in
-from kvctl.gateway.session import Answer
+from kvctl.client.request import Page, Pending, ScanCursor
+from kvctl.gateway.context import GatewayContext, RedisCommand
+from kvctl.gateway.resp_parser import parse_uint
+from kvctl.gateway.session import ReplySlot
 from kvctl_node.errors import StoreError
 from kvctl_node.ring.partitioner import partition_of
 
 PAGE_KEYS: Final = 500
-_COUNT: Final = 10
+_DEFAULT_COUNT: Final = 10
 """The minimum number of keys that SCAN collects if COUNT is omitted."""
-_PAGE_LEAST: Final = 100
+_PAGE_KEYS_MIN: Final = 100
 """The minimum page size, since every call must read at least one token range to its end."""
-_BEGIN: Final[Place] = (0, b"")
+_BEGIN: Final[ScanCursor] = (0, b"")
 _SPECIAL = re.compile(rb"[*?\[\\]")
 _PART = re.compile(rb"\*|\?|\[(\^?)((?:\\.|\\\Z|[^\\\]](?:-.)?)*)\]?|\\?(.)", re.DOTALL)
 """Matches one glob element. Inside brackets, any character after `-` ends a range, even `]`."""
 _MEMBER = re.compile(rb"\\(.)|(.)(?:-(.))?", re.DOTALL)
 
-OnPage = Callable[[list[bytes], Place | None], bool]
+OnPage = Callable[[list[bytes], ScanCursor | None], bool]
 """A callback that receives a page's keys and the next page's cursor (None after the last page).
 
 It returns True to continue the scan.
@@ -55,21 +55,21 @@ class Pattern:
             if part[0] == b"*":
                 between_stars.append(b"")
             else:
-                between_stars[-1] += _expression(part)
+                between_stars[-1] += _to_regex(part)
         text, *others = between_stars
         if others:
             # Match each section between stars at its first occurrence, in an atomic group.
             # Backtracking to later occurrences could take exponential time.
             text += b"".join([b"(?>.*?%b)" % part for part in others[:-1] if part])
             text += b".*" + others[-1]
-        self._fits = re.compile(text, re.DOTALL).fullmatch
+        self._fullmatch = re.compile(text, re.DOTALL).fullmatch
 
-    def fitting(self, keys: list[bytes]) -> list[bytes]:
+    def filter(self, keys: list[bytes]) -> list[bytes]:
         """Return the keys that match the pattern."""
-        return [key for key in keys if self._fits(key)]
+        return [key for key in keys if self._fullmatch(key)]
 
 
-def _expression(part: re.Match[bytes]) -> bytes:
+def _to_regex(part: re.Match[bytes]) -> bytes:
     """Translate a glob element other than `*` to a regular expression."""
     negated, members, letter = part.groups()
     if letter:
@@ -87,7 +87,12 @@ def _expression(part: re.Match[bytes]) -> bytes:
 
 
 def _walk(
-    store: Store, answer: Answer, place: Place, prefix: bytes, limit: int, on_page: OnPage
+    gateway: GatewayContext,
+    reply: ReplySlot,
+    cursor: ScanCursor,
+    prefix: bytes,
+    limit: int,
+    on_page: OnPage,
 ) -> None:
     """Read pages until `on_page` returns False or the scan reaches the end of the ring."""
 
@@ -95,93 +100,98 @@ def _walk(
         try:
             page: Page = pending.result()
         except StoreError as error:
-            answer.take_failure([error], takes_siblings=True)
+            reply.fail_on_error([error], allow_siblings=True)
             return
         if on_page([key for key, _ in page.entries], page.following) and page.following:
-            store.keys.scan(page.following, prefix, limit=limit, on_done=on_done)
+            gateway.scheduler.scan(page.following, prefix, limit=limit, on_done=on_done)
 
-    answer.session.run_alone(partial(store.keys.scan, place, prefix, limit=limit, on_done=on_done))
+    reply.session.run_exclusive(
+        partial(gateway.scheduler.scan, cursor, prefix, limit=limit, on_done=on_done)
+    )
 
 
-def _keys(store: Store, answer: Answer, arguments: list[bytes]) -> None:
+def _keys(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
     pattern = Pattern(arguments[1])
     matches: list[bytes] = []
 
-    def on_page(keys: list[bytes], next_cursor: Place | None) -> bool:
-        matches.extend(pattern.fitting(keys))
+    def on_page(keys: list[bytes], next_cursor: ScanCursor | None) -> bool:
+        matches.extend(pattern.filter(keys))
         if next_cursor is None:
-            answer.say(list(matches))
+            reply.set_value(list(matches))
         return True
 
-    _walk(store, answer, _BEGIN, pattern.prefix, PAGE_KEYS, on_page)
+    _walk(gateway, reply, _BEGIN, pattern.prefix, PAGE_KEYS, on_page)
 
 
-def _dbsize(store: Store, answer: Answer, arguments: list[bytes]) -> None:
+def _dbsize(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
     total = 0
 
-    def on_page(keys: list[bytes], next_cursor: Place | None) -> bool:
+    def on_page(keys: list[bytes], next_cursor: ScanCursor | None) -> bool:
         nonlocal total
         total += len(keys)
         if next_cursor is None:
-            answer.say(total)
+            reply.set_value(total)
         return True
 
-    _walk(store, answer, _BEGIN, b"", PAGE_KEYS, on_page)
+    _walk(gateway, reply, _BEGIN, b"", PAGE_KEYS, on_page)
 
 
-def _scan(store: Store, answer: Answer, arguments: list[bytes]) -> None:
-    partitions = store.config.partitions
+def _scan(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
+    partitions = gateway.config.partitions
     options = {name.upper(): value for name, value in zip(*[iter(arguments[2:])] * 2, strict=False)}
-    cursor, count = number_in(arguments[1]), number_in(options.pop(b"COUNT", b"%d" % _COUNT))
+    cursor, count = (
+        parse_uint(arguments[1]),
+        parse_uint(options.pop(b"COUNT", b"%d" % _DEFAULT_COUNT)),
+    )
     pattern, kind = Pattern(options.pop(b"MATCH", b"*")), options.pop(b"TYPE", b"string")
     if options or len(arguments) % 2:
-        answer.refuse(
+        reply.set_error(
             "syntax error: expected SCAN cursor [MATCH pattern] [COUNT count] [TYPE type]"
         )
     elif not 0 <= cursor < partitions:
-        answer.refuse("invalid cursor")
+        reply.set_error("invalid cursor")
     elif count < 1:
-        answer.refuse("value is not an integer or out of range")
+        reply.set_error("value is not an integer or out of range")
     elif kind.lower() != b"string":
-        answer.say(["0", []])
+        reply.set_value(["0", []])
     else:
         collected: list[bytes] = []
-        on_page = partial(_scan_page, answer, pattern, count, partitions, collected)
-        limit = min(max(count, _PAGE_LEAST), PAGE_KEYS)
-        _walk(store, answer, (cursor, b""), pattern.prefix, limit, on_page)
+        on_page = partial(_scan_page, reply, pattern, count, partitions, collected)
+        limit = min(max(count, _PAGE_KEYS_MIN), PAGE_KEYS)
+        _walk(gateway, reply, (cursor, b""), pattern.prefix, limit, on_page)
 
 
 def _scan_page(
-    answer: Answer,
+    reply: ReplySlot,
     pattern: Pattern,
     count: int,
     partitions: int,
-    found: list[bytes],
+    collected: list[bytes],
     keys: list[bytes],
-    following: Place | None,
+    next_cursor: ScanCursor | None,
 ) -> bool:
     """Accumulate keys, and reply once complete token ranges hold at least `count` of them.
 
     Return True if the scan should continue.
     """
-    found += keys
-    if following is None:
-        answer.say(["0", list(pattern.fitting(found))])
+    collected += keys
+    if next_cursor is None:
+        reply.set_value(["0", list(pattern.filter(collected))])
         return False
-    next_partition, next_key = following
+    next_partition, next_key = next_cursor
     complete = (
-        [key for key in found if partition_of(key, partitions) < next_partition]
+        [key for key in collected if partition_of(key, partitions) < next_partition]
         if next_key
-        else found
+        else collected
     )
     if len(complete) < count:
         return True
-    answer.say([str(next_partition), list(pattern.fitting(complete))])
+    reply.set_value([str(next_partition), list(pattern.filter(complete))])
     return False
 
 
-LISTING_COMMANDS = {
-    b"SCAN": Command(_scan, -2),
-    b"KEYS": Command(_keys, 2),
-    b"DBSIZE": Command(_dbsize, 1),
+SCAN_COMMANDS = {
+    b"SCAN": RedisCommand(_scan, -2),
+    b"KEYS": RedisCommand(_keys, 2),
+    b"DBSIZE": RedisCommand(_dbsize, 1),
 }

@@ -20,24 +20,24 @@ from typing import Final
 from kvctl.client import Client
 from kvctl.client.clock import monotonic
 from kvctl.errors import ClusterNotFoundError
-from kvctl.gateway.context import Store
+from kvctl.gateway.context import GatewayContext
 from kvctl.gateway.dispatch import COMMANDS, dispatch
-from kvctl.gateway.key_scheduler import ANSWER_S
+from kvctl.gateway.key_scheduler import OPERATION_TIMEOUT_S
 from kvctl.gateway.resp_encoder import error
 from kvctl.gateway.resp_parser import FrameError
-from kvctl.gateway.session import CONNECTIONS_MAX, Session
+from kvctl.gateway.session import CONNECTIONS_MAX, RedisSession
 from kvctl.gateway.settings import HOST, read_settings
 from kvctl.paths import ClusterDirectory
 from kvctl_node.errors import ConfigError
-from kvctl_node.runtime.fd_limits import allow_connections, client_files
-from kvctl_node.runtime.python_gc import GarbageSchedule
+from kvctl_node.runtime.fd_limits import client_fd_budget, reserve_connection_fds
+from kvctl_node.runtime.python_gc import GcScheduler
 
 # ------------------------------------------------------------------ gateway process
 
 
 IN_FLIGHT: Final = 1024
 """The maximum number of in-flight requests to the nodes."""
-_LOOK_S: Final = 1.0
+_CONFIG_POLL_S: Final = 1.0
 
 
 def run_gateway(directory: ClusterDirectory) -> None:
@@ -46,25 +46,25 @@ def run_gateway(directory: ClusterDirectory) -> None:
     if settings is None:
         return
     password = settings.password()
-    connections_max = allow_connections(CONNECTIONS_MAX, client_files(len(config.nodes)))
+    connections_max = reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(config.nodes)))
     try:
         listener = socket.create_server((HOST, settings.port), backlog=BACKLOG)
     except OSError as error:
         raise ConfigError(f"cannot listen on port {settings.port}: {error.strerror}") from error
     listener.setblocking(False)
-    with Client(config, directory.keys, timeout_s=ANSWER_S) as client:
-        gateway = Store(
+    with Client(config, directory.keys, timeout_s=OPERATION_TIMEOUT_S) as client:
+        gateway = GatewayContext(
             client.batch(IN_FLIGHT), config, COMMANDS, port=settings.port, password=password
         )
         server = GatewayServer(gateway, listener, connections_max=connections_max)
         next_poll_at = time.monotonic()
-        gc_schedule = GarbageSchedule()
+        gc_schedule = GcScheduler()
         gc_schedule.begin()
         while True:
             server.run_once()
             gc_schedule.after_turn(idle=server.is_idle)
             if time.monotonic() >= next_poll_at:
-                next_poll_at = time.monotonic() + _LOOK_S
+                next_poll_at = time.monotonic() + _CONFIG_POLL_S
                 try:
                     gateway.config = directory.load()
                 except ClusterNotFoundError:
@@ -77,12 +77,12 @@ BACKLOG: Final = 511
 _READ, _WRITE = selectors.EVENT_READ, selectors.EVENT_WRITE
 
 
-class Connection(Session):
+class RedisConnection(RedisSession):
     """A session and its socket."""
 
-    def __init__(self, own: socket.socket, number: int, address: str, *, authenticated: bool):
+    def __init__(self, sock: socket.socket, number: int, address: str, *, authenticated: bool):
         super().__init__(number, address, authenticated=authenticated)
-        self.socket = own
+        self.socket = sock
         self.events = _READ
         """The events that the selector waits for, or 0 if the socket is not registered."""
 
@@ -90,15 +90,17 @@ class Connection(Session):
 class GatewayServer:
     """A server for the connections of one listening socket."""
 
-    def __init__(self, store: Store, listener: socket.socket, *, connections_max: int) -> None:
-        self._store = store
+    def __init__(
+        self, gateway: GatewayContext, listener: socket.socket, *, connections_max: int
+    ) -> None:
+        self._gateway = gateway
         self._listener = listener
         self._connections_max = connections_max
         self._selector = selectors.DefaultSelector()
         self._selector.register(listener, _READ, None)
-        self._connections: dict[int, Connection] = {}
+        self._connections: dict[int, RedisConnection] = {}
         """Open connections by session ID."""
-        self._busy: dict[int, Connection] = {}
+        self._busy: dict[int, RedisConnection] = {}
         """Connections that have incomplete or unsent replies."""
 
     @property
@@ -108,16 +110,16 @@ class GatewayServer:
 
     def run_once(self) -> None:
         """Run one event loop iteration, waiting up to 50 ms for activity."""
-        self._store.keys.submit()
-        self._store.batch.turn(self._selector.fileno())
+        self._gateway.scheduler.submit()
+        self._gateway.batch.turn(self._selector.fileno())
         for key, events in self._selector.select(0):
-            connection: Connection | None = key.data
+            connection: RedisConnection | None = key.data
             if connection is None:
                 self._accept()
             elif events & _READ:
                 self._read(connection)
         for connection in list(self._busy.values()):
-            self._answer(connection)
+            self._flush(connection)
 
     def close(self) -> None:
         """Close all connections and the listening socket."""
@@ -143,14 +145,16 @@ class GatewayServer:
         except OSError:  # The client has just disconnected.
             sock.close()
             return
-        self._store.accepted += 1
-        number = self._store.accepted
-        needs_no_password = not self._store.password
-        connection = Connection(sock, number, f"{host}:{port}", authenticated=needs_no_password)
-        self._connections[number] = self._store.sessions[number] = connection
+        self._gateway.connections_accepted += 1
+        number = self._gateway.connections_accepted
+        needs_no_password = not self._gateway.password
+        connection = RedisConnection(
+            sock, number, f"{host}:{port}", authenticated=needs_no_password
+        )
+        self._connections[number] = self._gateway.sessions[number] = connection
         self._selector.register(sock, _READ, connection)
 
-    def _read(self, connection: Connection) -> None:
+    def _read(self, connection: RedisConnection) -> None:
         try:
             data = connection.socket.recv(RECEIVE_BYTES)
         except BlockingIOError:
@@ -158,34 +162,34 @@ class GatewayServer:
         except OSError:
             self._close(connection)
             return
-        if not data and (connection.answers or connection.unsent):
-            connection.ends = True  # Half-closed, as by `echo GET a | nc`: reply first.
-            self._wait_for(connection)
+        if not data and (connection.replies or connection.unsent):
+            connection.closing = True  # Half-closed, as by `echo GET a | nc`: reply first.
+            self._update_selector(connection)
             return
         if not data:
             self._close(connection)
             return
-        self._busy[connection.number] = connection
-        connection.heard_at = monotonic()
+        self._busy[connection.id] = connection
+        connection.last_read_at = monotonic()
         connection.commands = connection.parser.read(data)
-        self._begin_commands(connection)
+        self._dispatch_commands(connection)
 
-    def _begin_commands(self, connection: Connection) -> None:
+    def _dispatch_commands(self, connection: RedisConnection) -> None:
         """Dispatch received commands until the connection reaches its limits. HOT PATH."""
-        gateway = self._store
+        gateway = self._gateway
         assert connection.commands is not None
         try:
             for arguments in connection.commands:
                 dispatch(gateway, connection, arguments)
-                if connection.ends or connection.is_full:
+                if connection.closing or connection.is_full:
                     return
         except FrameError as frame_error:
-            connection.expect().refuse(f"Protocol error: {frame_error}")
-            connection.ends = True
-            self._discard(connection)
+            connection.reserve_reply().set_error(f"Protocol error: {frame_error}")
+            connection.closing = True
+            self._drain_input(connection)
         connection.commands = None
 
-    def _discard(self, connection: Connection) -> None:
+    def _drain_input(self, connection: RedisConnection) -> None:
         """Discard pending input, because closing a socket with unread data drops the last reply."""
         try:
             for _ in range(RECEIVES_MAX):
@@ -194,9 +198,9 @@ class GatewayServer:
         except OSError:
             return  # The input is drained, or the client has disconnected.
 
-    def _answer(self, connection: Connection) -> None:
+    def _flush(self, connection: RedisConnection) -> None:
         """Send completed replies, and resume commands that backpressure held back."""
-        connection.collect()
+        connection.buffer_replies()
         if connection.unsent:
             try:
                 del connection.unsent[: connection.socket.send(connection.unsent)]
@@ -205,21 +209,21 @@ class GatewayServer:
             except OSError:
                 self._close(connection)
                 return
-            connection.collect()  # Refill the buffer so that remaining replies get sent.
-        if connection.ends and not connection.answers and not connection.unsent:
+            connection.buffer_replies()  # Refill the buffer so that remaining replies get sent.
+        if connection.closing and not connection.replies and not connection.unsent:
             self._close(connection)
             return
-        if connection.commands is not None and not connection.ends and not connection.is_full:
-            self._begin_commands(connection)
-            connection.collect()  # Immediate replies would not otherwise wake the loop.
-        if not connection.answers and not connection.unsent and connection.commands is None:
-            del self._busy[connection.number]
-        self._wait_for(connection)
+        if connection.commands is not None and not connection.closing and not connection.is_full:
+            self._dispatch_commands(connection)
+            connection.buffer_replies()  # Immediate replies would not otherwise wake the loop.
+        if not connection.replies and not connection.unsent and connection.commands is None:
+            del self._busy[connection.id]
+        self._update_selector(connection)
 
-    def _wait_for(self, connection: Connection) -> None:
+    def _update_selector(self, connection: RedisConnection) -> None:
         """Register the socket for the events that the connection currently needs."""
         events = _WRITE if connection.unsent else 0
-        if connection.commands is None and not connection.ends:
+        if connection.commands is None and not connection.closing:
             events |= _READ
         if events == connection.events:
             return
@@ -231,12 +235,12 @@ class GatewayServer:
             self._selector.unregister(connection.socket)
         connection.events = events
 
-    def _close(self, connection: Connection) -> None:
+    def _close(self, connection: RedisConnection) -> None:
         """Close a connection. Its in-flight requests still run, but their replies are discarded."""
         if connection.events:
             self._selector.unregister(connection.socket)
         connection.socket.close()
-        number = connection.number
+        number = connection.id
         del self._connections[number]
         self._busy.pop(number, None)
-        del self._store.sessions[number]
+        del self._gateway.sessions[number]

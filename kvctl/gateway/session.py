@@ -15,45 +15,45 @@ from kvctl.client.clock import monotonic
 from kvctl.client.results import GetResult
 from kvctl.errors import ConflictError
 from kvctl.gateway.key_scheduler import Outcome
-from kvctl.gateway.resp_encoder import NOTHING, OK, Value, bulk, conflict, encode, error, failure
+from kvctl.gateway.resp_encoder import NULL, OK, Value, bulk, conflict, encode, error, failure
 from kvctl.gateway.resp_parser import RespParser
 from kvctl_node.errors import IndeterminateError, StoreError
 
 CONNECTIONS_MAX = 10_000
-ANSWERS_MAX = 256
+PENDING_REPLIES_MAX = 256
 """The limit on in-flight commands per connection. Further commands wait in the socket."""
 LARGE_BYTES = 4096
 """The size from which a value is shared by reference. Copying is cheaper for smaller values."""
 UNSENT_BYTES_MAX = 1024 * 1024
 """The output buffer size at which a connection stops buffering replies and starting commands."""
-MULTI_ALONE_S = 0.05
+MULTI_IDLE_S = 0.05
 """A client that is idle for this long after MULTI is assumed to be waiting for the reply."""
 
 
-class Session:
+class RedisSession:
     """The protocol state of one client connection."""
 
     def __init__(self, number: int, address: str = "", *, authenticated: bool) -> None:
         """Create a session. Set `authenticated` if the client does not need to send a password."""
-        self.number = number
+        self.id = number
         self.address = address
         self.library = {"lib-name": "", "lib-ver": ""}
         """The client library's name and version, from CLIENT SETINFO."""
-        self.began_at = self.heard_at = monotonic()
+        self.connected_at = self.last_read_at = monotonic()
         """The times at which the connection was opened and last received data."""
         self.reset()
-        self.answers: deque[Answer] = deque()
+        self.replies: deque[ReplySlot] = deque()
         self.unsent = bytearray()
         self.commands: Iterator[list[bytes]] | None = None
         """Received commands that backpressure is holding back, or None if more can be read."""
-        self.ends = False
+        self.closing = False
         """True if the connection should be closed after the last reply."""
-        self._is_alone = False
+        self._is_exclusive = False
         """True if the latest command must run exclusively. See `run_exclusive`."""
-        self._held: Callable[[], None] | None = None
+        self._start_exclusive: Callable[[], None] | None = None
         """The function that starts the exclusive command, if it has not started yet."""
         self.parser = RespParser()
-        self.admit(authenticated=authenticated)
+        self.set_authenticated(authenticated=authenticated)
 
     def reset(self) -> None:
         """Restore the defaults of all settings that the client can change."""
@@ -62,36 +62,36 @@ class Session:
         self.r: int | None = None
         self.w: int | None = None
         """The connection's R and W, or None for the cluster default."""
-        self.multi: RefusedMulti | None = None
+        self.multi: RejectedMulti | None = None
         """The rejected transaction that the client has started but not ended."""
 
-    def admit(self, *, authenticated: bool) -> None:
+    def set_authenticated(self, *, authenticated: bool) -> None:
         """Set the authentication state, which also selects the parser's limits."""
         self.authenticated = self.parser.trusted = authenticated
 
     @property
     def is_full(self) -> bool:
         """True if backpressure prevents the next command from starting."""
-        replies_max = 1 if self._is_alone else ANSWERS_MAX
-        return len(self.answers) >= replies_max or len(self.unsent) >= UNSENT_BYTES_MAX
+        replies_max = 1 if self._is_exclusive else PENDING_REPLIES_MAX
+        return len(self.replies) >= replies_max or len(self.unsent) >= UNSENT_BYTES_MAX
 
-    def expect(self) -> Answer:
+    def reserve_reply(self) -> ReplySlot:
         """Reserve a slot for the reply to the next command."""
-        reply = Answer(self, self.protocol)
-        self.answers.append(reply)
-        self._is_alone = False
+        reply = ReplySlot(self, self.protocol)
+        self.replies.append(reply)
+        self._is_exclusive = False
         return reply
 
-    def run_alone(self, begin: Callable[[], None]) -> None:
+    def run_exclusive(self, start: Callable[[], None]) -> None:
         """Call `start` once all earlier commands have completed, and hold back later commands."""
-        self._is_alone, self._held = True, begin
-        self.collect()
+        self._is_exclusive, self._start_exclusive = True, start
+        self.buffer_replies()
 
-    def collect(self) -> None:
+    def buffer_replies(self) -> None:
         """Move completed replies to `unsent`, stopping at an incomplete reply or a full buffer."""
         if self.multi is not None:
-            self._end_lone_multi(self.multi)
-        replies, unsent = self.answers, self.unsent
+            self._expire_idle_multi(self.multi)
+        replies, unsent = self.replies, self.unsent
         while replies and (data := replies[0].data) is not None:
             if len(unsent) >= UNSENT_BYTES_MAX:
                 return
@@ -99,23 +99,23 @@ class Session:
             if large := replies.popleft().large:
                 unsent += large
                 unsent += b"\r\n"
-        if self._held is not None and len(replies) == 1:
-            start, self._held = self._held, None
+        if self._start_exclusive is not None and len(replies) == 1:
+            start, self._start_exclusive = self._start_exclusive, None
             start()
 
-    def _end_lone_multi(self, multi: RefusedMulti) -> None:
+    def _expire_idle_multi(self, multi: RejectedMulti) -> None:
         """Reject a MULTI if the client has gone idle. Held-back commands count as activity."""
         if self.commands is not None:
-            multi.silent_since = monotonic()
-        elif multi.is_alone and (self.ends or not self.parser.is_amid_command):
-            multi.tell()
+            multi.idle_since = monotonic()
+        elif multi.is_client_waiting and (self.closing or not self.parser.has_partial_command):
+            multi.reject()
             self.multi = None
 
 
-class Answer(msgspec.Struct, eq=False):
+class ReplySlot(msgspec.Struct, eq=False):
     """A placeholder for the reply to one command."""
 
-    session: Session
+    session: RedisSession
     protocol: int
     """The protocol version when the command arrived. A later HELLO or RESET does not affect it."""
     data: bytes | None = None
@@ -123,15 +123,15 @@ class Answer(msgspec.Struct, eq=False):
     large: bytes = b""
     """A large value to send after `data`. Pending replies to the same read share its memory."""
 
-    def say(self, value: Value) -> None:
+    def set_value(self, value: Value) -> None:
         """Complete the reply with a value."""
         self.data = encode(value, self.protocol)
 
-    def refuse(self, text: str, code: str = "ERR") -> None:
+    def set_error(self, text: str, code: str = "ERR") -> None:
         """Complete the reply with an error."""
         self.data = error(text, code)
 
-    def take_value(self, outcome: Outcome) -> None:
+    def complete_get(self, outcome: Outcome) -> None:
         """Complete the reply with the outcome of a GET. HOT PATH."""
         if isinstance(outcome, GetResult):
             try:
@@ -140,7 +140,7 @@ class Answer(msgspec.Struct, eq=False):
                 self.data = conflict(outcome.key, len(outcome.values))
                 return
             if value is None:
-                self.data = NOTHING[self.protocol]
+                self.data = NULL[self.protocol]
             elif len(value) < LARGE_BYTES:
                 self.data = bulk(value)
             else:
@@ -148,27 +148,27 @@ class Answer(msgspec.Struct, eq=False):
         elif outcome is not None:
             self.data = failure(outcome)
 
-    def take_stored(self, outcome: Outcome) -> None:
+    def complete_put(self, outcome: Outcome) -> None:
         """Complete the reply with the outcome of a SET."""
         self.data = failure(outcome) if isinstance(outcome, StoreError) else OK
 
-    def take_failure(self, outcomes: Sequence[Outcome], *, takes_siblings: bool) -> bool:
+    def fail_on_error(self, outcomes: Sequence[Outcome], *, allow_siblings: bool) -> bool:
         """Complete the reply with an error and return True if any operation failed.
 
         A key with siblings counts as a failure unless `allow_siblings` is set.
         """
         failures = [outcome for outcome in outcomes if isinstance(outcome, StoreError)]
         if failures:
-            self.data = failure(_of_all(failures, is_partly_stored=None in outcomes))
+            self.data = failure(_combine_failures(failures, is_partly_stored=None in outcomes))
             return True
         for outcome in outcomes:
-            if not takes_siblings and isinstance(outcome, GetResult) and len(outcome.values) > 1:
+            if not allow_siblings and isinstance(outcome, GetResult) and len(outcome.values) > 1:
                 self.data = conflict(outcome.key, len(outcome.values))
                 return True
         return False
 
 
-def _of_all(failures: Sequence[StoreError], *, is_partly_stored: bool) -> StoreError:
+def _combine_failures(failures: Sequence[StoreError], *, is_partly_stored: bool) -> StoreError:
     """Return the error for a multi-key command, which is indeterminate if any write may have
     applied.
     """
@@ -182,7 +182,7 @@ def _of_all(failures: Sequence[StoreError], *, is_partly_stored: bool) -> StoreE
     return indeterminate or failures[0]
 
 
-class RefusedMulti(msgspec.Struct, eq=False):
+class RejectedMulti(msgspec.Struct, eq=False):
     """A MULTI command whose rejection is pending or has been sent.
 
     Most clients pipeline an entire transaction. None of its commands may run, or a failed
@@ -190,16 +190,16 @@ class RefusedMulti(msgspec.Struct, eq=False):
     it that no transaction is open. Only timing distinguishes the two kinds.
     """
 
-    answer: Answer
-    refusal: str
-    silent_since: float
+    reply: ReplySlot
+    reason: str
+    idle_since: float
 
     @property
-    def is_alone(self) -> bool:
+    def is_client_waiting(self) -> bool:
         """True if the client has been idle long enough that it must be waiting for the reply."""
-        return self.answer.data is None and monotonic() - self.silent_since >= MULTI_ALONE_S
+        return self.reply.data is None and monotonic() - self.idle_since >= MULTI_IDLE_S
 
-    def tell(self) -> None:
+    def reject(self) -> None:
         """Complete the reply to MULTI with the rejection, unless it is already complete."""
-        if self.answer.data is None:
-            self.answer.refuse(self.refusal)
+        if self.reply.data is None:
+            self.reply.set_error(self.reason)

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from kvctl.paths import ClusterDirectory, write_private_file
-from kvctl_node.config.parsing import UNREADABLE
+from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import ConfigError
 
 SETTINGS_FILE: Final = "gateway.json"
@@ -47,7 +47,7 @@ def read_settings(directory: ClusterDirectory) -> GatewaySettings | None:
     try:
         document = (directory.path / SETTINGS_FILE).read_bytes()
         return msgspec.json.decode(document, type=GatewaySettings)
-    except (OSError, *UNREADABLE):
+    except (OSError, *DECODE_ERRORS):
         return None
 
 

@@ -9,11 +9,11 @@ from kvctl.check.verdict import Verdict
 from kvctl.cluster.manager import ClusterManager
 from kvctl.harness.options import Plan
 from kvctl.harness.runner import run_check
-from kvctl.stores.fault_schedule import fault_kinds
+from kvctl.stores.fault_schedule import parse_fault_kinds
 from kvctl.text.durations import parse_duration
 
 
-def verdict_on(
+def check_cluster(
     cluster: ClusterManager | None,
     workload: str,
     *,
@@ -30,14 +30,14 @@ def verdict_on(
     plan = Plan(
         workload=workload,
         seconds=parse_duration(time, option="time"),
-        faults=fault_kinds(faults.split(",")),
+        faults=parse_fault_kinds(faults.split(",")),
         demand=tuple(name.strip() for name in demand.split(",") if name.strip()),
         **options,
     )
     name, home = (None, None) if cluster is None else (cluster.name, cluster.home)
     run = run_check(plan, cluster=name, home=home, out=out)
     if out is not None and run.directory is not None:
-        run.keep_history()
+        run.write_history()
         commands = (plan.command,)
-        run.directory.keep_verdict(run.history, run.verdict, title=str(plan), commands=commands)
+        run.directory.write_verdict(run.history, run.verdict, title=str(plan), commands=commands)
     return run.verdict

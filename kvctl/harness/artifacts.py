@@ -19,7 +19,7 @@ from urllib.parse import quote as quote_path
 import msgspec
 
 from kvctl.check.history.history import History
-from kvctl.check.history.jepsen import independent, lines_to_edn
+from kvctl.check.history.jepsen import lines_to_edn, split_by_key
 from kvctl.check.history.operation import HistoryLine
 from kvctl.check.verdict import Verdict
 from kvctl.errors import OutputError
@@ -31,15 +31,15 @@ NAME_BYTES_MAX = 200
 """The maximum length of a directory name that is derived from a key."""
 
 
-class _Promise(msgspec.Struct):
+class _SavedGuarantee(msgspec.Struct):
     name: str
     promised: bool
 
 
-class _Judged(msgspec.Struct):
+class _SavedVerdict(msgspec.Struct):
     """The fields of `verdict.json` that are read back."""
 
-    guarantees: list[_Promise]
+    guarantees: list[_SavedGuarantee]
 
 
 class RunDirectory:
@@ -54,7 +54,7 @@ class RunDirectory:
         self.report_path = path / "report.html"
         self._plan_path = path / "plan.json"
 
-    def make(self, plan: Plan | None) -> None:
+    def create(self, plan: Plan | None) -> None:
         """Create the directory and save any `plan`. Raise `ConfigError` if a history exists."""
         if self.history_path.exists():
             raise ConfigError(
@@ -66,7 +66,7 @@ class RunDirectory:
             redacted = msgspec.structs.replace(plan, target=without_password(plan.target))
             _write(self._plan_path, msgspec.json.format(msgspec.json.encode(redacted)))
 
-    def plan(self) -> Plan:
+    def read_plan(self) -> Plan:
         """Return the saved plan. Raise `ConfigError` if the file is missing or corrupt."""
         hint = ""
         if self.history_path.exists():
@@ -81,15 +81,15 @@ class RunDirectory:
             message = f"{self._plan_path} is corrupt or was written by another version of kvctl"
             raise ConfigError(message, hint=hint) from error
 
-    def keep_history(self, history: History) -> None:
+    def write_history(self, history: History) -> None:
         """Write `history.jsonl`. This is needed only if no recorder wrote it during the run."""
         _write(self.history_path, history.to_json_lines())
 
-    def promised(self) -> list[str]:
+    def read_required_guarantees(self) -> list[str]:
         """Return the guarantees that the saved verdict required, or [] if there is no verdict."""
         try:
             content = (self.path / "verdict.json").read_bytes()
-            document = msgspec.json.decode(content, type=_Judged)
+            document = msgspec.json.decode(content, type=_SavedVerdict)
         except FileNotFoundError:
             return []
         except (OSError, msgspec.DecodeError) as error:
@@ -99,7 +99,7 @@ class RunDirectory:
             ) from error
         return [guarantee.name for guarantee in document.guarantees if guarantee.promised]
 
-    def keep_verdict(
+    def write_verdict(
         self, history: History, verdict: Verdict, *, title: str, commands: Sequence[str]
     ) -> bool:
         """Write the verdict and the HTML report. Return False if `kvctl[report]` is missing."""
@@ -107,21 +107,21 @@ class RunDirectory:
         _write(self.path / "verdict.json", document)
         if not all(find_spec(name) for name in ("jinja2", "matplotlib")):
             return False
-        from kvctl.harness.report.html import html_report  # noqa: PLC0415 - may not be installed
+        from kvctl.harness.report.html import render_report  # noqa: PLC0415 - may not be installed
 
-        page = html_report(history, verdict, title=title, commands=commands)
+        page = render_report(history, verdict, title=title, commands=commands)
         _write(self.report_path, page.encode())
         return True
 
-    def keep_edn(self, history: History) -> None:
+    def write_edn(self, history: History) -> None:
         """Write the full history for Elle, and one per key for Jepsen's single-key checkers."""
-        self._write_edn(self.path, history.lines)
-        for number, (key, lines) in enumerate(independent(history.lines).items()):
+        self._write_edn_file(self.path, history.lines)
+        for number, (key, lines) in enumerate(split_by_key(history.lines).items()):
             name = quote_path(key, safe="").replace("..", "%2E%2E")
             folder_name = name if 0 < len(name) <= NAME_BYTES_MAX else f"key{number}"
-            self._write_edn(self.path / "independent" / folder_name, lines)
+            self._write_edn_file(self.path / "independent" / folder_name, lines)
 
-    def _write_edn(self, folder: Path, lines: Iterable[HistoryLine]) -> None:
+    def _write_edn_file(self, folder: Path, lines: Iterable[HistoryLine]) -> None:
         text = "".join(f"{line}\n" for line in lines_to_edn(lines))
         _make_folder(folder)
         _write(folder / "history.edn", text.encode())

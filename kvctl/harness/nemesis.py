@@ -10,18 +10,18 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from kvctl.check.history.operation import NEMESIS, LineType
-from kvctl.check.history.recorder import Recorder
+from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.target import Course, Target
+from kvctl.stores.target import FaultLifecycle, Target
 from kvctl_node.errors import StoreError
 
 
-class _Active(NamedTuple):
+class _ActiveFault(NamedTuple):
     """A fault that has been injected and not yet healed."""
 
     ends_s: float
     fault: PlannedFault
-    course: Course
+    lifecycle: FaultLifecycle
 
 
 class Nemesis:
@@ -31,7 +31,7 @@ class Nemesis:
         self,
         target: Target,
         schedule: Sequence[PlannedFault],
-        recorder: Recorder,
+        recorder: HistoryRecorder,
         stop: threading.Event,
     ) -> None:
         self.hits = 0
@@ -40,16 +40,16 @@ class Nemesis:
         self._schedule = schedule
         self._recorder = recorder
         self._stop = stop
-        self._active: list[_Active] = []
+        self._active: list[_ActiveFault] = []
         """The active faults, sorted by end time."""
-        self._begun: set[FaultKind] = set()
+        self._started_kinds: set[FaultKind] = set()
 
     @property
     def active(self) -> list[str]:
         """A description of each active fault."""
         return [f"{active.fault.kind} {active.fault}" for active in list(self._active)]
 
-    def work(self) -> None:
+    def run(self) -> None:
         """Inject the scheduled faults until the schedule ends or the stop event is set.
 
         If the schedule overruns, it continues only until every kind of fault has been injected.
@@ -59,55 +59,55 @@ class Nemesis:
         deadline_s = began_s + max((fault.ends_s for fault in self._schedule), default=0.0)
         for fault in self._schedule:
             begins_s = began_s + fault.begins_s
-            self._end_until(begins_s)
+            self._heal_until(begins_s)
             now_s = time.monotonic()
-            if now_s > deadline_s and self._begun >= kinds:
+            if now_s > deadline_s and self._started_kinds >= kinds:
                 break
             if self._stop.wait(max(0.0, begins_s - now_s)):
                 break
             # On a busy host, a fault can start late. Delay all later faults by the same amount;
             # otherwise, they would overlap more and more until the store is unusable.
             began_s += max(0.0, now_s - begins_s)
-            self._begin(fault)
-        self._end_until(float("inf"))
+            self._inject(fault)
+        self._heal_until(float("inf"))
         while self._active:
-            self._end_first()
-        self._note_missing_kinds()
+            self._heal_next()
+        self._record_skipped_kinds()
 
-    def _end_until(self, moment_s: float) -> None:
+    def _heal_until(self, deadline_s: float) -> None:
         """Heal each fault that is due by `deadline_s`, waiting for its end time."""
-        while self._active and (ends_s := self._active[0].ends_s) <= moment_s:
+        while self._active and (ends_s := self._active[0].ends_s) <= deadline_s:
             if self._stop.wait(max(0.0, ends_s - time.monotonic())):
                 return
-            self._end_first()
+            self._heal_next()
 
-    def _begin(self, fault: PlannedFault) -> None:
-        self._note(fault, "begin")
-        lifecycle = self._target.course_of(fault)
+    def _inject(self, fault: PlannedFault) -> None:
+        self._record(fault, "begin")
+        lifecycle = self._target.fault_lifecycle(fault)
         try:
             next(lifecycle)
         except StoreError as error:
-            self._note(fault, "end", hits=0, error=error.message)
+            self._record(fault, "end", hits=0, error=error.message)
             return
         ends_s = time.monotonic() + fault.ends_s - fault.begins_s
-        insort(self._active, _Active(ends_s, fault, lifecycle), key=attrgetter("ends_s"))
+        insort(self._active, _ActiveFault(ends_s, fault, lifecycle), key=attrgetter("ends_s"))
 
-    def _end_first(self) -> None:
-        hits = next(self._active[0].course)
+    def _heal_next(self) -> None:
+        hits = next(self._active[0].lifecycle)
         fault = self._active.pop(0).fault
         self.hits += hits
-        self._note(fault, "end", hits=hits)
+        self._record(fault, "end", hits=hits)
 
-    def _note_missing_kinds(self) -> None:
+    def _record_skipped_kinds(self) -> None:
         """Record each kind that was never injected with zero hits, so the run cannot be valid."""
         for fault in self._schedule:
-            if fault.kind not in self._begun:
-                self._note(fault, "begin")
-                self._note(fault, "end", error="the workload ended before the fault was injected")
+            if fault.kind not in self._started_kinds:
+                self._record(fault, "begin")
+                self._record(fault, "end", error="the workload ended before the fault was injected")
 
-    def _note(
+    def _record(
         self, fault: PlannedFault, phase: str, *, hits: int = 0, error: str | None = None
     ) -> None:
-        self._begun.add(fault.kind)
+        self._started_kinds.add(fault.kind)
         value = {"id": fault.id, "what": str(fault), "phase": phase, "hits": hits}
-        self._recorder.note(NEMESIS, LineType.INFO, fault.kind, None, value, error=error)
+        self._recorder.record(NEMESIS, LineType.INFO, fault.kind, None, value, error=error)

@@ -12,7 +12,7 @@ import msgspec
 from kvctl.stores.fault_schedule import FaultKind
 from kvctl.stores.url import without_password
 
-USUAL_NODES = 5
+DEFAULT_NODES = 5
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -33,7 +33,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     own_keys: bool = False
     """Whether each client uses a private key."""
     faults: tuple[FaultKind, ...] = ()
-    nodes: int = USUAL_NODES
+    nodes: int = DEFAULT_NODES
     r: int | None = None
     w: int | None = None
     mode: str | None = None
@@ -67,7 +67,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
             "--rate": f"{self.rate_hz:g}" if self.rate_hz else None,
             "--own-keys": "" if self.own_keys else None,
             "--target": quote(without_password(self.target)) if self.target else None,
-            "--nodes": None if self.nodes == USUAL_NODES else self.nodes,
+            "--nodes": None if self.nodes == DEFAULT_NODES else self.nodes,
             "-r": self.r,
             "-w": self.w,
             "--level": self.level,

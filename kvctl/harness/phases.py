@@ -25,30 +25,30 @@ from typing import Any, NamedTuple
 
 from kvctl.check.checkers.reads import SETTLE
 from kvctl.check.history.operation import NEMESIS, LineType
-from kvctl.check.history.recorder import Recorder
+from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.errors import NodeStartError, WaitTimeoutError
 from kvctl.harness.nemesis import Nemesis
 from kvctl.harness.options import Plan
-from kvctl.harness.workloads import WORKLOADS, Session, Step, Workload
+from kvctl.harness.workloads import WORKLOADS, ClientSession, Workload, WorkloadStep
 from kvctl.stores.base import Store
-from kvctl.stores.fault_schedule import draw_schedule
+from kvctl.stores.fault_schedule import generate_schedule
 from kvctl.stores.target import Target
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
-LOOK_EVERY_S = 0.25
+POLL_INTERVAL_S = 0.25
 OPERATIONS_PER_KEY = 200
 """The operations per key before clients move to new keys, which keeps lists and searches short."""
-REST_S = 0.05
+BACKOFF_S = 0.05
 """The pause after a failed operation, so that fast rejections do not flood the history."""
 DELETE_ATTEMPTS = 3
 
 
-class Moment(NamedTuple):
+class TrialProgress(NamedTuple):
     """A snapshot of a run's progress."""
 
     phase: str
-    left_s: float
+    remaining_s: float
     operations: int
     faults: Sequence[str]
     """A description of each active fault."""
@@ -58,20 +58,22 @@ class Moment(NamedTuple):
 class Trial:
     """One execution of a plan against a target, recorded as a history."""
 
-    def __init__(self, plan: Plan, target: Target, recorder: Recorder) -> None:
+    def __init__(self, plan: Plan, target: Target, recorder: HistoryRecorder) -> None:
         """Raise `InvalidRequestError` if the target does not support the workload or a fault."""
-        self._workload = _workload_for(plan, target)
+        self._workload = _select_workload(plan, target)
         self._plan = plan
         self._target = target
         self._recorder = recorder
         self._stop = threading.Event()
         # Use fresh keys, because the same plan may run twice on one cluster.
         self._prefix = f"check-{secrets.token_hex(3)}-"
-        schedule = draw_schedule(plan.seed, plan.faults, target.nodes, plan.seconds)
+        schedule = generate_schedule(plan.seed, plan.faults, target.nodes, plan.seconds)
         self._nemesis = Nemesis(target, schedule, recorder, self._stop)
 
     def run(
-        self, on_look: Callable[[Moment], None], is_load_over: Callable[[], bool] = lambda: False
+        self,
+        on_progress: Callable[[TrialProgress], None],
+        should_stop_load: Callable[[], bool] = lambda: False,
     ) -> None:
         """Run all phases, calling `on_progress` a few times per second.
 
@@ -80,21 +82,21 @@ class Trial:
         """
         with ThreadPoolExecutor(self._plan.clients + 1) as threads:
             try:
-                futures = [threads.submit(self._nemesis.work)]
+                futures = [threads.submit(self._nemesis.run)]
                 futures += [
-                    threads.submit(self._work, number) for number in range(self._plan.clients)
+                    threads.submit(self._run_client, number) for number in range(self._plan.clients)
                 ]
                 for future in futures:
                     future.add_done_callback(self._stop_after_failure)
-                self._wait(on_look, is_load_over, futures[0])
+                self._wait_for_workload(on_progress, should_stop_load, futures[0])
             finally:
                 self._stop.set()
         for future in futures:
             future.result()  # Propagate a thread's exception.
-        on_look(self._moment("converging", self._plan.settle_s))
-        if self._settle():
-            on_look(self._moment("final reads", 0.0))
-            self._read_all()
+        on_progress(self._progress("converging", self._plan.settle_s))
+        if self._wait_for_convergence():
+            on_progress(self._progress("final reads", 0.0))
+            self._run_final_reads()
 
     def delete_keys(self, on_warning: Callable[[str], None]) -> None:
         """Delete the keys of this run from the target, and warn if any remain."""
@@ -110,7 +112,7 @@ class Trial:
                 failures += 1
                 if failures == DELETE_ATTEMPTS:
                     on_warning(
-                        f"could not delete {counted(len(remaining), 'test key')} with the prefix "
+                        f"could not delete {pluralize(len(remaining), 'test key')} with the prefix "
                         f"{self._prefix!r}: {error.message}"
                     )
                     return
@@ -121,11 +123,11 @@ class Trial:
             dict.fromkeys(line.key for line in self._recorder.lines if line.key is not None)
         )
 
-    def _work(self, place: int) -> None:
+    def _run_client(self, client_id: int) -> None:
         """Run one client, numbered from 0, until the stop event is set."""
         plan = self._plan
-        rng = random.Random(f"client {place} {plan.seed}")
-        session = Session(place)
+        rng = random.Random(f"client {client_id} {plan.seed}")
+        session = ClientSession(client_id)
         keys = plan.clients if plan.own_keys else plan.keys
         interval_s = plan.clients / plan.rate_hz if plan.rate_hz else 0.0
         due_s = time.monotonic() + interval_s * rng.random()
@@ -136,36 +138,38 @@ class Trial:
                     due_s = max(due_s + interval_s, time.monotonic() - interval_s)
                 if self._stop.is_set():
                     return
-                number = place if plan.own_keys else rng.randrange(keys)
+                number = client_id if plan.own_keys else rng.randrange(keys)
                 rotation = iteration * plan.clients // (keys * OPERATIONS_PER_KEY)
                 key = f"{self._prefix}{number}.{rotation}"
-                outcome = self._do(store, session, key, self._workload.choose(rng, session, key))
+                outcome = self._execute(
+                    store, session, key, self._workload.choose(rng, session, key)
+                )
                 if outcome is LineType.INFO:
                     # An indeterminate operation may still take effect, so the client continues as a
                     # new process. A process number modulo `clients + 1` identifies its client, and
                     # the highest remainder is reserved for the final reads.
-                    session = Session(session.process + plan.clients + 1)
+                    session = ClientSession(session.process + plan.clients + 1)
                 if outcome is not LineType.OK:
-                    self._stop.wait(REST_S)
+                    self._stop.wait(BACKOFF_S)
 
-    def _do(
+    def _execute(
         self,
         store: Store,
-        session: Session,
+        session: ClientSession,
         key: str,
-        step: Step,
+        step: WorkloadStep,
         *,
         node: str | None = None,
         final: bool = False,
     ) -> LineType:
         """Execute one operation, record its invocation and completion, and return the outcome."""
-        record, value = partial(self._recorder.note, session.process), step.value
+        record, value = partial(self._recorder.record, session.process), step.value
         fields: dict[str, Any] = {"saw": step.saw, "node": node}
         record(LineType.INVOKE, step.f, key, value, final=final, **fields)
         outcome = LineType.OK
         try:
-            fields |= self._workload.carry_out(store, session, key, step, node=node)
-            fields |= {"node": node or store.asked, "replicas": store.answered}
+            fields |= self._workload.execute(store, session, key, step, node=node)
+            fields |= {"node": node or store.coordinator, "replicas": store.responders}
         except StoreError as error:
             outcome = LineType.INFO if isinstance(error, IndeterminateError) else LineType.FAIL
             fields["error"] = error.message
@@ -176,32 +180,34 @@ class Trial:
         if done.exception() is not None:
             self._stop.set()
 
-    def _wait(
+    def _wait_for_workload(
         self,
-        on_look: Callable[[Moment], None],
-        is_load_over: Callable[[], bool],
+        on_progress: Callable[[TrialProgress], None],
+        should_stop_load: Callable[[], bool],
         nemesis: Future[None],
     ) -> None:
         """Wait until the time is up and the nemesis has finished, which is later on a busy host."""
         deadline_s = time.monotonic() + self._plan.seconds
-        while not is_load_over():
+        while not should_stop_load():
             remaining_s = max(0.0, deadline_s - time.monotonic())
             if not remaining_s and nemesis.done():
                 return
-            on_look(self._moment("running", remaining_s))
-            if self._stop.wait(min(remaining_s or LOOK_EVERY_S, LOOK_EVERY_S)):
+            on_progress(self._progress("running", remaining_s))
+            if self._stop.wait(min(remaining_s or POLL_INTERVAL_S, POLL_INTERVAL_S)):
                 return
 
-    def _moment(self, phase: str, left_s: float) -> Moment:
+    def _progress(self, phase: str, remaining_s: float) -> TrialProgress:
         operations = len(self._recorder.lines) // 2
-        return Moment(phase, left_s, operations, self._nemesis.active, self._nemesis.hits)
+        return TrialProgress(
+            phase, remaining_s, operations, self._nemesis.active, self._nemesis.hits
+        )
 
-    def _settle(self) -> bool:
+    def _wait_for_convergence(self) -> bool:
         """Wait for convergence and record the outcome. Return whether final reads can follow."""
         began_s = time.monotonic()
         error, disturbed = None, False
         try:
-            self._target.settle(self._plan.settle_s)
+            self._target.wait_for_convergence(self._plan.settle_s)
         except (WaitTimeoutError, NodeStartError) as failure:
             error = failure.message
         except StoreError as failure:
@@ -216,7 +222,7 @@ class Trial:
         value = {"settled": error is None, "seconds": seconds}
         if disturbed:
             value["disturbed"] = True
-        self._recorder.note(NEMESIS, LineType.INFO, SETTLE, None, value, error=error)
+        self._recorder.record(NEMESIS, LineType.INFO, SETTLE, None, value, error=error)
         return is_readable
 
     def _divergence(self) -> str | None:
@@ -224,18 +230,18 @@ class Trial:
         keys = self._target.divergent_keys(self._keys())
         if not keys:
             return None
-        others = f" and {counted(len(keys) - 1, 'other key')}" if len(keys) > 1 else ""
+        others = f" and {pluralize(len(keys) - 1, 'other key')}" if len(keys) > 1 else ""
         return f"the replicas of {keys[0]}{others} differ"
 
-    def _read_all(self) -> None:
+    def _run_final_reads(self) -> None:
         """Read every used key from each of the target's `readers`."""
-        reader, read = Session(self._plan.clients), Step("read")
+        reader, read = ClientSession(self._plan.clients), WorkloadStep("read")
         with closing(self._target.open_store()) as store:
             for key, node in product(self._keys(), self._target.readers):
-                self._do(store, reader, key, read, node=node, final=True)
+                self._execute(store, reader, key, read, node=node, final=True)
 
 
-def _workload_for(plan: Plan, target: Target) -> Workload:
+def _select_workload(plan: Plan, target: Target) -> Workload:
     workload = WORKLOADS[plan.workload]
     if workload.needs_siblings and not target.keeps_siblings:
         raise InvalidRequestError(

@@ -9,30 +9,30 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
-from kvctl.check.analyze import check, guarantee_named
+from kvctl.check.analyze import check, parse_guarantee
 from kvctl.check.guarantees import Guarantee
 from kvctl.check.history.history import History
 from kvctl.check.history.operation import HistoryLine
-from kvctl.check.history.recorder import Recorder
+from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.check.verdict import Result, Verdict
 from kvctl.cluster.manager import ClusterManager
 from kvctl.errors import NodeStartError, OutputError, UndecidedError, WaitTimeoutError
 from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import Plan
-from kvctl.harness.phases import Moment, Trial
-from kvctl.harness.workloads import workload_named
+from kvctl.harness.phases import Trial, TrialProgress
+from kvctl.harness.workloads import get_workload
 from kvctl.paths import home_directory
-from kvctl.stores.native import KvctlCluster
-from kvctl.stores.registry import target_at
-from kvctl.stores.target import Asked, Target
+from kvctl.stores.native import KvctlTarget
+from kvctl.stores.registry import open_target
+from kvctl.stores.target import RequestOptions, Target
 
 log = logging.getLogger(__name__)
 
 REQUEST_TIMEOUT_S = 2.5
 """A timeout that gets past a paused server quickly but exceeds most servers' internal timeouts."""
-START_S = 120.0
+START_TIMEOUT_S = 120.0
 """The time limit for starting a cluster, generous because other tests may load the host."""
-OnMoment = Callable[[Moment, Callable[[], int]], None]
+OnProgress = Callable[[TrialProgress, Callable[[], int]], None]
 """A callback that receives a run's progress and a function that counts the violations so far."""
 
 
@@ -47,12 +47,12 @@ class CheckedRun(NamedTuple):
     is_recorded: bool
     """Whether the directory already contains the complete history."""
 
-    def keep_history(self) -> None:
+    def write_history(self) -> None:
         """Write the history unless the recorder already has. Raise `OutputError` on failure."""
         if self.directory is not None and not self.is_recorded:
             if not self.directory.path.exists():
-                self.directory.make(self.plan)
-            self.directory.keep_history(self.history)
+                self.directory.create(self.plan)
+            self.directory.write_history(self.history)
 
 
 def run_check(
@@ -61,8 +61,8 @@ def run_check(
     cluster: str | None = None,
     home: Path | None = None,
     out: Path | None = None,
-    on_moment: OnMoment = lambda progress, violations: None,
-    is_load_over: Callable[[], bool] = lambda: False,
+    on_progress: OnProgress = lambda progress, violations: None,
+    should_stop_load: Callable[[], bool] = lambda: False,
     on_warning: Callable[[str], None] = log.warning,
 ) -> CheckedRun:
     """Run `plan` against the named cluster, the plan's target URL, or a temporary cluster.
@@ -78,21 +78,21 @@ def run_check(
     Raise `UndecidedError` if the temporary cluster fails to start, `InvalidRequestError` if the
     plan is invalid, and `OutputError` if `out` is not writable. Errors from the target propagate.
     """
-    model = workload_named(plan.workload).model
-    required = frozenset(guarantee_named(name) for name in plan.demand)
+    model = get_workload(plan.workload).model
+    required = frozenset(parse_guarantee(name) for name in plan.demand)
     directory = None if out is None else RunDirectory(out)
     if directory is not None:
-        directory.make(plan)
-    with _opened(plan, cluster, home) as target:
-        with closing(_recorder(directory)) as recorder:
-            monitor = Watch(recorder, model, required or target.promised)
+        directory.create(plan)
+    with _open_target(plan, cluster, home) as target:
+        with closing(_open_recorder(directory)) as recorder:
+            monitor = ViolationMonitor(recorder, model, required or target.guarantees)
             trial = Trial(plan, target, recorder)
             try:
-                trial.run(lambda progress: on_moment(progress, monitor.look), is_load_over)
+                trial.run(lambda progress: on_progress(progress, monitor.poll), should_stop_load)
             finally:
                 if cluster is not None or plan.target:
                     trial.delete_keys(on_warning)
-        promised = required or target.promised  # The run may have found a guarantee untestable.
+        promised = required or target.guarantees  # The run may have found a guarantee untestable.
     history = History(recorder.lines)
     verdict = check(history, model, promised=promised)
     is_recorded = directory is not None and recorder.failure is None
@@ -102,20 +102,20 @@ def run_check(
 
 
 @contextmanager
-def _opened(plan: Plan, cluster: str | None, home: Path | None) -> Iterator[Target]:
+def _open_target(plan: Plan, cluster: str | None, home: Path | None) -> Iterator[Target]:
     if cluster is not None:
-        running = KvctlCluster(ClusterManager(name=cluster, home=home))
-        running.check_answers()
+        running = KvctlTarget(ClusterManager(name=cluster, home=home))
+        running.check_health()
         yield running
         return
     if plan.target:
-        options = Asked(plan.r, plan.w, plan.level, timeout_s=REQUEST_TIMEOUT_S)
-        with closing(target_at(plan.target, options)) as target:
-            target.define()
+        options = RequestOptions(plan.r, plan.w, plan.level, timeout_s=REQUEST_TIMEOUT_S)
+        with closing(open_target(plan.target, options)) as target:
+            target.create_schema()
             yield target
         return
     temporary = ClusterManager(
-        nodes=plan.nodes, r=plan.r, w=plan.w, mode=plan.mode, timeout_s=START_S
+        nodes=plan.nodes, r=plan.r, w=plan.w, mode=plan.mode, timeout_s=START_TIMEOUT_S
     )
     try:
         temporary.start_all()
@@ -124,16 +124,16 @@ def _opened(plan: Plan, cluster: str | None, home: Path | None) -> Iterator[Targ
             f"the cluster failed to start, so nothing was checked: {error.message}", hint=error.hint
         ) from error
     try:
-        yield KvctlCluster(temporary)
+        yield KvctlTarget(temporary)
     finally:
         temporary.remove()
 
 
-def _recorder(directory: RunDirectory | None) -> Recorder:
+def _open_recorder(directory: RunDirectory | None) -> HistoryRecorder:
     if directory is None:
-        return Recorder()
+        return HistoryRecorder()
     try:
-        return Recorder(directory.history_path)
+        return HistoryRecorder(directory.history_path)
     except OSError as error:
         raise OutputError(f"cannot write {directory.history_path}: {error.strerror}") from error
 
@@ -145,7 +145,7 @@ def _new_directory(plan: Plan) -> RunDirectory:
     return RunDirectory(next(checks / name for name in names if not (checks / name).exists()))
 
 
-AT_ANY_TIME = frozenset(
+LIVE_GUARANTEES = frozenset(
     {
         Guarantee.REFUSALS,
         Guarantee.RECENCY,
@@ -157,22 +157,24 @@ AT_ANY_TIME = frozenset(
 """The guarantees that can be checked mid-run, without final reads or a long search."""
 
 
-class Watch:
+class ViolationMonitor:
     """A running count of the violations of required guarantees.
 
     The monitor checks only `LIVE_GUARANTEES`, and only the keys used since the previous poll.
     Clients keep moving to new keys, so polling does not get slower during a run.
     """
 
-    def __init__(self, recorder: Recorder, model: str, promised: Collection[Guarantee]) -> None:
+    def __init__(
+        self, recorder: HistoryRecorder, model: str, promised: Collection[Guarantee]
+    ) -> None:
         self._recorder = recorder
         self._model = model
-        self._promised = AT_ANY_TIME.intersection(promised)
+        self._promised = LIVE_GUARANTEES.intersection(promised)
         self._seen = 0
         self._by_key: dict[str | None, list[HistoryLine]] = {}
         self._violations: dict[str | None, int] = {}
 
-    def look(self) -> int:
+    def poll(self) -> int:
         """Check the newly recorded lines, and return the number of violations so far."""
         new_lines = self._recorder.lines[self._seen :]
         self._seen += len(new_lines)

@@ -13,16 +13,16 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from kvctl.stores.base import UNSEEN, ChangedError, Reading, Store
+from kvctl.stores.base import BLIND, ChangedError, ReadResult, Store
 from kvctl_node.errors import InvalidRequestError
 
 
-class Step(NamedTuple):
+class WorkloadStep(NamedTuple):
     """The next operation of a client."""
 
     f: str
     value: Any = None
-    over: Reading | None = None
+    over: ReadResult | None = None
     """The earlier read whose result this write supersedes; see `kvctl.stores.base`."""
 
     @property
@@ -30,10 +30,10 @@ class Step(NamedTuple):
         """The values that this step supersedes, or None if it replaces the current value."""
         if self.over is None:
             return None
-        return () if self.over is UNSEEN else _texts(self.over) or (None,)
+        return () if self.over is BLIND else _decode_values(self.over) or (None,)
 
 
-class Session:
+class ClientSession:
     """The state of one client process, which ends at its first indeterminate operation."""
 
     def __init__(self, process: int) -> None:
@@ -56,19 +56,25 @@ class Workload(ABC):
     """The name of the model in `kvctl.check.models.MODELS` that checks the history."""
     needs_siblings = False
     """Whether the store must keep concurrent writes as siblings."""
-    about: str
+    description: str
     """A short description for help text."""
     mix: Mapping[str, float]
     """The relative frequency of each operation."""
 
-    def choose(self, rng: random.Random, session: Session, key: str) -> Step:
+    def choose(self, rng: random.Random, session: ClientSession, key: str) -> WorkloadStep:
         """Choose the next operation on a key."""
         [f] = rng.choices([*self.mix], [*self.mix.values()])
-        return Step(f, None if f in ("read", "delete") else session.new_value())
+        return WorkloadStep(f, None if f in ("read", "delete") else session.new_value())
 
     @abstractmethod
-    def carry_out(
-        self, store: Store, session: Session, key: str, step: Step, *, node: str | None = None
+    def execute(
+        self,
+        store: Store,
+        session: ClientSession,
+        key: str,
+        step: WorkloadStep,
+        *,
+        node: str | None = None,
     ) -> dict[str, Any]:
         """Execute `step`, and return the `HistoryLine` fields to add to its completion.
 
@@ -83,7 +89,7 @@ class Workload(ABC):
 # the second write, and the client retries.
 
 
-TRIES_MAX = 20
+ATTEMPTS_MAX = 20
 """The maximum number of attempts at a change that keeps losing races with other clients."""
 
 
@@ -92,17 +98,23 @@ class ListWorkload(Workload):
 
     name = "append"
     model = "append"
-    about = "append elements to lists"
+    description = "append elements to lists"
     mix: Mapping[str, float] = {"read": 0.5, "append": 0.5}
 
-    def carry_out(
-        self, store: Store, session: Session, key: str, step: Step, *, node: str | None = None
+    def execute(
+        self,
+        store: Store,
+        session: ClientSession,
+        key: str,
+        step: WorkloadStep,
+        *,
+        node: str | None = None,
     ) -> dict[str, Any]:
         if step.f == "read":
-            return {"value": self.shown(self._content(store.read(key, node=node)))}
-        for remaining in reversed(range(TRIES_MAX)):
+            return {"value": self.read_value(self._decode(store.read(key, node=node)))}
+        for remaining in reversed(range(ATTEMPTS_MAX)):
             reading = store.read(key)
-            updated = self.changed(self._content(reading), session, key, step)
+            updated = self.apply(self._decode(reading), session, key, step)
             try:
                 store.write(key, msgspec.json.encode(updated), over=reading)
                 break
@@ -111,7 +123,7 @@ class ListWorkload(Workload):
                     raise
         return {}
 
-    def _content(self, reading: Reading) -> Any:
+    def _decode(self, reading: ReadResult) -> Any:
         return self.merge(
             [msgspec.json.decode(value) for value in reading.values if value is not None]
         )
@@ -121,11 +133,11 @@ class ListWorkload(Workload):
         ordered = sorted(siblings, key=lambda sibling: (-len(sibling), sibling))
         return list(dict.fromkeys(element for sibling in ordered for element in sibling))
 
-    def changed(self, content: Any, session: Session, key: str, step: Step) -> Any:
+    def apply(self, content: Any, session: ClientSession, key: str, step: WorkloadStep) -> Any:
         """Return `content` with the change in `step` applied."""
         return [*content, step.value]
 
-    def shown(self, content: Any) -> Any:
+    def read_value(self, content: Any) -> Any:
         """Return the value that the history records for a read of `content`."""
         return content
 
@@ -135,7 +147,7 @@ class SetWorkload(ListWorkload):
 
     name = "set"
     model = "set"
-    about = "add elements to sets"
+    description = "add elements to sets"
     mix: Mapping[str, float] = {"read": 0.5, "add": 0.5}
 
 
@@ -144,23 +156,23 @@ class CartWorkload(SetWorkload):
 
     name = "cart"
     model = "cart"
-    about = "add items to shopping carts and remove them"
+    description = "add items to shopping carts and remove them"
     mix: Mapping[str, float] = {"read": 0.4, "add": 0.45, "remove": 0.15}
 
-    def choose(self, rng: random.Random, session: Session, key: str) -> Step:
+    def choose(self, rng: random.Random, session: ClientSession, key: str) -> WorkloadStep:
         step = super().choose(rng, session, key)
         own_items = session.memory.setdefault(key, [])
         if step.f == "remove":
             return (
-                Step("remove", own_items.pop(rng.randrange(len(own_items))))
+                WorkloadStep("remove", own_items.pop(rng.randrange(len(own_items))))
                 if own_items
-                else Step("read")
+                else WorkloadStep("read")
             )
         if step.f == "add":
             own_items.append(step.value)
         return step
 
-    def changed(self, content: Any, session: Session, key: str, step: Step) -> Any:
+    def apply(self, content: Any, session: ClientSession, key: str, step: WorkloadStep) -> Any:
         if step.f == "add":
             return [*content, step.value]
         return [element for element in content if element != step.value]
@@ -175,16 +187,22 @@ class CounterWorkload(SetWorkload):
 
     name = "counter"
     model = "counter"
-    about = "increment counters"
+    description = "increment counters"
 
-    def choose(self, rng: random.Random, session: Session, key: str) -> Step:
+    def choose(self, rng: random.Random, session: ClientSession, key: str) -> WorkloadStep:
         step = super().choose(rng, session, key)
         return step._replace(value=rng.randint(1, 5)) if step.f == "add" else step
 
-    def carry_out(
-        self, store: Store, session: Session, key: str, step: Step, *, node: str | None = None
+    def execute(
+        self,
+        store: Store,
+        session: ClientSession,
+        key: str,
+        step: WorkloadStep,
+        *,
+        node: str | None = None,
     ) -> dict[str, Any]:
-        fields = super().carry_out(store, session, key, step, node=node)
+        fields = super().execute(store, session, key, step, node=node)
         if step.f == "add":
             session.memory[key] = session.memory.get(key, 0) + step.value
         return fields
@@ -196,10 +214,10 @@ class CounterWorkload(SetWorkload):
                 merged[process] = max(total, merged.get(process, 0))
         return merged
 
-    def changed(self, content: Any, session: Session, key: str, step: Step) -> Any:
+    def apply(self, content: Any, session: ClientSession, key: str, step: WorkloadStep) -> Any:
         return {**content, str(session.process): session.memory.get(key, 0) + step.value}
 
-    def shown(self, content: Any) -> Any:
+    def read_value(self, content: Any) -> Any:
         return sum(content.values())
 
 
@@ -211,15 +229,21 @@ class RegisterWorkload(Workload):
 
     name = "register"
     model = "register"
-    about = "read and overwrite single values"
+    description = "read and overwrite single values"
     mix: Mapping[str, float] = {"read": 0.5, "write": 0.5}
 
-    def carry_out(
-        self, store: Store, session: Session, key: str, step: Step, *, node: str | None = None
+    def execute(
+        self,
+        store: Store,
+        session: ClientSession,
+        key: str,
+        step: WorkloadStep,
+        *,
+        node: str | None = None,
     ) -> dict[str, Any]:
         if step.f == "read":
             session.memory[key] = reading = store.read(key, node=node)
-            values = _texts(reading)
+            values = _decode_values(reading)
             if len(values) > 1:
                 return {"value": None, "siblings": values}
             return {"value": values[0] if values else None}
@@ -231,7 +255,7 @@ class RecreateWorkload(RegisterWorkload):
     """Repeated deletion and re-creation of keys, to detect deleted values that reappear."""
 
     name = "recreate"
-    about = "delete keys and re-create them"
+    description = "delete keys and re-create them"
     mix: Mapping[str, float] = {"read": 0.4, "write": 0.3, "delete": 0.3}
 
 
@@ -240,18 +264,20 @@ class SiblingsWorkload(RegisterWorkload):
 
     name = "siblings"
     needs_siblings = True
-    about = "write with the causal context of an earlier read, or blindly"
+    description = "write with the causal context of an earlier read, or blindly"
     mix: Mapping[str, float] = {"read": 0.5, "write": 0.45, "delete": 0.05}
 
-    def choose(self, rng: random.Random, session: Session, key: str) -> Step:
+    def choose(self, rng: random.Random, session: ClientSession, key: str) -> WorkloadStep:
         step = super().choose(rng, session, key)
         if step.f == "write" and rng.random() < 0.2:
-            return step._replace(over=UNSEEN)
+            return step._replace(over=BLIND)
         seen = session.memory.get(key)
-        return Step("read") if step.f == "read" or seen is None else step._replace(over=seen)
+        return (
+            WorkloadStep("read") if step.f == "read" or seen is None else step._replace(over=seen)
+        )
 
 
-def _texts(reading: Reading) -> tuple[str | None, ...]:
+def _decode_values(reading: ReadResult) -> tuple[str | None, ...]:
     return tuple(
         None if value is None else value.decode("utf-8", "replace") for value in reading.values
     )
@@ -271,7 +297,7 @@ WORKLOADS: dict[str, Workload] = {
 }
 
 
-def workload_named(name: str) -> Workload:
+def get_workload(name: str) -> Workload:
     """Return the workload called `name`. Raise `InvalidRequestError` if the name is unknown."""
     if name not in WORKLOADS:
         raise InvalidRequestError(

@@ -64,7 +64,7 @@ def topic_text(name: str) -> str:
     """Return a page as Markdown. Raise `InvalidRequestError` if there is no such page."""
     page = find_page(name)
     if page is None:
-        raise InvalidRequestError(f"unknown help topic {name!r}", hint=_suggestion(name))
+        raise InvalidRequestError(f"unknown help topic {name!r}", hint=_suggest_topic(name))
     return page_text(page)
 
 
@@ -100,7 +100,7 @@ def _normalize(term: str) -> str:
     return re.sub(r"[\W_]", "", term.lower()).removesuffix("s")
 
 
-def _suggestion(name: str) -> str:
+def _suggest_topic(name: str) -> str:
     """Suggest a similar page or term, or else the pages that mention `name` most often."""
     pages, lower = list(page_files()), name.lower()
     names = [*pages, *(term.name.lower() for term in glossary())]

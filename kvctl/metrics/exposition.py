@@ -41,9 +41,9 @@ class TextFormat(StrEnum):
 
 Labels = tuple[tuple[str, str], ...]
 """Label names and values, excluding the `cluster` label."""
-Figures = float | Mapping[Labels, float]
+MetricValues = float | Mapping[Labels, float]
 """A single value, or one value per label set."""
-Reader = Callable[[NodeSnapshot], Figures]
+Reader = Callable[[NodeSnapshot], MetricValues]
 
 
 class Metric(NamedTuple):
@@ -55,13 +55,13 @@ class Metric(NamedTuple):
     read: Reader
 
 
-def _traffic(field: str) -> Reader:
+def _traffic_reader(field: str) -> Reader:
     """Return a reader that reports a `TrafficSnapshot` field for each of the two sockets.
 
     A field that holds a dictionary also gets a `reason` label.
     """
 
-    def read(node: NodeSnapshot) -> Figures:
+    def read(node: NodeSnapshot) -> MetricValues:
         values: dict[Labels, float] = {}
         for socket in ("peers", "clients"):
             label = ("socket", socket)
@@ -75,11 +75,11 @@ def _traffic(field: str) -> Reader:
     return read
 
 
-def _peers(node: NodeSnapshot) -> Figures:
+def _peer_reachability(node: NodeSnapshot) -> MetricValues:
     return {(("peer", name),): peer.reachable for name, peer in sorted(node.peers.items())}
 
 
-def _sent_to_peers(node: NodeSnapshot) -> Figures:
+def _bytes_sent_by_peer(node: NodeSnapshot) -> MetricValues:
     links = node.transport.links
     return {(("peer", name),): link.sent_bytes for name, link in sorted(links.items())}
 
@@ -126,34 +126,36 @@ frames_malformed         counter Malformed frames discarded, by reason.
 handshakes_refused       counter Connections rejected for lack of an authorized key.
 """
 """The name (without the `kvctl_` prefix), type and help text of each node metric."""
-_READ_FROM: dict[str, str | Reader] = {
+_SOURCES: dict[str, str | Reader] = {
     "requests_in_flight": "in_flight",
-    "peer_reachable": _peers,
+    "peer_reachable": _peer_reachability,
     "commit_log_bytes": "storage.log_bytes",
     "uptime_seconds": "uptime_s",
     "cpu_seconds": "cpu_s",
     "resident_bytes": "rss_bytes",
-    "messages_received": _traffic("messages_in"),
-    "messages_sent": _traffic("messages_out"),
-    "frames_received": _traffic("frames_in"),
-    "frames_sent": _traffic("frames_out"),
-    "received_bytes": _traffic("bytes_in"),
-    "sent_bytes": _traffic("bytes_out"),
-    "link_sent_bytes": _sent_to_peers,
-    "messages_dropped": _traffic("dropped"),
-    "frames_malformed": _traffic("malformed"),
+    "messages_received": _traffic_reader("messages_in"),
+    "messages_sent": _traffic_reader("messages_out"),
+    "frames_received": _traffic_reader("frames_in"),
+    "frames_sent": _traffic_reader("frames_out"),
+    "received_bytes": _traffic_reader("bytes_in"),
+    "sent_bytes": _traffic_reader("bytes_out"),
+    "link_sent_bytes": _bytes_sent_by_peer,
+    "messages_dropped": _traffic_reader("dropped"),
+    "frames_malformed": _traffic_reader("malformed"),
     "handshakes_refused": "transport.handshakes_refused",
 }
 """The attribute path or reader for each metric that is not named after a snapshot field."""
 
 
-def _metric(name: str, kind: str, about: str) -> Metric:
+def _make_metric(name: str, kind: str, help_text: str) -> Metric:
     field = name if name in NodeSnapshot.__struct_fields__ else f"storage.{name}"
-    read = _READ_FROM.get(name, field)
-    return Metric(f"kvctl_{name}", kind, about, attrgetter(read) if isinstance(read, str) else read)
+    read = _SOURCES.get(name, field)
+    return Metric(
+        f"kvctl_{name}", kind, help_text, attrgetter(read) if isinstance(read, str) else read
+    )
 
 
-NODE_METRICS = tuple(_metric(*line.split(maxsplit=2)) for line in _TABLE.strip().splitlines())
+NODE_METRICS = tuple(_make_metric(*line.split(maxsplit=2)) for line in _TABLE.strip().splitlines())
 CLUSTER_METRICS = {
     "kvctl_node_state": (STATESET, "Current state of the node."),
     "kvctl_node_share_ratio": (GAUGE, "Fraction of all range replicas assigned to the node."),
@@ -162,11 +164,11 @@ CLUSTER_METRICS = {
 """The type and help text of each metric that does not come from a node snapshot."""
 
 
-def exposition(status: ClusterStatus, form: TextFormat = TextFormat.OPEN_METRICS) -> str:
+def format_metrics(status: ClusterStatus, text_format: TextFormat = TextFormat.OPEN_METRICS) -> str:
     """Return all metrics of a cluster as text, with the `# EOF` marker if the format needs it."""
-    is_open_metrics = form is TextFormat.OPEN_METRICS
+    is_open_metrics = text_format is TextFormat.OPEN_METRICS
     lines: list[str] = []
-    for name, kind, help_text, samples in _metrics(status):
+    for name, kind, help_text, samples in _metric_families(status):
         sample_name = f"{name}_total" if kind == COUNTER else name
         if is_open_metrics:
             unit = [f"# UNIT {name} ratio"] if name.endswith("_ratio") else []
@@ -177,11 +179,13 @@ def exposition(status: ClusterStatus, form: TextFormat = TextFormat.OPEN_METRICS
         for labels, value in samples:
             pairs = (("cluster", status.cluster), *labels)
             text = ",".join(f'{label}="{_escape(label_value)}"' for label, label_value in pairs)
-            lines.append(f"{sample_name}{{{text}}} {_number(value)}")
+            lines.append(f"{sample_name}{{{text}}} {_format_number(value)}")
     return "\n".join([*lines, *["# EOF"] * is_open_metrics]) + "\n"
 
 
-def _metrics(status: ClusterStatus) -> Iterator[tuple[str, str, str, list[tuple[Labels, float]]]]:
+def _metric_families(
+    status: ClusterStatus,
+) -> Iterator[tuple[str, str, str, list[tuple[Labels, float]]]]:
     """Yield the name, type, help text and samples of each metric that has samples."""
     quorum = status.quorum
     nodes: list[tuple[Labels, NodeStatus]] = [((("node", node.id),), node) for node in status.nodes]
@@ -213,5 +217,5 @@ def _escape(value: str) -> str:
     return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
 
 
-def _number(value: float) -> str:
+def _format_number(value: float) -> str:
     return str(int(value)) if value == int(value) else repr(value)

@@ -32,18 +32,18 @@ from kvctl_node.errors import InvalidRequestError, StoreError
 
 LOOPBACK: Final = "127.0.0.1"
 CONNECTIONS_MAX: Final = 4096
-SILENCE_S: Final = 150.0
+IDLE_TIMEOUT_S: Final = 150.0
 """Idle timeout of a connection. Prometheus reuses connections between scrapes, typically a minute
 apart, so this must be long enough not to race with the next scrape.
 """
-_PATIENCE: Final = 0.5
+_NODE_TIMEOUT_FRACTION: Final = 0.5
 """The fraction of the scrape timeout to spend waiting for nodes. The rest covers overhead."""
-_FOR_LOCALS: Final = (
+_FORBIDDEN_MESSAGE: Final = (
     "forbidden: cross-origin requests are not allowed, and the Host header must be localhost, a "
     "loopback address or a container host name such as host.docker.internal\n"
 )
 _PORT_DIGITS_MAX: Final = 5
-_HOST_OF_A_CONTAINER: Final = re.compile(r"host\.[a-z0-9-]+\.internal")
+_CONTAINER_HOST_NAME: Final = re.compile(r"host\.[a-z0-9-]+\.internal")
 
 
 Collect = Callable[[TextFormat, float], str]
@@ -64,7 +64,7 @@ def parse_address(text: str) -> tuple[str, int]:
     return host.strip("[]") or LOOPBACK, int(port)
 
 
-def format_for(accept: str) -> TextFormat:
+def negotiate_format(accept: str) -> TextFormat:
     """Choose the exposition format for an `Accept` header.
 
     Only clients that explicitly request OpenMetrics get it, as Prometheus does. Browsers, curl and
@@ -87,7 +87,7 @@ class ScrapeServer(ThreadingHTTPServer):
             self.address_family = socket.AF_INET6
         super().__init__((host, port), _Handler)
         self._collect = collect
-        self._one_at_a_time = Lock()
+        self._collect_lock = Lock()
         self.is_local = ip_address(str(self.server_address[0])).is_loopback
         """Whether the server is bound to a loopback address."""
 
@@ -100,16 +100,16 @@ class ScrapeServer(ThreadingHTTPServer):
         if not isinstance(sys.exception(), OSError):
             super().handle_error(request, client_address)  # type: ignore[arg-type]
 
-    def collect(self, form: TextFormat, patience_s: float) -> bytes:
+    def collect(self, text_format: TextFormat, timeout_s: float) -> bytes:
         """Return the current metrics, serializing concurrent scrapes. Raises `StoreError`."""
-        with self._one_at_a_time:
-            return self._collect(form, patience_s).encode()
+        with self._collect_lock:
+            return self._collect(text_format, timeout_s).encode()
 
 
 class _Handler(BaseHTTPRequestHandler):
     """The request handler for one scraper connection."""
 
-    timeout = SILENCE_S
+    timeout = IDLE_TIMEOUT_S
     protocol_version = "HTTP/1.1"
     server_version = "kvctl"
     sys_version = ""
@@ -117,18 +117,18 @@ class _Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         """Serve the metrics at `/metrics`, and a pointer to them at `/`."""
-        if self._is_foreign():
-            self._say(403, _FOR_LOCALS)
+        if self._is_cross_site():
+            self._send_text(403, _FORBIDDEN_MESSAGE)
         elif self.path == "/":
-            self._say(200, "metrics are served at /metrics\n")
+            self._send_text(200, "metrics are served at /metrics\n")
         elif self.path.partition("?")[0] != "/metrics":
-            self._say(404, "not found; metrics are served at /metrics\n")
+            self._send_text(404, "not found; metrics are served at /metrics\n")
         else:
-            text_format = format_for(",".join(self.headers.get_all("Accept", ())))
+            text_format = negotiate_format(",".join(self.headers.get_all("Accept", ())))
             try:
-                body = self.server.collect(text_format, self._patience_s())
+                body = self.server.collect(text_format, self._node_timeout_s())
             except StoreError as error:
-                self._say(503, f"{error.message}\n")
+                self._send_text(503, f"{error.message}\n")
                 return
             self._send(200, body, text_format)
 
@@ -136,14 +136,17 @@ class _Handler(BaseHTTPRequestHandler):
         """Respond as for GET but without a body, which is useful for health checks."""
         self.do_GET()
 
-    def _patience_s(self) -> float:
+    def _node_timeout_s(self) -> float:
         """Return how long to wait for nodes, based on Prometheus's scrape timeout header."""
         try:
-            return float(self.headers.get("X-Prometheus-Scrape-Timeout-Seconds", "inf")) * _PATIENCE
+            return (
+                float(self.headers.get("X-Prometheus-Scrape-Timeout-Seconds", "inf"))
+                * _NODE_TIMEOUT_FRACTION
+            )
         except ValueError:
             return inf
 
-    def _is_foreign(self) -> bool:
+    def _is_cross_site(self) -> bool:
         """Return True if the request may have come from a web page on another site."""
         if "Origin" in self.headers:
             return True
@@ -151,18 +154,18 @@ class _Handler(BaseHTTPRequestHandler):
             return False
         try:
             name = urlsplit(f"//{self.headers.get('Host', '')}").hostname or ""
-            if name == "localhost" or _HOST_OF_A_CONTAINER.fullmatch(name):
+            if name == "localhost" or _CONTAINER_HOST_NAME.fullmatch(name):
                 return False
             return not ip_address(name).is_loopback
         except ValueError:
             return True
 
-    def _say(self, status: int, text: str) -> None:
+    def _send_text(self, status: int, text: str) -> None:
         self._send(status, text.encode(), "text/plain; charset=utf-8")
 
-    def _send(self, status: int, body: bytes, kind: str) -> None:
+    def _send(self, status: int, body: bytes, content_type: str) -> None:
         self.send_response(status)
-        self.send_header("Content-Type", kind)
+        self.send_header("Content-Type", content_type)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         if self.command != "HEAD":

@@ -205,6 +205,6 @@ def kvctl_check(tmp_path: Path, request: pytest.FixtureRequest) -> Callable[...,
         `InvalidRequestError`: An argument is invalid.
         `KvctlError`: A node of `cluster` is stopped, or the files cannot be written.
     """
-    from kvctl.pytest_plugin.checks import checking  # noqa: PLC0415 - loads all of `kvctl check`
+    from kvctl.pytest_plugin.checks import make_check_function  # noqa: PLC0415 - loads all of `kvctl check`
 
-    return checking(tmp_path, request.node.user_properties)
+    return make_check_function(tmp_path, request.node.user_properties)

@@ -10,13 +10,15 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from kvctl.check.verdict import Result, Verdict, summary_lines
-from kvctl.harness.api import verdict_on
+from kvctl.harness.api import check_cluster
 
 if TYPE_CHECKING:
     from kvctl.api import Cluster
 
 
-def checking(folder: Path, properties: list[tuple[str, object]]) -> Callable[..., Verdict]:
+def make_check_function(
+    directory: Path, properties: list[tuple[str, object]]
+) -> Callable[..., Verdict]:
     """Return the fixture's function, which saves each run and adds its path to `properties`."""
 
     def check(
@@ -30,9 +32,11 @@ def checking(folder: Path, properties: list[tuple[str, object]]) -> Callable[...
         **options: Any,
     ) -> Verdict:
         name = f"check-{workload}-{seed}"
-        candidates = (folder / (f"{name}-{number}" if number > 1 else name) for number in count(1))
+        candidates = (
+            directory / (f"{name}-{number}" if number > 1 else name) for number in count(1)
+        )
         out = next(path for path in candidates if not path.exists())
-        verdict = verdict_on(
+        verdict = check_cluster(
             cluster,
             workload,
             faults=faults,

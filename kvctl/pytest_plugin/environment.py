@@ -14,7 +14,7 @@ from functools import partial
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.cluster.environment import environment_of
+from kvctl.cluster.environment import cluster_environment
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.settings import HOST, GatewaySettings, read_settings
 
@@ -30,7 +30,7 @@ def export(cluster: Cluster, session: pytest.Session) -> Iterator[dict[str, str]
         settings = GatewaySettings(port=_unused_port())
         session.addfinalizer(partial(_disable_gateway, cluster))
     cluster.set_gateway(settings)  # also restarts a gateway that an earlier test killed
-    variables = environment_of(cluster.directory)
+    variables = cluster_environment(cluster.directory)
     # Use a separate instance, so that a test's `monkeypatch.undo()` does not revert the variables.
     with pytest.MonkeyPatch.context() as patch:
         for name, value in variables.items():

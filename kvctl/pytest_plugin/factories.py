@@ -51,40 +51,42 @@ class SharedClusters:
     def __init__(self, running: dict[str, list[Cluster]]) -> None:
         """Track the clusters in `running`, the mapping that is stashed under `RUNNING`."""
         self._running = running
-        self._new: list[Cluster] = []
+        self._fresh: list[Cluster] = []
         """Clusters that were reset for this test and have not been passed to a fixture since."""
-        self._kept: list[Cluster] = []
+        self._pinned: list[Cluster] = []
         """Clusters that must not be reset, listed once per wider-scoped fixture that uses them."""
 
     def begin_test(self, fixtures: Sequence[str]) -> None:
         """Reset the unpinned clusters of a test's fixtures. Raises as `Cluster.reset` does."""
-        self._new = [candidate for candidate in self._of(fixtures) if candidate not in self._kept]
-        for cluster in self._new:
+        self._fresh = [
+            candidate for candidate in self._clusters_for(fixtures) if candidate not in self._pinned
+        ]
+        for cluster in self._fresh:
             cluster.reset()
 
     def prepare(self, cluster: Cluster) -> None:
         """Reset a cluster that the test uses indirectly, as `begin_test` would have."""
-        if cluster not in self._new and cluster not in self._kept:
+        if cluster not in self._fresh and cluster not in self._pinned:
             cluster.reset()
-            self._new.append(cluster)
+            self._fresh.append(cluster)
 
     def renew(self, cluster: Cluster) -> None:
         """Reset the cluster for a new user, unless it is fresh. Raises as `Cluster.reset` does."""
-        if cluster in self._new:
-            self._new.remove(cluster)
+        if cluster in self._fresh:
+            self._fresh.remove(cluster)
         else:
             cluster.reset()
 
     def begin_fixture(self, request: pytest.FixtureRequest, fixtures: Sequence[str]) -> None:
         """Record that a fixture is being set up and may modify the clusters of `fixtures`."""
-        clusters = self._of(fixtures)
-        self._new = [fresh for fresh in self._new if fresh not in clusters]
+        clusters = self._clusters_for(fixtures)
+        self._fresh = [fresh for fresh in self._fresh if fresh not in clusters]
         if request.scope != "function":
             for cluster in clusters:
-                self._kept.append(cluster)
-                request.addfinalizer(partial(self._kept.remove, cluster))
+                self._pinned.append(cluster)
+                request.addfinalizer(partial(self._pinned.remove, cluster))
 
-    def _of(self, fixtures: Sequence[str]) -> list[Cluster]:
+    def _clusters_for(self, fixtures: Sequence[str]) -> list[Cluster]:
         return [cluster for name in fixtures for cluster in self._running.get(name, ())]
 
 
@@ -114,7 +116,7 @@ def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Clu
         keys. It is skipped while a wider-scoped fixture uses the cluster. Configure the cluster
         with the `--kvctl-*` options or the `kvctl_*` ini settings.
         """
-        with kvctl.Cluster(**{**_configured(request.config), **options}) as cluster:
+        with kvctl.Cluster(**{**_configured_options(request.config), **options}) as cluster:
             name = request.fixturename
             assert name is not None
             # Several modules may define a fixture with this name, each with its own cluster.
@@ -158,7 +160,7 @@ def kvctl_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[Client
     return pytest.fixture(fresh_client)
 
 
-def _configured(config: pytest.Config) -> dict[str, int | str]:
+def _configured_options(config: pytest.Config) -> dict[str, int | str]:
     """Return the options set on the command line or in the ini file.
 
     Raises `pytest.UsageError` if a value has the wrong type.

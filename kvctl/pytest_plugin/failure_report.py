@@ -10,14 +10,14 @@ from collections import deque
 from collections.abc import Iterator
 
 from kvctl.api import Cluster
-from kvctl.cli.commands.faults import COLUMNS
+from kvctl.cli.commands.faults import FAULT_COLUMNS
 from kvctl.cli.commands.logs import format_event
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult
-from kvctl.cluster.monitoring.logs import events_told
+from kvctl.cluster.monitoring.logs import read_events
 from kvctl.cluster.monitoring.models import UP
-from kvctl.terminal.output import cells_of
-from kvctl.text.escaping import printable
+from kvctl.terminal.output import format_row
+from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut
 
@@ -32,15 +32,15 @@ def report_sections(name: str, cluster: Cluster, *, since_ms: int) -> list[tuple
     """
     sections = {
         "last requests": (
-            told_request(pending) for client in cluster.clients for pending in client.remembered
+            format_request(pending) for client in cluster.clients for pending in client.remembered
         ),
         "faults": _faults(cluster),
         "events": _events(cluster, since_ms),
     }
-    return [(f"{name}: {title}", _text(lines)) for title, lines in sections.items()]
+    return [(f"{name}: {title}", _section_text(lines)) for title, lines in sections.items()]
 
 
-def _text(lines: Iterator[str]) -> str:
+def _section_text(lines: Iterator[str]) -> str:
     """Join the lines, or describe the error that producing them raised.
 
     The test may have removed its cluster, and an exception here would abort the pytest session.
@@ -52,32 +52,34 @@ def _text(lines: Iterator[str]) -> str:
 
 
 def _events(cluster: Cluster, since_ms: int) -> Iterator[str]:
-    events = events_told(cluster.directory, cluster.nodes)
+    events = read_events(cluster.directory, cluster.nodes)
     recent = (event for event in events if event.at_ms >= since_ms)
     yield from map(format_event, deque(recent, maxlen=EVENTS_MAX))
 
 
 def _faults(cluster: Cluster) -> Iterator[str]:
     yield from (f"{node.id} is {node.state}" for node in cluster.status().nodes if node.state != UP)
-    yield from ("  ".join(cells_of(fault, COLUMNS)) for fault in cluster.faults())
+    yield from ("  ".join(format_row(fault, FAULT_COLUMNS)) for fault in cluster.faults())
 
 
-def told_request(pending: Pending) -> str:
+def format_request(pending: Pending) -> str:
     """Format a request and its outcome: `put user:1 'alice': acknowledged by n1, n2 (3 ms)`."""
     request = pending.request
-    key = printable(pending.key.decode())
+    key = escape_unprintable(pending.key.decode())
     summary = type(request).__name__.removeprefix("Client").lower()
     if isinstance(request, ClientGet):
         summary = f"get {key}"
     elif isinstance(request, ClientPut):
-        summary = f"del {key}" if request.value is None else f"put {key} {_brief(request.value)}"
+        summary = (
+            f"del {key}" if request.value is None else f"put {key} {_abbreviate(request.value)}"
+        )
     if not pending.done:
         return f"{summary}: no response yet"
     took_ms = (pending.finished_at - pending.started_at) * 1000
-    return f"{summary}: {_answer(pending)} ({took_ms:.0f} ms)"
+    return f"{summary}: {_format_response(pending)} ({took_ms:.0f} ms)"
 
 
-def _answer(pending: Pending) -> str:
+def _format_response(pending: Pending) -> str:
     if pending.error is not None:
         return f"{type(pending.error).__name__}: {pending.error.message}"
     result = pending.result()
@@ -85,12 +87,12 @@ def _answer(pending: Pending) -> str:
         return f"acknowledged by {', '.join(result.acked)}"
     if isinstance(result, GetResult):
         values = " and ".join(
-            "deleted" if value is None else _brief(value) for value in result.values
+            "deleted" if value is None else _abbreviate(value) for value in result.values
         )
         return f"{values or 'not found'}, from {', '.join(result.replied)}"
     return "done"
 
 
-def _brief(value: bytes) -> str:
+def _abbreviate(value: bytes) -> str:
     text = repr(value)[1:]
     return text if len(text) <= VALUE_CHARS_MAX else f"{text[:VALUE_CHARS_MAX]}..."

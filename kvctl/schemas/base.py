@@ -26,37 +26,37 @@ class Document(msgspec.Struct, forbid_unknown_fields=True):
         return msgspec.convert(report, cls, from_attributes=True)
 
 
-def class_definition(one: type) -> ast.ClassDef:
+def class_definition(cls: type) -> ast.ClassDef:
     """Return the AST node that defines a module-level class."""
-    return _classes_of(one.__module__)[one.__name__]
+    return _module_classes(cls.__module__)[cls.__name__]
 
 
 @functools.cache
-def _classes_of(module: str) -> dict[str, ast.ClassDef]:
+def _module_classes(module: str) -> dict[str, ast.ClassDef]:
     tree = ast.parse(inspect.getsource(sys.modules[module]))
     return {node.name: node for node in tree.body if isinstance(node, ast.ClassDef)}
 
 
-class Field(NamedTuple):
+class FieldInfo(NamedTuple):
     """A Struct field as declared in the source code."""
 
     name: str
     """The serialized name, as it appears in a document or file."""
-    kind: str
+    annotation: str
     default: str
-    about: str
+    description: str
 
 
-def fields_of(struct: type) -> list[Field]:
+def documented_fields(struct: type) -> list[FieldInfo]:
     """Return the fields of a Struct with their docstrings, starting with inherited fields."""
-    fields: dict[str, Field] = {}
+    fields: dict[str, FieldInfo] = {}
     for base in reversed(struct.__mro__):
         if hasattr(base, "__struct_fields__") and base.__module__.startswith("kvctl"):
             fields.update((field.name, field) for field in _own_fields(base))
     return list(fields.values())
 
 
-def _own_fields(struct: type) -> list[Field]:
+def _own_fields(struct: type) -> list[FieldInfo]:
     body = class_definition(struct).body
     encoded_names = {field.name: field.encode_name for field in msgspec.structs.fields(struct)}
     fields = []
@@ -68,17 +68,17 @@ def _own_fields(struct: type) -> list[Field]:
         following = body[index + 1 : index + 2]
         default = "" if node.value is None else ast.unparse(node.value)
         fields.append(
-            Field(
+            FieldInfo(
                 encoded_names[node.target.id],
                 ast.unparse(node.annotation),
                 "" if default == "UNSET" else default,
-                _text_of(following),
+                _docstring_text(following),
             )
         )
     return fields
 
 
-def _text_of(nodes: list[ast.stmt]) -> str:
+def _docstring_text(nodes: list[ast.stmt]) -> str:
     """Return the docstring among `nodes` as a single line, or "" if there is none."""
     for node in nodes:
         if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):

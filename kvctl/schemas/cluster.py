@@ -13,7 +13,7 @@ from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
 from kvctl_node.protocol.status import MemberBelief
 
 NodeState = Annotated[str, Meta(pattern="^(up|unresponsive|paused|stopped|dead|joining|leaving)$")]
-Belief = Annotated[str, Meta(pattern="^(up|suspect|down|left)$")]
+LivenessState = Annotated[str, Meta(pattern="^(up|suspect|down|left)$")]
 
 
 class Placement(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,7 +71,7 @@ class StatusDocument(Document, kw_only=True):
 class BeliefDocument(Document, kw_only=True):
     """One node's view of a member. A member that has left has only `state` and `generation`."""
 
-    state: Belief
+    state: LivenessState
     """Failure detector state: `up`, `suspect`, `down` or `left`."""
     generation: int
     """The member's latest known generation, which increases each time it starts."""
@@ -87,7 +87,7 @@ class BeliefDocument(Document, kw_only=True):
     """Nodes that report the member as unresponsive."""
 
     @classmethod
-    def of(cls, belief: MemberBelief) -> BeliefDocument:
+    def from_liveness(cls, belief: MemberBelief) -> BeliefDocument:
         if belief.state == "left":
             return cls(state="left", generation=belief.generation)
         return convert(belief, cls, from_attributes=True)
@@ -223,7 +223,7 @@ class PlanDocument(Document, kw_only=True):
     """Estimated number of keys in the lost token ranges, or null if there is no estimate."""
 
     @classmethod
-    def of(
+    def from_plan(
         cls, plan: PlanAnswer, before: QuorumConfig, lost: int, keys_lost: int | None
     ) -> PlanDocument:
         """Build the document for a plan. `before` is the quorum configuration before the change."""

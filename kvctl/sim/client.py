@@ -12,50 +12,52 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from kvctl.client.request import Pending, PendingGet, PendingPut, error_of_refusal
+from kvctl.client.request import Pending, PendingGet, PendingPut, rejection_error
 from kvctl.client.topology import ClusterMap
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import IndeterminateError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, Failed, PutKind
 
 PACE_S = 0.01
 """The simulated interval between sends."""
 TIMEOUT_S = 5.0
-SENT_TOGETHER = 256
+BULK_FRAME_REQUESTS = 256
 OnDone = Callable[[Any], None]
 
 
-class VirtualClient:
+class SimulatedClient:
     """A client that distributes requests round-robin over a simulated cluster's members."""
 
-    def __init__(self, cluster: VirtualCluster) -> None:
+    def __init__(self, cluster: SimulatedCluster) -> None:
         self.cluster = cluster
         self.cluster_id = cluster.config.cluster_id
-        self._asked = 0
+        self._request_count = 0
 
-    def door(self) -> str:
+    def next_coordinator(self) -> str:
         """Return the next running member in round-robin order."""
         running = self.cluster.running()
         members = [name for name in self.cluster.ring.members if name in running]
-        self._asked += 1
-        return members[self._asked % len(members)]
+        self._request_count += 1
+        return members[self._request_count % len(members)]
 
     def describe(self) -> ClusterMap:
         """Return the cluster's topology and quorum settings."""
-        return self.cluster.describe(self.door())
+        return self.cluster.describe(self.next_coordinator())
 
-    def batch(self, in_flight: int | None = None, *, on_done: OnDone | None = None) -> VirtualBatch:
+    def batch(
+        self, in_flight: int | None = None, *, on_done: OnDone | None = None
+    ) -> SimulatedBatch:
         """Return a batch that keeps at most `in_flight` requests outstanding.
 
         If `in_flight` is None, the batch sends requests in bulk instead of one at a time.
         """
-        return VirtualBatch(self, in_flight, on_done)
+        return SimulatedBatch(self, in_flight, on_done)
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         """Yield every key with the given prefix. Raise `StoreError` if a node rejects the scan."""
         cursor = (0, b"")
         while cursor[0] >= 0:
-            page = self.cluster.page(self.door(), cursor, prefix=prefix)
+            page = self.cluster.scan_keys(self.next_coordinator(), cursor, prefix=prefix)
             yield from (key for key, _ in page.entries)
             cursor = page.next_partition, page.next_key
 
@@ -64,27 +66,27 @@ class VirtualClient:
         raise AssertionError(f"request {pending.request.id} is still in flight")
 
 
-class VirtualBatch:
+class SimulatedBatch:
     """A batch of pipelined requests. Exiting the context waits for all of them to complete."""
 
     def __init__(
-        self, client: VirtualClient, in_flight: int | None, on_done: OnDone | None
+        self, client: SimulatedClient, in_flight: int | None, on_done: OnDone | None
     ) -> None:
         self._client, self._cluster = client, client.cluster
-        self._in_flight = in_flight or SENT_TOGETHER
-        self._together = 1 if in_flight else SENT_TOGETHER
+        self._in_flight = in_flight or BULK_FRAME_REQUESTS
+        self._requests_per_frame = 1 if in_flight else BULK_FRAME_REQUESTS
         self._on_done = on_done
         self._unsent: list[ClientPut | ClientGet] = []
         self._waiting: dict[int, Pending] = {}
 
-    def __enter__(self) -> VirtualBatch:
+    def __enter__(self) -> SimulatedBatch:
         return self
 
     def __exit__(self, kind: object, error: object, trace: object) -> None:
         if error is None:
             self._send()
             while self._waiting:
-                self._go_on()
+                self._advance()
 
     def put(
         self, key: bytes, value: bytes | None, *, blind: bool = False, on_done: OnDone | None = None
@@ -120,29 +122,29 @@ class VirtualBatch:
         pending.on_done = on_done or self._on_done
         self._waiting[request.id] = pending
         self._unsent.append(request)
-        if len(self._unsent) >= self._together:
+        if len(self._unsent) >= self._requests_per_frame:
             self._send()
         while len(self._waiting) >= self._in_flight:
-            self._go_on()
+            self._advance()
 
     def _send(self) -> None:
         if self._unsent:
-            self._cluster.send(self._client.door(), *self._unsent)
+            self._cluster.send(self._client.next_coordinator(), *self._unsent)
             self._unsent.clear()
-            self._go_on()
+            self._advance()
 
-    def _go_on(self) -> None:
+    def _advance(self) -> None:
         """Advance the clock by `PACE_S`, processing each reply at the instant it arrives."""
-        self._cluster.run_until(self._takes_in, PACE_S)
+        self._cluster.run_until(self._process_replies, PACE_S)
 
-    def _takes_in(self) -> bool:
+    def _process_replies(self) -> bool:
         """Complete the requests that have a reply or have timed out. Always return False."""
         now_s, replies = self._cluster.time_s, self._cluster.replies
         for request_id, pending in list(self._waiting.items()):
             if request_id in replies:
                 reply = replies[request_id]
                 if isinstance(reply, Failed):
-                    pending.error = error_of_refusal(pending, reply)
+                    pending.error = rejection_error(pending, reply)
                 else:
                     pending.reply = reply
             elif now_s >= pending.deadline:

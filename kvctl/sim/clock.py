@@ -11,7 +11,7 @@ from collections.abc import Callable
 from itertools import count
 
 
-class VirtualTime:
+class SimulatedClock:
     """A discrete-event scheduler. Times are in seconds since the start of the run."""
 
     def __init__(self) -> None:

@@ -18,9 +18,9 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from kvctl.client.request import Place
-from kvctl.client.topology import ClusterMap, map_from_description
-from kvctl.sim.hosts import VirtualHosts
+from kvctl.client.request import ScanCursor
+from kvctl.client.topology import ClusterMap, decode_topology
+from kvctl.sim.hosts import SimulatedHosts
 from kvctl_node.config import (
     ClusterConfig,
     LimitsConfig,
@@ -30,7 +30,7 @@ from kvctl_node.config import (
     TimingConfig,
     TracingConfig,
 )
-from kvctl_node.config.data_centers import majority, usual_replicas
+from kvctl_node.config.data_centers import default_dc_replicas, majority
 from kvctl_node.errors import ERROR_BY_FAILURE
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import CHANGE, AdminCommand, PlanAnswer
@@ -50,11 +50,11 @@ from kvctl_node.protocol.client_messages import (
 )
 from kvctl_node.protocol.peer_messages import PeerMessage
 
-Answer = TypeVar("Answer")
-Reply = TypeVar("Reply")
+ResponseT = TypeVar("ResponseT")
+ReplyT = TypeVar("ReplyT")
 
 
-def done(reply: ClientReply, kind: type[Reply]) -> Reply:
+def expect_reply(reply: ClientReply, kind: type[ReplyT]) -> ReplyT:
     """Return `reply` narrowed to `kind`, or raise the matching `StoreError` if it is a failure."""
     if isinstance(reply, Failed):
         raise ERROR_BY_FAILURE[reply.kind](reply.message, reply.hint)
@@ -62,7 +62,7 @@ def done(reply: ClientReply, kind: type[Reply]) -> Reply:
     return reply
 
 
-class VirtualCluster(VirtualHosts):
+class SimulatedCluster(SimulatedHosts):
     """A simulated cluster of nodes n1..nN. Times are in seconds since the start of the run."""
 
     def __init__(
@@ -90,7 +90,7 @@ class VirtualCluster(VirtualHosts):
         derived from `replicas`. `config` overrides every argument except `seed` and `latency_s`.
         """
         if dc:
-            replicas = replicas or usual_replicas(dc)
+            replicas = replicas or default_dc_replicas(dc)
             nodes, n = len(dc), sum(replicas.values())
             r = w = majority(n)
         config = config or ClusterConfig(
@@ -176,7 +176,7 @@ class VirtualCluster(VirtualHosts):
         super().on_reply(name, reply)
         self.replies[reply.id] = reply
 
-    def answer(self, request_id: int, seconds: float = 10.0) -> ClientReply:
+    def await_reply(self, request_id: int, seconds: float = 10.0) -> ClientReply:
         """Run the simulation until the reply to a request arrives, and return the reply."""
         assert self.run_until(lambda: request_id in self.replies, seconds), "no answer"
         return self.replies[request_id]
@@ -227,39 +227,47 @@ class VirtualCluster(VirtualHosts):
         """Send a put through node `via` and wait for the reply."""
         request = self.put_request(key, value, **options)  # type: ignore[arg-type]
         self.send(via, request)
-        return self.answer(request.id)
+        return self.await_reply(request.id)
 
     def get(self, via: str, key: str, **options: int) -> ClientReply:
         """Send a get through node `via` and wait for the reply."""
         request = self.get_request(key, **options)  # type: ignore[arg-type]
         self.send(via, request)
-        return self.answer(request.id)
+        return self.await_reply(request.id)
 
     def scan(
-        self, via: str, place: Place = (0, b""), *, limit: int = 64, prefix: str = "", **fields: int
+        self,
+        via: str,
+        cursor: ScanCursor = (0, b""),
+        *,
+        limit: int = 64,
+        prefix: str = "",
+        **fields: int,
     ) -> ClientReply:
         """Request one page of a scan, starting at `cursor`. `fields` are passed to `ClientScan`."""
         request_id = next(self._ids)
-        args = (request_id, *place, prefix.encode(), limit, self._deadline_ms())
+        args = (request_id, *cursor, prefix.encode(), limit, self._deadline_ms())
         self.send(via, ClientScan(*args, **fields))  # type: ignore[arg-type]
-        return self.answer(request_id)
+        return self.await_reply(request_id)
 
-    def page(self, via: str, place: Place, *, prefix: str = "") -> ScanDone:
+    def scan_keys(self, via: str, cursor: ScanCursor, *, prefix: str = "") -> ScanDone:
         """Return one page of keys, starting at `cursor`. Raise `StoreError` if the scan fails."""
-        return done(self.scan(via, place, prefix=prefix, keys_only=True), ScanDone)
+        return expect_reply(self.scan(via, cursor, prefix=prefix, keys_only=True), ScanDone)
 
     def describe(self, via: str) -> ClusterMap:
         """Return the topology as node `via` sees it."""
         request_id = next(self._ids)
         self.send(via, ClientDescribe(request_id))
-        return map_from_description(done(self.answer(request_id), Description))
+        return decode_topology(expect_reply(self.await_reply(request_id), Description))
 
-    def command(self, via: str, command: AdminCommand[Any, Answer], **arguments: object) -> Answer:
+    def command(
+        self, via: str, command: AdminCommand[Any, ResponseT], **arguments: object
+    ) -> ResponseT:
         """Run an admin command and return its response. Raise `StoreError` if it is rejected."""
         fields = msgspec.to_builtins(arguments, builtin_types=(bytes,))
         request_id = next(self._ids)
         self.send(via, ClientAdmin(request_id, command.name, fields))
-        return command.read_answer(done(self.answer(request_id), AdminDone).result)
+        return command.read_answer(expect_reply(self.await_reply(request_id), AdminDone).result)
 
     def change_members(self, via: str, **change: object) -> PlanAnswer:
         """Plan and start a membership change, as `kvctl node` does."""
@@ -271,7 +279,7 @@ class VirtualCluster(VirtualHosts):
         for name in self.running():
             self.send(name, ClientSetQuorum(next(self._ids), r, w, mode))
 
-    def copies(self, key: str) -> dict[str, bytes | None]:
+    def primary_records(self, key: str) -> dict[str, bytes | None]:
         """Return the encoded record for a key on each primary replica, whether running or not."""
         encoded = key.encode()
         partition = self.ring.partition_of(encoded)

@@ -16,9 +16,9 @@ from enum import Enum
 
 import msgspec
 
-from kvctl.sim.clock import VirtualTime
+from kvctl.sim.clock import SimulatedClock
 from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
-from kvctl.sim.network import VirtualNetwork
+from kvctl.sim.network import SimulatedNetwork
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.core.node import Node
 from kvctl_node.errors import StorageError
@@ -27,7 +27,7 @@ from kvctl_node.ports import Arrivals, Instant
 from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.admin_messages import NewMember
 from kvctl_node.protocol.client_messages import ClientReply, ClientRequest
-from kvctl_node.protocol.codec import decode_each_reply, encode_frame
+from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
 from kvctl_node.protocol.peer_frames import decode_requests
 from kvctl_node.protocol.peer_messages import PeerFrame
 from kvctl_node.ring.partition_map import PartitionMap
@@ -36,14 +36,14 @@ from kvctl_node.topology.initial import founding_uuid
 
 WALL_START_MS = 1_700_000_000_000
 CLIENT = b"client"
-LOOKS_EVERY = 16
+INVARIANT_CHECK_TURNS = 16
 """Turns between invariant checks.
 
 A check costs about half a turn, and a broken invariant stays broken, so sampling is enough.
 """
 
 
-class DeathStep(Enum):
+class CrashPoint(Enum):
     """The point at which a process crashes during its next turn that writes a record."""
 
     BEFORE_COMMIT = "before its commit"
@@ -69,14 +69,14 @@ class Host:
     turn_s: float = 0.0
     """The duration of a turn. Input that arrives during a turn waits for the next one."""
     busy_until_s: float = 0.0
-    wanted: bool = False
+    turn_pending: bool = False
     """True if input arrived or a timer expired while the host was busy."""
-    dies_at: DeathStep | None = None
+    crash_point: CrashPoint | None = None
     wall_ahead_ms: int = 0
     monotonic_ahead_s: float = 0.0
     turns: int = 0
     boots: int = 0
-    lives: int = 0
+    start_count: int = 0
     ended_s: float = 0.0
     """The time at which the host's last process exited."""
     known_generation: int = 0
@@ -84,11 +84,11 @@ class Host:
     known_actor_epoch: int = 0
     retired: bool = False
     """True if the node has left the cluster and must not be restarted."""
-    disk_is_copy: bool = False
+    disk_was_restored: bool = False
     """True if the disk was restored to an older state after the last start."""
 
 
-class VirtualHosts:
+class SimulatedHosts:
     """The hosts of a simulated cluster, and the scheduler for their nodes' turns."""
 
     checks_invariants = True
@@ -106,8 +106,8 @@ class VirtualHosts:
         self.rng = rng
         self.link_notice_s = link_notice_s
         """The delay before peers notice that a connection has opened or closed."""
-        self.time = VirtualTime()
-        self.network = VirtualNetwork(self.time, rng, self.arrive, latency_s=latency_s)
+        self.time = SimulatedClock()
+        self.network = SimulatedNetwork(self.time, rng, self.arrive, latency_s=latency_s)
         self.events: list[tuple[str, str, dict[str, object]]] = []
         self.hosts = {spec.name: Host(spec.name, MemoryStorageEngine()) for spec in config.nodes}
         self._wakeups: dict[str, float] = {}
@@ -124,7 +124,7 @@ class VirtualHosts:
     def on_new_host(self, host: Host) -> None:
         """Handle the addition of a host."""
 
-    def on_death(self, name: str, why: str) -> None:
+    def on_exit(self, name: str, reason: str) -> None:
         """Handle the exit of a node's process."""
 
     # ------------------------------------------------------------ clocks
@@ -134,7 +134,7 @@ class VirtualHosts:
         """The current wall-clock time, without skew."""
         return WALL_START_MS + int(self.time.time_s * 1000)
 
-    def now_of(self, host: Host) -> Instant:
+    def host_time(self, host: Host) -> Instant:
         """Return the current time on a host's clocks, including their skew."""
         return Instant(self.time.time_s + host.monotonic_ahead_s, self.wall_ms + host.wall_ahead_ms)
 
@@ -151,7 +151,7 @@ class VirtualHosts:
         """The active ring, as the first running node sees it."""
         return self.node(self.running()[0]).parts.ring.map
 
-    def reaches(self, name: str, peer: str) -> bool:
+    def can_reach(self, name: str, peer: str) -> bool:
         """Return True if node `name` considers `peer` reachable."""
         return self.node(name).parts.membership.liveness.can_reach(peer)
 
@@ -163,7 +163,7 @@ class VirtualHosts:
         """Start a node on its host's disk and connect it to every running node."""
         host = self.hosts[name]
         assert host.node is None and not host.retired, f"{name} is running, or gone"
-        host.lives += 1
+        host.start_count += 1
         identity = open_identity(
             host.storage,
             cluster_id=self.config.cluster_id,
@@ -175,22 +175,22 @@ class VirtualHosts:
             members_changed=self.config.members_changed,
             known_generation=host.known_generation,
             known_actor_epoch=host.known_actor_epoch,
-            disk_doubt=IS_COPY if host.disk_is_copy else "",
+            disk_doubt=IS_COPY if host.disk_was_restored else "",
             nonce=f"{self.rng.getrandbits(64):016x}",
-            pid=host.lives,
+            pid=host.start_count,
         )
-        host.disk_is_copy = False
+        host.disk_was_restored = False
         host.known_generation = identity.generation
         host.known_actor_epoch = max(host.known_actor_epoch, identity.actor_epoch)
         host.node = Node(self.config, identity, host.storage, random.Random(self.rng.random()))
-        host.node.start(self.now_of(host))
+        host.node.start(self.host_time(host))
         self._turn(host, Arrivals())
         for other in self.running():
             if other != name:
                 self.notice_link(name, other, True)
                 self.notice_link(other, name, True)
 
-    def add_machine(self, name: str, dc: str = "") -> NewMember:
+    def add_host(self, name: str, dc: str = "") -> NewMember:
         """Start a joining node on a new host, and return its entry for the topology."""
         nodes = tuple(spec for spec in self.config.nodes if spec.name != name)
         self.config = msgspec.structs.replace(
@@ -202,7 +202,7 @@ class VirtualHosts:
         self.start(name)
         return NewMember(name=name, uuid=self.node(name).identity.storage_uuid, center=dc)
 
-    def kill(self, name: str, why: str = "killed") -> None:
+    def kill(self, name: str, reason: str = "killed") -> None:
         """Simulate SIGKILL: discard uncommitted data and close every connection."""
         host = self.hosts[name]
         assert host.node is not None, f"{name} is not running"
@@ -210,11 +210,11 @@ class VirtualHosts:
         host.node = None
         host.ended_s = self.time.time_s
         host.paused = False
-        host.dies_at = None
+        host.crash_point = None
         host.busy_until_s = 0.0
         host.inbox.clear()
         host.storage.crash()
-        self.on_death(name, why)
+        self.on_exit(name, reason)
         for other in self.running():
             self.notice_link(other, name, False)
 
@@ -232,28 +232,28 @@ class VirtualHosts:
         """Erase the disk of a stopped node."""
         assert self.hosts[name].node is None
         self.hosts[name].storage.restore(DiskImage())
-        self.hosts[name].disk_is_copy = False
+        self.hosts[name].disk_was_restored = False
 
     def restore(self, name: str, image: DiskImage) -> None:
         """Restore the disk of a stopped node from an image."""
         assert self.hosts[name].node is None
         self.hosts[name].storage.restore(image)
-        self.hosts[name].disk_is_copy = True
+        self.hosts[name].disk_was_restored = True
 
-    def copy_disk(self, name: str) -> DiskImage:
+    def snapshot_disk(self, name: str) -> DiskImage:
         """Return an image of a node's committed data, for use with `restore`."""
         return self.hosts[name].storage.image()
 
-    def damage(self, name: str, key: bytes) -> None:
+    def corrupt_record(self, name: str, key: bytes) -> None:
         """Make a key's record on one disk unreadable until it is rewritten."""
         self.hosts[name].storage.corrupt(partition_of(key, self.config.partitions), key)
 
     def notice_link(self, name: str, peer: str, connected: bool) -> None:
         host = self.hosts[name]
-        start_count = host.lives
+        start_count = host.start_count
 
         def notice() -> None:
-            if host.lives == start_count:
+            if host.start_count == start_count:
                 self._enqueue(name, Arrivals(links=[(peer, connected)]))
 
         if self.link_notice_s:
@@ -283,12 +283,14 @@ class VirtualHosts:
             return
         now_s = self.time.time_s
         if now_s < host.busy_until_s:
-            host.wanted = True
+            host.turn_pending = True
             return
-        host.wanted = False
+        host.turn_pending = False
         if host.turn_s:
             host.busy_until_s = now_s + host.turn_s
-            self.time.at(host.busy_until_s, lambda: self._take_turn(host) if host.wanted else None)
+            self.time.at(
+                host.busy_until_s, lambda: self._take_turn(host) if host.turn_pending else None
+            )
         waiting, host.inbox = host.inbox, []
         links = [link for arrivals in waiting for link in arrivals.links]
         frames = [frame for arrivals in waiting for frame in arrivals.frames]
@@ -301,15 +303,15 @@ class VirtualHosts:
         """Run one turn of a node: handle input, commit, then send."""
         node = host.node
         assert node is not None
-        now = node.turn(arrivals, self.now_of(host))
+        now = node.turn(arrivals, self.host_time(host))
         host.turns += 1
-        if self.checks_invariants and host.turns % LOOKS_EVERY == 0:
+        if self.checks_invariants and host.turns % INVARIANT_CHECK_TURNS == 0:
             node.check_invariants()
-        crash_point = host.dies_at if host.storage.stores else None
-        if crash_point is DeathStep.BEFORE_COMMIT:
+        crash_point = host.crash_point if host.storage.has_pending_writes else None
+        if crash_point is CrashPoint.BEFORE_COMMIT:
             self.kill(host.name, f"died {crash_point.value}")
             return
-        host.storage.fail_next_commit |= crash_point is DeathStep.COMMIT_FAILS
+        host.storage.fail_next_commit |= crash_point is CrashPoint.COMMIT_FAILS
         try:
             self._complete(host, node, crash_point)
         except StorageError as error:
@@ -318,40 +320,42 @@ class VirtualHosts:
         if crash_point is not None:
             self.kill(host.name, f"died {crash_point.value}")
         else:
-            self._plan_wakeup(host, node, now)
+            self._schedule_wakeup(host, node, now)
 
-    def _complete(self, host: Host, node: Node, death: DeathStep | None) -> None:
+    def _complete(self, host: Host, node: Node, crash_point: CrashPoint | None) -> None:
         """Commit, then send as much of the output as the crash point allows."""
-        if node.observer.active:
-            now = self.now_of(host)
-            node.observer.commit(now, host.storage.commit, lambda: now)
+        if node.tracer.active:
+            now = self.host_time(host)
+            node.tracer.commit(now, host.storage.commit, lambda: now)
         else:
             host.storage.commit()
-        if death is DeathStep.AMID_SENDING:
+        if crash_point is CrashPoint.AMID_SENDING:
             destinations = self.rng.randrange(
                 1 + len(node.outbox.to_peers) + len(node.outbox.to_clients)
             )
             self.flush(host, node, destinations)
-        elif death is None:
+        elif crash_point is None:
             self.flush(host, node)
 
-    def flush(self, host: Host, node: Node, told_max: int | None = None) -> None:
+    def flush(self, host: Host, node: Node, destinations_max: int | None = None) -> None:
         """Send a node's output. `destinations_max` simulates a crash partway through sending."""
         outbox = node.outbox
-        peers = list(outbox.to_peers.items())[:told_max]
+        peers = list(outbox.to_peers.items())[:destinations_max]
         clients = list(outbox.to_clients.values())
-        if told_max is not None:
-            clients = clients[: told_max - len(peers)]
+        if destinations_max is not None:
+            clients = clients[: destinations_max - len(peers)]
         for receiver, messages in peers:
-            self.network.send(host.name, receiver, node.ring_epoch, messages, outbox.trace.encoded)
+            self.network.send(
+                host.name, receiver, node.ring_epoch, messages, outbox.event_clock.encoded
+            )
         for replies in clients:
-            for reply in decode_each_reply(encode_frame(replies)):
+            for reply in decode_expanded_replies(encode_frame(replies)):
                 self.on_reply(host.name, reply)
         for event in outbox.events:
             self.on_event(host.name, event)
         outbox.clear()
 
-    def _plan_wakeup(self, host: Host, node: Node, now: Instant) -> None:
+    def _schedule_wakeup(self, host: Host, node: Node, now: Instant) -> None:
         wait_s = max(node.timers.next_s() - now.monotonic_s, 0.001)
         at_s = self.time.time_s + wait_s
         planned_s = self._wakeups.get(host.name)

@@ -26,7 +26,7 @@ from kvctl_node.ring.partitioner import PlacedKeys
 class QueuedHint(NamedTuple):
     """An entry in the hint queue for a target node."""
 
-    place: HintedKey
+    hinted_key: HintedKey
     since_ms: int
 
 
@@ -37,14 +37,14 @@ class DiskImage:
     records: dict[Position, Record] = field(default_factory=dict)
     metadata: dict[str, bytes] = field(default_factory=dict)
     hints: dict[tuple[str, int], QueuedHint] = field(default_factory=dict)
-    damaged: frozenset[Position] = frozenset()
+    corrupt: frozenset[Position] = frozenset()
     conflicted: frozenset[bytes] = frozenset()
 
 
-class DiskWitness(Protocol):
+class DiskObserver(Protocol):
     """An observer of the writes, commits and crashes of one disk."""
 
-    def on_put(self, place: Position, old: Record | None, new: Record | None) -> None:
+    def on_put(self, position: Position, old: Record | None, new: Record | None) -> None:
         """Handle an uncommitted change to a record. None means that the record is absent."""
 
     def on_commit(self, records: dict[Position, Record | None]) -> None:
@@ -80,7 +80,7 @@ class MemoryHintQueues:
             number for name, number in self.committed if name == target and number > after
         )
         kept = [number for number in numbers if self.pending.get((target, number), "") is not None]
-        return [self.committed[target, number].place for number in kept[:limit]]
+        return [self.committed[target, number].hinted_key for number in kept[:limit]]
 
     def queues(self) -> Sequence[HintQueue]:
         queues: dict[str, list[QueuedHint]] = {}
@@ -92,7 +92,7 @@ class MemoryHintQueues:
             HintQueue(
                 target,
                 len(hints),
-                sum(hint.place.size_bytes for hint in hints),
+                sum(hint.hinted_key.size_bytes for hint in hints),
                 min(hint.since_ms for hint in hints),
             )
             for target, hints in queues.items()
@@ -102,7 +102,7 @@ class MemoryHintQueues:
         """Map each key that has committed hints to the target nodes of those hints."""
         targets: dict[bytes, set[str]] = {}
         for (target, _), hint in self.committed.items():
-            targets.setdefault(hint.place.key, set()).add(target)
+            targets.setdefault(hint.hinted_key.key, set()).add(target)
         return targets
 
     def commit(self) -> None:
@@ -127,32 +127,32 @@ class MemoryStorageEngine:
         self._pending_metadata: dict[str, bytes] = {}
         self._order: list[Position] = []
         """Every position ever written, in sorted order. `scan` skips those without a record."""
-        self._damaged: set[Position] = set()
+        self._corrupt: set[Position] = set()
         self._corrupt_reads = 0
         self._failed = False
         self.full = False
         self.fail_next_commit = False
-        self.witnesses: list[DiskWitness] = []
+        self.observers: list[DiskObserver] = []
 
     def get(self, partition: int, key: bytes) -> Record | None:
         position = Position(partition, key)
         if position in self._pending:
             return self._pending[position]
-        if position in self._damaged:
+        if position in self._corrupt:
             self._corrupt_reads += 1
             raise CorruptRecordError(f"the record for key {key!r} is corrupt")
         return self._committed.get(position)
 
     def may_hold(self, placed: PlacedKeys) -> Collection[int]:
         positions = enumerate(zip(placed.partitions, placed.keys, strict=True))
-        tables = (self._committed, self._damaged, self._pending)
+        tables = (self._committed, self._corrupt, self._pending)
         return [
             index for index, position in positions if any(position in table for table in tables)
         ]
 
     def put(self, partition: int, key: bytes, record: Record) -> None:
         position = Position(partition, key)
-        self._tell_of(position, record)
+        self._notify_put(position, record)
         self._pending[position] = record
         self._index(position)
 
@@ -163,7 +163,7 @@ class MemoryStorageEngine:
 
     def drop(self, partition: int, key: bytes) -> None:
         position = Position(partition, key)
-        self._tell_of(position, None)
+        self._notify_put(position, None)
         self._pending[position] = None
 
     def scan(
@@ -207,14 +207,14 @@ class MemoryStorageEngine:
     @property
     def _unreadable(self) -> set[Position]:
         """The positions of corrupt records that the current turn has not replaced."""
-        return self._damaged - self._pending.keys()
+        return self._corrupt - self._pending.keys()
 
-    def holes(self) -> frozenset[int]:
+    def corrupt_partitions(self) -> frozenset[int]:
         return frozenset(position.partition for position in self._unreadable)
 
-    def forget_quarantined(self, partitions: Collection[int]) -> None:
+    def discard_quarantined(self, partitions: Collection[int]) -> None:
         """Delete the corrupt records at the next commit, if all of them lie in `partitions`."""
-        if self.holes() <= set(partitions):
+        if self.corrupt_partitions() <= set(partitions):
             self._pending.update(dict.fromkeys(self._unreadable))
 
     def accepts_writes(self) -> bool:
@@ -234,10 +234,10 @@ class MemoryStorageEngine:
             self.fail_next_commit = False
             self._failed = True
             raise StorageFullError("commit failed: the disk is full")
-        for observer in self.witnesses:
+        for observer in self.observers:
             observer.on_commit(self._pending)
         for position, record in self._pending.items():
-            self._damaged.discard(position)
+            self._corrupt.discard(position)
             if record is None:
                 self._committed.pop(position, None)
             else:
@@ -271,19 +271,19 @@ class MemoryStorageEngine:
         self.hints.pending.clear()
         self.conflicted = set(self._committed_conflicts)
         self._failed = self.fail_next_commit = False
-        for observer in self.witnesses:
+        for observer in self.observers:
             observer.on_crash()
 
     def committed(self, partition: int, key: bytes) -> Record | None:
         """Return the committed record for a key, even if it is marked corrupt."""
         return self._committed.get(Position(partition, key))
 
-    def committed_places(self) -> list[Position]:
+    def committed_positions(self) -> list[Position]:
         """Return the sorted positions of all committed records."""
         return sorted(self._committed)
 
     @property
-    def stores(self) -> bool:
+    def has_pending_writes(self) -> bool:
         """True if the current turn has written or deleted a record."""
         return bool(self._pending)
 
@@ -293,7 +293,7 @@ class MemoryStorageEngine:
             dict(self._committed),
             dict(self._committed_metadata),
             dict(self.hints.committed),
-            frozenset(self._damaged),
+            frozenset(self._corrupt),
             self._committed_conflicts,
         )
 
@@ -303,26 +303,26 @@ class MemoryStorageEngine:
         self.crash()
         self._committed = dict(image.records)
         self._committed_metadata = dict(image.metadata)
-        self._damaged = set(image.damaged)
+        self._corrupt = set(image.corrupt)
         self._order = sorted(image.records)
         self.hints.committed = dict(image.hints)
 
-    def is_damaged(self, place: Position) -> bool:
+    def is_corrupt(self, position: Position) -> bool:
         """Return True if reading the committed record would raise `CorruptRecordError`."""
-        return place in self._damaged
+        return position in self._corrupt
 
     def corrupt(self, partition: int, key: bytes) -> None:
         """Mark a committed record as corrupt, so that reads raise until it is rewritten."""
-        self._damaged.add(Position(partition, key))
+        self._corrupt.add(Position(partition, key))
 
-    def _tell_of(self, place: Position, new: Record | None) -> None:
-        if self.witnesses:
-            readable = place in self._pending or place not in self._damaged
-            old = self.get(*place) if readable else None
-            for observer in self.witnesses:
-                observer.on_put(place, old, new)
+    def _notify_put(self, position: Position, new: Record | None) -> None:
+        if self.observers:
+            readable = position in self._pending or position not in self._corrupt
+            old = self.get(*position) if readable else None
+            for observer in self.observers:
+                observer.on_put(position, old, new)
 
-    def _index(self, place: Position) -> None:
-        index = bisect_left(self._order, place)
-        if index == len(self._order) or self._order[index] != place:
-            self._order.insert(index, place)
+    def _index(self, position: Position) -> None:
+        index = bisect_left(self._order, position)
+        if index == len(self._order) or self._order[index] != position:
+            self._order.insert(index, position)

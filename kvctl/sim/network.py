@@ -11,7 +11,7 @@ import random
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from kvctl.sim.clock import VirtualTime
+from kvctl.sim.clock import SimulatedClock
 from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.peer_frames import decode_peer_frame
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
@@ -36,12 +36,12 @@ class LinkQuality:
 PERFECT = LinkQuality()
 
 
-class VirtualNetwork:
+class SimulatedNetwork:
     """The links between all nodes. Calls `deliver(receiver, frame)` when a frame arrives."""
 
     def __init__(
         self,
-        time: VirtualTime,
+        time: SimulatedClock,
         rng: random.Random,
         deliver: Callable[[str, PeerFrame], None],
         *,
@@ -51,14 +51,14 @@ class VirtualNetwork:
         self.cut: set[Link] = set()
         """The directed links that drop every message. Their connections stay open."""
         self.quality: dict[Link, LinkQuality] = {}
-        self.usual = PERFECT
+        self.default_quality = PERFECT
         """The quality of links that have no entry in `quality`."""
         self.tap: Callable[[str, str, PeerMessage], bool] | None = None
         """A filter called with (sender, receiver, message). Returning False drops the message."""
-        self.witness: Callable[[str, str, PeerMessage, float | None], None] | None = None
+        self.observer: Callable[[str, str, PeerMessage, float | None], None] | None = None
         """A callback that receives every message with its arrival time, or None if it is dropped.
         """
-        self.keep: Callable[[str, PeerFrame], bool] | None = None
+        self.intercept: Callable[[str, PeerFrame], bool] | None = None
         """A callback that receives (receiver, single-message frame) for every message not dropped.
 
         Returning True removes the message from the network and leaves its delivery to the callback.
@@ -71,15 +71,15 @@ class VirtualNetwork:
         self, sender: str, receiver: str, epoch: int, messages: list[PeerMessage], clock: bytes
     ) -> None:
         """Send one turn's messages to a receiver, stamped with the sender's trace clock."""
-        quality = self.quality.get((sender, receiver), self.usual)
+        quality = self.quality.get((sender, receiver), self.default_quality)
         batched: list[PeerMessage] = []
         separate: list[PeerMessage] = []
         for message in messages:
-            if self._loses(sender, receiver, message, quality):
-                if self.witness is not None:
-                    self.witness(sender, receiver, message, None)
+            if self._should_drop(sender, receiver, message, quality):
+                if self.observer is not None:
+                    self.observer(sender, receiver, message, None)
                 continue
-            if self.keep is not None and self.keep(
+            if self.intercept is not None and self.intercept(
                 receiver, PeerFrame(sender, epoch, [message], clock)
             ):
                 continue
@@ -89,12 +89,12 @@ class VirtualNetwork:
                 separate.append(message)
         base_s = self._time.time_s + quality.delay_s
         if batched:
-            self._carry(PeerFrame(sender, epoch, batched, clock), receiver, base_s)
+            self._schedule_delivery(PeerFrame(sender, epoch, batched, clock), receiver, base_s)
         for message in separate:
             later_s = base_s + self._rng.uniform(0, quality.straggle_s)
-            self._carry(PeerFrame(sender, epoch, [message], clock), receiver, later_s)
+            self._schedule_delivery(PeerFrame(sender, epoch, [message], clock), receiver, later_s)
 
-    def _loses(
+    def _should_drop(
         self, sender: str, receiver: str, message: PeerMessage, quality: LinkQuality
     ) -> bool:
         if self.tap is not None and not self.tap(sender, receiver, message):
@@ -103,10 +103,10 @@ class VirtualNetwork:
             return True
         return bool(quality.loss) and self._rng.random() < quality.loss
 
-    def _carry(self, frame: PeerFrame, receiver: str, base_s: float) -> None:
+    def _schedule_delivery(self, frame: PeerFrame, receiver: str, base_s: float) -> None:
         data = encode_frame(frame)
         arrives_s = base_s + self._rng.uniform(*self.latency_s)
-        if self.witness is not None:
+        if self.observer is not None:
             for message in frame.messages:
-                self.witness(frame.sender, receiver, message, arrives_s)
+                self.observer(frame.sender, receiver, message, arrives_s)
         self._time.at(arrives_s, lambda: self._deliver(receiver, decode_peer_frame(data)))

@@ -18,17 +18,17 @@ from kvctl.client.results import Version
 from kvctl_node.errors import StoreError
 
 
-def name_of(key: bytes) -> str:
+def decode_key(key: bytes) -> str:
     """Decode a key, preserving invalid UTF-8 as surrogate escapes, like `os.fsdecode`."""
     return key.decode("utf-8", "surrogateescape")
 
 
-def bytes_of(name: str) -> bytes:
+def encode_key(name: str) -> bytes:
     """Encode a key as bytes, reversing `decode_key`."""
     return name.encode("utf-8", "surrogateescape")
 
 
-class Reading(NamedTuple):
+class ReadResult(NamedTuple):
     """The values and the context that a read returned."""
 
     values: tuple[bytes | None, ...]
@@ -37,20 +37,20 @@ class Reading(NamedTuple):
     """The store's ID for the version that was read, such as a causal context or revision."""
 
 
-UNSEEN = Reading(())
+BLIND = ReadResult(())
 """The `over` argument for a blind write, which supersedes nothing in a store with siblings."""
 
 
-class Request(NamedTuple):
+class StoreRequest(NamedTuple):
     """A read, or an unconditional write or delete."""
 
     key: str
     value: bytes | None = None
     """The value to write, or None to delete the key."""
-    reads: bool = False
+    is_read: bool = False
 
 
-class Record(NamedTuple):
+class StoreRecord(NamedTuple):
     """A key and its values, with the same interface as `kvctl.client.GetResult`."""
 
     key: bytes
@@ -61,7 +61,7 @@ class Record(NamedTuple):
 
     @property
     def text(self) -> str:
-        return name_of(self.key)
+        return decode_key(self.key)
 
     @property
     def found(self) -> bool:
@@ -80,44 +80,46 @@ class ChangedError(StoreError):
 class Store(ABC):
     """One client's connection to a store. It is not thread-safe."""
 
-    asked: str | None = None
+    coordinator: str | None = None
     """The node that handled the last successful request, if known."""
-    answered: tuple[str, ...] | None = None
+    responders: tuple[str, ...] | None = None
     """The replicas that responded to the coordinator of the last successful request, if known."""
 
     @abstractmethod
-    def read(self, key: str, *, node: str | None = None) -> Reading:
+    def read(self, key: str, *, node: str | None = None) -> ReadResult:
         """Read a key. With `node`, read from that node only."""
 
     @abstractmethod
-    def write(self, key: str, value: bytes | None, *, over: Reading | None = None) -> None:
+    def write(self, key: str, value: bytes | None, *, over: ReadResult | None = None) -> None:
         """Write a value, or delete the key if it is None. The module docstring explains `over`."""
 
-    def begin(self, request: Request, on_answer: Callable[[Reading | StoreError], None]) -> None:
+    def submit(
+        self, request: StoreRequest, on_response: Callable[[ReadResult | StoreError], None]
+    ) -> None:
         """Execute `request`, and pass its result or error to `on_response`.
 
         The default implementation is synchronous. A store that supports concurrent requests (see
         `Target.requests_per_store`) returns immediately and calls `on_response` from another
         thread.
         """
-        response: Reading | StoreError = UNSEEN
+        response: ReadResult | StoreError = BLIND
         try:
-            if request.reads:
+            if request.is_read:
                 response = self.read(request.key)
             else:
                 self.write(request.key, request.value)
         except StoreError as error:
             response = error
-        on_answer(response)
+        on_response(response)
 
     @abstractmethod
     def keys(self, prefix: str) -> Iterator[bytes]:
         """Yield the keys that start with `prefix`, in any order and possibly with duplicates."""
 
-    def records(self, prefix: str) -> Iterator[Record]:
+    def records(self, prefix: str) -> Iterator[StoreRecord]:
         """Yield the records whose keys start with `prefix`. By default, read them one by one."""
         for key in self.keys(prefix):
-            yield Record(key, self.read(name_of(key)).values)
+            yield StoreRecord(key, self.read(decode_key(key)).values)
 
     @abstractmethod
     def close(self) -> None:

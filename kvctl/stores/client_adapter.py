@@ -17,10 +17,10 @@ from queue import SimpleQueue
 from threading import Thread
 from typing import TYPE_CHECKING, Any, cast
 
-from kvctl.client.batch import usual_in_flight
-from kvctl.stores.base import Reading, Record, Request, Store, bytes_of, name_of
-from kvctl.stores.registry import target_at
-from kvctl.stores.target import USUAL, Asked, Target
+from kvctl.client.batch import default_in_flight
+from kvctl.stores.base import ReadResult, Store, StoreRecord, StoreRequest, decode_key, encode_key
+from kvctl.stores.registry import open_target
+from kvctl.stores.target import DEFAULT_OPTIONS, RequestOptions, Target
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import GetDone
 
@@ -36,15 +36,15 @@ THREADS_MAX = 64
 
 
 def _text(key: str | bytes) -> str:
-    return name_of(key) if isinstance(key, bytes) else key
+    return decode_key(key) if isinstance(key, bytes) else key
 
 
 class StorePending:
     """A request in flight, like `kvctl.client.Pending`."""
 
-    def __init__(self, request: Request, on_done: Callable[[Any], None] | None) -> None:
+    def __init__(self, request: StoreRequest, on_done: Callable[[Any], None] | None) -> None:
         self.request = request
-        self.key = bytes_of(request.key)
+        self.key = encode_key(request.key)
         self.on_done = on_done
         self.error: StoreError | None = None
         self.values: tuple[bytes | None, ...] = ()
@@ -53,18 +53,20 @@ class StorePending:
         self.started_at = time.monotonic()
         self.finished_at = 0.0
 
-    def on_answer(self, done: Callable[[StorePending], None], answer: Reading | StoreError) -> None:
+    def on_response(
+        self, done: Callable[[StorePending], None], response: ReadResult | StoreError
+    ) -> None:
         """Store the result or error, then call `done`."""
-        if isinstance(answer, StoreError):
-            self.error = answer
-        elif self.request.reads:
-            self.values = answer.values
+        if isinstance(response, StoreError):
+            self.error = response
+        elif self.request.is_read:
+            self.values = response.values
             self.reply = GetDone(0, (self.values[0] if self.values else None) or b"", "", ())
         self.finished_at = time.monotonic()
         done(self)
 
-    def result(self) -> Record:
-        return Record(self.key, self.values)
+    def result(self) -> StoreRecord:
+        return StoreRecord(self.key, self.values)
 
     def answered(self) -> None:
         """Raise the request's error, if any. Call this only after the batch has finished."""
@@ -83,25 +85,25 @@ class StoreBatch:
         self._outstanding = 0
         self._is_abandoned = False
         self._done: SimpleQueue[StorePending | BaseException] = SimpleQueue()
-        self._waiting: list[SimpleQueue[StorePending | None]] = []
+        self._queues: list[SimpleQueue[StorePending | None]] = []
         self._threads: list[Thread] = []
         threads = ceil(in_flight / client.target.requests_per_store)
         for _ in range(min(threads, THREADS_MAX)):
             queue: SimpleQueue[StorePending | None] = SimpleQueue()
-            thread = Thread(target=self._work, args=(client, queue), daemon=True)
-            self._waiting.append(queue)
+            thread = Thread(target=self._run_worker, args=(client, queue), daemon=True)
+            self._queues.append(queue)
             self._threads.append(thread)
             thread.start()
 
     def put(self, key: str | bytes, value: bytes, **options: Any) -> StorePending:
         """Submit a write, blocking while the batch is full. Only the `on_done` option is used."""
-        return self._submit(Request(_text(key), value), options.get("on_done"))
+        return self._submit(StoreRequest(_text(key), value), options.get("on_done"))
 
     def delete(self, key: str | bytes, **options: Any) -> StorePending:
-        return self._submit(Request(_text(key)), options.get("on_done"))
+        return self._submit(StoreRequest(_text(key)), options.get("on_done"))
 
     def get(self, key: str | bytes, **options: Any) -> StorePending:
-        return self._submit(Request(_text(key), reads=True), options.get("on_done"))
+        return self._submit(StoreRequest(_text(key), is_read=True), options.get("on_done"))
 
     def put_all(self, pairs: Iterable[tuple[bytes, bytes]], **options: Any) -> None:
         for key, value in pairs:
@@ -120,17 +122,17 @@ class StoreBatch:
             while self._outstanding and error is None:
                 self._finish_one()
         finally:
-            for queue in self._waiting:
+            for queue in self._queues:
                 queue.put(None)
             for thread in self._threads:
                 thread.join()
 
-    def _submit(self, request: Request, on_done: Callable[[Any], None] | None) -> StorePending:
+    def _submit(self, request: StoreRequest, on_done: Callable[[Any], None] | None) -> StorePending:
         while self._outstanding >= self._in_flight:
             self._finish_one()
         pending = StorePending(request, on_done or self._on_done)
         self._outstanding += 1
-        self._waiting[hash(pending.key) % len(self._waiting)].put(pending)
+        self._queues[hash(pending.key) % len(self._queues)].put(pending)
         return pending
 
     def _finish_one(self) -> None:
@@ -141,11 +143,11 @@ class StoreBatch:
         if done.on_done is not None:
             done.on_done(done)
 
-    def _work(self, client: StoreClient, waiting: SimpleQueue[StorePending | None]) -> None:
+    def _run_worker(self, client: StoreClient, queue: SimpleQueue[StorePending | None]) -> None:
         try:
-            with client.lent_store() as store:
-                while (pending := waiting.get()) is not None and not self._is_abandoned:
-                    store.begin(pending.request, partial(pending.on_answer, self._done.put))
+            with client.borrow_store() as store:
+                while (pending := queue.get()) is not None and not self._is_abandoned:
+                    store.submit(pending.request, partial(pending.on_response, self._done.put))
         except BaseException as error:  # noqa: BLE001 - the batch re-raises it in the submitting thread
             self._done.put(error)
 
@@ -156,7 +158,7 @@ class StoreClient:
     def __init__(self, target: Target) -> None:
         self.target = target
         self._idle: list[Store] = []
-        self.left_out: Counter[str] = Counter()
+        self.skipped: Counter[str] = Counter()
         """The number of keys whose value (`NO_VALUE`) or TTL (`EXPIRY`) the last `scan` skipped."""
 
     def __enter__(self) -> StoreClient:
@@ -168,7 +170,7 @@ class StoreClient:
         self.target.close()
 
     @contextmanager
-    def lent_store(self) -> Iterator[Store]:
+    def borrow_store(self) -> Iterator[Store]:
         """Lend an idle or new connection to the calling thread for the duration of the block."""
         try:
             store = self._idle.pop()
@@ -192,24 +194,24 @@ class StoreClient:
     @property
     def usual_in_flight(self) -> int:
         """The default in-flight limit of a one-node cluster, since the store's size is unknown."""
-        return usual_in_flight(1)
+        return default_in_flight(1)
 
     def scan(
         self, prefix: str | bytes = "", *, keys_only: bool = False, r: int | None = None
-    ) -> Iterator[Record]:
+    ) -> Iterator[StoreRecord]:
         """Yield the records with a key prefix, and count unrepresentable data in `skipped`."""
         text = _text(prefix)
-        self.left_out.clear()
-        with self.lent_store() as store:
+        self.skipped.clear()
+        with self.borrow_store() as store:
             if keys_only:
-                yield from (Record(key, ()) for key in store.keys(text))
+                yield from (StoreRecord(key, ()) for key in store.keys(text))
                 return
             for record in store.records(text):
                 if record.values is None:
-                    self.left_out[NO_VALUE] += 1
+                    self.skipped[NO_VALUE] += 1
                     continue
                 if record.expires:
-                    self.left_out[EXPIRY] += 1
+                    self.skipped[EXPIRY] += 1
                 yield record
 
     def describe(self) -> Target:
@@ -217,6 +219,6 @@ class StoreClient:
         return self.target
 
 
-def connect_to(url: str, asked: Asked = USUAL) -> Client:
+def connect_external(url: str, options: RequestOptions = DEFAULT_OPTIONS) -> Client:
     """Return a `StoreClient` for `url`, cast to `Client`. Errors from `open_target` propagate."""
-    return cast("Client", StoreClient(target_at(url, asked)))
+    return cast("Client", StoreClient(open_target(url, options)))

@@ -20,16 +20,16 @@ from typing import Any, Final
 import msgspec
 
 from kvctl.check.guarantees import Guarantee
-from kvctl.stores.base import ChangedError, Reading, Record, Store, bytes_of
-from kvctl.stores.process_faults import LocalServers
+from kvctl.stores.base import ChangedError, ReadResult, Store, StoreRecord, encode_key
+from kvctl.stores.process_faults import ExternalTarget
 from kvctl.stores.url import LOGIN_HINT, StoreUrl, split_server
 from kvctl_node.errors import IndeterminateError, UnavailableError
 
 REQUEST_TIMEOUT_S = 2.0
 KEYS_PER_PAGE = 1000
-REFUSALS: Final = frozenset({3, 5, 6, 7, 8, 9, 11, 12, 16})
+REJECTION_CODES: Final = frozenset({3, 5, 6, 7, 8, 9, 11, 12, 16})
 """The gRPC codes of rejections, such as an invalid request, no space or no permission."""
-REFUSALS_IN_WORDS: Final = frozenset(
+REJECTION_MESSAGES: Final = frozenset(
     {"etcdserver: no leader", "etcdserver: too many requests", "raft: stopped"}
 )
 """Rejections that some etcd releases report with the code for a timeout or an unknown error."""
@@ -50,7 +50,7 @@ class EtcdConnection:
         self._headers: dict[str, str] = {}
         if url.user:
             self.send("auth/authenticate", {"name": url.user, "password": url.password})
-            self._headers["Authorization"] = self.answer()["token"]
+            self._headers["Authorization"] = self.receive()["token"]
 
     @property
     def is_closed(self) -> bool:
@@ -61,11 +61,11 @@ class EtcdConnection:
         poller.register(self._http.sock, select.POLLIN)
         return bool(poller.poll(0))  # An idle socket is readable only at EOF.
 
-    def send(self, path: str, question: dict[str, Any]) -> None:
+    def send(self, path: str, body: dict[str, Any]) -> None:
         """Send a request. Raise `OSError` or `HTTPException` if it was not sent in full."""
-        self._http.request("POST", f"/v3/{path}", msgspec.json.encode(question), self._headers)
+        self._http.request("POST", f"/v3/{path}", msgspec.json.encode(body), self._headers)
 
-    def answer(self) -> dict[str, Any]:
+    def receive(self) -> dict[str, Any]:
         """Return the decoded response.
 
         Raise `OSError` or `HTTPException` if the connection fails, and `UnavailableError` with the
@@ -79,11 +79,11 @@ class EtcdConnection:
         message = content.decode("utf-8", "replace").strip()
         code = 0
         try:
-            failure = msgspec.json.decode(content, type=_Failure)
+            failure = msgspec.json.decode(content, type=_ErrorBody)
             message, code = failure.error or failure.message or message, failure.code
         except msgspec.DecodeError:
             pass  # The body may come from a proxy; report it verbatim.
-        raise (RefusedError if is_refusal(code, message) else UnavailableError)(
+        raise (RefusedError if is_rejection(code, message) else UnavailableError)(
             f"{self._server} returned HTTP {response.status}: {message}",
             hint=LOGIN_HINT if "auth" in message or "user name" in message else "",
         )
@@ -92,12 +92,12 @@ class EtcdConnection:
         self._http.close()
 
 
-def is_refusal(code: int, said: str) -> bool:
+def is_rejection(code: int, message: str) -> bool:
     """Return whether a gRPC code and error message prove that the request was not applied."""
-    return code in REFUSALS or said in REFUSALS_IN_WORDS
+    return code in REJECTION_CODES or message in REJECTION_MESSAGES
 
 
-class _Failure(msgspec.Struct):
+class _ErrorBody(msgspec.Struct):
     """The body of a response whose status is not 200."""
 
     error: str = ""
@@ -110,44 +110,46 @@ class EtcdStore(Store):
 
     def __init__(self, url: StoreUrl, first: int = 0) -> None:
         self._url = url
-        self._place = first % len(url.servers)
+        self._server_index = first % len(url.servers)
         self._connection: EtcdConnection | None = None
 
-    def read(self, key: str, *, node: str | None = None) -> Reading:
+    def read(self, key: str, *, node: str | None = None) -> ReadResult:
         """Read a key. With `node`, do a serializable read on that server, which may be stale."""
-        body: dict[str, Any] = {"key": _encoded(bytes_of(key))}
+        body: dict[str, Any] = {"key": _to_base64(encode_key(key))}
         if node is not None:
-            return _reading(ask(node, "kv/range", {**body, "serializable": True}, self._url))
-        return _reading(self.ask("kv/range", body))
+            return _to_read_result(
+                request_server(node, "kv/range", {**body, "serializable": True}, self._url)
+            )
+        return _to_read_result(self.request("kv/range", body))
 
-    def write(self, key: str, value: bytes | None, *, over: Reading | None = None) -> None:
-        name = _encoded(bytes_of(key))
+    def write(self, key: str, value: bytes | None, *, over: ReadResult | None = None) -> None:
+        name = _to_base64(encode_key(key))
         if value is None:
             change = {"request_delete_range": {"key": name}}
         else:
-            change = {"request_put": {"key": name, "value": _encoded(value)}}
-        condition = [] if over is None else [_unchanged(name, over.context)]
-        response = self.ask("kv/txn", {"compare": condition, "success": [change]}, writes=True)
+            change = {"request_put": {"key": name, "value": _to_base64(value)}}
+        condition = [] if over is None else [_revision_condition(name, over.context)]
+        response = self.request("kv/txn", {"compare": condition, "success": [change]}, writes=True)
         if not response.get("succeeded"):
             raise ChangedError(f"key {key} has changed since it was read")
 
-    def records(self, prefix: str) -> Iterator[Record]:
+    def records(self, prefix: str) -> Iterator[StoreRecord]:
         for key in self.keys(prefix):
-            response = self.ask("kv/range", {"key": _encoded(key)})
+            response = self.request("kv/range", {"key": _to_base64(key)})
             expires = any(int(entry.get("lease", 0)) for entry in response.get("kvs", ()))
-            yield Record(key, _reading(response).values, expires)
+            yield StoreRecord(key, _to_read_result(response).values, expires)
 
     def keys(self, prefix: str) -> Iterator[bytes]:
-        start = bytes_of(prefix)
-        first, range_end = start or b"\0", _after(start)
+        start = encode_key(prefix)
+        first, range_end = start or b"\0", _range_end(start)
         while True:
             body = {
-                "key": _encoded(first),
-                "range_end": _encoded(range_end),
+                "key": _to_base64(first),
+                "range_end": _to_base64(range_end),
                 "limit": str(KEYS_PER_PAGE),
                 "keys_only": True,
             }
-            response = self.ask("kv/range", body)
+            response = self.request("kv/range", body)
             names = [base64.b64decode(entry["key"]) for entry in response.get("kvs", ())]
             yield from names
             if not response.get("more"):
@@ -159,7 +161,7 @@ class EtcdStore(Store):
             self._connection.close()
             self._connection = None
 
-    def ask(self, path: str, question: dict[str, Any], *, writes: bool = False) -> dict[str, Any]:
+    def request(self, path: str, body: dict[str, Any], *, writes: bool = False) -> dict[str, Any]:
         """Send a request to the first server that accepts it, and return the response.
 
         Raise `IndeterminateError` if a write may have been applied, and `UnavailableError` for any
@@ -167,36 +169,36 @@ class EtcdStore(Store):
         """
         reason = ""
         for _ in self._url.servers:
-            server = self._url.servers[self._place]
+            server = self._url.servers[self._server_index]
             try:
                 if self._connection is None or self._connection.is_closed:
                     self.close()
                     self._connection = EtcdConnection(server, self._url)
-                self._connection.send(path, question)
+                self._connection.send(path, body)
             except (OSError, HTTPException) as error:
                 reason = f"cannot send a request to {server}: {error}"
-                self._move_on()
+                self._fail_over()
                 continue
             try:
-                return self._connection.answer()
+                return self._connection.receive()
             except RefusedError:
                 self.close()  # The auth token may have expired.
                 raise
             except (OSError, HTTPException, UnavailableError) as error:
-                self._move_on()
+                self._fail_over()
                 reason = f"the request to {server} failed: {error!r}"
                 raise (IndeterminateError if writes else UnavailableError)(reason) from error
         raise UnavailableError(reason)
 
-    def _move_on(self) -> None:
+    def _fail_over(self) -> None:
         self.close()
-        self._place = (self._place + 1) % len(self._url.servers)
+        self._server_index = (self._server_index + 1) % len(self._url.servers)
 
 
-class EtcdCluster(LocalServers):
+class EtcdTarget(ExternalTarget):
     """The etcd servers in a URL. Fault injection requires them to run on this host."""
 
-    promised = frozenset(Guarantee) - {Guarantee.SIBLINGS}
+    guarantees = frozenset(Guarantee) - {Guarantee.SIBLINGS}
 
     def __init__(self, url: StoreUrl) -> None:
         """Contact every server. Raise `UnavailableError` if any does not respond."""
@@ -205,45 +207,45 @@ class EtcdCluster(LocalServers):
         self.readers = self.nodes
         self._opened = 0
         for server in self.nodes:
-            self._applied(server)
+            self._applied_index(server)
 
     def open_store(self) -> Store:
         self._opened += 1
         return EtcdStore(self._url, self._opened)
 
-    def missing(self) -> str:
+    def convergence_blocker(self) -> str:
         """Check that every server responds and has the same Raft applied index."""
-        applied = {self._applied(server) for server in self.nodes}
+        applied = {self._applied_index(server) for server in self.nodes}
         return "the servers have different Raft applied indexes" if len(applied) > 1 else ""
 
-    def _applied(self, server: str) -> int:
+    def _applied_index(self, server: str) -> int:
         """Return the index of the last Raft log entry that `server` has applied."""
-        return int(ask(server, "maintenance/status", {}, self._url)["raftAppliedIndex"])
+        return int(request_server(server, "maintenance/status", {}, self._url)["raftAppliedIndex"])
 
 
-def ask(server: str, path: str, question: dict[str, Any], url: StoreUrl) -> dict[str, Any]:
+def request_server(server: str, path: str, body: dict[str, Any], url: StoreUrl) -> dict[str, Any]:
     """Send a request to one server, without failover. Raise `UnavailableError` on failure."""
     with closing(EtcdStore(url._replace(servers=(server,)))) as store:
-        return store.ask(path, question)
+        return store.request(path, body)
 
 
-def _reading(found: dict[str, Any]) -> Reading:
+def _to_read_result(response: dict[str, Any]) -> ReadResult:
     """Convert the response to a single-key range request."""
-    if not found.get("kvs"):
-        return Reading((), 0)
-    [entry] = found["kvs"]
-    return Reading((base64.b64decode(entry.get("value", "")),), int(entry["mod_revision"]))
+    if not response.get("kvs"):
+        return ReadResult((), 0)
+    [entry] = response["kvs"]
+    return ReadResult((base64.b64decode(entry.get("value", "")),), int(entry["mod_revision"]))
 
 
-def _unchanged(name: str, revision: int) -> dict[str, Any]:
+def _revision_condition(name: str, revision: int) -> dict[str, Any]:
     return {"key": name, "target": "MOD", "result": "EQUAL", "mod_revision": str(revision)}
 
 
-def _after(prefix: bytes) -> bytes:
+def _range_end(prefix: bytes) -> bytes:
     """Return the first key after all keys with `prefix`. A zero byte means no upper bound."""
     head = prefix.rstrip(b"\xff")
     return head[:-1] + bytes([head[-1] + 1]) if head else b"\0"
 
 
-def _encoded(data: bytes) -> str:
+def _to_base64(data: bytes) -> str:
     return base64.b64encode(data).decode("ascii")

@@ -24,7 +24,7 @@ BEGIN_SHARE = 0.08
 """The fraction of the run that passes before the first fault."""
 END_SHARE = 0.9
 """The fraction of the run by which the last fault has ended."""
-RETURN_S = 5.0
+RECOVERY_S = 5.0
 """The time that a restarted node may need before it serves requests."""
 
 
@@ -41,7 +41,7 @@ class FaultKind(StrEnum):
     TOPOLOGY = "topology"
 
 
-class DiskHarm(StrEnum):
+class DiskFault(StrEnum):
     """The kinds of disk fault."""
 
     FULL = "full"
@@ -54,16 +54,16 @@ class DiskHarm(StrEnum):
     """The process crashes right after a commit, and its most recent writes are lost."""
 
     @property
-    def damages(self) -> bool:
+    def corrupts_data(self) -> bool:
         """Whether the fault destroys stored data."""
-        return self in (DiskHarm.BIT, DiskHarm.TAIL)
+        return self in (DiskFault.BIT, DiskFault.TAIL)
 
 
-FAULT_WORDS = ("none", *FaultKind)
+FAULT_CHOICES = ("none", *FaultKind)
 """The values that `--faults` accepts."""
 
 
-def fault_kinds(names: Iterable[str]) -> tuple[FaultKind, ...]:
+def parse_fault_kinds(names: Iterable[str]) -> tuple[FaultKind, ...]:
     """Parse fault names; `none` alone yields (). Raise `InvalidRequestError` for unknown names."""
     given = [name.strip() for name in names if name.strip()]
     if given == ["none"]:
@@ -76,8 +76,8 @@ def fault_kinds(names: Iterable[str]) -> tuple[FaultKind, ...]:
     return tuple(FaultKind(name) for name in given)
 
 
-_ON_NODES = (FaultKind.KILL, FaultKind.PAUSE, FaultKind.RESTART)
-_ON_MACHINES = (*_ON_NODES, FaultKind.CLOCK, FaultKind.DISK)
+_PROCESS_FAULTS = (FaultKind.KILL, FaultKind.PAUSE, FaultKind.RESTART)
+_HOST_FAULTS = (*_PROCESS_FAULTS, FaultKind.CLOCK, FaultKind.DISK)
 
 
 class PlannedFault(NamedTuple):
@@ -95,7 +95,7 @@ class PlannedFault(NamedTuple):
     """The delay of each message for a link fault, or of each commit for a slow disk."""
     offset_ms: int = 0
     """For a clock fault, the skew. A negative value sets the clock back."""
-    harm: str = ""
+    disk_fault: str = ""
     """For a disk fault, a `DiskFault` value."""
 
     def __str__(self) -> str:
@@ -103,7 +103,7 @@ class PlannedFault(NamedTuple):
         parts = (
             f"{self.loss:.0%} loss" if self.loss else "",
             f"{self.offset_ms:+} ms skew" if self.offset_ms else "",
-            self.harm,
+            self.disk_fault,
             f"{self.delay_ms} ms delay" if self.delay_ms else "",
         )
         details = ", ".join(filter(None, parts))
@@ -111,7 +111,7 @@ class PlannedFault(NamedTuple):
         return f"{nodes} ({details})" if details else nodes
 
 
-def draw_schedule(
+def generate_schedule(
     seed: int, kinds: Sequence[FaultKind], nodes: Sequence[str], seconds: float
 ) -> tuple[PlannedFault, ...]:
     """Return the faults of a run in start order. The result depends only on the arguments."""
@@ -129,60 +129,69 @@ def draw_schedule(
             pending_kinds = sorted(rng.sample(kinds, len(kinds)), key=FaultKind.TOPOLOGY.__eq__)
         begins_s = begin_s + (number + rng.uniform(0.0, 0.3)) * slot_s
         ends_s = min(end_s, begins_s + rng.uniform(0.4, 1.4) * slot_s)
-        planned.append(_draw(rng, number, pending_kinds.pop(), begins_s, ends_s, nodes, planned))
+        planned.append(
+            _generate_fault(rng, number, pending_kinds.pop(), begins_s, ends_s, nodes, planned)
+        )
     return tuple(planned)
 
 
-def _draw(
+def _generate_fault(
     rng: random.Random,
     number: int,
     kind: FaultKind,
     begins_s: float,
     ends_s: float,
     nodes: Sequence[str],
-    before: Sequence[PlannedFault],
+    earlier: Sequence[PlannedFault],
 ) -> PlannedFault:
     fault = PlannedFault(number, kind, round(begins_s, 3), round(ends_s, 3), ())
     # A stopped node cannot be stopped again, and the links to it carry no messages.
     down = {
         name
-        for other in before
-        if other.kind in _ON_MACHINES and other.ends_s + RETURN_S >= begins_s
+        for other in earlier
+        if other.kind in _HOST_FAULTS and other.ends_s + RECOVERY_S >= begins_s
         for name in other.nodes
     }
     available = [name for name in nodes if name not in down]
     if len(available) < 2:
         available = list(nodes)
-    if kind in _ON_NODES:
+    if kind in _PROCESS_FAULTS:
         # At least two nodes stay up, so that there is a link left to cut.
-        return fault._replace(nodes=_some(rng, available, min(len(nodes) // 2, len(available) - 2)))
+        return fault._replace(
+            nodes=_sample_nodes(rng, available, min(len(nodes) // 2, len(available) - 2))
+        )
     if kind is FaultKind.PARTITION:
-        return fault._replace(nodes=_some(rng, available, len(available) - 1))
+        return fault._replace(nodes=_sample_nodes(rng, available, len(available) - 1))
     if kind is FaultKind.TOPOLOGY:
         return fault
     if kind is FaultKind.CLOCK:
         offset_ms = rng.choice((-1, 1)) * round(10 ** rng.uniform(2, 8))
         return fault._replace(nodes=(rng.choice(available),), offset_ms=offset_ms)
     if kind is FaultKind.DISK:
-        return _draw_disk(rng, fault, available, [other for other in before if other.harm])
-    endpoints = _some(rng, available, 2)
+        return _generate_disk_fault(
+            rng, fault, available, [other for other in earlier if other.disk_fault]
+        )
+    endpoints = _sample_nodes(rng, available, 2)
     if rng.random() < 0.5:
         return fault._replace(nodes=endpoints, loss=round(rng.uniform(0.1, 0.9), 2))
     return fault._replace(nodes=endpoints, delay_ms=rng.randint(20, 1000))
 
 
-def _draw_disk(
-    rng: random.Random, fault: PlannedFault, there: Sequence[str], before: Sequence[PlannedFault]
+def _generate_disk_fault(
+    rng: random.Random,
+    fault: PlannedFault,
+    available: Sequence[str],
+    earlier: Sequence[PlannedFault],
 ) -> PlannedFault:
     """Choose a disk fault, cycling through the kinds and confining corruption to one node."""
-    in_round = len(before) % len(DiskHarm)
-    used = {other.harm for other in before[len(before) - in_round :]}
-    kind = rng.choice([other for other in DiskHarm if other not in used])
-    corrupted = [other.nodes for other in before if DiskHarm(other.harm).damages]
-    nodes = corrupted[0] if kind.damages and corrupted else (rng.choice(there),)
-    delay_ms = rng.randint(20, 500) if kind is DiskHarm.SLOW else 0
-    return fault._replace(nodes=nodes, harm=kind, delay_ms=delay_ms)
+    in_round = len(earlier) % len(DiskFault)
+    used = {other.disk_fault for other in earlier[len(earlier) - in_round :]}
+    kind = rng.choice([other for other in DiskFault if other not in used])
+    corrupted = [other.nodes for other in earlier if DiskFault(other.disk_fault).corrupts_data]
+    nodes = corrupted[0] if kind.corrupts_data and corrupted else (rng.choice(available),)
+    delay_ms = rng.randint(20, 500) if kind is DiskFault.SLOW else 0
+    return fault._replace(nodes=nodes, disk_fault=kind, delay_ms=delay_ms)
 
 
-def _some(rng: random.Random, nodes: Sequence[str], most: int) -> tuple[str, ...]:
-    return tuple(sorted(rng.sample(nodes, rng.randint(1, max(1, min(most, len(nodes)))))))
+def _sample_nodes(rng: random.Random, nodes: Sequence[str], limit: int) -> tuple[str, ...]:
+    return tuple(sorted(rng.sample(nodes, rng.randint(1, max(1, min(limit, len(nodes)))))))

@@ -11,15 +11,15 @@ from kvctl.cluster.config.explain import explain
 from kvctl.cluster.manager import ClusterManager
 from kvctl.cluster.monitoring.models import STOPPED
 from kvctl.errors import UndecidedError, WaitTimeoutError
-from kvctl.stores.base import UNSEEN, Reading, Store
+from kvctl.stores.base import BLIND, ReadResult, Store
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.native_faults import Newcomers, course_of
-from kvctl.stores.target import IF_QUORUMS_MEET, IN_THE_END, Course, Target
+from kvctl.stores.native_faults import TemporaryNodes, fault_lifecycle
+from kvctl.stores.target import EVENTUAL_GUARANTEES, QUORUM_GUARANTEES, FaultLifecycle, Target
 from kvctl_node.config import ClusterConfig
 
 REQUEST_TIMEOUT_S = 2.0
 """A short timeout, so that a client does not wait long for a paused node."""
-ALWAYS = IN_THE_END | {Guarantee.SIBLINGS}
+BASE_GUARANTEES = EVENTUAL_GUARANTEES | {Guarantee.SIBLINGS}
 """The guarantees that hold with any quorum settings."""
 
 
@@ -29,19 +29,19 @@ class KvctlStore(Store):
     def __init__(self, client: Client) -> None:
         self._client = client
 
-    def read(self, key: str, *, node: str | None = None) -> Reading:
+    def read(self, key: str, *, node: str | None = None) -> ReadResult:
         result = self._client.get(key, r=None if node is None else 1, via=node)
-        self.asked, self.answered = result.coordinator, tuple(result.replied)
-        return Reading(result.values, result.context)
+        self.coordinator, self.responders = result.coordinator, tuple(result.replied)
+        return ReadResult(result.values, result.context)
 
-    def write(self, key: str, value: bytes | None, *, over: Reading | None = None) -> None:
-        blind = over is UNSEEN
+    def write(self, key: str, value: bytes | None, *, over: ReadResult | None = None) -> None:
+        blind = over is BLIND
         context = None if over is None or blind else over.context
         if value is None:
             result = self._client.delete(key, context=context, blind=blind)
         else:
             result = self._client.put(key, value, context=context, blind=blind)
-        self.asked, self.answered = result.coordinator, result.acked
+        self.coordinator, self.responders = result.coordinator, result.acked
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         return (result.key for result in self._client.scan(prefix, keys_only=True))
@@ -50,7 +50,7 @@ class KvctlStore(Store):
         self._client.close()
 
 
-class KvctlCluster(Target):
+class KvctlTarget(Target):
     """A running kvctl cluster. The caller is responsible for creating and removing it."""
 
     keeps_siblings = True
@@ -61,23 +61,23 @@ class KvctlCluster(Target):
         config = cluster.config
         self.nodes = config.names
         self.readers = self.nodes
-        self.promised = promises_of(config)
-        self._newcomers = Newcomers(cluster.members)
+        self.guarantees = config_guarantees(config)
+        self._temporary_nodes = TemporaryNodes(cluster.members)
 
     def open_store(self) -> Store:
         return KvctlStore(self._cluster.client(timeout_s=REQUEST_TIMEOUT_S, remember=0))
 
-    def course_of(self, fault: PlannedFault) -> Course:
+    def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
         if fault.kind is FaultKind.TOPOLOGY:
-            return self._newcomers.course()
-        return course_of(self._cluster, fault)
+            return self._temporary_nodes.lifecycle()
+        return fault_lifecycle(self._cluster, fault)
 
-    def settle(self, timeout_s: float) -> None:
-        self._refuse_stopped()
+    def wait_for_convergence(self, timeout_s: float) -> None:
+        self._require_no_stopped_nodes()
         began_s = time.monotonic()
         self._cluster.timeout_s = timeout_s
         self._cluster.start()
-        self._newcomers.send_away(timeout_s)
+        self._temporary_nodes.decommission_all(timeout_s)
         remaining_s = max(1.0, began_s + timeout_s - time.monotonic())
         try:
             self._cluster.wait("converged", timeout_s=remaining_s)
@@ -89,7 +89,7 @@ class KvctlCluster(Target):
                 ) from error
             raise
 
-    def check_answers(self) -> None:
+    def check_health(self) -> None:
         """Check that the cluster is reachable and that no node is stopped.
 
         Raise `ClusterUnreachableError` if no node is running, or `UndecidedError` if a node is
@@ -97,9 +97,9 @@ class KvctlCluster(Target):
         """
         with self._cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
             client.describe()
-        self._refuse_stopped()
+        self._require_no_stopped_nodes()
 
-    def _refuse_stopped(self) -> None:
+    def _require_no_stopped_nodes(self) -> None:
         """Raise `UndecidedError` if a node was stopped outside this run.
 
         The run must not start such a node, and cannot check the node's data while it is down.
@@ -113,15 +113,15 @@ class KvctlCluster(Target):
             )
 
 
-def promises_of(config: ClusterConfig) -> frozenset[Guarantee]:
+def config_guarantees(config: ClusterConfig) -> frozenset[Guarantee]:
     """Return the guarantees of a configuration, by the rules of `kvctl config explain`.
 
     At consistency level `local`, R and W do not matter: a client whose data center is down fails
     over to another, which may not have received the client's latest writes.
     """
     if config.replicas and config.level == "local":
-        return ALWAYS
+        return BASE_GUARANTEES
     holds = {guarantee.name for guarantee in explain(config.quorum).guarantees if guarantee.holds}
     if "read_your_writes" in holds:
-        return ALWAYS | IF_QUORUMS_MEET
-    return ALWAYS
+        return BASE_GUARANTEES | QUORUM_GUARANTEES
+    return BASE_GUARANTEES

@@ -16,28 +16,28 @@ from contextlib import suppress
 from pathlib import Path
 
 from kvctl.cluster.manager import ClusterManager
-from kvctl.cluster.membership.change_request import joining, leaving
+from kvctl.cluster.membership.change_request import bootstrap_request, decommission_request
 from kvctl.cluster.membership.manager import Members
-from kvctl.cluster.monitoring.admin_connections import looks
+from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.errors import ClusterUnreachableError
-from kvctl.stores.fault_schedule import DiskHarm, FaultKind, PlannedFault
-from kvctl.stores.target import Course
+from kvctl.stores.fault_schedule import DiskFault, FaultKind, PlannedFault
+from kvctl.stores.target import FaultLifecycle
 from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.errors import StoreError
-from kvctl_node.protocol.host_fault import AFTER_A_COMMIT, MACHINE_FAULT, MachineFault
+from kvctl_node.protocol.host_fault import AFTER_COMMIT_CRASH_POINT, MACHINE_FAULT, MachineFault
 
-CHANGE_S = 30.0
+CHANGE_TIMEOUT_S = 30.0
 """The time limit for a membership change to start. After that, other faults must end first."""
-DIES_WITHIN_S = 2.0
+CRASH_TIMEOUT_S = 2.0
 """The time to wait for a node to crash after a commit. It is killed if it commits nothing."""
-OPENS_WITHIN_S = 15.0
+OPEN_TIMEOUT_S = 15.0
 """The time for a restarted node to open its storage or reject it as corrupt."""
-LOOK_EVERY_S = 0.05
-MENDED_WITHIN_S = 15.0
+POLL_INTERVAL_S = 0.05
+HEAL_TIMEOUT_S = 15.0
 """The time to retry clearing a fault, since a node with a slow disk can miss a request timeout."""
 
 
-def course_of(cluster: ClusterManager, fault: PlannedFault) -> Course:
+def fault_lifecycle(cluster: ClusterManager, fault: PlannedFault) -> FaultLifecycle:
     """Inject and then heal any fault except `topology`. Raise `StoreError` on failure."""
     match fault.kind:
         case FaultKind.PAUSE:
@@ -67,65 +67,67 @@ def course_of(cluster: ClusterManager, fault: PlannedFault) -> Course:
             )
             yield 0
             yield sum(healed.hits for healed in cluster.heal(injected))
-        case FaultKind.DISK if DiskHarm(fault.harm).damages:
-            yield from _damage(cluster, fault)
+        case FaultKind.DISK if DiskFault(fault.disk_fault).corrupts_data:
+            yield from _corrupt_disk(cluster, fault)
         case _:
             yield from _simulate(cluster, fault)
 
 
-class Newcomers:
+class TemporaryNodes:
     """The nodes that `topology` faults add to a cluster and later decommission."""
 
     def __init__(self, members: Members) -> None:
         self._members = members
-        self._here: list[str] = []
+        self._names: list[str] = []
 
-    def course(self) -> Course:
+    def lifecycle(self) -> FaultLifecycle:
         """Bootstrap a node, then start to decommission it. Raise `StoreError` on failure."""
-        change = joining(self._members.config)
+        change = bootstrap_request(self._members.config)
         # Record the names first, because the change may still be decided after `begin` times out.
-        self._here += [spec.name for spec in change.joining]
-        moves = self._members.begin(change, timeout_s=CHANGE_S).moves
+        self._names += [spec.name for spec in change.joining]
+        moves = self._members.begin(change, timeout_s=CHANGE_TIMEOUT_S).moves
         yield 0
         with suppress(StoreError):  # A node is down; `decommission_all` runs later.
-            self._members.see_through(timeout_s=CHANGE_S)
-            moves += self._begin_leaving()
+            self._members.wait_and_finalize(timeout_s=CHANGE_TIMEOUT_S)
+            moves += self._begin_decommission()
         yield moves
 
-    def send_away(self, timeout_s: float) -> None:
+    def decommission_all(self, timeout_s: float) -> None:
         """Decommission all temporary nodes synchronously. Raise `StoreError` on failure."""
-        if self._here:
-            self._members.see_through(timeout_s=timeout_s)
-            if self._begin_leaving():
-                self._members.see_through(timeout_s=timeout_s)
-            self._here.clear()
+        if self._names:
+            self._members.wait_and_finalize(timeout_s=timeout_s)
+            if self._begin_decommission():
+                self._members.wait_and_finalize(timeout_s=timeout_s)
+            self._names.clear()
 
-    def _begin_leaving(self) -> int:
+    def _begin_decommission(self) -> int:
         """Start to decommission the nodes. Return the number of replicas to move, or 0 if none."""
         config = self._members.config
-        present = [spec.name for spec in config.nodes if spec.name in self._here]
+        present = [spec.name for spec in config.nodes if spec.name in self._names]
         if not present:
             return 0
-        return self._members.begin(leaving(config, present), timeout_s=CHANGE_S).moves
+        return self._members.begin(
+            decommission_request(config, present), timeout_s=CHANGE_TIMEOUT_S
+        ).moves
 
 
 # ------------------------------------------------------------------ host faults
 
 
-def _simulate(cluster: ClusterManager, fault: PlannedFault) -> Course:
+def _simulate(cluster: ClusterManager, fault: PlannedFault) -> FaultLifecycle:
     """Inject and then heal clock skew, a slow disk or a full disk."""
     [node] = fault.nodes
     host_fault = MachineFault(
         clock_offset_ms=fault.offset_ms,
         commit_delay_ms=fault.delay_ms,
-        disk_full=fault.harm == DiskHarm.FULL,
+        disk_full=fault.disk_fault == DiskFault.FULL,
     )
-    _set(cluster, node, host_fault)
+    _set_host_fault(cluster, node, host_fault)
     yield 0
     hits = 0
-    for _ in looks(MENDED_WITHIN_S, every_s=LOOK_EVERY_S):
+    for _ in poll(HEAL_TIMEOUT_S, every_s=POLL_INTERVAL_S):
         try:
-            hits = _set(cluster, node, MachineFault())
+            hits = _set_host_fault(cluster, node, MachineFault())
         except ClusterUnreachableError:
             if node in cluster.running_pids():
                 continue
@@ -135,27 +137,27 @@ def _simulate(cluster: ClusterManager, fault: PlannedFault) -> Course:
     yield hits
 
 
-def _set(cluster: ClusterManager, node: str, fault: MachineFault) -> int:
+def _set_host_fault(cluster: ClusterManager, node: str, fault: MachineFault) -> int:
     """Replace the node's host fault, and return the hits of the previous one."""
-    with cluster.asking() as nodes:
-        return nodes.ask_one(node, MACHINE_FAULT, fault).hits
+    with cluster.admin_client() as nodes:
+        return nodes.query_one(node, MACHINE_FAULT, fault).hits
 
 
-def _damage(cluster: ClusterManager, fault: PlannedFault) -> Course:
+def _corrupt_disk(cluster: ClusterManager, fault: PlannedFault) -> FaultLifecycle:
     [node] = fault.nodes
     with suppress(ClusterUnreachableError):  # A busy node can crash before it replies.
-        _set(cluster, node, MachineFault(dies_at=AFTER_A_COMMIT))
-    for _ in looks(DIES_WITHIN_S, every_s=LOOK_EVERY_S):
+        _set_host_fault(cluster, node, MachineFault(dies_at=AFTER_COMMIT_CRASH_POINT))
+    for _ in poll(CRASH_TIMEOUT_S, every_s=POLL_INTERVAL_S):
         if not cluster.status().node(node).pid:
             break
     cluster.kill(node)
-    corrupt = flip_bit if fault.harm == DiskHarm.BIT else cut_tail
+    corrupt = flip_bit if fault.disk_fault == DiskFault.BIT else truncate_log
     hits = corrupt(cluster.directory.node(node), fault.id)
     yield 0
     # Do not wait: the node serves only after other replicas have verified its data, and they may be
     # down until later.
     cluster.start(node, wait=False)
-    for _ in looks(OPENS_WITHIN_S, every_s=LOOK_EVERY_S):
+    for _ in poll(OPEN_TIMEOUT_S, every_s=POLL_INTERVAL_S):
         status = cluster.status().node(node)
         if not status.pid:
             # The node cannot start from the corrupt disk, so replace the disk.
@@ -172,7 +174,7 @@ def flip_bit(home: Path, choice: int) -> int:
     `choice` selects the bit within the byte. Return 1, or 0 if there is nothing to corrupt.
     """
     tables = sorted((home / "sstables").glob("*.sqlite"), key=lambda path: path.stat().st_mtime)
-    path = tables[-1] if tables else _log_of(home)
+    path = tables[-1] if tables else _wal_path(home)
     content = bytearray(path.read_bytes() if path.exists() else b"")
     if not content:
         return 0
@@ -181,18 +183,18 @@ def flip_bit(home: Path, choice: int) -> int:
     return 1
 
 
-def cut_tail(home: Path, choice: int) -> int:
+def truncate_log(home: Path, choice: int) -> int:
     """Truncate a node's log, like a disk that acknowledged writes and then lost them.
 
     `choice` selects the amount, from a tenth to a half. Return 1, or 0 if there is no log.
     """
-    path = _log_of(home)
+    path = _wal_path(home)
     size = path.stat().st_size if path.exists() else 0
     if size:
         os.truncate(path, size - size * (1 + choice % 5) // 10)
     return int(size > 0)
 
 
-def _log_of(home: Path) -> Path:
+def _wal_path(home: Path) -> Path:
     """Return SQLite's write-ahead log, which survives a crash but not a clean stop."""
     return home / f"{DATABASE_FILE}-wal"

@@ -14,48 +14,48 @@ from pathlib import Path
 
 import psutil
 
-from kvctl.cluster.monitoring.admin_connections import looks
+from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.processes.discovery import (
     ProcessIdentity,
-    arguments_of,
-    end_processes,
     kill_processes,
+    process_arguments,
     start_time_s,
+    terminate_processes,
 )
-from kvctl.cluster.processes.ports import server_at
+from kvctl.cluster.processes.ports import process_listening_at
 from kvctl.errors import NodeStartError, WaitTimeoutError
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.target import Course, Target
+from kvctl.stores.target import FaultLifecycle, Target
 from kvctl.stores.url import split_server
 from kvctl_node.errors import InvalidRequestError, StoreError
 
-STOP_S = 10.0
+STOP_TIMEOUT_S = 10.0
 """The time that a server gets to shut down before it is killed."""
-START_S = 120.0
+START_TIMEOUT_S = 120.0
 """The time that a restarted server gets to start listening."""
-LOOK_EVERY_S = 0.05
-SETTLE_EVERY_S = 0.1
+POLL_INTERVAL_S = 0.05
+CONVERGENCE_POLL_INTERVAL_S = 0.1
 
 
-class LocalServers(Target):
+class ExternalTarget(Target):
     """The base class for external stores, which keep no siblings. `nodes` are HOST:PORT."""
 
     keeps_siblings = False
     fault_kinds = frozenset({FaultKind.KILL, FaultKind.PAUSE, FaultKind.RESTART})
 
     @abstractmethod
-    def missing(self) -> str:
+    def convergence_blocker(self) -> str:
         """Return a clause that explains why the servers have not converged, or "" if they have.
 
         Raise `StoreError` if a server does not respond. The run restarts every server that it
         kills, so such a failure has an outside cause.
         """
 
-    def settle(self, timeout_s: float) -> None:
+    def wait_for_convergence(self, timeout_s: float) -> None:
         failure: StoreError | None = None
-        for _ in looks(timeout_s, every_s=SETTLE_EVERY_S):
+        for _ in poll(timeout_s, every_s=CONVERGENCE_POLL_INTERVAL_S):
             try:
-                blocker = self.missing()
+                blocker = self.convergence_blocker()
             except StoreError as error:
                 failure = error
                 continue
@@ -65,12 +65,12 @@ class LocalServers(Target):
         if failure is not None:
             raise failure
 
-    def course_of(self, fault: PlannedFault) -> Course:
+    def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
         """Kill, pause or stop servers, then restore them.
 
         Raise `InvalidRequestError` if a server's process cannot be found.
         """
-        servers = {node: _listening(node) for node in fault.nodes}
+        servers = {node: _require_process(node) for node in fault.nodes}
         if fault.kind is FaultKind.PAUSE:
             for process in servers.values():
                 process.suspend()
@@ -79,30 +79,30 @@ class LocalServers(Target):
                 process.resume()
             yield len(servers)
             return
-        restarters = {node: _starter_of(process) for node, process in servers.items()}
+        restarters = {node: _make_restarter(process) for node, process in servers.items()}
         identities = [
-            ProcessIdentity(process.pid, start_time_s(process.pid), arguments_of(process)[0])
+            ProcessIdentity(process.pid, start_time_s(process.pid), process_arguments(process)[0])
             for process in servers.values()
         ]
         if fault.kind is FaultKind.KILL:
             kill_processes(identities)
         else:
-            end_processes(identities, grace_s=STOP_S)
+            terminate_processes(identities, grace_s=STOP_TIMEOUT_S)
         yield 0
         for node, start in restarters.items():
-            if _found(node) is None:
+            if _find_process(node) is None:
                 start()
         for node in restarters:
             _wait_listening(node)
         yield len(restarters)
 
 
-def _found(node: str) -> psutil.Process | None:
-    return server_at(*split_server(node))
+def _find_process(node: str) -> psutil.Process | None:
+    return process_listening_at(*split_server(node))
 
 
-def _listening(node: str) -> psutil.Process:
-    process = _found(node)
+def _require_process(node: str) -> psutil.Process:
+    process = _find_process(node)
     if process is None:
         raise InvalidRequestError(
             f"no local process owned by you is listening on {node}",
@@ -112,8 +112,8 @@ def _listening(node: str) -> psutil.Process:
 
 
 def _wait_listening(node: str) -> None:
-    for _ in looks(START_S, every_s=LOOK_EVERY_S):
-        if _found(node) is not None:
+    for _ in poll(START_TIMEOUT_S, every_s=POLL_INTERVAL_S):
+        if _find_process(node) is not None:
             return
     raise NodeStartError(
         f"{node} was restarted but is not accepting connections",
@@ -121,12 +121,12 @@ def _wait_listening(node: str) -> None:
     )
 
 
-def _starter_of(process: psutil.Process) -> Callable[[], object]:
+def _make_restarter(process: psutil.Process) -> Callable[[], object]:
     """Return a function that restarts `process`.
 
     Raise `InvalidRequestError` if the original command line cannot be recovered.
     """
-    argv = arguments_of(process)
+    argv = process_arguments(process)
     first, others = argv[0] if argv else "", argv[1:]
     if not argv or (" " in first and not any(others) and not Path(first).exists()):
         raise InvalidRequestError(

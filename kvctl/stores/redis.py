@@ -25,14 +25,14 @@ from redis.exceptions import (
 )
 from redis.retry import Retry
 
-from kvctl.stores.base import ChangedError, Reading, Record, Store, bytes_of, name_of
-from kvctl.stores.process_faults import LocalServers
-from kvctl.stores.target import IN_THE_END
+from kvctl.stores.base import ChangedError, ReadResult, Store, StoreRecord, decode_key, encode_key
+from kvctl.stores.process_faults import ExternalTarget
+from kvctl.stores.target import EVENTUAL_GUARANTEES
 from kvctl.stores.url import LOGIN_HINT, StoreUrl, split_server
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 REQUEST_TIMEOUT_S = 1.0
-FAILURES = (RedisError, RedisClusterException, OSError)
+DRIVER_ERRORS = (RedisError, RedisClusterException, OSError)
 """The exceptions that redis-py raises. Its cluster client has a separate exception hierarchy."""
 WRITE_IF_UNCHANGED = """
 local there = redis.call('GET', KEYS[1])
@@ -43,38 +43,38 @@ return 1
 """An atomic compare-and-set script. An empty string means no value; workloads never write one."""
 
 
-class RedisServers(LocalServers):
+class RedisTarget(ExternalTarget):
     """A standalone Redis server, or all servers of a Redis cluster."""
 
-    promised = IN_THE_END
+    guarantees = EVENTUAL_GUARANTEES
 
     def __init__(self, url: StoreUrl) -> None:
         """Discover the servers. Raise `UnavailableError` if the first one does not respond."""
         first = url.servers[0]
         try:
-            with client_of(first, url) as client:
+            with server_client(first, url) as client:
                 self._is_cluster = bool(client.info("cluster")["cluster_enabled"])
                 members = client.cluster("NODES") if self._is_cluster else {}
-        except FAILURES as error:
-            raise unavailable(f"{first} is unavailable", error) from error
-        self.nodes = tuple(sorted(_places(members, first))) or url.servers
+        except DRIVER_ERRORS as error:
+            raise unavailable_error(f"{first} is unavailable", error) from error
+        self.nodes = tuple(sorted(_member_addresses(members, first))) or url.servers
         self._url = url._replace(servers=self.nodes)
 
     def open_store(self) -> Store:
         return RedisStore(self._url, is_cluster=self._is_cluster)
 
-    def missing(self) -> str:
+    def convergence_blocker(self) -> str:
         """Check that every server responds and that each replica is connected to its master."""
-        return next(filter(None, [self._missing_at(node) for node in self.nodes]), "")
+        return next(filter(None, [self._server_blocker(node) for node in self.nodes]), "")
 
-    def _missing_at(self, server: str) -> str:
+    def _server_blocker(self, server: str) -> str:
         """Return why `server` has not converged, or "" if it has. Raise `UnavailableError`."""
         try:
-            with client_of(server, self._url) as client:
+            with server_client(server, self._url) as client:
                 role = client.info("replication")
                 state = client.info("cluster")["cluster_enabled"] and client.cluster("INFO")
-        except FAILURES as error:
-            raise unavailable(f"{server} is unavailable", error) from error
+        except DRIVER_ERRORS as error:
+            raise unavailable_error(f"{server} is unavailable", error) from error
         if state and state["cluster_state"] != "ok":
             return f"{server} reports that the cluster is down"
         if role["role"] == "slave" and role["master_link_status"] != "up":
@@ -82,17 +82,17 @@ class RedisServers(LocalServers):
         return ""
 
 
-def _places(known: dict[str, dict[str, str]], asked: str) -> list[str]:
+def _member_addresses(members: dict[str, dict[str, str]], queried: str) -> list[str]:
     """Return the HOST:PORT of each member in the `CLUSTER NODES` reply from `queried`.
 
     A server that has never met another does not know its own address, and a server that has left
     may still be listed without an address.
     """
     addresses = []
-    for name, member in known.items():
+    for name, member in members.items():
         host, _, port = name.partition("@")[0].rpartition(":")
         if "noaddr" not in member["flags"]:
-            addresses.append(f"{host or asked.rpartition(':')[0]}:{port}")
+            addresses.append(f"{host or queried.rpartition(':')[0]}:{port}")
     return addresses
 
 
@@ -108,64 +108,64 @@ class RedisStore(Store):
         self._is_cluster = is_cluster
         self._client: Any = None
 
-    def read(self, key: str, *, node: str | None = None) -> Reading:
-        value = self._ask("GET", bytes_of(key), writes=False)
-        return Reading(() if value is None else (value,), value or b"")
+    def read(self, key: str, *, node: str | None = None) -> ReadResult:
+        value = self._execute("GET", encode_key(key), writes=False)
+        return ReadResult(() if value is None else (value,), value or b"")
 
-    def write(self, key: str, value: bytes | None, *, over: Reading | None = None) -> None:
-        name = bytes_of(key)
+    def write(self, key: str, value: bytes | None, *, over: ReadResult | None = None) -> None:
+        name = encode_key(key)
         if over is not None:
             arguments = ("EVAL", WRITE_IF_UNCHANGED, 1, name, over.context, value or b"")
-            if not self._ask(*arguments, writes=True):
+            if not self._execute(*arguments, writes=True):
                 raise ChangedError(f"key {key} has changed since it was read")
         elif value is None:
-            self._ask("DEL", name, writes=True)
+            self._execute("DEL", name, writes=True)
         else:
-            self._ask("SET", name, value, writes=True)
+            self._execute("SET", name, value, writes=True)
 
-    def records(self, prefix: str) -> Iterator[Record]:
+    def records(self, prefix: str) -> Iterator[StoreRecord]:
         for key in self.keys(prefix):
             try:
-                values = self.read(name_of(key)).values
+                values = self.read(decode_key(key)).values
             except NoValueError:
-                yield Record(key, None)
+                yield StoreRecord(key, None)
             else:
-                yield Record(key, values, int(self._ask("PTTL", key, writes=False)) >= 0)
+                yield StoreRecord(key, values, int(self._execute("PTTL", key, writes=False)) >= 0)
 
     def keys(self, prefix: str) -> Iterator[bytes]:
-        pattern = bytes_of(re.sub(r"([\\*?\[\]])", r"\\\1", prefix)) + b"*"
+        pattern = encode_key(re.sub(r"([\\*?\[\]])", r"\\\1", prefix)) + b"*"
         try:
-            client = connected(self._url, is_cluster=self._is_cluster)
+            client = open_client(self._url, is_cluster=self._is_cluster)
             with client:
                 # SCAN can return a key twice while the server rehashes.
                 yield from dict.fromkeys(client.scan_iter(pattern, count=1000))
-        except FAILURES as error:
-            raise unavailable("cannot list keys", error) from error
+        except DRIVER_ERRORS as error:
+            raise unavailable_error("cannot list keys", error) from error
 
     def close(self) -> None:
         if self._client is not None:
             self._client.close()
             self._client = None
 
-    def _ask(self, *arguments: Any, writes: bool) -> Any:
+    def _execute(self, *arguments: Any, writes: bool) -> Any:
         try:
             if self._client is None:
-                self._client = connected(self._url, is_cluster=self._is_cluster)
-        except FAILURES as error:
-            raise unavailable("cannot connect to any server", error) from error
+                self._client = open_client(self._url, is_cluster=self._is_cluster)
+        except DRIVER_ERRORS as error:
+            raise unavailable_error("cannot connect to any server", error) from error
         try:
             return self._client.execute_command(*arguments)
-        except FAILURES as error:
+        except DRIVER_ERRORS as error:
             if not isinstance(error, ResponseError):
                 self.close()  # A new client fetches the slot map again.
             if str(error).startswith("WRONGTYPE"):
                 raise NoValueError(f"key {arguments[1]} does not hold a string value") from error
-            if writes and is_open(error):
+            if writes and is_indeterminate(error):
                 raise IndeterminateError(str(error)) from error
-            raise unavailable("request failed", error) from error
+            raise unavailable_error("request failed", error) from error
 
 
-def is_open(error: BaseException) -> bool:
+def is_indeterminate(error: BaseException) -> bool:
     """Return whether a command that failed with `error` may have been applied.
 
     It was not applied if it was never sent in full or if the server rejected it. The cluster client
@@ -174,7 +174,7 @@ def is_open(error: BaseException) -> bool:
     """
     if isinstance(error, RedisClusterException):
         cause = error.__cause__ or error.__context__
-        while cause is not None and not is_open(cause):
+        while cause is not None and not is_indeterminate(cause):
             cause = cause.__cause__ or cause.__context__
         return cause is not None
     if not isinstance(error, ConnectionError | TimeoutError):
@@ -188,23 +188,23 @@ _UNSENT = re.compile(r"connecting to|writing to socket|max number of clients rea
 """Matches the messages of failures that occur before a command has been sent in full."""
 
 
-def unavailable(what: str, error: BaseException) -> UnavailableError:
+def unavailable_error(summary: str, error: BaseException) -> UnavailableError:
     """Return the error for a request that was definitely not applied."""
     needs_login = isinstance(error, AuthenticationError) or "Authentication required" in str(error)
-    return UnavailableError(f"{what}: {error}", hint=LOGIN_HINT if needs_login else "")
+    return UnavailableError(f"{summary}: {error}", hint=LOGIN_HINT if needs_login else "")
 
 
-def connected(url: StoreUrl, *, is_cluster: bool) -> Redis | RedisCluster:
+def open_client(url: StoreUrl, *, is_cluster: bool) -> Redis | RedisCluster:
     """Return a standalone or cluster client without retries. Raise one of `DRIVER_ERRORS`."""
     if not is_cluster:
-        return client_of(url.servers[0], url)
+        return server_client(url.servers[0], url)
     node: Any = ClusterNode  # The library has no type for this.
     return RedisCluster(
         startup_nodes=[node(*split_server(server)) for server in url.servers], **_options(url)
     )
 
 
-def client_of(server: str, url: StoreUrl) -> Redis:
+def server_client(server: str, url: StoreUrl) -> Redis:
     """Return a client for one server. It connects on its first command."""
     host, port = split_server(server)
     return Redis(host, port, db=int(url.database or 0), **_options(url))

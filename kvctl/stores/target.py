@@ -11,7 +11,7 @@ from kvctl.stores.base import Store
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl_node.config import QuorumConfig
 
-Course = Iterator[int]
+FaultLifecycle = Iterator[int]
 """A generator that manages one fault, much like a pytest fixture.
 
 The first `next` injects the fault and yields 0. The second heals the fault and yields its hits: the
@@ -19,15 +19,15 @@ number of messages or processes that it affected.
 """
 
 
-IN_THE_END = frozenset(
+EVENTUAL_GUARANTEES = frozenset(
     {Guarantee.DURABILITY, Guarantee.REFUSALS, Guarantee.DELETES, Guarantee.CONVERGENCE}
 )
 """The guarantees that are expected of every replicated store."""
-IF_QUORUMS_MEET = frozenset({Guarantee.RECENCY, Guarantee.READ_YOUR_WRITES})
+QUORUM_GUARANTEES = frozenset({Guarantee.RECENCY, Guarantee.READ_YOUR_WRITES})
 """The additional guarantees that hold if R + W > N."""
 
 
-class Asked(NamedTuple):
+class RequestOptions(NamedTuple):
     """Settings for all requests to a store with tunable consistency. None selects the default."""
 
     r: int | None = None
@@ -40,7 +40,7 @@ class Asked(NamedTuple):
     """The request timeout. Stores without tunable consistency use a fixed timeout instead."""
 
 
-USUAL = Asked()
+DEFAULT_OPTIONS = RequestOptions()
 
 
 class Target(ABC):
@@ -50,7 +50,7 @@ class Target(ABC):
     """The names of the nodes."""
     readers: tuple[str | None, ...] = (None,)
     """The nodes that each get a final read of every key. None represents an ordinary read."""
-    promised: frozenset[Guarantee]
+    guarantees: frozenset[Guarantee]
     """The guarantees that determine the verdict, unless the user requires others."""
     keeps_siblings: bool
     fault_kinds: frozenset[FaultKind]
@@ -76,25 +76,25 @@ class Target(ABC):
         """
         return ()
 
-    def missing_definition(self) -> Sequence[str]:
+    def missing_schema(self) -> Sequence[str]:
         """Return the statements that `create_schema` would execute, or () if none are needed."""
         return ()
 
-    def define(self) -> None:  # noqa: B027 - most stores need nothing
+    def create_schema(self) -> None:  # noqa: B027 - most stores need nothing
         """Create any missing keyspace or table for records. Raise `StoreError` on failure."""
 
     def close(self) -> None:  # noqa: B027 - most share nothing
         """Close the resources that the target's stores share. Calling this again has no effect."""
 
     @abstractmethod
-    def course_of(self, fault: PlannedFault) -> Course:
+    def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
         """Return a generator that injects and then heals `fault`.
 
         If injection fails, the first `next` raises `StoreError` and no fault is active.
         """
 
     @abstractmethod
-    def settle(self, timeout_s: float) -> None:
+    def wait_for_convergence(self, timeout_s: float) -> None:
         """Restore every node, and wait until all replicas agree.
 
         Raise `WaitTimeoutError` or `NodeStartError` if they do not, and any other `StoreError` if

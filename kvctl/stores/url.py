@@ -28,16 +28,16 @@ class _Scheme(NamedTuple):
     """The environment variable that supplies the password if the URL has none."""
     database: str = ""
     """A regular expression for valid database names."""
-    usual_port: str = ""
+    default_port: str = ""
     """The port for servers that omit it, or "" if a port is required."""
-    hides_password: bool = False
+    forbids_password: bool = False
     """Whether to reject a password in the URL, because other users can read command lines."""
 
 
 _SCHEMES = {
     "redis": _Scheme("REDISCLI_AUTH", "[0-9]{1,6}"),
     "etcd": _Scheme("ETCDCTL_PASSWORD"),
-    "cassandra": _Scheme("CASSANDRA_PASSWORD", r"[A-Za-z]\w{0,47}", "9042", hides_password=True),
+    "cassandra": _Scheme("CASSANDRA_PASSWORD", r"[A-Za-z]\w{0,47}", "9042", forbids_password=True),
 }
 LOGIN_HINT = (
     "use redis://:PASSWORD@HOST:PORT or etcd://USER:PASSWORD@HOST:PORT, or set "
@@ -68,21 +68,21 @@ def parse_url(text: str) -> StoreUrl:
         servers[-1], _, database = servers[-1].partition("/")
     servers = [server.rstrip("/") for server in servers]
     scheme = _SCHEMES.get(name)
-    if scheme is not None and scheme.usual_port and servers:
-        port = servers[-1].rpartition(":")[2] if _has_port(servers[-1]) else scheme.usual_port
+    if scheme is not None and scheme.default_port and servers:
+        port = servers[-1].rpartition(":")[2] if _has_port(servers[-1]) else scheme.default_port
         servers = [server if _has_port(server) else f"{server}:{port}" for server in servers]
     if (
         scheme is None
         or not servers
         or (database and not re.fullmatch(scheme.database, database, re.ASCII))
-        or not all(map(_is_place, servers))
+        or not all(map(_is_valid_address, servers))
     ):
         raise InvalidRequestError(
             f"invalid store URL {without_password(text)!r}",
             hint="use redis://HOST:PORT, etcd://HOST:PORT or cassandra://HOST; separate multiple "
             "servers with commas, and put an IPv6 address in brackets",
         )
-    if password and scheme.hides_password:
+    if password and scheme.forbids_password:
         raise InvalidRequestError(
             "the URL must not contain a password because other users can read the command line",
             hint=f"set {scheme.password_variable}, or use a credentials file "
@@ -116,7 +116,7 @@ def _has_port(server: str) -> bool:
     return ":" in server.rpartition("]")[2]
 
 
-def _is_place(server: str) -> bool:
+def _is_valid_address(server: str) -> bool:
     host, _, port = server.rpartition(":")
     if re.search(r"[:\[\]]", host):
         try:

@@ -27,14 +27,15 @@ from typing import Any
 import msgspec
 
 from kvctl.errors import OutputError
-from kvctl.terminal.streams import ReaderGoneError, print_error, rows_on, silence_stdout
-from kvctl.text.escaping import code_of, printable, printable_json
-from kvctl.text.plural import counted
+from kvctl.terminal.streams import ReaderGoneError, print_error, silence_stdout, wrap_for_stream
+from kvctl.text.escaping import escape_character, escape_unprintable, escape_unprintable_json
+from kvctl.text.plural import pluralize
 
-VALUE_SHOWN_CHARS = 80
+VALUE_PREVIEW_CHARS = 80
 """The maximum number of characters of a value that a listing shows on a terminal."""
-_ESCAPED = {ord("\\"): "\\\\"} | {
-    code: code_of(chr(code)) for code in (*range(0x20), *range(0x7F, 0xA0), *range(0xDC80, 0xDD00))
+_ESCAPES = {ord("\\"): "\\\\"} | {
+    code: escape_character(chr(code))
+    for code in (*range(0x20), *range(0x7F, 0xA0), *range(0xDC80, 0xDD00))
 }
 """Escape sequences for backslashes, control characters and invalid UTF-8 bytes, by code point."""
 
@@ -54,7 +55,7 @@ class OutputFormat(StrEnum):
     MERMAID = "mermaid"
 
 
-DIAGRAMS = (OutputFormat.SHIVIZ, OutputFormat.MERMAID)
+DIAGRAM_FORMATS = (OutputFormat.SHIVIZ, OutputFormat.MERMAID)
 """Formats that are available only to commands registered with `diagrams`."""
 
 
@@ -66,16 +67,16 @@ class Table(msgspec.Struct, frozen=True):
     title: str = ""
 
     @classmethod
-    def of(cls, items: Iterable[object], columns: Columns, title: str = "") -> Table:
+    def from_items(cls, items: Iterable[object], columns: Columns, title: str = "") -> Table:
         """Build a table with one row per item."""
-        return cls(tuple(columns), [cells_of(item, columns) for item in items], title)
+        return cls(tuple(columns), [format_row(item, columns) for item in items], title)
 
 
 Columns = Mapping[str, str | Callable[[Any], object]]
 """A mapping from column heading to an attribute name or a function that returns the cell value."""
 
 
-def cells_of(item: object, columns: Columns) -> tuple[str, ...]:
+def format_row(item: object, columns: Columns) -> tuple[str, ...]:
     """Return the table cells for an item, with `-` in place of None."""
     values = (
         getattr(item, source) if isinstance(source, str) else source(item)
@@ -93,7 +94,7 @@ class Output:
         *,
         quiet: bool = False,
         color: bool = True,
-        shown: Callable[[str], str] = str,
+        rewrite_message: Callable[[str], str] = str,
     ) -> None:
         """Set up the output.
 
@@ -101,12 +102,12 @@ class Output:
         `rewrite_message` is applied to every stderr message so that it can add options to suggested
         commands.
         """
-        self._shown = shown
-        self.goes_on = False
+        self._rewrite_message = rewrite_message
+        self.ignore_broken_pipe = False
         """Whether the command keeps running after its stdout pipe is closed."""
         self.has_items = False
         """Whether any JSON document has been written."""
-        self.shortened = 0
+        self.truncated_count = 0
         """The number of values that `format_value` has truncated."""
         self.is_terminal = sys.stdout.isatty()
         if format is None:
@@ -139,7 +140,7 @@ class Output:
             stream.flush()
         except BrokenPipeError as error:
             silence_stdout()
-            if not self.goes_on:
+            if not self.ignore_broken_pipe:
                 raise ReaderGoneError from error
         except OSError as error:
             silence_stdout()
@@ -153,12 +154,14 @@ class Output:
     def line(self, text: str) -> None:
         """Print a line to stdout. On a terminal, escape unprintable characters other than tabs."""
         if self.is_terminal:
-            text = printable(text, keep="\t")
+            text = escape_unprintable(text, keep="\t")
         self.write(text.encode("utf-8", "surrogateescape") + b"\n")
 
-    def sentence(self, text: str) -> None:
+    def wrapped_line(self, text: str) -> None:
         """Print a line of prose to stdout, word-wrapped if stdout is a terminal."""
-        for row in rows_on(sys.stdout, printable(text) if self.is_terminal else text):
+        for row in wrap_for_stream(
+            sys.stdout, escape_unprintable(text) if self.is_terminal else text
+        ):
             self.line(row)
 
     def content(self, data: bytes) -> None:
@@ -168,7 +171,7 @@ class Output:
         tabs are escaped, and a final newline is added if it is missing.
         """
         if self.is_terminal:
-            text = printable(data.decode("utf-8", "surrogateescape"), keep="\n\t")
+            text = escape_unprintable(data.decode("utf-8", "surrogateescape"), keep="\n\t")
             data = text.encode() if text.endswith("\n") else text.encode() + b"\n"
         self.write(data)
 
@@ -179,7 +182,7 @@ class Output:
         """
         line = msgspec.json.encode(document)
         if self.is_terminal:
-            line = printable_json(line.decode()).encode()
+            line = escape_unprintable_json(line.decode()).encode()
         self.has_items = True
         self.write(line + b"\n")
 
@@ -201,12 +204,12 @@ class Output:
             self.json_line(document)
         elif self.format is OutputFormat.TABLE:
             if table.rows or table.title:
-                self._draw(table)  # Headings without rows look like missing data.
+                self._print_table(table)  # Headings without rows look like missing data.
         else:
             for row in table.rows:
                 self.line("\t".join(row))
 
-    def done(self, document: Document, table: Table, items: Items = None) -> None:
+    def action_result(self, document: Document, table: Table, items: Items = None) -> None:
         """Print the result of a command that changed something, unless `is_silent` is true."""
         if not self.is_silent:
             self.result(document, table, items)
@@ -218,28 +221,28 @@ class Output:
         else:
             self.line(text)
 
-    def note(self, sentence: str) -> None:
+    def note(self, message: str) -> None:
         """Print a status message to stderr, unless `-q` was given."""
         if not self.quiet:
-            print_error(self._shown(sentence))
+            print_error(self._rewrite_message(message))
 
-    def told(self, sentence: str) -> None:
+    def note_if_table(self, message: str) -> None:
         """Print a status message only in table format; scripts rely on the exit code instead."""
         if self.format is OutputFormat.TABLE:
-            self.note(sentence)
+            self.note(message)
 
     def explain(self, sentences: Iterable[str]) -> None:
         """Print `--explain` output to stderr, so that it stays separate from the data."""
         for sentence in sentences:
-            print_error(self._shown(sentence))
+            print_error(self._rewrite_message(sentence))
 
-    def warn(self, sentence: str, hint: str = "") -> None:
+    def warn(self, message: str, hint: str = "") -> None:
         """Print a warning and an optional hint to stderr, even with `-q`."""
-        print_error(self._shown(f"warning: {sentence}"))
+        print_error(self._rewrite_message(f"warning: {message}"))
         if hint:
-            print_error(self._shown(f"hint: {hint}"))
+            print_error(self._rewrite_message(f"hint: {hint}"))
 
-    def brief(self, value: bytes | None, *, terminal: bool | None = None) -> str:
+    def format_value(self, value: bytes | None, *, terminal: bool | None = None) -> str:
         """Format a value as one line of a listing. A value of None is a tombstone.
 
         Long values are truncated for a terminal and counted for `note_truncated`. Pass `terminal`
@@ -249,36 +252,36 @@ class Output:
             return "(deleted)"
         may_truncate = self.is_terminal if terminal is None else terminal
         text = value.decode("utf-8", "surrogateescape")
-        if not may_truncate or len(text) <= VALUE_SHOWN_CHARS:
-            return text.translate(_ESCAPED)
-        self.shortened += 1
-        return f"{text[:VALUE_SHOWN_CHARS].translate(_ESCAPED)}... ({len(value):,} bytes)"
+        if not may_truncate or len(text) <= VALUE_PREVIEW_CHARS:
+            return text.translate(_ESCAPES)
+        self.truncated_count += 1
+        return f"{text[:VALUE_PREVIEW_CHARS].translate(_ESCAPES)}... ({len(value):,} bytes)"
 
-    def note_shortened(self) -> None:
+    def note_truncated(self) -> None:
         """Print how to get the full output if `format_value` truncated any values."""
-        if self.shortened:
-            values = counted(self.shortened, "value was", "values were")
+        if self.truncated_count:
+            values = pluralize(self.truncated_count, "value was", "values were")
             self.note(f"{values} truncated; use -o jsonl or a pipe to get the full output")
 
-    def _draw(self, table: Table) -> None:
-        from kvctl.terminal.rich_render import drawn_table  # noqa: PLC0415 - slow to import
+    def _print_table(self, table: Table) -> None:
+        from kvctl.terminal.rich_render import render_table  # noqa: PLC0415 - slow to import
 
-        rendered = drawn_table(
+        rendered = render_table(
             table.columns, table.rows, table.title, is_terminal=self.is_terminal, color=self.color
         )
         self.write(rendered.encode())
 
 
-def drawing() -> ModuleType:
+def load_renderer() -> ModuleType:
     """Import and return `rich_render`. The import is deferred because Rich is slow to load."""
     from kvctl.terminal import rich_render  # noqa: PLC0415 - slow to import
 
     return rich_render
 
 
-def one_line(data: bytes) -> str:
+def escape_line(data: bytes) -> str:
     r"""Decode bytes as UTF-8 into one unambiguous line, with escapes such as `\n` and `\x1b`.
 
     Use this when several values share a stream. A single value is written unchanged instead.
     """
-    return data.decode("utf-8", "surrogateescape").translate(_ESCAPED)
+    return data.decode("utf-8", "surrogateescape").translate(_ESCAPES)

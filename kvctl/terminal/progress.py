@@ -6,7 +6,7 @@ import sys
 import time
 from typing import Any
 
-from kvctl.terminal.output import drawing
+from kvctl.terminal.output import load_renderer
 
 REDRAW_INTERVAL_S = 0.1
 
@@ -15,20 +15,20 @@ class Progress:
     """A context manager that displays a record count and progress toward an optional total."""
 
     def __init__(
-        self, label: str, *, total: float | None = None, wanted: bool, counted: str = "records"
+        self, label: str, *, total: float | None = None, enabled: bool, unit: str = "records"
     ) -> None:
         """Create an indicator. `unit` is the plural noun for the items being counted."""
         self.records = 0
-        self._words = f"{label}: {{:,}} {counted}"
+        self._template = f"{label}: {{:,}} {unit}"
         self._done = 0.0
         self._total = total
-        self._shown = wanted and sys.stderr.isatty()
+        self._is_visible = enabled and sys.stderr.isatty()
         self._bar: Any = None
-        self._drawn_s = 0.0
+        self._last_drawn_s = 0.0
 
     def __enter__(self) -> Progress:
-        if self._shown:
-            self._bar = drawing().Bar(self._total)
+        if self._is_visible:
+            self._bar = load_renderer().Bar(self._total)
         return self
 
     def __exit__(self, *exception: object) -> None:
@@ -40,17 +40,17 @@ class Progress:
         self.records += 1
         self._done += size
         if self.is_due(REDRAW_INTERVAL_S):
-            self.show(self._words.format(self.records), self._done)
+            self.show(self._template.format(self.records), self._done)
 
-    def is_due(self, every_s: float) -> bool:
+    def is_due(self, interval_s: float) -> bool:
         """Return True at most once per `interval_s` seconds, and never if the bar is hidden."""
         now_s = time.monotonic()
-        if self._bar is None or now_s - self._drawn_s < every_s:
+        if self._bar is None or now_s - self._last_drawn_s < interval_s:
             return False
-        self._drawn_s = now_s
+        self._last_drawn_s = now_s
         return True
 
-    def show(self, words: str, done: float) -> None:
+    def show(self, description: str, done: float) -> None:
         """Redraw the indicator immediately with a custom description."""
         if self._bar is not None:
-            self._bar.show(words, done)
+            self._bar.show(description, done)

@@ -14,7 +14,7 @@ from rich.table import Table
 from rich.text import Text
 
 from kvctl.terminal.streams import Stderr
-from kvctl.text.escaping import printable
+from kvctl.text.escaping import escape_unprintable
 
 _STYLES = {
     "up": "green",
@@ -29,7 +29,7 @@ _PIPE_COLUMNS = 200
 """The maximum width of a table when stdout is not a terminal."""
 
 
-def drawn_table(
+def render_table(
     columns: Sequence[str],
     rows: Sequence[Sequence[str]],
     title: str,
@@ -38,8 +38,8 @@ def drawn_table(
     color: bool,
 ) -> str:
     """Render a table as a string. A `>` before a heading right-aligns its column."""
-    # Wrap every string in `Text`. Otherwise Rich would parse a key like `cart[red]` as markup.
-    caption = Text(printable(title), style="table.title") if title else None
+    # Wrap every string in `Fragment`. Otherwise Rich would parse a key like `cart[red]` as markup.
+    caption = Text(escape_unprintable(title), style="table.title") if title else None
     # Make the table at least as wide as its title, so that the title is not wrapped.
     width = caption.cell_len if caption else None
     table = Table(box=None, pad_edge=False, header_style="bold", title=caption, min_width=width)
@@ -50,7 +50,9 @@ def drawn_table(
             overflow="fold",  # Wrap long cells instead of truncating them.
         )
     for row in rows:
-        table.add_row(*(Text(printable(cell), style=_STYLES.get(cell, "")) for cell in row))
+        table.add_row(
+            *(Text(escape_unprintable(cell), style=_STYLES.get(cell, "")) for cell in row)
+        )
     buffer = io.StringIO()
     Console(
         file=buffer,
@@ -78,8 +80,8 @@ class Bar:
         self.close = self._progress.stop
         self._progress.start()
 
-    def show(self, words: str, done: float) -> None:
-        self._progress.update(self._task, description=words, completed=done)
+    def show(self, description: str, done: float) -> None:
+        self._progress.update(self._task, description=description, completed=done)
 
 
 def show_page(text: str, *, color: bool) -> None:

@@ -19,8 +19,8 @@ import sys
 import time
 from typing import BinaryIO, TextIO
 
-from kvctl.text.escaping import printable
-from kvctl.text.wrap import rows_of
+from kvctl.text.escaping import escape_unprintable
+from kvctl.text.wrap import wrap_text
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -28,19 +28,19 @@ class ReaderGoneError(Exception):
     """The stdout pipe was closed by its reader. Stdout has already been redirected to /dev/null."""
 
 
-def open_stdin(nothing: str, hint: str) -> BinaryIO:
+def open_stdin(tty_message: str, hint: str) -> BinaryIO:
     """Return standard input as a binary stream.
 
     Raises `InvalidRequestError` with `hint` if stdin is closed or is a terminal. For a terminal,
     the error message is `tty_message`.
     """
     if sys.stdin.isatty():
-        raise InvalidRequestError(nothing, hint=hint)
+        raise InvalidRequestError(tty_message, hint=hint)
     try:
         mode = fcntl.fcntl(sys.stdin.fileno(), fcntl.F_GETFL) & os.O_ACCMODE
     except io.UnsupportedOperation:
         return sys.stdin.buffer  # The calling program replaced stdin with a non-file object.
-    if mode == os.O_WRONLY:  # See `kvctl.__main__.occupy_standard_streams`.
+    if mode == os.O_WRONLY:  # See `kvctl.__main__.reserve_closed_streams`.
         raise InvalidRequestError("standard input is closed", hint=hint)
     return sys.stdin.buffer
 
@@ -58,28 +58,28 @@ def _write(stream: TextIO, text: str) -> None:
         _silence(stream)
 
 
-def print_error(sentence: str) -> None:
+def print_error(message: str) -> None:
     """Print a one-line message to stderr, escaped and word-wrapped for a terminal."""
-    write_stderr("\n".join(rows_on(sys.stderr, printable(sentence))) + "\n")
+    write_stderr("\n".join(wrap_for_stream(sys.stderr, escape_unprintable(message))) + "\n")
 
 
 def print_error_lines(text: str) -> None:
     """Print multiline text to stderr without wrapping, escaping unprintable characters."""
     for line in text.rstrip("\n").split("\n"):
-        write_stderr(printable(line) + "\n")
+        write_stderr(escape_unprintable(line) + "\n")
 
 
-def rows_on(stream: TextIO, sentence: str) -> list[str]:
+def wrap_for_stream(stream: TextIO, text: str) -> list[str]:
     """Wrap text to the width of the stream's terminal. Return a single row if it has none."""
     if not stream.isatty():
-        return [sentence]
+        return [text]
     try:
         width = os.get_terminal_size(stream.fileno()).columns
     except (OSError, io.UnsupportedOperation):
         width = 0
-    if not width or len(sentence) <= width // 2:  # No character is wider than two cells.
-        return [sentence]
-    return rows_of(sentence, width)
+    if not width or len(text) <= width // 2:  # No character is wider than two cells.
+        return [text]
+    return wrap_text(text, width)
 
 
 class Stderr(io.TextIOBase):
@@ -106,7 +106,7 @@ class Stderr(io.TextIOBase):
         return self._stream.fileno()
 
 
-def pause_while_read(seconds: float) -> None:
+def sleep_while_stdout_open(seconds: float) -> None:
     """Sleep, but raise `ReaderGoneError` as soon as the stdout pipe is closed.
 
     Otherwise a streaming command would not notice until its next write, and

@@ -10,9 +10,11 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from kvctl.text.escaping import command
+from kvctl.text.escaping import shell_join
 
-CLUSTERLESS = frozenset({"ls", "doctor", "demo", "run", "completion", "help", "version", "schema"})
+CLUSTERLESS_COMMANDS = frozenset(
+    {"ls", "doctor", "demo", "run", "completion", "help", "version", "schema"}
+)
 """Commands that do not target a single cluster, or that create their own."""
 
 QUOTED = r"""(?<!\w)(?:\$'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*")"""
@@ -26,11 +28,11 @@ _QUOTED_OR_COMMAND = re.compile(
 )
 
 
-_FORMAT = re.compile(r"(?:\A|\0)(?:-[fq]*o|--output)[\0=]?([a-z]+)(?=\0|\Z)")
+_OUTPUT_OPTION = re.compile(r"(?:\A|\0)(?:-[fq]*o|--output)[\0=]?([a-z]+)(?=\0|\Z)")
 """Matches `-o FORMAT` in NUL-separated arguments, including combined flags such as `-qo json`."""
 
 
-def command_words(
+def command_arguments(
     name: str, arguments: Sequence[str] = (), options: Sequence[str] = ()
 ) -> tuple[str, ...]:
     """Return the arguments that follow `kvctl`, using `--` if an operand starts with a dash."""
@@ -41,7 +43,7 @@ def command_words(
 
 def kvctl_command(name: str, *operands: str, options: Sequence[str] = ()) -> str:
     """Return the shell-quoted command `kvctl NAME OPERANDS OPTIONS`."""
-    return command("kvctl", *command_words(name, operands, options))
+    return shell_join("kvctl", *command_arguments(name, operands, options))
 
 
 def command_line(words: Sequence[str], cluster: str = "") -> str:
@@ -51,15 +53,15 @@ def command_line(words: Sequence[str], cluster: str = "") -> str:
     """
     if not words or any("\0" in word for word in words):
         return ""
-    return command("kvctl", *of_cluster(cluster), *words)
+    return shell_join("kvctl", *cluster_arguments(cluster), *words)
 
 
-def of_cluster(cluster: str) -> tuple[str, ...]:
+def cluster_arguments(cluster: str) -> tuple[str, ...]:
     """Return the arguments `-c CLUSTER`, or an empty tuple if `cluster` is empty."""
     return ("-c", cluster) if cluster else ()
 
 
-def for_cluster(text: str, cluster: str | None, known: Sequence[str]) -> str:
+def add_cluster_option(text: str, cluster: str | None, command_names: Sequence[str]) -> str:
     """Insert `-c CLUSTER` into each kvctl command in `text`, unless `cluster` is None.
 
     `command_names` distinguishes commands from prose such as "kvctl keeps it". Commands that
@@ -70,9 +72,9 @@ def for_cluster(text: str, cluster: str | None, known: Sequence[str]) -> str:
 
     def add_option(match: re.Match[str]) -> str:
         name = match["name"]
-        if name is None or name in CLUSTERLESS or name not in known:
+        if name is None or name in CLUSTERLESS_COMMANDS or name not in command_names:
             return match[0]
-        return command("kvctl", "-c", cluster) + " "
+        return shell_join("kvctl", "-c", cluster) + " "
 
     return _QUOTED_OR_COMMAND.sub(add_option, text)
 
@@ -80,4 +82,4 @@ def for_cluster(text: str, cluster: str | None, known: Sequence[str]) -> str:
 def wants_json(words: Sequence[str]) -> bool:
     """Return True if the arguments request JSON output. They need not be a valid command line."""
     options = list(words)[: words.index("--") if "--" in words else None]
-    return _FORMAT.findall("\0".join(options))[-1:] in (["json"], ["jsonl"])
+    return _OUTPUT_OPTION.findall("\0".join(options))[-1:] in (["json"], ["jsonl"])

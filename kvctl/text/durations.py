@@ -12,7 +12,7 @@ from kvctl_node.errors import InvalidRequestError
 
 _SECONDS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _PART = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d)")
-_WHOLE = re.compile(rf"(?:{_PART.pattern})+")
+_DURATION = re.compile(rf"(?:{_PART.pattern})+")
 _NUMBER = re.compile(r"\d+(?:\.\d+)?")
 DURATION_MAX_S = 365 * 86400.0
 
@@ -30,7 +30,7 @@ def parse_duration(text: str, *, option: str, bare: bool = True) -> float:
                 f"{option} {stripped} is missing a unit", hint=f"use {stripped}ms or {stripped}s"
             )
         seconds = float(stripped)
-    elif _WHOLE.fullmatch(stripped):
+    elif _DURATION.fullmatch(stripped):
         seconds = sum(float(number) * _SECONDS[unit] for number, unit in _PART.findall(stripped))
     else:
         raise InvalidRequestError(
@@ -44,7 +44,7 @@ def parse_duration(text: str, *, option: str, bare: bool = True) -> float:
     return seconds
 
 
-def parse_share(text: str, *, option: str) -> float:
+def parse_percentage(text: str, *, option: str) -> float:
     """Parse a percentage such as `10%` into a fraction, or raise `InvalidRequestError`.
 
     The percent sign is required, because a bare 1 could mean 1% or 100%.

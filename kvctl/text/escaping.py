@@ -13,12 +13,12 @@ from __future__ import annotations
 
 import shlex
 
-_NAMED = {"\t": "\\t", "\n": "\\n", "\r": "\\r"}
+_NAMED_ESCAPES = {"\t": "\\t", "\n": "\\n", "\r": "\\r"}
 _BYTE_FIRST, _BYTE_LAST = 0xDC80, 0xDCFF
 """The range of code points that `surrogateescape` uses for invalid UTF-8 bytes."""
 
 
-def printable(text: str, *, keep: str = "") -> str:
+def escape_unprintable(text: str, *, keep: str = "") -> str:
     r"""Replace unprintable characters with escapes such as `\t`, `\n`, `\x1b` and `\u202e`.
 
     Backslashes are not escaped. Neither are the characters in `keep`, which lets callers preserve
@@ -26,57 +26,59 @@ def printable(text: str, *, keep: str = "") -> str:
     """
     if text.isprintable():
         return text
-    return "".join(char if char.isprintable() or char in keep else code_of(char) for char in text)
+    return "".join(
+        char if char.isprintable() or char in keep else escape_character(char) for char in text
+    )
 
 
-def printable_json(document: str) -> str:
+def escape_unprintable_json(document: str) -> str:
     r"""Return an equivalent JSON document with unprintable characters escaped, as in `\u202e`."""
     if document.isprintable():
         return document
-    return "".join(char if char.isprintable() else _json_code_of(char) for char in document)
+    return "".join(char if char.isprintable() else _json_escape(char) for char in document)
 
 
-def _json_code_of(character: str) -> str:
+def _json_escape(character: str) -> str:
     # JSON escapes hold 16 bits, so larger code points are written as surrogate pairs.
     units = character.encode("utf-16-be", "surrogatepass")
     return "".join(f"\\u{units[offset : offset + 2].hex()}" for offset in range(0, len(units), 2))
 
 
-def code_of(character: str) -> str:
+def escape_character(character: str) -> str:
     r"""Return the escape sequence for an unprintable character.
 
     `\x` always denotes one byte of the stored UTF-8 text: `\xc2\x9b` is the control character
     U+009B, whereas `\x9b` is an invalid byte.
     """
-    if character in _NAMED:
-        return _NAMED[character]
+    if character in _NAMED_ESCAPES:
+        return _NAMED_ESCAPES[character]
     code = ord(character)
     if code < 0xA0 or _BYTE_FIRST <= code <= _BYTE_LAST:
         return "".join(f"\\x{byte:02x}" for byte in character.encode("utf-8", "surrogateescape"))
     return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
 
-def quoted(word: str) -> str:
+def shell_quote(word: str) -> str:
     """Quote one argument for a POSIX shell, so that `it's` becomes `'it'"'"'s'`.
 
     An argument with unprintable characters uses `$'...'` quoting, which bash, zsh and ksh support.
     """
     if word.isprintable():
         return shlex.quote(word)
-    return "$'" + "".join(_ansi_c(char) for char in word) + "'"
+    return "$'" + "".join(_ansi_c_escape(char) for char in word) + "'"
 
 
-def command(*words: str) -> str:
+def shell_join(*words: str) -> str:
     """Join arguments into a shell command line, quoting them where necessary."""
-    return " ".join(quoted(word) for word in words)
+    return " ".join(shell_quote(word) for word in words)
 
 
-def _ansi_c(character: str) -> str:
+def _ansi_c_escape(character: str) -> str:
     if character in ("\\", "'"):
         return "\\" + character
     if character.isprintable():
         return character
-    if character in _NAMED:
-        return _NAMED[character]
+    if character in _NAMED_ESCAPES:
+        return _NAMED_ESCAPES[character]
     # Use three octal digits per byte. Unlike \xHH, they cannot absorb a following digit.
     return "".join(f"\\{byte:03o}" for byte in character.encode("utf-8", "surrogateescape"))

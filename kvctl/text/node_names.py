@@ -35,7 +35,7 @@ def natural_order(name: str) -> tuple[str, int, str]:
     return letters, int(name[len(letters) :] or 0), name
 
 
-def listed_names(names: Iterable[str]) -> str:
+def format_names(names: Iterable[str]) -> str:
     """Format names as `n1,n2,n3`, collapsing consecutive names in a long list to `n1..n9`."""
     ordered = sorted(names, key=natural_order)
     if len(ordered) <= LISTED_MAX:
@@ -50,7 +50,7 @@ def listed_names(names: Iterable[str]) -> str:
     return ",".join(f"{run[0]}..{run[-1]}" if len(run) > 2 else ",".join(run) for run in runs)
 
 
-def still_run(versions: Mapping[str, str]) -> str:
+def describe_outdated_nodes(versions: Mapping[str, str]) -> str:
     """Return a phrase such as `n1,n2 still run kvctl 0.1.0`, given each node's version."""
     releases = " and ".join(sorted(set(versions.values())))
-    return f"{listed_names(versions)} still run{'s' if len(versions) == 1 else ''} kvctl {releases}"
+    return f"{format_names(versions)} still run{'s' if len(versions) == 1 else ''} kvctl {releases}"

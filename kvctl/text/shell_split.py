@@ -16,19 +16,19 @@ _ANSI = re.compile(rb"\\([0-7]{1,3}|x[0-9a-fA-F]{1,2}|.)", re.DOTALL)
 _ANSI_NAMED = {b"n": b"\n", b"t": b"\t", b"r": b"\r"}
 
 
-def words_of(line: str) -> list[str]:
+def split_command_line(line: str) -> list[str]:
     """Split a command line into arguments. Raises `ValueError` if a quote is not closed."""
-    return shlex.split(_QUOTED.sub(_without_ansi, line))
+    return shlex.split(_QUOTED.sub(_requote_ansi_c, line))
 
 
-def _without_ansi(quoted: re.Match[str]) -> str:
+def _requote_ansi_c(quoted: re.Match[str]) -> str:
     if quoted["ansi"] is None:
         return quoted[0]
-    decoded = _ANSI.sub(_ansi_character, quoted["ansi"].encode("utf-8", "surrogateescape"))
+    decoded = _ANSI.sub(_decode_ansi_c_escape, quoted["ansi"].encode("utf-8", "surrogateescape"))
     return shlex.quote(decoded.decode("utf-8", "surrogateescape"))
 
 
-def _ansi_character(match: re.Match[bytes]) -> bytes:
+def _decode_ansi_c_escape(match: re.Match[bytes]) -> bytes:
     code = match[1]
     if code[:1] == b"x" and len(code) > 1:
         return bytes([int(code[1:], 16)])

@@ -23,11 +23,11 @@ from __future__ import annotations
 import unicodedata
 from functools import lru_cache
 
-from kvctl.text.escaping import code_of
+from kvctl.text.escaping import escape_character
 
 MARKS_MAX = 3
 """The maximum number of combining marks per letter. More would spill into adjacent rows."""
-_UNSTEADY = (
+_UNSTABLE_RANGES = (
     (0x034F, 0x034F),  # combining grapheme joiner
     (0x115F, 0x115F),  # Hangul fillers
     (0x1160, 0x1160),
@@ -50,7 +50,7 @@ _JAMO = ((0x1161, 0x11FF), (0xD7B0, 0xD7FB))
 """Hangul vowels and final consonants, which combine with the preceding syllable."""
 
 
-def steady(text: str) -> str:
+def stabilize_width(text: str) -> str:
     """Escape the characters that are unprintable or whose width depends on the terminal.
 
     The result is a single line. This function is idempotent.
@@ -60,53 +60,53 @@ def steady(text: str) -> str:
     parts = []
     marks = MARKS_MAX
     for character in text:
-        cells = _cells_of(character)
+        cells = _character_width(character)
         if cells == 0:
             marks += 1
             is_stable = marks <= MARKS_MAX
         else:
             is_stable = cells is not None
             marks = 0 if is_stable and character.isalnum() else MARKS_MAX
-        parts.append(character if is_stable else code_of(character))
+        parts.append(character if is_stable else escape_character(character))
     return "".join(parts)
 
 
-def width_of(text: str) -> int:
+def cell_width(text: str) -> int:
     """Return the number of terminal cells that width-stable text occupies."""
     if text.isascii():
         return len(text)
-    return sum(_cells_of(character) or 0 for character in text)
+    return sum(_character_width(character) or 0 for character in text)
 
 
-def cut(text: str, width: int, mark: str = "~") -> str:
+def truncate(text: str, width: int, mark: str = "~") -> str:
     """Truncate width-stable text to at most `width` cells, ending in `mark` if it was cut."""
-    if width_of(text) <= width:
+    if cell_width(text) <= width:
         return text
-    return _taken(text, width - width_of(mark)) + mark if width > 0 else ""
+    return _take_cells(text, width - cell_width(mark)) + mark if width > 0 else ""
 
 
-def cut_middle(text: str, width: int, mark: str = "~") -> str:
+def truncate_middle(text: str, width: int, mark: str = "~") -> str:
     """Shorten width-stable text to at most `width` cells by replacing its middle with `mark`.
 
     This suits keys, which tend to differ at the end.
     """
-    if width_of(text) <= width:
+    if cell_width(text) <= width:
         return text
-    available = width - width_of(mark)
+    available = width - cell_width(mark)
     if available <= 0:
         return mark if width > 0 else ""
-    head = _taken(text, available // 2)
-    return head + mark + _taken(text, available - width_of(head), from_end=True)
+    head = _take_cells(text, available // 2)
+    return head + mark + _take_cells(text, available - cell_width(head), from_end=True)
 
 
-def fitted(text: str, width: int, *, right: bool = False) -> str:
+def fit_to_width(text: str, width: int, *, right: bool = False) -> str:
     """Truncate or pad width-stable text to exactly `width` cells."""
-    truncated = cut(text, width)
-    padding = " " * (width - width_of(truncated))
+    truncated = truncate(text, width)
+    padding = " " * (width - cell_width(truncated))
     return padding + truncated if right else truncated + padding
 
 
-def wrapped(text: str, width: int) -> list[str]:
+def split_by_width(text: str, width: int) -> list[str]:
     """Split width-stable text into one or more pieces of at most `width` cells.
 
     A character that is wider than `width` gets its own piece.
@@ -120,7 +120,7 @@ def wrapped(text: str, width: int) -> list[str]:
     return [*pieces, piece]
 
 
-def _taken(text: str, width: int, *, from_end: bool = False) -> str:
+def _take_cells(text: str, width: int, *, from_end: bool = False) -> str:
     """Return the longest prefix (or suffix, with `from_end`) that fits in `width` cells."""
     step = -1 if from_end else 1
     taken = []
@@ -136,7 +136,7 @@ def _clusters(text: str) -> list[tuple[str, int]]:
     """Group each character with its combining marks, and return each group with its width."""
     clusters: list[tuple[str, int]] = []
     for character in text:
-        cells = _cells_of(character) or 0
+        cells = _character_width(character) or 0
         if clusters and not cells:
             before, width = clusters[-1]
             clusters[-1] = (before + character, width)
@@ -146,17 +146,17 @@ def _clusters(text: str) -> list[tuple[str, int]]:
 
 
 @lru_cache(maxsize=4096)
-def _cells_of(character: str) -> int | None:
+def _character_width(character: str) -> int | None:
     """Return a character's width: 0 if it is combining, or None if terminals disagree."""
     if not character.isprintable():
         return None
     code, category = ord(character), unicodedata.category(character)
-    if category == "Mc" or _is_in(code, _UNSTEADY):
+    if category == "Mc" or _is_in_ranges(code, _UNSTABLE_RANGES):
         return None
-    if category in ("Mn", "Me") or _is_in(code, _JAMO):
+    if category in ("Mn", "Me") or _is_in_ranges(code, _JAMO):
         return 0
     return 2 if unicodedata.east_asian_width(character) in "WF" else 1
 
 
-def _is_in(code: int, ranges: tuple[tuple[int, int], ...]) -> bool:
+def _is_in_ranges(code: int, ranges: tuple[tuple[int, int], ...]) -> bool:
     return any(first <= code <= last for first, last in ranges)

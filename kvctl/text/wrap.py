@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 
-from kvctl.text.command_hints import QUOTED, command_line, of_cluster
-from kvctl.text.escaping import quoted
-from kvctl.text.width import steady, width_of
+from kvctl.text.command_hints import QUOTED, cluster_arguments, command_line
+from kvctl.text.escaping import shell_quote
+from kvctl.text.width import cell_width, stabilize_width
 
 _INDENT = "  "
-_PIECE = re.compile(
+_UNBREAKABLE = re.compile(
     rf"""\(?`(?:{QUOTED}|[^`])*+`\S*  # a span in backticks; a quoted key may contain more of them
        | [("'`]*kvctl(?:\ -c\ \S+)? (?:\ [a-z]+){{0,2}}  # a bare command's name
          (?:\ (?: '[^']*' | -\S+ | [A-Z][A-Z:|]*\b | \S*[0-9=<>:/*$']\S* ))*  # its arguments
@@ -20,32 +20,32 @@ _PIECE = re.compile(
 )
 
 
-def rows_of(text: str, width: int) -> list[str]:
+def wrap_text(text: str, width: int) -> list[str]:
     """Wrap text to `width` cells, with a two-cell hanging indent.
 
     An unbreakable span that is too long, such as a command, overflows its row. The terminal then
     soft-wraps the span, so it is still copied as a single line.
     """
-    if width_of(steady(text)) <= width:
+    if cell_width(stabilize_width(text)) <= width:
         return [text]
     indent = " " * (len(text) - len(text.lstrip())) + _INDENT
     rows, row, end = [], "", 0
-    for match in _PIECE.finditer(text):
+    for match in _UNBREAKABLE.finditer(text):
         longer = row + text[end : match.end()]  # Include the preceding whitespace.
-        if row and width_of(steady(longer)) > width:
+        if row and cell_width(stabilize_width(longer)) > width:
             rows.append(row)
             longer = indent + match[0]
         row, end = longer, match.end()
     return [*rows, row]
 
 
-def command_rows(words: Sequence[str], cluster: str = "", *, width: int) -> list[str]:
+def wrap_command(words: Sequence[str], cluster: str = "", *, width: int) -> list[str]:
     r"""Wrap a kvctl command to about `width` cells, using `\` for line continuation."""
     if not command_line(words, cluster):
         return []
     rows, row = [], "kvctl"
-    for word in map(quoted, (*of_cluster(cluster), *words)):
-        if width_of(f"{row} {word} \\") > width and row.strip():
+    for word in map(shell_quote, (*cluster_arguments(cluster), *words)):
+        if cell_width(f"{row} {word} \\") > width and row.strip():
             rows.append(f"{row} \\")
             row = _INDENT + word
         else:

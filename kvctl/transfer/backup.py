@@ -28,18 +28,18 @@ import msgspec
 
 from kvctl.client import Batch, Client, Pending
 from kvctl.schemas.data import BackupDocument
-from kvctl.text.json_stream import Text
-from kvctl.transfer.entries import Entry, LoadedRecord
-from kvctl.transfer.jsonl import kept_of, line_too_long, parse_kept, read_lines
-from kvctl.transfer.loader import Fate, Loader, OnRefusal, delete_found
-from kvctl.transfer.ring_order import together
-from kvctl_node.causality.restore import KeptObject
+from kvctl.text.json_stream import Fragment
+from kvctl.transfer.entries import InputEntry, LoadedRecord
+from kvctl.transfer.jsonl import line_too_long, parse_backup_line, read_lines, to_backup_object
+from kvctl.transfer.loader import Loader, OnRejection, RecordProgress, delete_scanned
+from kvctl.transfer.ring_order import bounded_groups
+from kvctl_node.causality.restore import BackupObject
 from kvctl_node.config import QuorumConfig
-from kvctl_node.config.parsing import UNREADABLE
+from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import InvalidRequestError, StoreError
 
-RECORDS = "records.jsonl.gz"
-SUMMARY = "backup.json"
+RECORDS_FILE = "records.jsonl.gz"
+MANIFEST_FILE = "backup.json"
 FORMAT = 1
 _COMPRESSION = 4
 """The gzip level. It is twice as fast as the default of 9, and the output is barely larger."""
@@ -48,11 +48,11 @@ _DIGEST_BYTES = 12
 
 With a billion keys, a collision occurs in about one of 10¹⁰ backups.
 """
-LOOKED_UP = 1024
+PREFETCH_KEYS = 1024
 """The number of keys that are read from the cluster in one batch before they are restored."""
 
 
-class Summary(msgspec.Struct, kw_only=True):
+class BackupManifest(msgspec.Struct, kw_only=True):
     """The content of `backup.json`."""
 
     format: int = FORMAT
@@ -65,14 +65,14 @@ class Summary(msgspec.Struct, kw_only=True):
     """The checksum of the records file."""
 
 
-def r_for_all_writes(quorum: QuorumConfig) -> int:
+def overlapping_read_quorum(quorum: QuorumConfig) -> int:
     """Return a read quorum, at least R, that overlaps every write quorum."""
     return max(quorum.r, quorum.n - quorum.w + 1)
 
 
-def refuse_backup_in(directory: Path) -> None:
+def require_no_backup(directory: Path) -> None:
     """Raise `InvalidRequestError` if `directory` already contains a backup."""
-    if (directory / SUMMARY).exists():
+    if (directory / MANIFEST_FILE).exists():
         raise InvalidRequestError(
             f"{directory} already contains a backup",
             hint="choose another directory, or delete the existing backup",
@@ -93,28 +93,30 @@ def write_backup(
     fails. Errors from the scan propagate.
     """
     began_s = time.monotonic()
-    refuse_backup_in(directory)
+    require_no_backup(directory)
     directory.mkdir(parents=True, exist_ok=True)
-    draft = directory / f"{RECORDS}.{secrets.token_hex(4)}"  # Backups may run concurrently.
+    draft = directory / f"{RECORDS_FILE}.{secrets.token_hex(4)}"  # Backups may run concurrently.
     try:
         keys, siblings = _write_records(draft, client, r, on_key)
-        refuse_backup_in(directory)
-        manifest = Summary(
+        require_no_backup(directory)
+        manifest = BackupManifest(
             cluster=cluster,
             made_at_s=int(time.time()),
             keys=keys,
             siblings=siblings,
             sha256=_checksum(draft),
         )
-        with (directory / SUMMARY).open("xb") as file:
-            draft.replace(directory / RECORDS)
+        with (directory / MANIFEST_FILE).open("xb") as file:
+            draft.replace(directory / RECORDS_FILE)
             file.write(msgspec.json.format(msgspec.json.encode(manifest)) + b"\n")
             _sync(file)
     finally:
         draft.unlink(missing_ok=True)
-    for leftover in directory.glob(f"{RECORDS}.{'[0-9a-f]' * 8}"):  # Clean up after killed backups.
+    for leftover in directory.glob(
+        f"{RECORDS_FILE}.{'[0-9a-f]' * 8}"
+    ):  # Clean up after killed backups.
         leftover.unlink(missing_ok=True)
-    size = (directory / RECORDS).stat().st_size
+    size = (directory / RECORDS_FILE).stat().st_size
     seconds = round(time.monotonic() - began_s, 3)
     return BackupDocument(str(directory), keys, siblings, size, seconds)
 
@@ -125,7 +127,7 @@ def _write_records(
     """Write all records to `path`. Return the number of keys, and of keys with siblings."""
     keys = siblings = 0
     with path.open("wb") as file:
-        with gzip.GzipFile(RECORDS, "wb", _COMPRESSION, file, mtime=0) as compressed:
+        with gzip.GzipFile(RECORDS_FILE, "wb", _COMPRESSION, file, mtime=0) as compressed:
             for result in client.scan(r=r):
                 versions = [version.to_json() for version in result.siblings]
                 if versions:
@@ -148,22 +150,24 @@ def _checksum(path: Path) -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def read_summary(directory: Path) -> Summary:
+def read_manifest(directory: Path) -> BackupManifest:
     """Verify a backup and return its manifest.
 
     Raise `InvalidRequestError` if the backup is incomplete, corrupt or in a newer format.
     """
     try:
-        manifest = msgspec.json.decode((directory / SUMMARY).read_bytes(), type=Summary)
-        digest = _checksum(directory / RECORDS)
+        manifest = msgspec.json.decode(
+            (directory / MANIFEST_FILE).read_bytes(), type=BackupManifest
+        )
+        digest = _checksum(directory / RECORDS_FILE)
     except FileNotFoundError as error:
         raise InvalidRequestError(f"{directory} does not contain a complete backup") from error
-    except UNREADABLE as error:
-        raise InvalidRequestError(f"{directory / SUMMARY} is corrupt") from error
+    except DECODE_ERRORS as error:
+        raise InvalidRequestError(f"{directory / MANIFEST_FILE} is corrupt") from error
     if manifest.format > FORMAT:
         raise InvalidRequestError(f"{directory} was written by a newer version of kvctl")
     if digest != manifest.sha256:
-        raise InvalidRequestError(f"{directory / RECORDS} is corrupt: checksum mismatch")
+        raise InvalidRequestError(f"{directory / RECORDS_FILE} is corrupt: checksum mismatch")
     return manifest
 
 
@@ -174,12 +178,12 @@ def _digest(key: bytes) -> bytes:
 class Restorer(Loader):
     """A loader that replaces each key in the cluster with its versions from a backup."""
 
-    def __init__(self, client: Client, on_refusal: OnRefusal) -> None:
-        super().__init__(on_refusal, in_flight=client.usual_in_flight)
+    def __init__(self, client: Client, on_rejection: OnRejection) -> None:
+        super().__init__(on_rejection, in_flight=client.usual_in_flight)
         self._keys: set[bytes] = set()
         """The digests of the backup's keys."""
         self._client = client
-        self._next: deque[tuple[KeptObject, Pending]] = deque()
+        self._prefetched: deque[tuple[BackupObject, Pending]] = deque()
         """For each upcoming record, its versions in the backup and its read from the cluster."""
 
     def restore(
@@ -197,37 +201,37 @@ class Restorer(Loader):
                 "the cluster is not empty",
                 hint="use --replace to overwrite existing keys and delete those not in the backup",
             )
-        with gzip.open(directory / RECORDS) as records:
-            self.load(client, self._look_up(read_lines(cast("IO[bytes]", records))), on_line)
-        if not replace or self.refused or self.indeterminate:
+        with gzip.open(directory / RECORDS_FILE) as records:
+            self.load(client, self._prefetch(read_lines(cast("IO[bytes]", records))), on_line)
+        if not replace or self.rejected or self.indeterminate:
             return 0
         extra = (result for result in client.scan() if _digest(result.key) not in self._keys)
-        return delete_found(client, extra)
+        return delete_scanned(client, extra)
 
-    def _look_up(self, lines: Iterable[Text]) -> Iterator[Entry]:
+    def _prefetch(self, lines: Iterable[Fragment]) -> Iterator[InputEntry]:
         """Yield an entry for each line, after reading the keys from the cluster in batches."""
-        for group in together(lines, LOOKED_UP, lambda line: len(line[1] or b"")):
+        for group in bounded_groups(lines, PREFETCH_KEYS, lambda line: len(line[1] or b"")):
             entries = []
             with self._client.batch() as batch:
                 for number, line in group:
                     if line is None:
-                        entries.append(Entry(number, 0, line_too_long()))
+                        entries.append(InputEntry(number, 0, line_too_long()))
                         continue
-                    key, saved = parse_kept(line)
+                    key, saved = parse_backup_line(line)
                     self._keys.add(_digest(key.encode()))
-                    self._next.append((saved, batch.get(key)))
+                    self._prefetched.append((saved, batch.get(key)))
                     values = tuple(value for _, _, value in saved.siblings)
-                    entries.append(Entry(number, len(line), LoadedRecord(key, values)))
+                    entries.append(InputEntry(number, len(line), LoadedRecord(key, values)))
             yield from entries
 
     def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
-        key, (saved, pending) = record.key, self._next.popleft()
+        key, (saved, pending) = record.key, self._prefetched.popleft()
         try:
             current = pending.result()
-            if kept_of(current) == saved:
+            if to_backup_object(current) == saved:
                 self.loaded += 1
                 return
-            on_done = partial(self.on_done, number, key, Fate(1))
+            on_done = partial(self.on_done, number, key, RecordProgress(1))
             batch.restore(key, saved, context=current.context, on_done=on_done)
         except StoreError as error:
-            self.refuse(number, key, error)
+            self.reject(number, key, error)

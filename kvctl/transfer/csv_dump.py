@@ -18,7 +18,7 @@ from typing import Any
 
 import msgspec
 
-from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, shown
+from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, quote_text
 from kvctl.transfer.jsonl import from_base64, parse_record
 
 COLUMNS = ("key", "value", "enc")
@@ -39,12 +39,12 @@ def dump_row(document: dict[str, Any]) -> bytes:
     else:
         key = document.get("key") or document["key_base64"]
         cells = [key, msgspec.json.encode(document).decode(), "record"]
-    return ",".join(map(_escaped, cells)).encode() + b"\n"
+    return ",".join(map(_escape, cells)).encode() + b"\n"
 
 
 def parse_dump_row(key: str, value: str, enc: str) -> LoadedRecord:
     """Return the record that `dump_row` wrote. Raise `InvalidRequestError` if it is invalid."""
-    key, value = _unescaped(key), _unescaped(value)
+    key, value = _unescape(key), _unescape(value)
     match enc.strip().lower():
         case "" | "utf-8":
             return LoadedRecord(key, (value.encode(),))
@@ -55,16 +55,16 @@ def parse_dump_row(key: str, value: str, enc: str) -> LoadedRecord:
             return record if value.startswith('{"key_base64"') else record._replace(key=key)
     raise RefusedRecordError(
         key,
-        f"unknown value {shown(enc)} in the enc column",
+        f"unknown value {quote_text(enc)} in the enc column",
         "use utf-8 or base64, or pass `--value value` to ignore the column",
     )
 
 
-def _escaped(cell: str) -> str:
+def _escape(cell: str) -> str:
     if _FORMULA.match(cell) and not _NEGATIVE_NUMBER.fullmatch(cell):
         cell = f"'{cell}"
     return '"' + cell.replace('"', '""') + '"' if _NEEDS_QUOTES.search(cell) else cell
 
 
-def _unescaped(cell: str) -> str:
+def _unescape(cell: str) -> str:
     return cell[1:] if cell.startswith("'") and _FORMULA.match(cell) else cell

@@ -11,18 +11,25 @@ from itertools import chain, islice
 
 import msgspec
 
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl.transfer import csv_dump
-from kvctl.transfer.csv_layout import DELIMITERS, Line, Start, find_columns, find_start, trimmed
+from kvctl.transfer.csv_layout import (
+    DELIMITERS,
+    Line,
+    TableStart,
+    find_columns,
+    find_start,
+    trim_trailing_cells,
+)
 from kvctl.transfer.entries import (
-    Entry,
+    InputEntry,
     InputReport,
     LoadedRecord,
     ReadOptions,
     RefusedRecordError,
-    normalized,
-    shown,
-    shown_names,
+    normalize_name,
+    quote_names,
+    quote_text,
 )
 from kvctl.transfer.input_stream import ENCODING_HINT
 from kvctl_node.errors import InvalidRequestError
@@ -37,7 +44,7 @@ _Row = tuple[int, list[str] | InvalidRequestError]
 
 def read_csv(
     stream: io.BufferedReader, options: ReadOptions, report: InputReport
-) -> Iterator[Entry]:
+) -> Iterator[InputEntry]:
     """Yield an entry for each row. Raise `InvalidRequestError` if the layout is ambiguous."""
     csv.field_size_limit(max(CHARS_MAX, csv.field_size_limit()))
     lines = islice(_lines(stream), options.skip_lines, None)
@@ -52,16 +59,16 @@ def read_csv(
     number, first = next(rows)
     if isinstance(first, InvalidRequestError):
         raise InvalidRequestError(f"line {number}: {first.message}", hint=first.hint)
-    table = _Table(trimmed(first), start, options, report, is_spaced=is_spaced)
+    table = _Table(trim_trailing_cells(first), start, options, report, is_spaced=is_spaced)
     for line, cells in rows if start.has_header else chain([(number, first)], rows):
         if isinstance(cells, InvalidRequestError):
-            yield Entry(line, 0, cells)
+            yield InputEntry(line, 0, cells)
             continue
         size = sum(map(len, cells)) + len(cells)
         try:
-            yield Entry(line, size, table.record(cells))
+            yield InputEntry(line, size, table.record(cells))
         except InvalidRequestError as error:
-            yield Entry(line, size, error)
+            yield InputEntry(line, size, error)
 
 
 def _lines(stream: io.BufferedReader) -> Iterator[Line]:
@@ -72,7 +79,7 @@ def _lines(stream: io.BufferedReader) -> Iterator[Line]:
         yield number, line
 
 
-def _rows(start: Start, lines: Iterator[Line], *, is_spaced: bool) -> Iterator[_Row]:
+def _rows(start: TableStart, lines: Iterator[Line], *, is_spaced: bool) -> Iterator[_Row]:
     """Yield each nonblank row, or its error, with the number of the line where it starts."""
     texts = (text for _, text in chain(start.lines, lines))
     reader = csv.reader(texts, delimiter=start.delimiter, skipinitialspace=is_spaced, strict=True)
@@ -105,7 +112,7 @@ class _Table:
     def __init__(
         self,
         first_row: list[str],
-        start: Start,
+        start: TableStart,
         options: ReadOptions,
         report: InputReport,
         *,
@@ -118,7 +125,7 @@ class _Table:
         self._is_aligned = is_spaced and first_row[0].endswith(" ")
         self._report = report
         self._enc = None
-        names = [normalized(name) for name in self._names]
+        names = [normalize_name(name) for name in self._names]
         if not options.value and sorted(filter(None, names)) == sorted(csv_dump.COLUMNS):
             self._enc = names.index("enc")
         report.format = "tsv" if start.delimiter == "\t" else "csv"
@@ -131,8 +138,10 @@ class _Table:
         if self._is_aligned:
             cells = [cell.rstrip(" ") for cell in cells]
         key = cells[self._key] if self._key < len(cells) else ""
-        if len(cells) > self._width and len(trimmed(cells)) > self._width:
-            message = f"too many cells: expected {self._width}, found {len(trimmed(cells))}"
+        if len(cells) > self._width and len(trim_trailing_cells(cells)) > self._width:
+            message = (
+                f"too many cells: expected {self._width}, found {len(trim_trailing_cells(cells))}"
+            )
             raise RefusedRecordError(key, message, _QUOTING_HINT)
         if len(cells) < self._needed:
             message = f"too few cells: expected {self._width}, found {len(cells)}"
@@ -154,7 +163,7 @@ class _Table:
     def _is_repeated_header(self, key: str, cells: list[str]) -> bool:
         if self._key >= len(self._names) or self._names[self._key] not in key:
             return False
-        return [cell.strip().lstrip("\ufeff") for cell in trimmed(cells)] == self._names
+        return [cell.strip().lstrip("\ufeff") for cell in trim_trailing_cells(cells)] == self._names
 
     def _as_json(self, cells: list[str]) -> bytes:
         row = {
@@ -164,7 +173,7 @@ class _Table:
         }
         return msgspec.json.encode(row)
 
-    def _describe(self, start: Start, *, is_spaced: bool) -> str:
+    def _describe(self, start: TableStart, *, is_spaced: bool) -> str:
         number = start.lines[0][0]
         delimiter = DELIMITERS.get(start.delimiter, repr(start.delimiter))
         header = f"line {number} is the header" if start.has_header else "no header"
@@ -173,13 +182,13 @@ class _Table:
         used = (self._key, self._value, self._enc)
         unused = [name for index, name in enumerate(self._names) if name and index not in used]
         if unused and self._value is not None:
-            facts.append(f"ignoring {shown_names(unused)}")
+            facts.append(f"ignoring {quote_names(unused)}")
         if start.titles:
-            facts.append(f"skipped {counted(start.titles, 'line')} above the header")
+            facts.append(f"skipped {pluralize(start.titles, 'line')} above the header")
         if is_spaced:
             facts.append("ignoring spaces next to delimiters")
         return f"reading a table separated by {delimiter}: {', '.join(facts)}"
 
     def _column(self, index: int) -> str:
         name = self._names[index] if index < len(self._names) else ""
-        return f"column {index + 1}" + (f" ({shown(name)})" if name else "")
+        return f"column {index + 1}" + (f" ({quote_text(name)})" if name else "")

@@ -13,7 +13,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kvctl.transfer.entries import ReadOptions, normalized, shown, shown_names
+from kvctl.transfer.entries import ReadOptions, normalize_name, quote_names, quote_text
 from kvctl_node.errors import InvalidRequestError
 
 DELIMITERS = {",": "commas", ";": "semicolons", "\t": "tabs", "|": "vertical bars"}
@@ -27,7 +27,7 @@ Line = tuple[int, str]
 """A line's number and its text."""
 
 
-class Start(NamedTuple):
+class TableStart(NamedTuple):
     """The first lines of a table, with its detected delimiter and header."""
 
     lines: list[Line]
@@ -47,10 +47,12 @@ class Columns(NamedTuple):
 
 def split(text: str, delimiter: str) -> list[str]:
     """Return the cells of one line, without trailing empty ones."""
-    return trimmed(next(csv.reader([text], delimiter=delimiter, skipinitialspace=True), []))
+    return trim_trailing_cells(
+        next(csv.reader([text], delimiter=delimiter, skipinitialspace=True), [])
+    )
 
 
-def trimmed(cells: list[str]) -> list[str]:
+def trim_trailing_cells(cells: list[str]) -> list[str]:
     """Return `cells` without trailing empty ones."""
     end = len(cells)
     while end and not cells[end - 1].strip():
@@ -58,7 +60,7 @@ def trimmed(cells: list[str]) -> list[str]:
     return cells[:end]
 
 
-def find_start(lines: Iterator[Line], options: ReadOptions) -> Start | None:
+def find_start(lines: Iterator[Line], options: ReadOptions) -> TableStart | None:
     """Read up to the first row. Return None if the input has no rows.
 
     Raise `InvalidRequestError` if the delimiter or the header is ambiguous.
@@ -80,17 +82,17 @@ def find_start(lines: Iterator[Line], options: ReadOptions) -> Start | None:
             delimiter := _header_delimiter(line, delimiters, options)
         ):
             _require_titles(rows, line, delimiter)
-            return Start([line], delimiter, True, len(rows))
+            return TableStart([line], delimiter, True, len(rows))
         rows.append(line)
         if options.header is not None:
-            return Start(seen, given or _only_delimiter(line), options.header)
+            return TableStart(seen, given or _only_delimiter(line), options.header)
         if len(rows) == _PAIR and (delimiter := _data_delimiter(rows, delimiters)):
-            return Start(seen, delimiter, False)
+            return TableStart(seen, delimiter, False)
         if len(seen) >= _SEARCHED_LINES_MAX:
             break
     if not rows:
         return None
-    raise _no_header(rows, given, options)
+    raise _no_header_error(rows, given, options)
 
 
 def _header_delimiter(line: Line, delimiters: str, options: ReadOptions) -> str | None:
@@ -100,7 +102,7 @@ def _header_delimiter(line: Line, delimiters: str, options: ReadOptions) -> str 
     for name in names or ["key"]:
         for delimiter in delimiters:
             cells = split(line[1], delimiter)
-            if len(cells) > 1 and normalized(name) in map(normalized, cells):
+            if len(cells) > 1 and normalize_name(name) in map(normalize_name, cells):
                 return delimiter
     return None
 
@@ -141,7 +143,7 @@ def _only_delimiter(line: Line) -> str:
     return found[0] if found else ","
 
 
-def _no_header(rows: list[Line], given: str, options: ReadOptions) -> InvalidRequestError:
+def _no_header_error(rows: list[Line], given: str, options: ReadOptions) -> InvalidRequestError:
     splits = [
         (number, split(text, delimiter))
         for number, text in rows
@@ -150,11 +152,11 @@ def _no_header(rows: list[Line], given: str, options: ReadOptions) -> InvalidReq
     number, cells = next((row for row in splits if len(row[1]) > 1), splits[0])
     for option, name in (("--key", options.key), ("--value", options.value)):
         if name and not name.isdecimal():
-            return _unknown_column(option, name, cells)
+            return _unknown_column_error(option, name, cells)
     as_header = "--header" if options.key else "--key with the name of the key column"
     return InvalidRequestError(
         f"cannot tell whether line {number} is a header: none of its cells "
-        f"({shown_names(cells)}) is named 'key'",
+        f"({quote_names(cells)}) is named 'key'",
         hint=f"pass {as_header} if it is a header, or --no-header if it is data",
     )
 
@@ -171,20 +173,20 @@ def find_columns(first_row: list[str], has_header: bool, options: ReadOptions) -
         key, value = (1, 0) if value == 0 and width == _PAIR else (0, 1)
     if key is None:
         raise InvalidRequestError(
-            f"cannot tell which of {width} columns holds the key: {shown_names(first_row)}",
+            f"cannot tell which of {width} columns holds the key: {quote_names(first_row)}",
             hint="pass its name or number to --key",
         )
     if value is None and not has_header:
         if width > _PAIR:
             raise InvalidRequestError(
-                f"cannot tell which of {width} columns holds the value: {shown_names(first_row)}",
+                f"cannot tell which of {width} columns holds the value: {quote_names(first_row)}",
                 hint="pass its number to --value",
             )
         value = 1 - key
     named = [name.strip() for name in names if name.strip()]
     if value is None and len(set(named)) < len(named):
         raise InvalidRequestError(
-            f"cannot store rows as JSON objects: duplicate column names in {shown_names(names)}",
+            f"cannot store rows as JSON objects: duplicate column names in {quote_names(names)}",
             hint="rename the columns, or choose one with --value",
         )
     return Columns(key, value)
@@ -195,21 +197,23 @@ def _position(option: str, given: str | None, names: list[str]) -> int | None:
         return int(given) - 1
     requested = given or option.removeprefix("--")
     matches = [
-        index for index, name in enumerate(names) if normalized(name) == normalized(requested)
+        index
+        for index, name in enumerate(names)
+        if normalize_name(name) == normalize_name(requested)
     ]
     if len(matches) > 1:
         raise InvalidRequestError(
-            f"columns {matches[0] + 1} and {matches[1] + 1} are both named {shown(requested)}",
+            f"columns {matches[0] + 1} and {matches[1] + 1} are both named {quote_text(requested)}",
             hint=f"pass the number of the right column to {option}",
         )
     if given and not matches:
-        raise _unknown_column(option, given, names)
+        raise _unknown_column_error(option, given, names)
     return matches[0] if matches else None
 
 
-def _unknown_column(option: str, given: str, names: list[str]) -> InvalidRequestError:
-    choices = f"one of {shown_names(names)}, or " if any(names) else ""
+def _unknown_column_error(option: str, given: str, names: list[str]) -> InvalidRequestError:
+    choices = f"one of {quote_names(names)}, or " if any(names) else ""
     return InvalidRequestError(
-        f"unknown column {shown(given)}",
+        f"unknown column {quote_text(given)}",
         hint=f"pass {option} {choices}a number from 1 to {len(names)}",
     )

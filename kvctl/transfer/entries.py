@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from kvctl_node.errors import InvalidRequestError
 
-_SHOWN_CHARS_MAX = 60
-_SHOWN_NAMES_MAX = 10
+_QUOTED_CHARS_MAX = 60
+_QUOTED_NAMES_MAX = 10
 _IGNORED_IN_NAMES = re.compile(r"[\s\ufeff\u200b]+")
 
 
@@ -32,7 +32,7 @@ class RefusedRecordError(InvalidRequestError):
         self.key = key
 
 
-class Entry(NamedTuple):
+class InputEntry(NamedTuple):
     """One record of the input, or the reason that it was rejected."""
 
     line: int
@@ -68,18 +68,18 @@ class InputReport:
     """A mapping from each warning to its hint."""
 
 
-def normalized(name: str) -> str:
+def normalize_name(name: str) -> str:
     """Return a column or field name in a form that ignores case and spaces."""
     return _IGNORED_IN_NAMES.sub("", name).casefold()
 
 
-def shown(text: str) -> str:
+def quote_text(text: str) -> str:
     """Quote a piece of the input for a message, shortening it if necessary."""
-    return repr(text[:_SHOWN_CHARS_MAX]) + "..." * (len(text) > _SHOWN_CHARS_MAX)
+    return repr(text[:_QUOTED_CHARS_MAX]) + "..." * (len(text) > _QUOTED_CHARS_MAX)
 
 
-def shown_names(names: list[str]) -> str:
+def quote_names(names: list[str]) -> str:
     """Quote the first few of `names` for a message."""
-    return ", ".join(map(shown, names[:_SHOWN_NAMES_MAX])) + ", ..." * (
-        len(names) > _SHOWN_NAMES_MAX
+    return ", ".join(map(quote_text, names[:_QUOTED_NAMES_MAX])) + ", ..." * (
+        len(names) > _QUOTED_NAMES_MAX
     )

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from itertools import chain
 
 from kvctl.transfer.csv_input import read_csv
-from kvctl.transfer.entries import Entry, InputReport, ReadOptions
+from kvctl.transfer.entries import InputEntry, InputReport, ReadOptions
 from kvctl.transfer.input_stream import as_stream, as_utf8
 from kvctl.transfer.json_input import read_json
 from kvctl_node.errors import InvalidRequestError
@@ -22,7 +22,7 @@ _HEADER = re.compile(rb'(?:^|[,;\t|])[ "]*+key[ "]*+(?:[,;\t|]|$)', re.IGNORECAS
 
 def read_entries(
     chunks: Iterator[bytes], options: ReadOptions, report: InputReport, file: str = "-"
-) -> Iterator[Entry]:
+) -> Iterator[InputEntry]:
     """Yield an entry for each record of the input, and describe its format in `report`.
 
     Raise `InvalidRequestError` if the entire input is unreadable or ambiguous.

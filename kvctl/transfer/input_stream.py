@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator
 from itertools import chain
 from typing import IO, Any
 
-from kvctl.text.escaping import command
-from kvctl_node.config.parsing import ForeignEncodingError, unicode_encoding
+from kvctl.text.escaping import shell_join
+from kvctl_node.config.parsing import ForeignEncodingError, detect_text_encoding
 from kvctl_node.errors import InvalidRequestError
 
 CHUNK_BYTES = 64 * 1024
@@ -55,9 +55,9 @@ def as_utf8(chunks: Iterator[bytes], encoding: str | None, file: str) -> Iterato
     while len(start) < _SIGNATURE_BYTES and (chunk := next(chunks, b"")):
         start += chunk
     try:
-        encoding = unicode_encoding(start[:8]) or encoding
+        encoding = detect_text_encoding(start[:8]) or encoding
     except ForeignEncodingError as error:
-        raise _not_text(error.encoding, start, file) from error
+        raise _not_text_error(error.encoding, start, file) from error
     if start.startswith(codecs.BOM_UTF8) or not encoding:
         yield from chain([start.removeprefix(codecs.BOM_UTF8)], chunks)
         return
@@ -70,7 +70,7 @@ def as_utf8(chunks: Iterator[bytes], encoding: str | None, file: str) -> Iterato
         ) from error
 
 
-def _not_text(kind: str, start: bytes, file: str) -> InvalidRequestError:
+def _not_text_error(kind: str, start: bytes, file: str) -> InvalidRequestError:
     if any(part in start for part in (b"[Content_Types].xml", b"xl/", b"opendocument.spread")):
         return InvalidRequestError(
             "the input is a spreadsheet, not text", hint="save the sheet as CSV and load that file"
@@ -78,7 +78,7 @@ def _not_text(kind: str, start: bytes, file: str) -> InvalidRequestError:
     argv = _DECOMPRESSORS[kind].split() + [file] * (file != "-")
     return InvalidRequestError(
         f"the input is {kind}, not UTF-8 text",
-        hint=f"decompress it first: `{command(*argv)} | kvctl load`",
+        hint=f"decompress it first: `{shell_join(*argv)} | kvctl load`",
     )
 
 

@@ -13,11 +13,11 @@ from functools import partial
 from itertools import chain
 from typing import IO
 
-from kvctl.text.json_stream import Text
+from kvctl.text.json_stream import Fragment
 from kvctl.transfer import json_map, store_exports
-from kvctl.transfer.entries import Entry, InputReport, LoadedRecord, ReadOptions, shown
+from kvctl.transfer.entries import InputEntry, InputReport, LoadedRecord, ReadOptions, quote_text
 from kvctl.transfer.json_objects import parse_object
-from kvctl.transfer.jsonl import Fields, fields_of, line_too_long, parse_record, read_lines
+from kvctl.transfer.jsonl import Fields, line_too_long, parse_fields, parse_record, read_lines
 from kvctl_node.errors import InvalidRequestError
 
 _Records = Iterable[LoadedRecord | InvalidRequestError]
@@ -30,7 +30,7 @@ _DESCRIPTIONS = {
 
 def read_json(
     stream: IO[bytes], options: ReadOptions, report: InputReport, *, is_array: bool
-) -> Iterator[Entry]:
+) -> Iterator[InputEntry]:
     """Yield an entry for each record. `is_array` is True if the input starts with `[`.
 
     Raise `InvalidRequestError` if the options conflict or the format is ambiguous.
@@ -46,14 +46,16 @@ def read_json(
         if report.format != "json":
             raise InvalidRequestError(f"--key and --value do not apply to --format {report.format}")
         key = options.key or "key"
-        value = f"field {shown(options.value)}" if options.value else "the entire object"
-        report.description = f"reading JSON objects: key is field {shown(key)}, value is {value}"
+        value = f"field {quote_text(options.value)}" if options.value else "the entire object"
+        report.description = (
+            f"reading JSON objects: key is field {quote_text(key)}, value is {value}"
+        )
         yield from _entries(
             chain(start, texts), lambda text: [parse_object(text, key, options.value)]
         )
         return
     if report.format == "json" and fields is not None and not fields.keys() & {"key", "key_base64"}:
-        if exporter := store_exports.exporter_of(fields):
+        if exporter := store_exports.detect_exporter(fields):
             report.format = exporter
         elif not is_array and json_map.is_map(fields):
             # A sequence of such objects is a list of records without a `key` field, not a map.
@@ -75,7 +77,7 @@ def read_json(
     yield from _entries(texts, parsers[report.format])
 
 
-def _guard_against_exports(texts: Iterator[Text]) -> Iterator[Text]:
+def _guard_against_exports(texts: Iterator[Fragment]) -> Iterator[Fragment]:
     """Yield `texts`, but raise `InvalidRequestError` if the first object is from a base64 export.
 
     Invalid lines before that object, such as log output, store nothing and are passed through.
@@ -92,20 +94,20 @@ def _guard_against_exports(texts: Iterator[Text]) -> Iterator[Text]:
 
 def _fields_if_valid(text: bytes | None) -> Fields | None:
     try:
-        return fields_of(text or b"")
+        return parse_fields(text or b"")
     except InvalidRequestError:
         return None  # The error is reported when the text is parsed as a record.
 
 
-def _entries(texts: Iterable[Text], parse: Callable[[bytes], _Records]) -> Iterator[Entry]:
+def _entries(texts: Iterable[Fragment], parse: Callable[[bytes], _Records]) -> Iterator[InputEntry]:
     for line, text in texts:
         if text is None:
-            yield Entry(line, 0, line_too_long())
+            yield InputEntry(line, 0, line_too_long())
             continue
         size = len(text)
         try:
             for record in parse(text):
-                yield Entry(line, size, record)
+                yield InputEntry(line, size, record)
                 size = 0
         except InvalidRequestError as error:
-            yield Entry(line, size, error)
+            yield InputEntry(line, size, error)

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 from difflib import SequenceMatcher
 
-from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, normalized
-from kvctl.transfer.jsonl import Fields, fields_of, value_text
+from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, normalize_name
+from kvctl.transfer.jsonl import Fields, parse_fields, value_text
 from kvctl_node.errors import InvalidRequestError
 
 _RECORD_FIELDS_MAX = 8
@@ -21,7 +21,7 @@ def is_map(fields: Fields) -> bool:
     if len(fields) > _RECORD_FIELDS_MAX:
         return True
     return not any(
-        _resembles_record_field(normalized(name)) or _LIST_OF_OBJECTS.match(memoryview(raw))
+        _resembles_record_field(normalize_name(name)) or _LIST_OF_OBJECTS.match(memoryview(raw))
         for name, raw in fields.items()
     )
 
@@ -38,7 +38,7 @@ def _resembles_record_field(name: str) -> bool:
 
 def parse_map(text: bytes) -> Iterator[LoadedRecord | InvalidRequestError]:
     """Yield a record or an error for each member. Raise `InvalidRequestError` for invalid JSON."""
-    for key, raw in fields_of(text).items():
+    for key, raw in parse_fields(text).items():
         try:
             value = value_text(raw)
         except InvalidRequestError as error:

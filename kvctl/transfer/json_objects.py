@@ -4,8 +4,14 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, normalized, shown, shown_names
-from kvctl.transfer.jsonl import Fields, fields_of, key_text, value_text
+from kvctl.transfer.entries import (
+    LoadedRecord,
+    RefusedRecordError,
+    normalize_name,
+    quote_names,
+    quote_text,
+)
+from kvctl.transfer.jsonl import Fields, key_text, parse_fields, value_text
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -14,7 +20,7 @@ def parse_object(text: bytes, key_field: str, value_field: str | None) -> Loaded
 
     Raise `InvalidRequestError` if the object is invalid or lacks one of the fields.
     """
-    fields = fields_of(text)
+    fields = parse_fields(text)
     key = key_text(_field(fields, key_field, "--key"))
     value = value_text(_field(fields, value_field, "--value") if value_field else text.strip())
     if value is None:
@@ -25,10 +31,12 @@ def parse_object(text: bytes, key_field: str, value_field: str | None) -> Loaded
 def _field(fields: Fields, name: str, option: str) -> msgspec.Raw:
     if name in fields:
         return fields[name]
-    matches = [raw for other, raw in fields.items() if normalized(other) == normalized(name)]
+    matches = [
+        raw for other, raw in fields.items() if normalize_name(other) == normalize_name(name)
+    ]
     if len(matches) == 1:
         return matches[0]
     raise InvalidRequestError(
-        f"invalid record: missing field {shown(name)}",
-        hint=f"pass one of the object's fields to {option}: {shown_names(list(fields))}",
+        f"invalid record: missing field {quote_text(name)}",
+        hint=f"pass one of the object's fields to {option}: {quote_names(list(fields))}",
     )

@@ -25,12 +25,12 @@ from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
 
 import msgspec
 
-from kvctl.text.escaping import command
-from kvctl.text.json_stream import UNCLOSED, Text, json_texts
-from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, normalized, shown_names
+from kvctl.text.escaping import shell_join
+from kvctl.text.json_stream import UNCLOSED, Fragment, split_json_stream
+from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, normalize_name, quote_names
 from kvctl.transfer.input_stream import ENCODING_HINT
-from kvctl_node.causality.restore import KeptObject
-from kvctl_node.config.parsing import UNREADABLE, why_unreadable
+from kvctl_node.causality.restore import BackupObject
+from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -67,12 +67,12 @@ class _RecordLine(_Content):
     siblings: list[_VersionLine] | None = None
 
 
-class _BareLine(_RecordLine, forbid_unknown_fields=True):
+class _StrictRecordLine(_RecordLine, forbid_unknown_fields=True):
     """A record without unknown fields, which is the common case and the fast path."""
 
 
 _decoder = msgspec.json.Decoder(_RecordLine)
-_bare_decoder = msgspec.json.Decoder(_BareLine)
+_strict_decoder = msgspec.json.Decoder(_StrictRecordLine)
 _fields_decoder = msgspec.json.Decoder(Fields)
 _string_decoder = msgspec.json.Decoder(str)
 _PRINTED_ONLY = {"found", "context", "coordinator", "replied", "degraded", "explanation"}
@@ -84,57 +84,57 @@ def parse_record(line: bytes, ignored: set[str] | None = None) -> LoadedRecord:
 
     The names of unknown fields are added to `ignored`.
     """
-    key, record = _record_in(line, set() if ignored is None else ignored)
+    key, record = _decode_record(line, set() if ignored is None else ignored)
     if record.siblings is None:
         if record.value == _NULL:
-            hint = "" if "value" in fields_of(line) else _NO_VALUE_HINT
+            hint = "" if "value" in parse_fields(line) else _NO_VALUE_HINT
             raise RefusedRecordError(key, "the record has no value", hint)
-        return LoadedRecord(key, (_bytes_in(key, record),))
+        return LoadedRecord(key, (_value_bytes(key, record),))
     if not record.siblings:
         raise RefusedRecordError(key, "the record has an empty list of siblings")
     if record.value != _NULL:
         raise RefusedRecordError(key, "a record cannot have both a value and siblings")
-    return LoadedRecord(key, tuple(_version(key, sibling) for sibling in record.siblings))
+    return LoadedRecord(key, tuple(_sibling_value(key, sibling) for sibling in record.siblings))
 
 
-def parse_kept(line: bytes) -> tuple[str, KeptObject]:
+def parse_backup_line(line: bytes) -> tuple[str, BackupObject]:
     """Return the key in a backup line, and its siblings with their vector clock.
 
     Raise `InvalidRequestError` if the line is invalid or lacks version information.
     """
-    key, record = _record_in(line, set())
+    key, record = _decode_record(line, set())
     siblings = record.siblings or []
     dots = [sibling.dot for sibling in siblings if sibling.dot is not None]
     if not siblings or len(dots) < len(siblings):
         raise RefusedRecordError(key, "invalid backup record: version information is missing")
     dotted = zip(dots, siblings, strict=True)
     versions = tuple(
-        (*dot, _version(key, sibling)) for dot, sibling in sorted(dotted, key=itemgetter(0))
+        (*dot, _sibling_value(key, sibling)) for dot, sibling in sorted(dotted, key=itemgetter(0))
     )
-    return key, KeptObject(dict(siblings[0].version), versions)
+    return key, BackupObject(dict(siblings[0].version), versions)
 
 
-def kept_of(result: GetResult) -> KeptObject | None:
+def to_backup_object(result: GetResult) -> BackupObject | None:
     """Convert a read result to the form that a backup stores, or None if the key is missing."""
     siblings = result.siblings
     if not siblings:
         return None
-    return KeptObject(
+    return BackupObject(
         dict(siblings[0].version), tuple((*sibling.dot, sibling.value) for sibling in siblings)
     )
 
 
-def decoded(text: bytes | msgspec.Raw, decoder: msgspec.json.Decoder[T]) -> T:
+def decode_json(text: bytes | msgspec.Raw, decoder: msgspec.json.Decoder[T]) -> T:
     """Decode JSON text. Raise `InvalidRequestError` if it is invalid."""
     try:
         return decoder.decode(text)
-    except UNREADABLE as error:
-        raise _unreadable(error, bytes(text)) from error
+    except DECODE_ERRORS as error:
+        raise _unreadable_error(error, bytes(text)) from error
 
 
-def fields_of(text: bytes) -> Fields:
+def parse_fields(text: bytes) -> Fields:
     """Return the members of a JSON object. Raise `InvalidRequestError` for any other input."""
-    return decoded(text, _fields_decoder)
+    return decode_json(text, _fields_decoder)
 
 
 def key_text(raw: msgspec.Raw) -> str:
@@ -142,7 +142,7 @@ def key_text(raw: msgspec.Raw) -> str:
     text = bytes(raw)
     if text[:1] not in b'"-0123456789':
         raise InvalidRequestError("invalid record: the key must be a string or a number")
-    return decoded(text, _string_decoder) if text.startswith(b'"') else text.decode()
+    return decode_json(text, _string_decoder) if text.startswith(b'"') else text.decode()
 
 
 def value_text(raw: bytes | msgspec.Raw) -> str | None:
@@ -153,14 +153,14 @@ def value_text(raw: bytes | msgspec.Raw) -> str | None:
     """
     text = bytes(raw)
     if text.startswith(b'"'):
-        return decoded(text, _string_decoder)
+        return decode_json(text, _string_decoder)
     if text == b"null":
         return None
     try:
         is_multiline = b"\n" in text or b"\r" in text
         return (msgspec.json.format(text, indent=-1) if is_multiline else text).decode()
-    except UNREADABLE as error:
-        raise _unreadable(error, text) from error
+    except DECODE_ERRORS as error:
+        raise _unreadable_error(error, text) from error
 
 
 def line_too_long() -> InvalidRequestError:
@@ -168,24 +168,24 @@ def line_too_long() -> InvalidRequestError:
     return InvalidRequestError(f"the line is longer than {LINE_BYTES_MAX} bytes")
 
 
-def _unreadable(error: BaseException, text: bytes) -> InvalidRequestError:
+def _unreadable_error(error: BaseException, text: bytes) -> InvalidRequestError:
     if text == UNCLOSED:
         return InvalidRequestError(
             "the array that starts on this line has no closing ]; records may be missing",
             hint="check whether the file is truncated; reloading the complete file is safe",
         )
-    reason = why_unreadable(error, text)
+    reason = describe_decode_error(error, text)
     hint = ENCODING_HINT if reason.startswith("invalid UTF-8") else _HINT
     return InvalidRequestError(f"invalid record: {reason}", hint=hint)
 
 
-def _record_in(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
+def _decode_record(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
     unknown: set[str] = set()
     try:
-        record: _RecordLine = _bare_decoder.decode(line)
-    except UNREADABLE:
-        record = decoded(line, _decoder)
-        unknown = fields_of(line).keys() - _PRINTED_ONLY - {*_RecordLine.__struct_fields__}
+        record: _RecordLine = _strict_decoder.decode(line)
+    except DECODE_ERRORS:
+        record = decode_json(line, _decoder)
+        unknown = parse_fields(line).keys() - _PRINTED_ONLY - {*_RecordLine.__struct_fields__}
     if record.key != _NULL:
         key = key_text(record.key)
     elif record.key_base64 is not None:
@@ -198,41 +198,41 @@ def _record_in(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
 
 
 def _key_hint(line: bytes) -> str:
-    names = list(fields_of(line))
-    spelled = {normalized(name): name for name in names}
+    names = list(parse_fields(line))
+    spelled = {normalize_name(name): name for name in names}
     if "key" in names:
         return ""  # The key is null.
     if "key" in spelled and "value" in spelled:
-        return f"pass `{command('--key', spelled['key'], '--value', spelled['value'])}`"
+        return f"pass `{shell_join('--key', spelled['key'], '--value', spelled['value'])}`"
     return (
         f"name the key's field with --key and optionally the value's with --value (found "
-        f"{shown_names(names)}), or pass `--format map` to store each field as a key"
+        f"{quote_names(names)}), or pass `--format map` to store each field as a key"
     )
 
 
-def _version(key: str, one: _VersionLine) -> bytes | None:
-    if one.deleted:
+def _sibling_value(key: str, sibling: _VersionLine) -> bytes | None:
+    if sibling.deleted:
         return None
-    if one.value == _NULL:
+    if sibling.value == _NULL:
         raise RefusedRecordError(key, "a sibling has no value and is not marked as deleted")
-    return _bytes_in(key, one)
+    return _value_bytes(key, sibling)
 
 
-def _bytes_in(key: str, one: _Content) -> bytes:
-    value = value_text(one.value) or ""
-    if one.enc == "utf-8":
+def _value_bytes(key: str, content: _Content) -> bytes:
+    value = value_text(content.value) or ""
+    if content.enc == "utf-8":
         return value.encode()
-    if not bytes(one.value).startswith(b'"'):
+    if not bytes(content.value).startswith(b'"'):
         raise RefusedRecordError(key, "the value is not valid base64")
     return from_base64(key, value, "value")
 
 
-def from_base64(key: str, text: str, what: str) -> bytes:
+def from_base64(key: str, text: str, part: str) -> bytes:
     """Decode the `part` ("key" or "value") of a record. Raise `RefusedRecordError` if invalid."""
     try:
         return base64.b64decode(text, validate=True)
     except ValueError as error:
-        raise RefusedRecordError(key, f"the {what} is not valid base64") from error
+        raise RefusedRecordError(key, f"the {part} is not valid base64") from error
 
 
 def record_document(result: GetResult) -> dict[str, Any]:
@@ -247,6 +247,6 @@ def record_document(result: GetResult) -> dict[str, Any]:
     return {**key, "siblings": siblings}
 
 
-def read_lines(stream: IO[bytes]) -> Iterator[Text]:
+def read_lines(stream: IO[bytes]) -> Iterator[Fragment]:
     """Yield each JSON text with its line number, or None in place of one that is too long."""
-    return json_texts(stream, bytes_max=LINE_BYTES_MAX, whole=True)
+    return split_json_stream(stream, bytes_max=LINE_BYTES_MAX, require_complete=True)

@@ -11,22 +11,22 @@ from typing import TYPE_CHECKING, ClassVar
 
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text.durations import format_duration
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl.text.problem_summary import ProblemSummary
-from kvctl.transfer.entries import Entry, LoadedRecord, shown
+from kvctl.transfer.entries import InputEntry, LoadedRecord, quote_text
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client import Batch, Client, GetResult, Pending
 
-DOUBTS_MORE = 10
+FAILURE_MARGIN = 10
 """How far consecutive unanswered writes may exceed the in-flight limit before a load aborts."""
-REFUSALS_NAMED_MAX = 20
+REPORTED_REJECTIONS_MAX = 20
 """The maximum number of `on_rejection` calls. `Loader.problems` still counts every failure."""
 _DETAILS = re.compile(r"""(?<!\w)['"].*['"]|0x[0-9a-f]+|\d+""")
 """The parts of a message that vary between failures with the same cause."""
 
-OnRefusal = Callable[[int, str, StoreError], None]
+OnRejection = Callable[[int, str, StoreError], None]
 """A callback that receives a failed record's line number, its key if known, and the error."""
 
 
@@ -34,7 +34,7 @@ class _StopReadingError(Exception):
     """Raised to unwind a reader that is waiting for input when the load has to stop."""
 
 
-class Fate:
+class RecordProgress:
     """The progress of one record, whose versions are stored in order until one fails."""
 
     def __init__(self, versions: int) -> None:
@@ -46,18 +46,18 @@ class Fate:
 class Loader:
     """A bulk writer that submits records to a batch and counts their outcomes."""
 
-    silent: ClassVar[tuple[type[StoreError], ...]] = (IndeterminateError,)
+    outage_errors: ClassVar[tuple[type[StoreError], ...]] = (IndeterminateError,)
     """The errors that indicate an outage if many occur consecutively."""
-    silent_hint = "check `kvctl status` and `kvctl faults` for the cause"
+    outage_hint = "check `kvctl status` and `kvctl faults` for the cause"
 
-    def __init__(self, on_refusal: OnRefusal, *, in_flight: int, w: int | None = None) -> None:
+    def __init__(self, on_rejection: OnRejection, *, in_flight: int, w: int | None = None) -> None:
         self.in_flight = in_flight
         """The maximum number of requests in flight."""
         self.loaded = 0
         """The number of records whose versions were all acknowledged."""
-        self.refused = 0
+        self.rejected = 0
         self.indeterminate = 0
-        self.differing = 0
+        self.mismatched = 0
         """The number of keys for which verification read back a different value."""
         self.unreachable: ClusterUnreachableError | None = None
         """The error that aborts the load, once the store has become unreachable."""
@@ -66,19 +66,19 @@ class Loader:
         """The distinct hints for `problems`, in order."""
         self.seconds = 0.0
         """The time spent sending the records."""
-        self._on_refusal = on_refusal
+        self._on_rejection = on_rejection
         self._w = w
-        self._doubts = 0
+        self._consecutive_failures = 0
         """The number of consecutive writes that failed with one of `outage_errors`."""
-        self._named = 0
+        self._reported = 0
         self._batch: Batch | None = None
         """The current batch, or None if no records are being sent."""
         self._is_interrupted = False
-        self._silences: set[str] = set()
+        self._indeterminate_messages: set[str] = set()
         """The messages already reported for indeterminate writes, so that each appears once."""
 
     def load(
-        self, client: Client, entries: Iterable[Entry], on_entry: Callable[[int], None]
+        self, client: Client, entries: Iterable[InputEntry], on_entry: Callable[[int], None]
     ) -> None:
         """Store the records, and call `on_entry` with the size of each.
 
@@ -100,7 +100,7 @@ class Loader:
                         if isinstance(record, LoadedRecord):
                             self.submit(batch, line, record)
                         else:
-                            self.refuse(line, getattr(record, "key", ""), record)
+                            self.reject(line, getattr(record, "key", ""), record)
                         on_entry(size)
                         if self.unreachable is not None:
                             break
@@ -110,11 +110,11 @@ class Loader:
             self._batch = None
             self.seconds = time.monotonic() - began_s
             # An exception abandons the writes in flight, so their outcome is unknown.
-            self.indeterminate = taken - self.loaded - self.refused
+            self.indeterminate = taken - self.loaded - self.rejected
         if self._is_interrupted:
             raise KeyboardInterrupt
         if self.unreachable is not None:
-            raise self._cut_short(self.unreachable)
+            raise self._abort_error(self.unreachable)
         if unreadable is not None:
             raise unreadable
         self.finish(client)
@@ -146,7 +146,7 @@ class Loader:
     def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
         """Submit a write for each version of the record on line `number`."""
         key, versions = record
-        progress = Fate(len(versions))
+        progress = RecordProgress(len(versions))
         on_done = partial(self.on_done, number, key, progress)
         try:
             if len(versions) > 1:  # The first write replaces the stored value, so validate all.
@@ -163,89 +163,100 @@ class Loader:
                     batch.put(key, value, blind=joins, joins=joins, w=self._w, on_done=on_done)
         except InvalidRequestError as error:  # The record exceeds a limit, so nothing was sent.
             progress.failed = True
-            self.refuse(number, key, error)
+            self.reject(number, key, error)
 
-    def on_done(self, number: int, key: str, fate: Fate, pending: Pending) -> None:
+    def on_done(self, number: int, key: str, progress: RecordProgress, pending: Pending) -> None:
         """Count the outcome of the write of one version."""
         error = pending.error
-        self._doubts = self._doubts + 1 if isinstance(error, self.silent) else 0
-        if self._doubts > self.in_flight + DOUBTS_MORE and self.unreachable is None:
+        self._consecutive_failures = (
+            self._consecutive_failures + 1 if isinstance(error, self.outage_errors) else 0
+        )
+        if (
+            self._consecutive_failures > self.in_flight + FAILURE_MARGIN
+            and self.unreachable is None
+        ):
             self.unreachable = ClusterUnreachableError(
-                "the store has stopped acknowledging writes", hint=self.silent_hint
+                "the store has stopped acknowledging writes", hint=self.outage_hint
             )
         if error is None:
-            fate.stored += 1
-            self.loaded += fate.stored == fate.versions
-        elif not fate.failed:
-            fate.failed = True
-            if fate.stored and not isinstance(error, ClusterUnreachableError):
+            progress.stored += 1
+            self.loaded += progress.stored == progress.versions
+        elif not progress.failed:
+            progress.failed = True
+            if progress.stored and not isinstance(error, ClusterUnreachableError):
                 error = IndeterminateError(
-                    f"stored only {fate.stored} of the record's {fate.versions} siblings: "
+                    f"stored only {progress.stored} of the record's {progress.versions} siblings: "
                     f"{error.message}",
-                    hint=_joined("load the record again to store all of its siblings", error.hint),
+                    hint=_join_hints(
+                        "load the record again to store all of its siblings", error.hint
+                    ),
                 )
-            self.refuse(number, key, error)
+            self.reject(number, key, error)
 
-    def refuse(self, number: int, key: str, error: StoreError) -> None:
+    def reject(self, number: int, key: str, error: StoreError) -> None:
         """Count and report a record that was not stored, or may not have been."""
         if not isinstance(error, ClusterUnreachableError):
-            message = f"{error.message} (at key {shown(key)})" if key else error.message
+            message = f"{error.message} (at key {quote_text(key)})" if key else error.message
             is_new = self.problems.add(number, message, cause=_DETAILS.sub("", error.message))
             if is_new and error.hint:
                 self.hints[error.hint] = None
         if isinstance(error, IndeterminateError):
             self.indeterminate += 1
-            if error.message in self._silences:
+            if error.message in self._indeterminate_messages:
                 return
-            self._silences.add(error.message)
+            self._indeterminate_messages.add(error.message)
         else:
-            self.refused += 1
+            self.rejected += 1
         if isinstance(error, ClusterUnreachableError):
             self.unreachable = self.unreachable or error  # It is reported once, at the end.
             return
-        if self._named < REFUSALS_NAMED_MAX:
-            self._named += 1
-            self._on_refusal(number, key, error)
+        if self._reported < REPORTED_REJECTIONS_MAX:
+            self._reported += 1
+            self._on_rejection(number, key, error)
 
-    def _cut_short(self, unreachable: ClusterUnreachableError) -> StoreError:
+    def _abort_error(self, unreachable: ClusterUnreachableError) -> StoreError:
         """Return the error to raise for a load that ended because the store became unreachable."""
         if not self.indeterminate:
             return unreachable
         return IndeterminateError(
             f"{unreachable.message.rstrip('.')}; "
-            f"{counted(self.indeterminate, 'record')} may or may not have been stored",
-            hint=_joined("repeat the load when the nodes are reachable", unreachable.hint),
+            f"{pluralize(self.indeterminate, 'record')} may or may not have been stored",
+            hint=_join_hints("repeat the load when the nodes are reachable", unreachable.hint),
         )
 
     def counts(self) -> dict[str, int]:
-        return {"loaded": self.loaded, "refused": self.refused, "indeterminate": self.indeterminate}
+        return {
+            "loaded": self.loaded,
+            "refused": self.rejected,
+            "indeterminate": self.indeterminate,
+        }
 
     def summary(self) -> str:
         """Return the counts and the duration as a status line."""
         records = "1 record" if self.loaded == 1 else f"{self.loaded} records"
         parts = [f"{records} loaded in {format_duration(max(self.seconds, 0.001))}"]
-        if self.refused:
-            parts.append(f"{self.refused} rejected")
+        if self.rejected:
+            parts.append(f"{self.rejected} rejected")
         if self.indeterminate:
             parts.append(f"{self.indeterminate} may or may not have been stored (load them again)")
         return ", ".join(parts)
 
 
-def _joined(hint: str, other: str) -> str:
+def _join_hints(hint: str, other: str) -> str:
     """Append a second hint, which may be empty."""
     return f"{hint}; {other}" if other else hint
 
 
-def delete_found(client: Client, found: Iterable[GetResult], *, w: int | None = None) -> int:
+def delete_scanned(client: Client, results: Iterable[GetResult], *, w: int | None = None) -> int:
     """Delete the versions that a scan returned, and return the number of keys.
 
     Each delete uses the scan's causal context, because a scan queries all nodes, whereas a plain
     delete reads from a quorum that may not have those versions yet. Raise the error of the first
     delete that failed.
     """
-    contexts = {result.key: result.context for result in found}
+    contexts = {result.key: result.context for result in results}
     with client.batch() as batch:
         deletes = [batch.delete(key, context=context, w=w) for key, context in contexts.items()]
     for pending in deletes:
-        pending.answered()
+        pending.wait_for_reply()
     return len(deletes)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 
-from kvctl.transfer.entries import Entry, LoadedRecord
+from kvctl.transfer.entries import InputEntry, LoadedRecord
 from kvctl_node.ring.partitioner import hash_of
 
 SORTED_LINES = 8192
@@ -20,7 +20,9 @@ BYTES_MAX = 16 * 1024 * 1024
 T = TypeVar("T")
 
 
-def together(items: Iterable[T], items_max: int, size_of: Callable[[T], int]) -> Iterator[list[T]]:
+def bounded_groups(
+    items: Iterable[T], items_max: int, size_of: Callable[[T], int]
+) -> Iterator[list[T]]:
     """Yield groups of at most `items_max` items, ending a group once it exceeds `BYTES_MAX`."""
     group: list[T] = []
     size_bytes = 0
@@ -33,13 +35,13 @@ def together(items: Iterable[T], items_max: int, size_of: Callable[[T], int]) ->
     yield group
 
 
-def in_ring_order(entries: Iterable[Entry]) -> Iterator[Entry]:
+def in_ring_order(entries: Iterable[InputEntry]) -> Iterator[InputEntry]:
     """Yield the entries sorted by token, a few thousand at a time."""
-    for group in together(entries, SORTED_LINES, lambda entry: entry.size):
+    for group in bounded_groups(entries, SORTED_LINES, lambda entry: entry.size):
         yield from sorted(group, key=_token)
 
 
-def _token(entry: Entry) -> int:
+def _token(entry: InputEntry) -> int:
     """Return the position of the key on the ring. Rejected records sort first."""
     if not isinstance(entry.record, LoadedRecord):
         return -1

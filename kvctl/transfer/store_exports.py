@@ -15,7 +15,7 @@ from collections.abc import Iterator
 import msgspec
 
 from kvctl.transfer.entries import InputReport, LoadedRecord
-from kvctl.transfer.jsonl import Fields, decoded, from_base64
+from kvctl.transfer.jsonl import Fields, decode_json, from_base64
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -47,7 +47,7 @@ _optional_string_decoder: msgspec.json.Decoder[str | None] = msgspec.json.Decode
 _CONSUL_ENTERPRISE_FIELDS = frozenset({"namespace", "partition"})
 
 
-def exporter_of(fields: Fields) -> str | None:
+def detect_exporter(fields: Fields) -> str | None:
     """Return the store that exported an object with these fields, if it is a known one."""
     if b'"revision"' in bytes(fields.get("header", b"")) and (
         fields.keys() <= {"header", "kvs", "more", "count"}
@@ -92,7 +92,7 @@ def _is_consul_pair(fields: Fields) -> bool:
 def _is_base64(raw: msgspec.Raw) -> bool:
     """Return whether `raw` is a valid base64 string, or null, which represents an empty value."""
     try:
-        from_base64("", decoded(raw, _optional_string_decoder) or "", "value")
+        from_base64("", decode_json(raw, _optional_string_decoder) or "", "value")
     except InvalidRequestError:
         return False
     return True
@@ -100,7 +100,7 @@ def _is_base64(raw: msgspec.Raw) -> bool:
 
 def parse_etcd(text: bytes, report: InputReport) -> Iterator[LoadedRecord | InvalidRequestError]:
     """Yield a record or an error for each pair. Raise `InvalidRequestError` for other JSON."""
-    response = decoded(text, _etcd_decoder)
+    response = decode_json(text, _etcd_decoder)
     if response.kvs and all(pair.value is None for pair in response.kvs):
         raise InvalidRequestError(
             "the etcd export contains keys but no values", hint="export without --keys-only"
@@ -121,7 +121,7 @@ def parse_etcd(text: bytes, report: InputReport) -> Iterator[LoadedRecord | Inva
 
 def parse_consul(text: bytes) -> list[LoadedRecord]:
     """Return the record for one exported pair. Raise `InvalidRequestError` if it is invalid."""
-    pair = decoded(text, _consul_decoder)
+    pair = decode_json(text, _consul_decoder)
     key = pair.key or pair.api_key
     if key is None:
         raise InvalidRequestError("invalid record: missing field `key`")

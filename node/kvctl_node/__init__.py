@@ -119,9 +119,9 @@ VERSION = __version__ = "0.4.0"
 
 def is_later(version: str) -> bool:
     """Return whether `version` is newer than this release, or False if it is malformed."""
-    return _numbers(version) > _numbers(VERSION)
+    return _parse_version(version) > _parse_version(VERSION)
 
 
-def _numbers(version: str) -> tuple[int, ...]:
+def _parse_version(version: str) -> tuple[int, ...]:
     parts = version.strip().split(".")
     return tuple(int(part) for part in parts) if all(part.isdecimal() for part in parts) else ()

@@ -42,7 +42,7 @@ from kvctl_node.config.node_layout import (
     EXIT_FILE,
     EXIT_OPEN_FILES,
     EXIT_PORT_TAKEN,
-    EXIT_ROOM_FILE,
+    EXIT_RESERVE_FILE,
     EXIT_STORAGE,
     ExitRecord,
     node_home,
@@ -64,9 +64,9 @@ from kvctl_node.runtime.boot_id import read_boot_id
 from kvctl_node.runtime.directory_watch import DirectoryWatch
 from kvctl_node.runtime.event_loop import EventLoop
 from kvctl_node.runtime.faults.fault_control import FaultControl
-from kvctl_node.runtime.faults.host_faults import MachineFaults, SystemClock
+from kvctl_node.runtime.faults.host_faults import HostFaults, SystemClock
 from kvctl_node.runtime.faults.link_faults import LinkFaults
-from kvctl_node.runtime.fd_limits import check_hard_limit, node_files, raise_soft_limit
+from kvctl_node.runtime.fd_limits import check_hard_limit, node_fd_budget, raise_soft_limit
 from kvctl_node.runtime.logs.event_log import EventLog
 from kvctl_node.runtime.logs.node_log import close_node_log, open_node_log
 from kvctl_node.runtime.logs.span_file import SpanFile
@@ -78,7 +78,7 @@ from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.topology.initial import founding_uuid
 
-EXIT_ROOM_BYTES = 4096
+EXIT_RESERVE_BYTES = 4096
 _EXIT_CODES = (
     (ConfigError, EXIT_CONFIG),
     (OpenFilesError, EXIT_OPEN_FILES),
@@ -92,11 +92,11 @@ logger = logging.getLogger("kvctl_node.main")
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run a node until it receives a stop signal, and return the exit code."""
-    options = _parse(arguments)
+    options = _parse_arguments(arguments)
     try:
         _serve(options)
     except StoreError as error:
-        return _report(options, error, _exit_code(error))
+        return _report_exit(options, error, _exit_code(error))
     except Exception as error:  # noqa: BLE001
         # This is the top-level handler. Print the traceback of the bug, then report it like any
         # other fatal error.
@@ -105,7 +105,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             f"{options.name} exited with an internal error: {type(error).__name__}: {error}",
             hint="see the node's stderr for the traceback",
         )
-        return _report(options, bug, EXIT_BUG)
+        return _report_exit(options, bug, EXIT_BUG)
     return 0
 
 
@@ -118,14 +118,14 @@ def _serve(options: argparse.Namespace) -> None:
             f"{options.directory} contains a different cluster from the one that {options.name} "
             "was started for"
         )
-    needed = node_files(config).total
+    needed = node_fd_budget(config).total
     check_hard_limit(needed, options.name)
     raise_soft_limit(needed)
     node_dir = node_home(options.directory, options.name)
     clock = SystemClock()
     with ExitStack() as resources:
         stop = resources.enter_context(StopSignal())
-        host_faults = MachineFaults(clock, partial(free_disk_bytes, node_dir), tuple(CrashPoint))
+        host_faults = HostFaults(clock, partial(free_disk_bytes, node_dir), tuple(CrashPoint))
         storage = SqliteStorageEngine.open(
             node_dir,
             config.storage,
@@ -136,7 +136,7 @@ def _serve(options: argparse.Namespace) -> None:
         resources.callback(storage.close)
         # The directory's files may be modified only now that this process holds its lock.
         (node_dir / EXIT_FILE).unlink(missing_ok=True)
-        _set_room_aside(node_dir)
+        _reserve_exit_space(node_dir)
         resources.callback(close_node_log, open_node_log(node_dir))
         faults = LinkFaults(options.name, random.Random())
         transport = ZmqTransport(config, options.name, options.directory / "keys", clock, faults)
@@ -153,15 +153,15 @@ def _serve(options: argparse.Namespace) -> None:
         host_faults.register(node.admin)
         resources.callback(fault_control.close)
         links = transport.links
-        links.follow(node.parts.addresses)
-        watch = DirectoryWatch(storage.mark.check_in_place)
-        node.timers.of_process = (watch, fault_control, transport, links)
+        links.use_addresses(node.parts.addresses)
+        watch = DirectoryWatch(storage.commit_marker.check_in_place)
+        node.timers.runtime_timers = (watch, fault_control, transport, links)
         loop = EventLoop(node, storage, transport, event_log, clock)
-        node.fill_in_runtime = loop.fill_in
+        node.add_runtime_stats = loop.add_process_stats
         if config.tracing.one_in:
             spans = SpanFile(node_dir, config.name)
             resources.callback(spans.close)
-            node.observer.on_sampled = spans.write
+            node.tracer.on_sampled = spans.write
         logger.info(
             "%s is serving requests (pid %d, generation %d)",
             identity.name,
@@ -177,10 +177,10 @@ def _run(
     """Run the event loop, and log any storage failure while the log is still open."""
     try:
         loop.run(stop)
-        storage.mark.check_in_place()  # This check must precede closing any file.
+        storage.commit_marker.check_in_place()  # This check must precede closing any file.
     except DirectoryGoneError as error:
         logger.critical("%s", error.message)
-        _tell(options, error.message, error.hint)
+        _print_error(options, error.message, error.hint)
         sys.stderr.flush()
         # Skip all cleanup. SQLite would delete its WAL by path, and that path may now belong to
         # another node.
@@ -207,14 +207,14 @@ def _open_identity(
         founding_uuid=founding_uuid(config.cluster_id, options.name),
         known_generation=options.known_generation,
         known_actor_epoch=options.known_actor_epoch,
-        disk_doubt=storage.disk_doubt,
+        disk_doubt=storage.stale_disk_reason,
         members_changed=config.members_changed,
         nonce=options.nonce,
         pid=os.getpid(),
     )
 
 
-def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
+def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m kvctl_node", description="Run one node.")
     parser.add_argument("--directory", type=Path, required=True, help="cluster directory")
     parser.add_argument("--name", required=True, help="node name in cluster.json")
@@ -232,7 +232,7 @@ def _exit_code(error: StoreError) -> int:
     return next((code for kind, code in _EXIT_CODES if isinstance(error, kind)), EXIT_STORAGE)
 
 
-def _way_out(name: str, error: StoreError) -> str:
+def _recovery_hint(name: str, error: StoreError) -> str:
     """Return the hint for `error`, adding the node name that the storage engine does not know."""
     wipe = f"run `kvctl wipe {name}` to erase the node's data and rebuild it from its peers"
     if isinstance(error, CorruptRecordError):
@@ -242,13 +242,13 @@ def _way_out(name: str, error: StoreError) -> str:
     return error.hint
 
 
-def _report(options: argparse.Namespace, error: StoreError, code: int) -> int:
+def _report_exit(options: argparse.Namespace, error: StoreError, code: int) -> int:
     """Write the reason for exiting to stderr and `exit.json`, and return `code`."""
     # Name the cluster in the hint, because several clusters may have a node with this name.
     tool = "kvctl"
-    hint = _way_out(options.name, error)
+    hint = _recovery_hint(options.name, error)
     hint = hint.replace(f"`{tool} ", f"`{tool} -c {options.directory.name} ")
-    _tell(options, error.message, hint)
+    _print_error(options, error.message, hint)
     record = ExitRecord(
         code=code,
         kind=error.kind,
@@ -260,41 +260,41 @@ def _report(options: argparse.Namespace, error: StoreError, code: int) -> int:
     node_dir = node_home(options.directory, options.name)
     if node_dir.is_dir():
         try:
-            _leave_note(node_dir, msgspec.json.encode(record))
+            _write_exit_file(node_dir, msgspec.json.encode(record))
         except OSError as failure:
-            _tell(options, f"cannot write {EXIT_FILE}: {failure.strerror}", "")
+            _print_error(options, f"cannot write {EXIT_FILE}: {failure.strerror}", "")
     return code
 
 
-def _leave_note(home: Path, note: bytes) -> None:
+def _write_exit_file(node_dir: Path, content: bytes) -> None:
     """Write `exit.json` atomically, using the reserved space if the disk is full."""
-    temporary = home / f"{EXIT_FILE}.{os.getpid()}"
+    temporary = node_dir / f"{EXIT_FILE}.{os.getpid()}"
     try:
-        temporary.write_bytes(note)
+        temporary.write_bytes(content)
     except OSError:
         temporary.unlink(missing_ok=True)
-        temporary = home / EXIT_ROOM_FILE
+        temporary = node_dir / EXIT_RESERVE_FILE
         with temporary.open("r+b") as reserve:
-            reserve.write(note.ljust(EXIT_ROOM_BYTES))
-    temporary.replace(home / EXIT_FILE)
+            reserve.write(content.ljust(EXIT_RESERVE_BYTES))
+    temporary.replace(node_dir / EXIT_FILE)
 
 
-def _set_room_aside(home: Path) -> None:
+def _reserve_exit_space(node_dir: Path) -> None:
     """Preallocate a file so that `exit.json` can be written even when the disk is full."""
-    reserve = home / EXIT_ROOM_FILE
+    reserve = node_dir / EXIT_RESERVE_FILE
     try:
-        if not reserve.exists() or reserve.stat().st_size != EXIT_ROOM_BYTES:
-            reserve.write_bytes(bytes(EXIT_ROOM_BYTES))
+        if not reserve.exists() or reserve.stat().st_size != EXIT_RESERVE_BYTES:
+            reserve.write_bytes(bytes(EXIT_RESERVE_BYTES))
     except OSError as error:
         if error.errno not in (errno.ENOSPC, errno.EDQUOT):
             raise
         raise StorageFullError(
-            f"cannot write to {home}: the disk is full",
+            f"cannot write to {node_dir}: the disk is full",
             hint="free some disk space, then restart the node; no acknowledged writes were lost",
         ) from error
 
 
-def _tell(options: argparse.Namespace, message: str, hint: str) -> None:
+def _print_error(options: argparse.Namespace, message: str, hint: str) -> None:
     # stderr is redirected to a file, so writing to it can fail when the disk is full.
     with suppress(OSError):
         print(f"node {options.name}: {message}", file=sys.stderr, flush=True)  # noqa: T201

@@ -17,7 +17,7 @@ from itertools import pairwise, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from kvctl.cli.app import find
+from kvctl.cli.app import find_command
 from kvctl.cli.context import all_commands
 from kvctl.cli.registry import COMMANDS
 from kvctl.text.command_hints import QUOTED
@@ -59,7 +59,7 @@ def shown_commands(*packages: str) -> Iterator[Shown]:
     """Yield the commands shown in the help and in the strings of these packages."""
     for command in all_commands():
         source = f"the help of {command.path}"
-        yield from commands_in_text(source, command.about)
+        yield from commands_in_text(source, command.description)
         for line in command.examples.splitlines():
             example = line.strip().partition("   ")[0]  # without its comment
             yield from (Shown(source, line, words) for words in command_words(example))
@@ -146,10 +146,10 @@ def problem_of(words: list[str]) -> str:
         return ""  # any command of the group
     given: dict[str, list[str]] = {}
     try:
-        command, rest = find(rest, given)
+        command, rest = find_command(rest, given)
         if isinstance(command, str):
             return "" if "help" in given else f"{command} lacks a command"
-        rest = command.take(rest, given)
+        rest = command.parse_options(rest, given)
     except InvalidRequestError as error:
         return error.message
     needed = [one for one in command.parameters if one.default is Parameter.empty]

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.cli.commands.schema import SCHEMAS, schema_of
+from kvctl.cli.commands.schema import SCHEMAS, build_schema
 from kvctl.cluster.monitoring.models import NODE_STATES
 from tests.cli.cli_run import Command
 
@@ -86,11 +86,11 @@ def test_every_command_prints_what_its_schema_says(
             if document == []:  # an empty list
                 assert name == "conflicts"
                 continue
-            jsonschema.Draft202012Validator(schema_of(name)).validate(document)
+            jsonschema.Draft202012Validator(build_schema(name)).validate(document)
 
 
 def test_an_error_is_what_its_schema_says(kvctl: Command) -> None:
-    jsonschema.validate({"error": kvctl("status", "-o", "json").error}, schema_of("error"))
+    jsonschema.validate({"error": kvctl("status", "-o", "json").error}, build_schema("error"))
 
 
 NODE = {
@@ -108,28 +108,28 @@ STATUS: dict[str, Any] = {
 
 
 def test_a_field_that_is_not_in_the_schema_or_is_missing_is_an_error() -> None:
-    jsonschema.validate(STATUS, schema_of("status"))
+    jsonschema.validate(STATUS, build_schema("status"))
     more, less, wrong = (copy.deepcopy(STATUS) for _ in range(3))
     more["nodes"][0]["moons"] = 2
     del less["nodes"][0]["keys"]
     wrong["nodes"][0]["state"] = "asleep"
     for broken in (more, less, wrong):
         with pytest.raises(jsonschema.ValidationError):
-            jsonschema.validate(broken, schema_of("status"))
+            jsonschema.validate(broken, build_schema("status"))
 
 
 def test_every_schema_is_one_and_is_printed(kvctl: Command) -> None:
     for name in SCHEMAS:
         printed = kvctl("schema", name)
-        assert printed.document == json.loads(json.dumps(schema_of(name)))
+        assert printed.document == json.loads(json.dumps(build_schema(name)))
         jsonschema.Draft202012Validator.check_schema(printed.document)
-    assert schema_of("node changes") == schema_of("node-changes"), "as its command is called"
+    assert build_schema("node changes") == build_schema("node-changes"), "as its command is called"
     refused = kvctl("schema", "moons")
     assert refused.code == 2 and "status" in refused.stderr
 
 
 def test_a_history_is_what_its_schema_says_and_every_field_is_explained() -> None:
-    schema = schema_of("history")
+    schema = build_schema("history")
     line = {"index": 0, "process": 3, "type": "invoke", "f": "read", "key": "k", "value": None}
     jsonschema.validate({**line, "time": 5}, schema)
     with pytest.raises(jsonschema.ValidationError):

@@ -19,13 +19,13 @@ from unittest import mock
 import msgspec
 
 import kvctl.pytest_plugin
-from kvctl.cli.commands.schema import SCHEMAS, schema_of
-from kvctl.cli.context import GlobalOptions, all_commands, fields_of
+from kvctl.cli.commands.schema import SCHEMAS, build_schema
+from kvctl.cli.context import GlobalOptions, all_commands, group_parameters
 from kvctl.cli.registry import ALIASES
 from kvctl.demos.library import scenario_names
 from kvctl.demos.scenario import Scenario
 from kvctl.errors import ExitCode
-from kvctl.lab.assertions.metrics import MEASURES
+from kvctl.lab.assertions.metrics import METRICS
 from kvctl.lab.steps.grammar import STEPS
 from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl_node.errors import StoreError
@@ -55,7 +55,7 @@ def current_surface() -> set[str]:
 
 
 def _commands() -> Iterator[str]:
-    global_options = fields_of(GlobalOptions)
+    global_options = group_parameters(GlobalOptions)
     global_names = {option.name for option in global_options}
     yield from _parameters("kvctl", global_options)
     for command in all_commands():
@@ -68,7 +68,7 @@ def _commands() -> Iterator[str]:
 def _parameters(command: str, parameters) -> Iterator[str]:
     arguments = [parameter for parameter in parameters if not parameter.flags]
     for position, argument in enumerate(arguments):
-        yield f"argument {command} {position}{' ...' if argument.takes_many else ''}"
+        yield f"argument {command} {position}{' ...' if argument.is_variadic else ''}"
     for option in parameters:
         for flag in option.flags:
             yield f"option {command} {flag}{'' if option.kind is bool else ' VALUE'}"
@@ -82,11 +82,11 @@ def _names() -> Iterator[str]:
     yield from (f"event {kind}" for kind in EVENT_KINDS)
     yield from (f"demo {name}" for name in scenario_names())
     yield from (f"lab-step {name}" for name in STEPS)
-    yield from (f"lab-measure {name}" for name in MEASURES)
+    yield from (f"lab-measure {name}" for name in METRICS)
 
 
 def _json_fields() -> Iterator[str]:
-    schemas = {f"json {name}": schema_of(name) for name in SCHEMAS}
+    schemas = {f"json {name}": build_schema(name) for name in SCHEMAS}
     schemas["scenario-file"] = msgspec.json.schema(Scenario)
     for name, schema in schemas.items():
         yield from _schema_fields(schema, schema["$defs"], f"{name} $")

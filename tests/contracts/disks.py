@@ -79,7 +79,7 @@ class SqliteDisk:
         self.engine.freeze_memtable()
 
     def settle(self) -> None:
-        assert self.engine.settle(30), self.engine.stats()
+        assert self.engine.wait_until_idle(30), self.engine.stats()
 
     def corrupt(self, partition: int, key: bytes) -> None:
         """Flip a bit of every copy of the key's content in every SSTable."""

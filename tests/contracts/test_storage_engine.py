@@ -97,17 +97,17 @@ def test_what_is_damaged_can_be_given_up_and_is_then_missing(disk: Disk) -> None
             disk.engine.get(1, b"a")
         disk.settle()
         assert disk.engine.stats().corrupt_sstables
-        assert disk.engine.holes() == {1}
+        assert disk.engine.corrupt_partitions() == {1}
         disk.engine.put(1, b"b", record(2))
         disk.engine.set_metadata("rebuilding", b"yes")
-        disk.engine.forget_quarantined({1})
+        disk.engine.discard_quarantined({1})
         if not commits:
             disk.crash()
             assert disk.engine.metadata("rebuilding") is None
     disk.engine.commit()
     disk.settle()
     assert not disk.engine.stats().corrupt_sstables
-    assert disk.engine.holes() == set()
+    assert disk.engine.corrupt_partitions() == set()
     for _ in range(2):
         assert disk.engine.get(1, b"a") is None
         assert [(entry.key, entry.record) for entry in scan_all(disk.engine)] == [(b"b", record(2))]

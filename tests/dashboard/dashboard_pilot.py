@@ -18,14 +18,14 @@ from textual.pilot import Pilot
 from textual.widgets import Input
 
 from kvctl.analysis.feeds.base import Feed
-from kvctl.analysis.feeds.recorder import Recorder
-from kvctl.analysis.merkle_diff import LevelSeen, TreePosition
-from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, Observation
-from kvctl.cluster.membership.change_request import WantedChange
+from kvctl.analysis.feeds.recorder import FeedRecorder
+from kvctl.analysis.merkle_diff import LevelDiff, TreePosition
+from kvctl.analysis.model.observation import ConflictScan, KeyConflict, Observation
+from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.dashboard.actions.key_requests import Dot
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.lookups import LogLine, Lookups
-from kvctl.dashboard.widgets.narration_pane import Story
+from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
@@ -75,15 +75,15 @@ class FakeCluster:
         if self.error is not None:
             raise self.error
 
-    def plan(self, wanted: WantedChange) -> PlanAnswer:
+    def plan(self, wanted: MembershipChange) -> PlanAnswer:
         self._do("plan", *wanted.leaving, *(one.dc for one in wanted.joining))
         shares = {"n1": ShareChange(before=0.2, after=0.25)}
         return PlanAnswer(version="7-ab", epoch=7, moves=12, keys=340, bytes=0, shares=shares)
 
-    def begin(self, wanted: WantedChange, *, version: str) -> None:
+    def begin(self, wanted: MembershipChange, *, version: str) -> None:
         self._do("begin", version, *wanted.leaving, *(one.dc for one in wanted.joining))
 
-    def leave_going(self, wanted: WantedChange) -> None:
+    def leave_going(self, wanted: MembershipChange) -> None:
         assert self.calls[-1][0] == "begin"
 
     def client(self, **_: object) -> AbstractContextManager[FakeCluster]:
@@ -109,16 +109,16 @@ class FakeReader:
     def __init__(self, *conflicts: KeyConflict) -> None:
         self.asked: list[object] = []
         self.keys = conflicts
-        self.levels: dict[TreePosition, LevelSeen] = {}
+        self.levels: dict[TreePosition, LevelDiff] = {}
         self.lines: list[LogLine] = []
 
-    def conflicts(self) -> ConflictsSeen:
+    def conflicts(self) -> ConflictScan:
         self.asked.append("conflicts")
-        return ConflictsSeen(NOW_MS + len(self.asked), self.keys)
+        return ConflictScan(NOW_MS + len(self.asked), self.keys)
 
-    def merkle_level(self, place: TreePosition) -> LevelSeen:
+    def merkle_level(self, place: TreePosition) -> LevelDiff:
         self.asked.append(place)
-        return self.levels.get(place, LevelSeen(place, problem="n2 does not answer"))
+        return self.levels.get(place, LevelDiff(place, problem="n2 does not answer"))
 
     def new_log_lines(self) -> list[LogLine]:
         self.asked.append("logs")
@@ -263,9 +263,9 @@ def run_dashboard(
     ascii: bool = False,
     feed: Feed | None = None,
     clock: Callable[[], int] = lambda: NOW_MS,
-    recorder: Recorder | None = None,
+    recorder: FeedRecorder | None = None,
     reader: Lookups | None = None,
-    story: Story | None = None,
+    story: Narration | None = None,
     used_mark: Path | None = None,
 ) -> None:
     """Run a scenario against a dashboard that was told these observations."""
@@ -298,7 +298,7 @@ def run_app(
 
     async def run() -> None:
         async with app.run_test(size=size) as pilot, quick(pilot):
-            await app.load_rest()
+            await app.finish_loading()
             dashboard = Dashboard(app, pilot, cluster or FakeCluster(), feed)
             await dashboard.settle()
             await scenario(dashboard)

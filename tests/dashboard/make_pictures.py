@@ -17,7 +17,7 @@ from kvctl.analysis.feeds.live import LiveFeed
 from kvctl.analysis.feeds.process_lookup import ProcessLookup
 from kvctl.analysis.model.state import ClusterView
 from kvctl.dashboard.app import KvctlApp, wall_clock_ms
-from kvctl.dashboard.export import without_outside_fonts
+from kvctl.dashboard.export import strip_web_fonts
 from kvctl.dashboard.lookups import Lookups
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.app import LabApp
@@ -55,7 +55,7 @@ def work(cluster: kvctl.Cluster) -> None:
 
 def save(app: KvctlApp, name: str) -> None:
     """Write the app's current screen to `NAME.svg`."""
-    svg = without_outside_fonts(app.export_screenshot())
+    svg = strip_web_fonts(app.export_screenshot())
     (PICTURES / f"{name}.svg").write_text(svg, encoding="utf-8")
     print(f"{name}.svg")
 
@@ -74,7 +74,7 @@ async def take_lab() -> None:
     """Open the lab, run `LAB_STEPS` and save the screen."""
     app = LabApp(Run())
     async with app.run_test(size=LAB_SIZE) as pilot:
-        await app.load_rest()
+        await app.finish_loading()
         for step in LAB_STEPS:
             app.take_step(step)
         await pilot.pause(1.0)

@@ -8,9 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.feeds.base import FeedKind
-from kvctl.analysis.model.observation import Observation, ProcessWord
+from kvctl.analysis.model.observation import Observation, ProcessStatus
 from kvctl.dashboard.pages.overview import operation_rows
-from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.header import header_text
 from kvctl.dashboard.widgets.node_rows import gossip_rows
 from kvctl.dashboard.widgets.ring_pane import RingPane
@@ -45,8 +45,8 @@ def broken_cluster() -> list[Observation]:
     return [
         *busy_cluster(),
         *events(),
-        silent("n2", BEGAN_MS + 2500, ProcessWord.DEAD),
-        silent("n3", BEGAN_MS + 2500, ProcessWord.PAUSED),
+        silent("n2", BEGAN_MS + 2500, ProcessStatus.DEAD),
+        silent("n3", BEGAN_MS + 2500, ProcessStatus.PAUSED),
         answered("n1", BEGAN_MS + 2500, members=beliefs(age_ms=5200, **others), repair=[pair]),
         answered("n4", BEGAN_MS + 2500, members=beliefs(age_ms=5200, **others), hints=hints[:1]),
         answered("n4", BEGAN_MS + 3000, members=beliefs(age_ms=5700, **others), hints=hints[1:]),
@@ -100,19 +100,19 @@ def test_the_picture_follows_the_cluster_and_is_painted_only_if_something_change
     now_ms = [NOW_MS]
 
     async def scenario(dashboard: Dashboard) -> None:
-        app, scene = dashboard.app, dashboard.app.scene
+        app, scene = dashboard.app, dashboard.app.render_context
         await dashboard.settle()
-        assert app.scene is scene, "nothing has changed"
+        assert app.render_context is scene, "nothing has changed"
         pane = app.query_one(RingPane)
-        labels = {label.text: label.position for label in pane.picture.inside.labels}
+        labels = {label.text: label.position for label in pane.picture.overlay.labels}
         assert list(labels) == ["n1✓", "n2✓", "n3✗", "n4·", "n5"]
-        ends = [(line.start, line.end) for line in pane.picture.inside.lines]
+        ends = [(line.start, line.end) for line in pane.picture.overlay.lines]
         assert ends == [(labels["n1✓"], labels[one]) for one in ("n1✓", "n2✓", "n4·")]
 
         now_ms[0] += 60_000  # then nobody knows who of them is still away
         told = [replace(answered(one, now_ms[0]), version="0.2.0") for one in ("n1", "n2")]
         await dashboard.tell(*told)
-        assert not pane.picture.inside.lines and pane.picture.marked is None
+        assert not pane.picture.overlay.lines and pane.picture.marked is None
         assert "user:1" in dashboard.text, "the list still has it"
         assert "n1,n2 still run kvctl 0.2.0" in dashboard.notice
         assert "kvctl restart --all" in dashboard.notice
@@ -147,12 +147,12 @@ def test_the_header_says_what_is_known_and_which_ranges_cannot_be_written() -> N
         (down, "STOPPED 7.0s"),
     ):
         told += more
-        scene = Scene(view_after(*told), now_ms=NOW_MS + 5000, kind=FeedKind.LIVE)
+        scene = RenderContext(view_after(*told), now_ms=NOW_MS + 5000, kind=FeedKind.LIVE)
         assert words in header_text(scene, 160).plain
     assert gossip_rows(scene, 9)[0].cells[2].text == "●U 7.4s", "ages grow"
 
 
 def test_the_time_of_a_slow_operation_fits_its_column() -> None:
     view = view_after(replace(put_seen("cart", NOW_MS), took_ms=1022.3))
-    [row] = operation_rows(Scene(view, NOW_MS, FeedKind.LIVE))
+    [row] = operation_rows(RenderContext(view, NOW_MS, FeedKind.LIVE))
     assert row.cells[-1].text == "1.0s"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 
 
 @pytest.fixture
-def cluster() -> VirtualCluster:
-    return VirtualCluster(3)
+def cluster() -> SimulatedCluster:
+    return SimulatedCluster(3)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, PutKind
 from kvctl_node.protocol.peer_messages import PeerMessage
@@ -15,7 +15,7 @@ KEYS = [f"k{number}" for number in range(8)]
 class Tap:
     """Counts messages by kind, and loses those that it is told to."""
 
-    def __init__(self, cluster: VirtualCluster) -> None:
+    def __init__(self, cluster: SimulatedCluster) -> None:
         self.kinds: Counter[type] = Counter()
         self.lost: set[type] = set()
         cluster.tap = self._on_message
@@ -26,7 +26,7 @@ class Tap:
 
 
 def gets(
-    cluster: VirtualCluster, *keys: str, r: int = 0, timeout_s: float = 5.0
+    cluster: SimulatedCluster, *keys: str, r: int = 0, timeout_s: float = 5.0
 ) -> list[ClientGet]:
     deadline_ms = cluster.now.wall_ms + int(timeout_s * 1000)
     return [
@@ -35,7 +35,7 @@ def gets(
 
 
 def puts(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
     *keys: str,
     value: str = "v",
     kind: PutKind = PutKind.OVERWRITE,
@@ -45,16 +45,16 @@ def puts(
 
 
 def ask(
-    cluster: VirtualCluster, *requests: ClientGet | ClientPut, via: str = "n1"
+    cluster: SimulatedCluster, *requests: ClientGet | ClientPut, via: str = "n1"
 ) -> list[ClientReply]:
     """The answers to a frame sent to a node, in the order of its requests."""
     for one in requests:
         cluster.replies.pop(one.id, None)
     cluster.send(via, *requests)
-    return [cluster.answer(one.id) for one in requests]
+    return [cluster.await_reply(one.id) for one in requests]
 
 
-def write_behind_back(cluster: VirtualCluster, name: str, key: str, value: bytes) -> None:
+def write_behind_back(cluster: SimulatedCluster, name: str, key: str, value: bytes) -> None:
     """A version that only one replica holds."""
     parts = cluster.node(name).parts
     now_ms = cluster.now.wall_ms
@@ -63,11 +63,11 @@ def write_behind_back(cluster: VirtualCluster, name: str, key: str, value: bytes
     cluster.hosts[name].storage.commit()
 
 
-def in_flight(cluster: VirtualCluster) -> int:
+def in_flight(cluster: SimulatedCluster) -> int:
     return cluster.node("n1").parts.requests.in_flight.unanswered
 
 
-def batch_of(cluster: VirtualCluster) -> int:
+def batch_of(cluster: SimulatedCluster) -> int:
     """The id of the batch that n1 has in flight."""
     requests = cluster.node("n1").parts.requests.in_flight.coordinated.values()
     (batch_id,) = [one.id for one in requests if one.size > 1]

@@ -26,7 +26,7 @@ from kvctl_node.membership.gossip import Gossip
 from kvctl_node.membership.gossip_targets import ProbeOrder
 from kvctl_node.membership.member import Member, StateKey, member_id
 from kvctl_node.protocol.codec import encode_frame
-from kvctl_node.protocol.event_clock import TraceClock
+from kvctl_node.protocol.event_clock import EventClock
 from kvctl_node.protocol.peer_messages import GossipDigest, PeerFrame, PeerMessage, Ping, PingAck
 
 SIZES = (10, 100, 256)
@@ -96,8 +96,8 @@ class Crowd:
             answers.append(
                 PingAck(1 << 40, right.own.generation, right.own.heartbeat, UUID, WALL_MS)
             )
-            left.members[right.own.id].hear(right.own.heartbeat, now_s)
-            right.members[left.own.id].hear(left.own.heartbeat, now_s)
+            left.members[right.own.id].apply_heartbeat(right.own.heartbeat, now_s)
+            right.members[left.own.id].apply_heartbeat(left.own.heartbeat, now_s)
         if not compare:
             self._send(name, asks)
             self._send(peer, answers)
@@ -120,7 +120,7 @@ class Crowd:
     def rounds_until_known(self) -> int:
         """Change something at one member; rounds until all have it."""
         changed = self.gossips[self._rng.choice(self.names)].own
-        changed.set(StateKey.ACTOR_EPOCH, changed.number(StateKey.ACTOR_EPOCH) + 1)
+        changed.set(StateKey.ACTOR_EPOCH, changed.get_int(StateKey.ACTOR_EPOCH) + 1)
         for rounds in range(1, ROUNDS_MAX + 1):
             self.round()
             if all(
@@ -141,9 +141,9 @@ class Crowd:
 
 def _trace_clock(members: int) -> bytes:
     """What a member puts on each frame once everybody has told of some hundred events."""
-    clock = TraceClock("n1")
+    clock = EventClock("n1")
     for index in range(2, members + 1):
-        other = TraceClock(f"n{index}")
+        other = EventClock(f"n{index}")
         for _ in range(300):
             other.advance()
         clock.merge(other.name, other.encoded)

@@ -13,43 +13,43 @@ import msgspec
 import pytest
 
 from kvctl.sim import hosts
-from kvctl.sim.hosts import DeathStep, Host, VirtualHosts
+from kvctl.sim.hosts import CrashPoint, Host, SimulatedHosts
 from kvctl_node.causality import dvvset, idempotency
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.dvvset import (
     Sibling,
     StoredObject,
+    compute_digest,
     decode_object,
-    digest_of,
     encode_object,
     merge_objects,
     replace_version,
 )
-from kvctl_node.causality.idempotency import Applied, RecentRequests
+from kvctl_node.causality.idempotency import IdempotencyLog, IdempotencyRecord
 from kvctl_node.coordinator import replica_plan
 from kvctl_node.coordinator.batch import RequestBatch
 from kvctl_node.coordinator.get import GetCoordinator
 from kvctl_node.coordinator.put import PutCoordinator
-from kvctl_node.coordinator.quorum import Group, Quorum
+from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.read_before_write import PriorRead
-from kvctl_node.coordinator.read_resolver import ReadRound
-from kvctl_node.coordinator.replica_plan import Slots
-from kvctl_node.coordinator.routing import Routing
-from kvctl_node.coordinator.validation import RequestChecks
+from kvctl_node.coordinator.read_resolver import ReadResolver
+from kvctl_node.coordinator.replica_plan import ReplicaPlan
+from kvctl_node.coordinator.routing import RequestRouter
+from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.core.node import Node
 from kvctl_node.membership.identity import NodeIdentity, open_identity
 from kvctl_node.ports import Record, StorageEngine
 from kvctl_node.protocol.client_messages import ClientPut, PutKind
 from kvctl_node.protocol.peer_messages import RelayedPut, ReplicaPut, ReplicaPutAck, ReplicaState
 from kvctl_node.replication.anti_entropy import exchange
-from kvctl_node.replication.bootstrap.stale_disk_scrub import DiskScreening
+from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica import local_replica as replica
 from kvctl_node.replication.replica import overwrite_fixups
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.service import ReplicaService
-from kvctl_node.replication.replica.unverified_keys import DoubtedCopies
-from kvctl_node.ring.preference_list import walk
+from kvctl_node.replication.replica.unverified_keys import UnverifiedKeys
+from kvctl_node.ring.preference_list import assign_slots
 
 Variant = Callable[[pytest.MonkeyPatch], None]
 
@@ -57,12 +57,12 @@ Variant = Callable[[pytest.MonkeyPatch], None]
 def actor_without_epoch(patch: pytest.MonkeyPatch) -> None:
     """A node mints under its bare name: after it lost copies, it counts from one again."""
     patch.setattr(NodeIdentity, "actor", property(lambda self: self.name))
-    patch.setattr(NodeIdentity, "actor_of", lambda self, my_actor: my_actor or self.name)
+    patch.setattr(NodeIdentity, "actor_for", lambda self, my_actor: my_actor or self.name)
 
 
 def copies_of_an_old_disk_keep_their_actor(patch: pytest.MonkeyPatch) -> None:
     """A copy from a backup goes on counting where it was when the backup was made."""
-    patch.setattr(NodeIdentity, "actor_of", lambda self, my_actor: my_actor or self.actor)
+    patch.setattr(NodeIdentity, "actor_for", lambda self, my_actor: my_actor or self.actor)
 
 
 def clock_without_detached_dots(patch: pytest.MonkeyPatch) -> None:
@@ -88,7 +88,7 @@ def context_widened_around_an_existing_dot(patch: pytest.MonkeyPatch) -> None:
             ]
             if mine and len(stored.siblings) > 1:
                 content = encode_object(StoredObject(stored.context, tuple(mine)))
-                widened = Record(content, digest_of(content), record.recent, record.my_actor)
+                widened = Record(content, compute_digest(content), record.recent, record.my_actor)
                 here.storage.put(self._partition, request.key, widened)
                 here.replica.merkle.on_change(self._partition, request.key, record, widened)
         return success(self)
@@ -135,59 +135,63 @@ def merge_keeps_one_sibling(patch: pytest.MonkeyPatch) -> None:
 def answer_before_the_commit(patch: pytest.MonkeyPatch) -> None:
     """What a turn has to say is sent before what it says is durable."""
 
-    def complete(self: VirtualHosts, host: Host, node: Node, death: DeathStep | None) -> None:
+    def complete(self: SimulatedHosts, host: Host, node: Node, death: CrashPoint | None) -> None:
         self.flush(host, node)
         host.storage.commit()
 
-    patch.setattr(VirtualHosts, "_complete", complete)
+    patch.setattr(SimulatedHosts, "_complete", complete)
 
 
 def retry_mints_again(patch: pytest.MonkeyPatch) -> None:
     """A retried put is a new put."""
 
     def settle(self: PutCoordinator, prior: PriorRead, now: Any) -> None:
-        self._replicate_after(prior, now)
+        self._write_new_version(prior, now)
 
-    patch.setattr(PutCoordinator, "_settle", settle)
+    patch.setattr(PutCoordinator, "_write_after_read", settle)
 
 
 def one_dot_of_a_request_ends_alone(patch: pytest.MonkeyPatch) -> None:
     """Whoever supersedes a retried write has superseded only the attempt that was seen."""
-    patch.setattr(dvvset, "taken_along", lambda *_: set())
+    patch.setattr(dvvset, "find_superseded_attempts", lambda *_: set())
 
 
 def requests_are_forgotten_at_once(patch: pytest.MonkeyPatch) -> None:
     """A request is remembered until the next put, whoever else may hold another dot of it."""
 
-    def with_request(self: RecentRequests, applied: Applied, **_: Any) -> RecentRequests:
-        return RecentRequests(0, (applied,))
+    def with_request(self: IdempotencyLog, applied: IdempotencyRecord, **_: Any) -> IdempotencyLog:
+        return IdempotencyLog(0, (applied,))
 
-    patch.setattr(RecentRequests, "with_request", with_request)
+    patch.setattr(IdempotencyLog, "with_request", with_request)
 
 
 def cap_takes_the_oldest_requests(patch: pytest.MonkeyPatch) -> None:
     """What is too much to remember goes by age, whoever may hold another dot of it."""
 
-    def younger_half(floor_ms: int, applied: list[Applied], entries_max: int) -> RecentRequests:
+    def younger_half(
+        floor_ms: int, applied: list[IdempotencyRecord], entries_max: int
+    ) -> IdempotencyLog:
         cap = idempotency.HARD_CAP_FACTOR * entries_max
-        return RecentRequests(
+        return IdempotencyLog(
             floor_ms, tuple(applied[-cap // 2 :] if len(applied) > cap else applied)
         )
 
-    patch.setattr(idempotency, "_capped", younger_half)
+    patch.setattr(idempotency, "_apply_hard_cap", younger_half)
 
 
 def cap_evicts_retried_requests(patch: pytest.MonkeyPatch) -> None:
     """The cap raises the floor as it should, but also evicts the IDs of retried requests."""
 
-    def newest_half(floor_ms: int, applied: list[Applied], entries_max: int) -> RecentRequests:
+    def newest_half(
+        floor_ms: int, applied: list[IdempotencyRecord], entries_max: int
+    ) -> IdempotencyLog:
         cap = idempotency.HARD_CAP_FACTOR * entries_max
         if len(applied) <= cap:
-            return RecentRequests(floor_ms, tuple(applied))
+            return IdempotencyLog(floor_ms, tuple(applied))
         evicted, kept = applied[: -cap // 2], applied[-cap // 2 :]
-        return RecentRequests(max(floor_ms, evicted[-1][0]), tuple(kept))
+        return IdempotencyLog(max(floor_ms, evicted[-1][0]), tuple(kept))
 
-    patch.setattr(idempotency, "_capped", newest_half)
+    patch.setattr(idempotency, "_apply_hard_cap", newest_half)
 
 
 def late_requests_are_served(patch: pytest.MonkeyPatch) -> None:
@@ -198,71 +202,71 @@ def late_requests_are_served(patch: pytest.MonkeyPatch) -> None:
         deadline_ms = rest[-1].wall_ms + here.timing.replica_timeout_ms
         begin(self, here, msgspec.structs.replace(request, deadline_ms=deadline_ms), *rest)
 
-    check = RequestChecks.refusal
+    check = RequestValidator.validate
 
-    def check_anew(self: RequestChecks, request: Any, now: Any) -> Any:
+    def check_anew(self: RequestValidator, request: Any, now: Any) -> Any:
         if isinstance(request, ClientPut):
             request = msgspec.structs.replace(request, deadline_ms=now.wall_ms)
         return check(self, request, now)
 
-    patch.setattr(RequestChecks, "refusal", check_anew)
+    patch.setattr(RequestValidator, "validate", check_anew)
     patch.setattr(PutCoordinator, "__init__", begin_anew)
 
 
 def repeated_forward_is_served_again(patch: pytest.MonkeyPatch) -> None:
     """A message that the network repeats is a second request."""
-    patch.setattr(Routing, "_is_repeated", lambda self, sender, forward_id: False)
+    patch.setattr(RequestRouter, "_is_duplicate_forward", lambda self, sender, forward_id: False)
 
 
 def damaged_copy_counts_as_absence(patch: pytest.MonkeyPatch) -> None:
     """A replica that cannot say what it holds is taken to hold nothing."""
 
-    add = GetCoordinator._add
+    add = GetCoordinator._add_response
 
     def add_absent(self: GetCoordinator, node: str, state: int, *copy: bytes) -> None:
-        is_sure = state != ReplicaState.NOT_AUTHORITATIVE or self._slots.stands_for(node)
+        is_sure = state != ReplicaState.NOT_AUTHORITATIVE or self._plan.fallback_for(node)
         add(self, node, state if is_sure else ReplicaState.ABSENT, *copy)
 
-    patch.setattr(GetCoordinator, "_add", add_absent)
+    patch.setattr(GetCoordinator, "_add_response", add_absent)
 
 
 def miss_of_a_stand_in_counts_as_absence(patch: pytest.MonkeyPatch) -> None:
     """A fallback without the key answers that the key does not exist."""
-    witness = Replica.witness
+    witness = Replica.read_for_quorum
 
     def say_absent(self: Replica, partition: int, key: bytes) -> tuple[Record | None, bool]:
         record, counts = witness(self, partition, key)
-        return record, counts or (record is None and partition not in self.merkle.damaged)
+        return record, counts or (record is None and partition not in self.merkle.corrupt)
 
-    patch.setattr(Replica, "witness", say_absent)
+    patch.setattr(Replica, "read_for_quorum", say_absent)
 
 
 def hint_is_deleted_when_sent(patch: pytest.MonkeyPatch) -> None:
     """Handoff does not wait for the acknowledgement."""
-    send = HintedHandoff._send
+    send = HintedHandoff._send_batch
 
     def send_and_forget(self: HintedHandoff, target: str, queue: Any, now: Any) -> dict[int, Any]:
         for sent in send(self, target, queue, now).values():
-            self.settle(sent.place)
+            self.remove_hint(sent.entry)
         return {}
 
-    patch.setattr(HintedHandoff, "_send", send_and_forget)
+    patch.setattr(HintedHandoff, "_send_batch", send_and_forget)
 
 
 def stand_in_keeps_no_hint(patch: pytest.MonkeyPatch) -> None:
     """A fallback acknowledges for another node and does not remember for whom."""
-    keep = HintedHandoff.keep
+    keep = HintedHandoff.store_hints
 
     def forget_counted(self: HintedHandoff, *place: Any, counted: bool, **more: Any) -> None:
         if not counted:
             keep(self, *place, counted=counted, **more)
 
-    patch.setattr(HintedHandoff, "keep", forget_counted)
+    patch.setattr(HintedHandoff, "store_hints", forget_counted)
 
 
 def blocking_read_trusts_r_answers(patch: pytest.MonkeyPatch) -> None:
     """Before it answers, a blocking read makes sure of no more replicas than any read asks."""
-    patch.setattr(GetCoordinator, "_answers_to_vouch", lambda self: self._r)
+    patch.setattr(GetCoordinator, "_blocking_quorum_size", lambda self: self._r)
 
 
 def replacement_without_a_mark(patch: pytest.MonkeyPatch) -> None:
@@ -295,21 +299,21 @@ def replacement_supersedes_for_good(patch: pytest.MonkeyPatch) -> None:
 
 def overwrite_trusts_its_own_copy(patch: pytest.MonkeyPatch) -> None:
     """An overwriting put does not care what the other replicas held."""
-    patch.setattr(ReadRound, "goes_beyond", lambda self, stored: False)
+    patch.setattr(ReadResolver, "has_versions_beyond", lambda self, stored: False)
 
 
 def overwrite_gives_up_asking_too_early(patch: pytest.MonkeyPatch) -> None:
     """Where R owners cannot be asked any more, it does not matter what the others hold."""
 
-    def suffices(self: ReadRound, *, sloppy: bool) -> bool:
+    def suffices(self: ReadResolver, *, sloppy: bool) -> bool:
         return self.quorum.is_reached or (sloppy and self.quorum.is_missed)
 
-    patch.setattr(ReadRound, "suffices", suffices)
+    patch.setattr(ReadResolver, "has_enough_responses", suffices)
 
 
 def what_replaced_a_damaged_copy_counts(patch: pytest.MonkeyPatch) -> None:
     """A copy that was put back from one replica is trusted as if it had never been damaged."""
-    patch.setattr(DoubtedCopies, "add", lambda self, key: None)
+    patch.setattr(UnverifiedKeys, "add", lambda self, key: None)
 
 
 def restored_backup_is_taken_for_a_crash(patch: pytest.MonkeyPatch) -> None:
@@ -323,27 +327,31 @@ def restored_backup_is_taken_for_a_crash(patch: pytest.MonkeyPatch) -> None:
 
 def old_disk_is_not_screened(patch: pytest.MonkeyPatch) -> None:
     """What a backup holds is merged, whatever the others have forgotten since."""
-    patch.setattr(DiskScreening, "begin", DiskScreening._trust)
+    patch.setattr(StaleDiskScrub, "begin", StaleDiskScrub._finish)
 
 
 def new_owner_never_heard_of_forgotten_keys(patch: pytest.MonkeyPatch) -> None:
     """Whoever owns a key since it was forgotten has nothing against an old copy of it."""
-    patch.setattr(exchange, "note_reaped", lambda storage, through_ms: None)
+    patch.setattr(exchange, "advance_reap_watermark", lambda storage, through_ms: None)
 
 
 def batch_is_all_of_one_kind(patch: pytest.MonkeyPatch) -> None:
     """A replica that agrees to a batch is taken to agree to every request of it."""
-    agree = RequestBatch._agree
+    agree = RequestBatch._on_ack
 
     def agree_to_all(self: RequestBatch[Any], sender: str, except_indices: Any, now: Any) -> None:
         agree(self, sender, (), now)
 
-    patch.setattr(RequestBatch, "_agree", agree_to_all)
+    patch.setattr(RequestBatch, "_on_ack", agree_to_all)
 
 
 def stand_in_of_another_center(patch: pytest.MonkeyPatch) -> None:
     """Whoever is next on the circle stands in, wherever it is."""
-    patch.setattr(replica_plan, "walk", lambda preference, away, centers: walk(preference, away))
+    patch.setattr(
+        replica_plan,
+        "assign_slots",
+        lambda preference, away, centers: assign_slots(preference, away),
+    )
 
 
 def relay_answers_before_it_stores(patch: pytest.MonkeyPatch) -> None:
@@ -363,10 +371,10 @@ def relay_answers_before_it_stores(patch: pytest.MonkeyPatch) -> None:
 def each_is_a_majority_of_all(patch: pytest.MonkeyPatch) -> None:
     """Acknowledgements of one data center make up for those of another."""
 
-    quorum = Slots.quorum
+    quorum = ReplicaPlan.quorum
 
-    def count_all(self: Slots, count: int) -> Quorum:
+    def count_all(self: ReplicaPlan, count: int) -> Quorum:
         needed = quorum(self, count).needed
-        return Quorum((Group(needed, self.by_node, self.size),), self.by_node)
+        return Quorum((QuorumGroup(needed, self.by_node, self.size),), self.by_node)
 
-    patch.setattr(Slots, "quorum", count_all)
+    patch.setattr(ReplicaPlan, "quorum", count_all)

@@ -43,7 +43,7 @@ class Simulation(NotedHosts):
             latency_s=options.latency_s,
             link_notice_s=0.0005,
         )
-        self.network.usual = options.links
+        self.network.default_quality = options.links
         self.nemesis = Nemesis(self, options, random.Random(f"{options.seed} nemesis"))
         self._ids = count(1)
         self._asked: dict[int, Client | None] = {}
@@ -125,8 +125,8 @@ class Simulation(NotedHosts):
 
     # ------------------------------------------------------------ what the world tells
 
-    def on_death(self, name: str, why: str) -> None:
-        super().on_death(name, why)
+    def on_exit(self, name: str, reason: str) -> None:
+        super().on_exit(name, reason)
         for client in self.clients:
             client.on_broken(name)
         self.nemesis.on_death(name)

@@ -8,19 +8,19 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl_node.causality.causal_context import Dot
-from kvctl_node.causality.idempotency import Applied, RecentRequests
+from kvctl_node.causality.idempotency import IdempotencyLog, IdempotencyRecord
 from tests.simulation.seeds import run_seed
 from tests.simulation.world import disk_oracle
 from tests.simulation.world.evictions import evicted_by_cap, is_retry_of_evicted
 from tests.simulation.world.history import Version
 
 
-def entry(number: int, attempt: int = 0) -> Applied:
+def entry(number: int, attempt: int = 0) -> IdempotencyRecord:
     return (number, number, 1, "n1#1", number, attempt, 0)
 
 
-def ids(*numbers: int, floor_ms: int = 0) -> RecentRequests:
-    return RecentRequests(floor_ms, tuple(map(entry, numbers)))
+def ids(*numbers: int, floor_ms: int = 0) -> IdempotencyLog:
+    return IdempotencyLog(floor_ms, tuple(map(entry, numbers)))
 
 
 FULL = ids(1, 2, 3, 4)
@@ -41,11 +41,11 @@ def test_evictions_by_a_put_and_by_a_merge_are_recognized() -> None:
         pytest.param(FULL, ids(5, floor_ms=4), 5, id="too few kept"),
         pytest.param(FULL, ids(4, 5), 5, id="floor not raised"),
         pytest.param(FULL, ids(1, 2, floor_ms=5), 5, id="newest dropped"),
-        pytest.param(RecentRequests(0, (entry(1, 1),)), ids(4, 5, floor_ms=3), 5, id="retried"),
+        pytest.param(IdempotencyLog(0, (entry(1, 1),)), ids(4, 5, floor_ms=3), 5, id="retried"),
     ],
 )
 def test_an_id_that_is_lost_in_another_way_is_not_an_eviction(
-    before: RecentRequests, after: RecentRequests, versions: int
+    before: IdempotencyLog, after: IdempotencyLog, versions: int
 ) -> None:
     assert evicted_by_cap(before, after, entries_max=1, versions=versions) == set()
 

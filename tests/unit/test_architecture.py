@@ -307,7 +307,7 @@ def test_what_kvctl_uses_for_keys_stays_small() -> None:
     imported = imports_of(ROOT / "node/kvctl_node/runtime/curve_keys.py")
     assert {module for module in imported if is_within(module, "kvctl_node")} == {
         "kvctl_node.config.NAME_PATTERN",
-        "kvctl_node.config.parsing.UNREADABLE",
+        "kvctl_node.config.parsing.DECODE_ERRORS",
         "kvctl_node.errors.ConfigError",
     }
 

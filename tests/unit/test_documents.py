@@ -18,22 +18,22 @@ from kvctl.transfer.jsonl import parse_record
 from kvctl_node.causality.context_token import decode_token, encode_token
 from kvctl_node.causality.dvvset import EMPTY_CONTEXT, decode_context, decode_object
 from kvctl_node.causality.dvvset import encode_context as encode_causal_context
-from kvctl_node.causality.idempotency import decode_recent
+from kvctl_node.causality.idempotency import decode_idempotency_log
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.loader import load_config
 from kvctl_node.config.node_layout import EXIT_FILE, read_exit_record
 from kvctl_node.config.parsing import (
-    UNREADABLE,
+    DECODE_ERRORS,
     ForeignEncodingError,
-    foreign_encoding,
+    describe_decode_error,
+    detect_encoding,
     has_lone_surrogate,
-    mended_json,
-    plain_text,
-    why_unreadable,
+    normalize_text,
+    repair_json,
 )
-from kvctl_node.config.suggestions import hint_for_name, plain_reason
+from kvctl_node.config.suggestions import simplify_reason, unknown_field_hint
 from kvctl_node.errors import StoreError
-from kvctl_node.protocol.event_clock import decode_trace_clock
+from kvctl_node.protocol.event_clock import decode_event_clock
 from kvctl_node.protocol.events import read_event
 from kvctl_node.protocol.link_fault import decode_faults
 from kvctl_node.runtime.curve_keys import load_public_key
@@ -86,8 +86,8 @@ READERS: dict[str, Reader] = {
     "record": lambda _, content: parse_record(content),
     "causal context": lambda _, content: decode_context(content),
     "stored object": lambda _, content: decode_object(content),
-    "memory of requests": lambda _, content: decode_recent(content),
-    "trace clock": lambda _, content: decode_trace_clock(content),
+    "memory of requests": lambda _, content: decode_idempotency_log(content),
+    "trace clock": lambda _, content: decode_event_clock(content),
 }
 
 
@@ -127,15 +127,15 @@ def test_a_context_token_that_nests_too_deeply_is_refused() -> None:
     token = encode_token(context, cluster_id="c", key=b"k")
     with pytest.raises(StoreError, match="causal context is corrupt"):
         decode_token(token, cluster_id="c", key=b"k")
-    for decode in (decode_context, decode_object, decode_recent):
+    for decode in (decode_context, decode_object, decode_idempotency_log):
         with pytest.raises(StoreError):
             decode(context)
 
 
 @pytest.mark.parametrize("text", ["", "{}", "a = 1", "größe", "[[nodes]]", "\n\n", "0", "\0\0"])
 def test_plain_text_is_left_as_it_is_but_for_a_mark(text: str) -> None:
-    assert plain_text(text.encode()) == text.encode()
-    assert plain_text(text.encode("utf-8-sig")) == text.encode()
+    assert normalize_text(text.encode()) == text.encode()
+    assert normalize_text(text.encode("utf-8-sig")) == text.encode()
 
 
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
@@ -144,13 +144,13 @@ def test_plain_text_is_left_as_it_is_but_for_a_mark(text: str) -> None:
 def test_text_in_other_encodings_of_unicode_is_read(text: str, mark: str, encoding: str) -> None:
     data = (mark + text).encode(encoding)
     named = encoding.upper().replace("-LE", "LE").replace("-BE", "BE")
-    assert named.startswith(foreign_encoding(data))
-    assert plain_text(data) == text.encode()
+    assert named.startswith(detect_encoding(data))
+    assert normalize_text(data) == text.encode()
 
 
 def test_what_is_no_text_is_named() -> None:
     with pytest.raises(ForeignEncodingError, match="compressed with gzip, not plain text"):
-        plain_text(HOSTILE["gzip"])
+        normalize_text(HOSTILE["gzip"])
 
 
 @pytest.mark.parametrize(
@@ -176,8 +176,8 @@ def test_a_configuration_means_the_same_however_its_editor_writes_it(
 
 def test_strings_stay_as_they_are_where_json_is_mended() -> None:
     text = rb'{"a": "1,]", "b\\": ["\",}", 2,], }'
-    assert mended_json(text) == rb'{"a": "1,]", "b\\": ["\",}", 2] }'
-    assert mended_json(b'{"NaN": NaN, "a": "NaN"}') == b'{"NaN": null, "a": "NaN"}'
+    assert repair_json(text) == rb'{"a": "1,]", "b\\": ["\",}", 2] }'
+    assert repair_json(b'{"NaN": NaN, "a": "NaN"}') == b'{"NaN": null, "a": "NaN"}'
 
 
 @given(st.text(st.characters(exclude_categories=[])))
@@ -207,9 +207,9 @@ def test_half_of_a_surrogate_pair_is_found_where_there_is_one(text: str) -> None
     ],
 )
 def test_each_fault_of_a_document_has_its_words(line: bytes, why: str) -> None:
-    with pytest.raises(UNREADABLE) as raised:
+    with pytest.raises(DECODE_ERRORS) as raised:
         msgspec.json.decode(line, type=_WithKey)
-    assert why in why_unreadable(raised.value, line)
+    assert why in describe_decode_error(raised.value, line)
 
 
 @pytest.mark.parametrize(
@@ -222,9 +222,9 @@ def test_each_fault_of_a_document_has_its_words(line: bytes, why: str) -> None:
 )
 def test_what_only_looks_right_in_toml_is_named(line: str, why: str) -> None:
     text = f'a = "“"\n{line}\n'.encode()
-    with pytest.raises(UNREADABLE) as raised:
+    with pytest.raises(DECODE_ERRORS) as raised:
         msgspec.toml.decode(text)
-    assert why_unreadable(raised.value, text).endswith(why)
+    assert describe_decode_error(raised.value, text).endswith(why)
 
 
 @pytest.mark.parametrize(
@@ -256,10 +256,10 @@ def test_what_only_looks_right_in_toml_is_named(line: str, why: str) -> None:
 def test_a_name_with_a_typo_is_told_in_plain_words_with_the_one_that_is_meant(
     kind: type, text: str, reason: str, hint: str
 ) -> None:
-    with pytest.raises(UNREADABLE) as raised:
+    with pytest.raises(DECODE_ERRORS) as raised:
         msgspec.toml.decode(text, type=kind)
-    assert plain_reason(why_unreadable(raised.value, text.encode())) == reason
-    assert hint_for_name(raised.value, kind) == hint
+    assert simplify_reason(describe_decode_error(raised.value, text.encode())) == reason
+    assert unknown_field_hint(raised.value, kind) == hint
 
 
 class _WithKey(msgspec.Struct):

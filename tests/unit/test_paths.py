@@ -11,7 +11,7 @@ import msgspec
 import pytest
 
 from kvctl.cluster.state.lock import Caller
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import ClusterNotFoundError, HomeError, NewerFormatError
 from kvctl.paths import (
     FORMAT_VERSION,
@@ -173,8 +173,8 @@ def test_the_layout_of_an_earlier_version_is_renewed_in_its_place(tmp_path: Path
     directory.version_path.unlink()
     directory.format_path.write_text("1\n")
     warnings: list[str] = []
-    held = HeldState(directory, CONFIG, Caller(warn=warnings.append))
-    held.save(msgspec.structs.replace(CONFIG, made_at=str(directory.place())))
+    held = LockedState(directory, CONFIG, Caller(warn=warnings.append))
+    held.save(msgspec.structs.replace(CONFIG, made_at=str(directory.current_origin())))
     saved = held.config
     held.save(saved)
     (warning,) = warnings

@@ -92,7 +92,7 @@ def inner_line(
     return tuple((cell, chr(0x2800 + code)) for cell, code in dots.items())
 
 
-def inner_label(position: float, length: int, width: int, height: int) -> tuple[int, int]:
+def inner_label_origin(position: float, length: int, width: int, height: int) -> tuple[int, int]:
     """Return the column and row at which a label of `length` cells starts inside the ring."""
     x, y = _inner_point(position, 0.0, width, height)
     angle = math.tau * position
@@ -106,7 +106,7 @@ def _inner_point(position: float, depth: float, width: int, height: int) -> tupl
     return width / 2 + inner * math.sin(angle), height - inner * math.cos(angle)
 
 
-Centers = tuple[frozenset[str], ...]
+DataCenters = tuple[frozenset[str], ...]
 """The nodes in each data center, or an empty tuple if there is only one data center."""
 
 
@@ -117,15 +117,15 @@ class Arcs(NamedTuple):
     """For each range, the node in whose arc the range is drawn."""
     order: tuple[int, ...]
     """The ranges in clockwise drawing order."""
-    places: tuple[float, ...]
+    positions: tuple[float, ...]
     """The ring position of each range."""
-    middles: Mapping[str, float]
+    midpoints: Mapping[str, float]
     """The ring position of the middle of each node's arc."""
 
 
 @lru_cache(maxsize=8)
-def arcs_of(
-    ring: PartitionMap, moving: frozenset[int] = frozenset(), centers: Centers = ()
+def layout_arcs(
+    ring: PartitionMap, moving: frozenset[int] = frozenset(), dcs: DataCenters = ()
 ) -> Arcs:
     """Group the ranges into one arc per node, with the `moving` ranges at the end of each arc.
 
@@ -137,8 +137,8 @@ def arcs_of(
     ranks = {name: rank for rank, name in enumerate(names)}
     arc_owners, sort_keys = [], []
     for partition, owners in enumerate(ring.owners):
-        sector = partition * len(centers) // ring.partitions
-        owner = next((name for name in owners if centers and name in centers[sector]), owners[0])
+        sector = partition * len(dcs) // ring.partitions
+        owner = next((name for name in owners if dcs and name in dcs[sector]), owners[0])
         other_ranks = sorted(ranks[name] for name in owners if name != owner)
         arc_owners.append(owner)
         sort_keys.append((sector, ranks[owner], partition in moving, other_ranks, partition))

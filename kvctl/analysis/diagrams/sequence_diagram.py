@@ -15,8 +15,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from kvctl.analysis.happened_before import EventKey, causes, key_of
-from kvctl.text.escaping import printable
+from kvctl.analysis.happened_before import EventKey, event_key, find_causes
+from kvctl.text.escaping import escape_unprintable
 from kvctl_node.protocol.events import NodeEvent
 
 DETAILS_CHARS = 60
@@ -29,21 +29,25 @@ def mermaid_diagram(
     """Return the diagram's source. `details` maps each event to the text shown after its kind."""
     names = dict.fromkeys([*nodes, *(event.node for event in events)])
     participants = {name: f"p{alias}" for alias, name in enumerate(names)}
-    lines = [f"participant {alias} as {mermaid_text(name)}" for name, alias in participants.items()]
-    causes_by_event = causes(events)
+    lines = [
+        f"participant {alias} as {escape_mermaid(name)}" for name, alias in participants.items()
+    ]
+    causes_by_event = find_causes(events)
     for event in events:
         participant = participants[event.node]
         lines += [
-            f"{participants[cause.node]}-->>{participant}: after {mermaid_text(cause.kind)}"
-            for cause in causes_by_event.get(key_of(event), ())
+            f"{participants[cause.node]}-->>{participant}: after {escape_mermaid(cause.kind)}"
+            for cause in causes_by_event.get(event_key(event), ())
         ]
-        note = f"{event.kind} {details.get(key_of(event), '')}".rstrip()
-        lines.append(f"Note over {participant}: {mermaid_text(note)}")
+        note = f"{event.kind} {details.get(event_key(event), '')}".rstrip()
+        lines.append(f"Note over {participant}: {escape_mermaid(note)}")
     return "".join(["sequenceDiagram\n", *(f"    {line}\n" for line in lines)])
 
 
-def mermaid_text(text: str) -> str:
+def escape_mermaid(text: str) -> str:
     """Truncate `text` and escape the characters that are special in Mermaid."""
     if len(text) > DETAILS_CHARS:
         text = text[: DETAILS_CHARS - 3] + "..."
-    return "".join(f"#{ord(char)};" if char in "#;:<>%" else char for char in printable(text))
+    return "".join(
+        f"#{ord(char)};" if char in "#;:<>%" else char for char in escape_unprintable(text)
+    )

@@ -19,11 +19,11 @@ import html
 import time
 from collections.abc import Iterable, Mapping, Sequence
 
-from kvctl.analysis.event_format import told_by
-from kvctl.analysis.happened_before import causes, key_of
-from kvctl.text.escaping import printable
+from kvctl.analysis.event_format import format_event
+from kvctl.analysis.happened_before import event_key, find_causes
+from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import natural_order
-from kvctl.text.width import fitted, steady, width_of
+from kvctl.text.width import cell_width, fit_to_width, stabilize_width
 from kvctl_node.protocol.events import NodeEvent
 
 _SUBJECT_FIELDS = ("member", "target", "peer", "primary", "to")
@@ -33,17 +33,17 @@ _LEFT_PX = 120
 _TEXT_PX = 900
 
 
-TELLER, SUBJECT, LIFE, LINK, CROSSING = "●◇│╌┼"
+REPORTER, SUBJECT, LIFELINE, LINK, CROSSING = "●◇│╌┼"
 
 
-def with_column(members: Iterable[str], events: Iterable[NodeEvent]) -> tuple[str, ...]:
+def column_nodes(members: Iterable[str], events: Iterable[NodeEvent]) -> tuple[str, ...]:
     """Return the current members, followed by former members that still appear in `events`."""
     known = dict.fromkeys(members)
     former = {event.node for event in events} - known.keys()
     return (*known, *sorted(former, key=natural_order))
 
 
-def subject_of(event: NodeEvent, nodes: Iterable[str]) -> str | None:
+def event_subject(event: NodeEvent, nodes: Iterable[str]) -> str | None:
     """Return the other node that `event` refers to, or None if there is no such node."""
     for field in _SUBJECT_FIELDS:
         name = event.fields.get(field)
@@ -52,44 +52,46 @@ def subject_of(event: NodeEvent, nodes: Iterable[str]) -> str | None:
     return None
 
 
-def diagram_row(run: Sequence[NodeEvent], nodes: Sequence[str], column_width: int) -> str:
+def diagram_row(group: Sequence[NodeEvent], nodes: Sequence[str], column_width: int) -> str:
     """Draw one row for a group of related events, with `column_width` characters per node."""
-    reporters = {nodes.index(event.node) for event in run if event.node in nodes}
-    subject = subject_of(run[-1], nodes)
+    reporters = {nodes.index(event.node) for event in group if event.node in nodes}
+    subject = event_subject(group[-1], nodes)
     ends = reporters if subject is None or not reporters else reporters | {nodes.index(subject)}
     low, high = (min(ends), max(ends)) if subject is not None and ends else (0, 0)
     cells = []
     for index in range(len(nodes)):
         if index in reporters:
-            marker = TELLER
+            marker = REPORTER
         elif index in ends:
             marker = SUBJECT
         elif low < index < high:
             marker = CROSSING
         else:
-            marker = LIFE
+            marker = LIFELINE
         cells.append(marker + (LINK if low <= index < high else " ") * (column_width - 1))
     return "".join(cells)
 
 
-def diagram_head(nodes: Sequence[str], column_width: int) -> str:
+def diagram_header(nodes: Sequence[str], column_width: int) -> str:
     """Return the row of node names, separated by a space if the columns are wide enough."""
     name_width = max(1, column_width - 1)
-    return "".join(fitted(steady(name), name_width).ljust(column_width) for name in nodes)
+    return "".join(
+        fit_to_width(stabilize_width(name), name_width).ljust(column_width) for name in nodes
+    )
 
 
-def clock_time(at_ms: int) -> str:
+def format_local_time(at_ms: int) -> str:
     """Format a timestamp as the local time of day, with milliseconds."""
     return f"{time.strftime('%H:%M:%S', time.localtime(at_ms // 1000))}.{at_ms % 1000:03d}"
 
 
 def timeline_text(events: Iterable[NodeEvent], nodes: Sequence[str]) -> str:
     """Render the diagram as plain text."""
-    width = max([4, *(width_of(steady(name)) + 1 for name in nodes)])
-    lines = [f"{'time':<13} {diagram_head(nodes, width)}  event"]
+    width = max([4, *(cell_width(stabilize_width(name)) + 1 for name in nodes)])
+    lines = [f"{'time':<13} {diagram_header(nodes, width)}  event"]
     for event in events:
         row = diagram_row([event], nodes, width)
-        lines.append(f"{clock_time(event.at_ms):<13} {row}  {told_by(event)}")
+        lines.append(f"{format_local_time(event.at_ms):<13} {row}  {format_event(event)}")
     return "\n".join(line.rstrip() for line in lines) + "\n"
 
 
@@ -113,39 +115,40 @@ def timeline_svg(events: Sequence[NodeEvent], nodes: Sequence[str], colors: Sequ
         x = node_x[name]
         parts.append(
             f'<text x="{x}" y="{_ROW_PX}" text-anchor="middle" font-weight="bold" '
-            f'fill="{node_colors[name]}">{html.escape(printable(name))}</text>'
+            f'fill="{node_colors[name]}">{html.escape(escape_unprintable(name))}</text>'
             f'<line x1="{x}" y1="{_ROW_PX + 6}" x2="{x}" y2="{height}" stroke="#cccccc"/>'
         )
     text_x = _LEFT_PX + _COLUMN_PX * len(nodes) + 8
-    event_y = {key_of(event): _ROW_PX * (index + 2) + 4 for index, event in enumerate(events)}
-    for key, event_causes in causes(events).items():
+    event_y = {event_key(event): _ROW_PX * (index + 2) + 4 for index, event in enumerate(events)}
+    for key, event_causes in find_causes(events).items():
         for cause in event_causes:
             if key[0] in node_x and cause.node in node_x:
                 parts.append(
-                    f'<line class="cause" x1="{node_x[cause.node]}" y1="{event_y[key_of(cause)]}" '
+                    f'<line class="cause" x1="{node_x[cause.node]}" '
+                    f'y1="{event_y[event_key(cause)]}" '
                     f'x2="{node_x[key[0]]}" y2="{event_y[key]}" stroke="#777777" '
                     'marker-end="url(#head)"/>'
                 )
     for event in events:
-        y = event_y[key_of(event)]
+        y = event_y[event_key(event)]
         parts.append(_svg_row(event, y, node_x, node_colors, text_x))
     return "\n".join([*parts, "</svg>\n"])
 
 
 def _svg_row(
-    event: NodeEvent, y: int, x_of: Mapping[str, int], color_of: Mapping[str, str], text_x: int
+    event: NodeEvent, y: int, node_x: Mapping[str, int], node_colors: Mapping[str, str], text_x: int
 ) -> str:
-    label = html.escape(told_by(event))
-    row = f'<text x="8" y="{y + 4}" fill="#666666">{clock_time(event.at_ms)}</text>'
+    label = html.escape(format_event(event))
+    row = f'<text x="8" y="{y + 4}" fill="#666666">{format_local_time(event.at_ms)}</text>'
     row += f'<text x="{text_x}" y="{y + 4}">{label}</text>'
-    if event.node not in x_of:
+    if event.node not in node_x:
         return row
-    x, color = x_of[event.node], color_of[event.node]
-    subject = subject_of(event, x_of)
+    x, color = node_x[event.node], node_colors[event.node]
+    subject = event_subject(event, node_x)
     if subject is not None:
         row += (
-            f'<line x1="{x}" y1="{y}" x2="{x_of[subject]}" y2="{y}" stroke="{color}" '
+            f'<line x1="{x}" y1="{y}" x2="{node_x[subject]}" y2="{y}" stroke="{color}" '
             'stroke-dasharray="3 2"/>'
-            f'<circle cx="{x_of[subject]}" cy="{y}" r="4" fill="#ffffff" stroke="{color}"/>'
+            f'<circle cx="{node_x[subject]}" cy="{y}" r="4" fill="#ffffff" stroke="{color}"/>'
         )
     return row + f'<circle cx="{x}" cy="{y}" r="4" fill="{color}"/>'

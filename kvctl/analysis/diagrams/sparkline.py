@@ -33,7 +33,7 @@ def sparkline(
     return line.rjust(max(width, 0))
 
 
-def columns(samples: Sequence[float | None], height: int) -> list[str]:
+def bar_chart(samples: Sequence[float | None], height: int) -> list[str]:
     """Draw the samples as vertical bars and return `height` lines, top line first.
 
     The largest sample gets the full height, every positive sample is visible, and None is a gap.

@@ -27,16 +27,16 @@ import zmq
 import zmq.asyncio
 
 from kvctl.analysis.feeds.base import Clock, FeedError, FeedKind, Sink
-from kvctl.analysis.feeds.refresh_rate import SOONEST_MS, STATE_EVENTS, Pace
+from kvctl.analysis.feeds.refresh_rate import POLL_GAP_MIN_MS, STATE_EVENTS, PollSchedule
 from kvctl.analysis.model.observation import (
-    ClusterSeen,
+    ClusterObservation,
     DeclaredNode,
-    NodeAnswered,
+    NodeResponse,
     NodeSilent,
-    ProcessWord,
+    ProcessStatus,
 )
 from kvctl.client.sockets import NodeSockets, Socket
-from kvctl.cluster.monitoring.logs import NodeFiles
+from kvctl.cluster.monitoring.logs import NodeLogTails
 from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.node_layout import EVENT_FILE
@@ -58,38 +58,44 @@ from kvctl_node.protocol.client_messages import (
     Description,
     StatusDone,
 )
-from kvctl_node.protocol.codec import decode_each_reply, encode_frame
+from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent, read_event
-from kvctl_node.runtime.fd_limits import allow_open_files, client_files
-from kvctl_node.topology.initial import founding_map
+from kvctl_node.runtime.fd_limits import client_fd_budget, ensure_fd_limit
+from kvctl_node.topology.initial import initial_topology
 
-LOOK_INTERVAL_S = 1.0
+CONFIG_POLL_INTERVAL_S = 1.0
 """Time between checks for new or removed nodes."""
 DEADLINE_S = 0.7
 """How long a node has to respond before it is reported as silent."""
 RECONNECT_MS, RECONNECT_MAX_MS = 100, 1000
 FOLLOW_INTERVAL_S = 0.25
-_ABOUT_WRITES = tuple(f'"kind":"{kind}"'.encode() for kind in KEY_EVENTS)
+_KEY_EVENT_MARKERS = tuple(f'"kind":"{kind}"'.encode() for kind in KEY_EVENTS)
 PAST_EVENTS_MAX = 200
 """The maximum backlog of events per node, at startup or after the dashboard was suspended."""
 _TICK_S = 0.001
 """How early a timer may fire."""
-_ASKED: tuple[AdminCommand[Any, Any], ...] = (HINTS, REPAIR_STATUS, FAULTS, OPERATIONS, CHANGES)
-_QUESTIONS = len(_ASKED) + 2
+_POLLED_COMMANDS: tuple[AdminCommand[Any, Any], ...] = (
+    HINTS,
+    REPAIR_STATUS,
+    FAULTS,
+    OPERATIONS,
+    CHANGES,
+)
+_IDS_PER_POLL = len(_POLLED_COMMANDS) + 2
 """The number of request IDs reserved per poll, so that late replies can be recognized."""
 
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 
 
-class ProcessSeen(NamedTuple):
+class ProcessInfo(NamedTuple):
     """The state of a node's process according to the operating system."""
 
-    word: ProcessWord
+    state: ProcessStatus
     version: str = ""
     """The kvctl version that the process runs, or "" if it matches this version."""
 
 
-ProcessLookup = Callable[[str], ProcessSeen]
+ProcessLookup = Callable[[str], ProcessInfo]
 """A function that looks up a node's process. It is called in a worker thread."""
 
 
@@ -105,10 +111,10 @@ class LiveFeed:
         self._directory: ClusterDirectory = cluster_directory(name, home)
         self._clock = clock
         self._look_up = look_up
-        self._seen: ClusterSeen | None = None
-        self._pace = Pace(clock())
+        self._cluster: ClusterObservation | None = None
+        self._schedule = PollSchedule(clock())
         self._wake: dict[str, asyncio.Event] = {}
-        self._operations: dict[str, int] = {}
+        self._last_operation: dict[str, int] = {}
         """The sequence number of the last operation that each node reported."""
         self._cluster_id = ""
         """The ID of the cluster that those sequence numbers belong to."""
@@ -118,7 +124,7 @@ class LiveFeed:
         try:
             config = self._directory.load()
             while True:
-                self._tell_cluster(sink, self._from_config(config))
+                self._report_cluster(sink, self._cluster_from_config(config))
                 config = await self._observe(config, sink)
         except StoreError as error:
             raise FeedError(error.message, error.hint) from error
@@ -127,19 +133,19 @@ class LiveFeed:
         """Observe the nodes in `config` until the node list changes, and return the new config."""
         remote = () if config.made_at else config.nodes  # all nodes, on a second host
         # Each node needs a connection and an open event file.
-        allow_open_files(client_files(2 * len(config.nodes) + len(remote)), "the dashboard")
+        ensure_fd_limit(client_fd_budget(2 * len(config.nodes) + len(remote)), "the dashboard")
         sockets = NodeSockets(self._directory.keys)
-        connections = [_open(sockets, node) for node in config.nodes]
+        connections = [_connect(sockets, node) for node in config.nodes]
         subscriptions = [_subscribe(sockets, node) for node in remote]
         self._wake = {spec.name: asyncio.Event() for spec in config.nodes}
         if config.cluster_id != self._cluster_id:
-            self._cluster_id, self._operations = config.cluster_id, {}
-        config_change = asyncio.ensure_future(self._until_other_nodes(config))
+            self._cluster_id, self._last_operation = config.cluster_id, {}
+        config_change = asyncio.ensure_future(self._wait_for_config_change(config))
         tasks = [
             config_change,
-            asyncio.ensure_future(self._follow(subscriptions, sink)),
+            asyncio.ensure_future(self._follow_events(subscriptions, sink)),
             *(
-                asyncio.ensure_future(self._ask_for_ever(spec, socket, sink))
+                asyncio.ensure_future(self._poll_forever(spec, socket, sink))
                 for spec, socket in zip(config.nodes, connections, strict=True)
             ),
         ]
@@ -156,20 +162,20 @@ class LiveFeed:
                 socket.close()
             sockets.close_all()
 
-    async def _until_other_nodes(self, config: ClusterConfig) -> ClusterConfig:
+    async def _wait_for_config_change(self, config: ClusterConfig) -> ClusterConfig:
         """Wait until the node list or the cluster ID changes, and return the new config."""
         latest = config
         while (latest.nodes, latest.cluster_id) == (config.nodes, config.cluster_id):
-            await asyncio.sleep(LOOK_INTERVAL_S)
+            await asyncio.sleep(CONFIG_POLL_INTERVAL_S)
             latest = self._directory.load()
         return latest
 
     # ------------------------------------------------------------ cluster description
 
-    def _from_config(self, config: ClusterConfig) -> ClusterSeen:
+    def _cluster_from_config(self, config: ClusterConfig) -> ClusterObservation:
         """Describe the cluster from its configuration, before any node has responded."""
         quorum = config.quorum
-        return ClusterSeen(
+        return ClusterObservation(
             self._clock(),
             config.name,
             tuple(
@@ -182,7 +188,7 @@ class LiveFeed:
                 )
                 for spec in config.nodes
             ),
-            founding_map(config).ring.to_document(),
+            initial_topology(config).ring.to_document(),
             quorum.n,
             quorum.r,
             quorum.w,
@@ -191,25 +197,25 @@ class LiveFeed:
             config.level,
         )
 
-    def _tell_cluster(self, sink: Sink, seen: ClusterSeen) -> None:
+    def _report_cluster(self, sink: Sink, cluster: ClusterObservation) -> None:
         if (
-            self._seen is None
-            or msgspec.structs.replace(seen, at_ms=self._seen.at_ms) != self._seen
+            self._cluster is None
+            or msgspec.structs.replace(cluster, at_ms=self._cluster.at_ms) != self._cluster
         ):
-            self._seen = seen
-            sink.observe(seen)
+            self._cluster = cluster
+            sink.observe(cluster)
 
-    def _on_description(self, sink: Sink, said: Description) -> None:
-        assert self._seen is not None
-        n, r, w, mode = said.quorum
+    def _on_description(self, sink: Sink, description: Description) -> None:
+        assert self._cluster is not None
+        n, r, w, mode = description.quorum
         changed = msgspec.structs.replace(
-            self._seen, at_ms=self._clock(), ring=said.ring, n=n, r=r, w=w, mode=mode
+            self._cluster, at_ms=self._clock(), ring=description.ring, n=n, r=r, w=w, mode=mode
         )
-        self._tell_cluster(sink, changed)
+        self._report_cluster(sink, changed)
 
     # ------------------------------------------------------------ polling
 
-    async def _ask_for_ever(self, spec: NodeSpec, socket: zmq.asyncio.Socket, sink: Sink) -> None:
+    async def _poll_forever(self, spec: NodeSpec, socket: zmq.asyncio.Socket, sink: Sink) -> None:
         loop, wake = asyncio.get_running_loop(), self._wake[spec.name]
         described_hash = ""
         first_id = 0
@@ -217,12 +223,12 @@ class LiveFeed:
         nonce = version = ""
         while True:
             started_s = loop.time()
-            first_id += _QUESTIONS
-            replies = await self._ask(socket, first_id, spec.name, describe=not described_hash)
+            first_id += _IDS_PER_POLL
+            replies = await self._poll(socket, first_id, spec.name, describe=not described_hash)
             status = replies.get(0)
             if not isinstance(status, StatusDone):
                 process = await asyncio.to_thread(self._look_up, spec.name)
-                if is_first and process.word is ProcessWord.RUNNING:
+                if is_first and process.state is ProcessStatus.RUNNING:
                     # Retry once, because the first connection is slow on a busy host.
                     is_first = False
                     continue
@@ -239,10 +245,16 @@ class LiveFeed:
                 if nonce != snapshot.nonce and not is_first:  # do not delay the first frame
                     nonce = snapshot.nonce
                     version = (await asyncio.to_thread(self._look_up, spec.name)).version
-                hints, repair = _told(replies, HINTS), _told(replies, REPAIR_STATUS)
-                faults, changes = _told(replies, FAULTS), _told(replies, CHANGES)
-                traced = _told(replies, OPERATIONS)
-                response = NodeAnswered(
+                hints, repair = (
+                    _admin_response(replies, HINTS),
+                    _admin_response(replies, REPAIR_STATUS),
+                )
+                faults, changes = (
+                    _admin_response(replies, FAULTS),
+                    _admin_response(replies, CHANGES),
+                )
+                traced = _admin_response(replies, OPERATIONS)
+                response = NodeResponse(
                     now_ms,
                     spec.name,
                     round(rtt_ms, 3),
@@ -255,12 +267,12 @@ class LiveFeed:
                     changes if changes and changes.pending else None,
                     version,
                 )
-                self._pace.on_answer(response, now_ms)
+                self._schedule.on_response(response, now_ms)
                 sink.observe(response)
             is_first = False
-            await _pause(wake, self._pace.until_next_round_s(self._clock()))
+            await _wait_for_next_poll(wake, self._schedule.next_poll_delay_s(self._clock()))
 
-    async def _ask(
+    async def _poll(
         self, socket: zmq.asyncio.Socket, first_id: int, node: str, *, describe: bool
     ) -> dict[int, ClientReply]:
         """Send one frame of requests, and return the replies keyed by request index.
@@ -268,14 +280,14 @@ class LiveFeed:
         These requests also keep operation tracing enabled, because a node traces only while it is
         polled.
         """
-        cursor = {"after": self._operations.get(node, 0)}
+        cursor = {"after": self._last_operation.get(node, 0)}
         requests: list[Any] = [
             ClientStatus(first_id),
             *(
                 ClientAdmin(first_id + index, command.name, cursor if command is OPERATIONS else {})
-                for index, command in enumerate(_ASKED, 1)
+                for index, command in enumerate(_POLLED_COMMANDS, 1)
             ),
-            *([ClientDescribe(first_id + _QUESTIONS - 1)] if describe else []),
+            *([ClientDescribe(first_id + _IDS_PER_POLL - 1)] if describe else []),
         ]
         replies: dict[int, ClientReply] = {}
         try:
@@ -285,70 +297,72 @@ class LiveFeed:
                 await socket.send(encode_frame(requests))
                 while len(replies) < len(requests):
                     parts = await socket.recv_multipart()
-                    for reply in _decoded(parts[-1]):
-                        if first_id <= reply.id < first_id + _QUESTIONS:
+                    for reply in _decode_replies(parts[-1]):
+                        if first_id <= reply.id < first_id + _IDS_PER_POLL:
                             replies[reply.id - first_id] = reply
         except TimeoutError:
             pass  # use the replies that arrived in time
-        traced = _told(replies, OPERATIONS)
+        traced = _admin_response(replies, OPERATIONS)
         if traced is not None:
-            self._operations[node] = traced.last
+            self._last_operation[node] = traced.last
         return replies
 
     # ------------------------------------------------------------ events
 
-    async def _follow(self, subscriptions: Sequence[Socket], sink: Sink) -> None:
+    async def _follow_events(self, subscriptions: Sequence[Socket], sink: Sink) -> None:
         """Deliver recent and new events from the event files and the subscriptions.
 
         An event may be delivered more than once, because the reducer ignores duplicates.
         """
-        files = NodeFiles(self._directory, EVENT_FILE)
+        files = NodeLogTails(self._directory, EVENT_FILE)
         await asyncio.sleep(FOLLOW_INTERVAL_S)
         # The first read uses a thread because the files may be long. Later reads are cheaper than
         # the thread would be.
-        events = await asyncio.to_thread(new_events, files)
+        events = await asyncio.to_thread(read_new_events, files)
         while True:
-            for event in merge(events, *map(_published, subscriptions), key=attrgetter("at_ms")):
-                self._wake_for(event)
+            for event in merge(
+                events, *map(_receive_events, subscriptions), key=attrgetter("at_ms")
+            ):
+                self._wake_pollers(event)
                 sink.observe(event)
             await asyncio.sleep(FOLLOW_INTERVAL_S)
-            files.look_for_nodes()
-            events = new_events(files)
+            files.refresh_nodes()
+            events = read_new_events(files)
 
-    def _wake_for(self, event: NodeEvent) -> None:
+    def _wake_pollers(self, event: NodeEvent) -> None:
         """Trigger a poll of the nodes in `event`, or of all nodes if it ends an idle period."""
-        was_idle = self._pace.on_event(event, self._clock())
+        was_idle = self._schedule.on_event(event, self._clock())
         involved = (event.node, event.fields.get("peer"), event.fields.get("member"))
         for name, wake in self._wake.items():
             if was_idle or (name in involved and event.kind in STATE_EVENTS):
                 wake.set()
 
 
-def new_events(files: NodeFiles) -> list[NodeEvent]:
+def read_new_events(files: NodeLogTails) -> list[NodeEvent]:
     """Return each node's most recent events since the previous call, merged by time."""
-    by_node = (_last_events(file.new_lines()) for file in files.by_name.values())
+    by_node = (_parse_recent_events(file.new_lines()) for file in files.by_name.values())
     return list(merge(*by_node, key=attrgetter("at_ms")))
 
 
-def _published(socket: Socket) -> Iterator[NodeEvent]:
+def _receive_events(socket: Socket) -> Iterator[NodeEvent]:
     """Return the most recent events that a node has published since the previous call."""
     lines = []
     while socket.poll(0):
         lines.append(socket.recv_multipart()[-1])
-    return _last_events(lines)
+    return _parse_recent_events(lines)
 
 
-def _last_events(lines: Iterable[bytes]) -> Iterator[NodeEvent]:
+def _parse_recent_events(lines: Iterable[bytes]) -> Iterator[NodeEvent]:
     """Parse the last `PAST_EVENTS_MAX` events, skipping those about individual writes.
 
     Per-write events are numerous, and the traced operations already cover them.
     """
-    others = (line for line in lines if not any(kind in line for kind in _ABOUT_WRITES))
+    others = (line for line in lines if not any(kind in line for kind in _KEY_EVENT_MARKERS))
     events = map(read_event, deque(others, maxlen=PAST_EVENTS_MAX))
     return (event for event in events if event is not None)
 
 
-def _open(sockets: NodeSockets, node: NodeSpec) -> zmq.asyncio.Socket:
+def _connect(sockets: NodeSockets, node: NodeSpec) -> zmq.asyncio.Socket:
     socket = sockets.open(node.name, reconnect_ms=RECONNECT_MS)
     socket.setsockopt(zmq.RECONNECT_IVL_MAX, RECONNECT_MAX_MS)
     socket.connect(node.client_endpoint)
@@ -362,16 +376,18 @@ def _subscribe(sockets: NodeSockets, node: NodeSpec) -> Socket:
     return socket
 
 
-def _decoded(frame: bytes) -> list[ClientReply]:
+def _decode_replies(frame: bytes) -> list[ClientReply]:
     try:
-        return decode_each_reply(frame)
+        return decode_expanded_replies(frame)
     except ProtocolError:
         return []  # the peer speaks a different protocol version
 
 
-def _told(replies: Mapping[int, ClientReply], command: AdminCommand[Any, Answer]) -> Answer | None:
+def _admin_response(
+    replies: Mapping[int, ClientReply], command: AdminCommand[Any, Response]
+) -> Response | None:
     """Return the response to `command`, or None if it is missing or malformed."""
-    reply = replies.get(1 + _ASKED.index(command))
+    reply = replies.get(1 + _POLLED_COMMANDS.index(command))
     if not isinstance(reply, AdminDone):
         return None
     try:
@@ -380,14 +396,14 @@ def _told(replies: Mapping[int, ClientReply], command: AdminCommand[Any, Answer]
         return None
 
 
-async def _pause(wake: asyncio.Event, seconds: float) -> None:
+async def _wait_for_next_poll(wake: asyncio.Event, seconds: float) -> None:
     """Sleep for `seconds`. If `wake` is set earlier, sleep only `POLL_GAP_MIN_MS` longer."""
     loop = asyncio.get_running_loop()
     due = loop.call_later(seconds, wake.set)
     try:
         await wake.wait()
         if loop.time() < due.when() - _TICK_S:
-            await asyncio.sleep(SOONEST_MS / 1000)
+            await asyncio.sleep(POLL_GAP_MIN_MS / 1000)
     finally:
         due.cancel()
     wake.clear()

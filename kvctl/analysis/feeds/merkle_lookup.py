@@ -5,7 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Protocol, TypeVar
 
-from kvctl.analysis.merkle_diff import Level, LevelSeen, TreePosition, children_of, keys_of
+from kvctl.analysis.merkle_diff import (
+    LevelDiff,
+    TreeLevel,
+    TreePosition,
+    compare_children,
+    compare_keys,
+)
 from kvctl_node.protocol.admin_messages import (
     MERKLE_HASHES,
     MERKLE_KEYS,
@@ -16,52 +22,54 @@ from kvctl_node.protocol.admin_messages import (
 )
 
 Arguments = TypeVar("Arguments")
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 
 
-class Nodes(Protocol):
+class AdminQueries(Protocol):
     """The part of the admin client (`kvctl.cluster.monitoring.admin_client`) used here."""
 
-    def ask(
-        self, arguments: Mapping[str, Arguments], command: AdminCommand[Arguments, Answer]
-    ) -> dict[str, Answer]:
+    def query(
+        self, arguments: Mapping[str, Arguments], command: AdminCommand[Arguments, Response]
+    ) -> dict[str, Response]:
         """Send `command` to each node with that node's arguments, and return the responses."""
         ...
 
-    def ask_one(
-        self, node: str, command: AdminCommand[Arguments, Answer], arguments: Arguments
-    ) -> Answer:
+    def query_one(
+        self, node: str, command: AdminCommand[Arguments, Response], arguments: Arguments
+    ) -> Response:
         """Send `command` to one node. Raise `ClusterUnreachableError` if it does not respond."""
         ...
 
 
-def look_into(nodes: Nodes, place: TreePosition) -> LevelSeen:
+def fetch_level(nodes: AdminQueries, position: TreePosition) -> LevelDiff:
     """Fetch both nodes' hashes or keys at `position`. May raise `ClusterUnreachableError`."""
-    first, second = place.pair
-    if place.level is Level.KEYS:
+    first, second = position.pair
+    if position.level is TreeLevel.KEYS:
         listings = (
-            _keys(nodes, first, second, place.parent),
-            _keys(nodes, second, first, place.parent),
+            _fetch_keys(nodes, first, second, position.parent),
+            _fetch_keys(nodes, second, first, position.parent),
         )
-        return LevelSeen(place, keys=keys_of(listings))
+        return LevelDiff(position, keys=compare_keys(listings))
     requests = {
-        name: HashesRequest(peer=peer, level=int(place.level), parents=(place.parent,))
+        name: HashesRequest(peer=peer, level=int(position.level), parents=(position.parent,))
         for name, peer in ((first, second), (second, first))
     }
-    responses = nodes.ask(requests, MERKLE_HASHES)
-    for name in place.pair:
+    responses = nodes.query(requests, MERKLE_HASHES)
+    for name in position.pair:
         if name not in responses:
-            return LevelSeen(place, problem=f"{name} is not responding")
+            return LevelDiff(position, problem=f"{name} is not responding")
         if not responses[name].ready:
-            return LevelSeen(place, problem=f"{name} is still building its Merkle tree")
-    return LevelSeen(place, children_of([responses[first], responses[second]]))
+            return LevelDiff(position, problem=f"{name} is still building its Merkle tree")
+    return LevelDiff(position, compare_children([responses[first], responses[second]]))
 
 
-def _keys(nodes: Nodes, name: str, peer: str, leaf: int) -> list[KeyRow]:
+def _fetch_keys(nodes: AdminQueries, name: str, peer: str, leaf: int) -> list[KeyRow]:
     keys: list[KeyRow] = []
     start: bytes | None = b""
     while start is not None:
-        response = nodes.ask_one(name, MERKLE_KEYS, KeysRequest(peer=peer, leaf=leaf, start=start))
+        response = nodes.query_one(
+            name, MERKLE_KEYS, KeysRequest(peer=peer, leaf=leaf, start=start)
+        )
         keys += response.keys
         start = response.next
     return keys

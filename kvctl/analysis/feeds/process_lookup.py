@@ -10,10 +10,10 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from kvctl.analysis.feeds.live import ProcessSeen
-from kvctl.analysis.model.observation import ProcessWord
-from kvctl.cluster.monitoring.status import locate
-from kvctl.cluster.processes.discovery import FoundNode, ProcessState, find_nodes, state_of
+from kvctl.analysis.feeds.live import ProcessInfo
+from kvctl.analysis.model.observation import ProcessStatus
+from kvctl.cluster.monitoring.status import locate_processes
+from kvctl.cluster.processes.discovery import NodeProcess, ProcessState, find_nodes, process_state
 from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.registry import RUNNING, Registry, RegistryError
 from kvctl.paths import ClusterDirectory, cluster_directory, home_directory
@@ -27,25 +27,25 @@ class ProcessLookup:
     def __init__(self, name: str, home: Path | None = None) -> None:
         self._directory: ClusterDirectory = cluster_directory(name, home)
         self._registry = Registry(home or home_directory())
-        self._found: list[FoundNode] = []
+        self._found: list[NodeProcess] = []
         self._searched_s = -SEARCH_INTERVAL_S
 
-    def __call__(self, node: str) -> ProcessSeen:
+    def __call__(self, node: str) -> ProcessInfo:
         """Return the state of the node's process. This method never raises."""
         try:
             run = self._registry.read(self._directory.name)
         except RegistryError:
-            return ProcessSeen(ProcessWord.RUNNING)  # all that is known is that it is silent
-        found = locate(self._directory, run, [node], search=self._search)
-        state = state_of(found.get(node))
+            return ProcessInfo(ProcessStatus.RUNNING)  # all that is known is that it is silent
+        found = locate_processes(self._directory, run, [node], search=self._search)
+        state = process_state(found.get(node))
         if state is ProcessState.GONE:
             should_run = run.node(node).wanted == RUNNING
-            return ProcessSeen(ProcessWord.DEAD if should_run else ProcessWord.STOPPED)
-        status = ProcessWord.PAUSED if state is ProcessState.PAUSED else ProcessWord.RUNNING
+            return ProcessInfo(ProcessStatus.DEAD if should_run else ProcessStatus.STOPPED)
+        status = ProcessStatus.PAUSED if state is ProcessState.PAUSED else ProcessStatus.RUNNING
         other = other_releases(found).get(node)
-        return ProcessSeen(status, "" if other is None else other.version)
+        return ProcessInfo(status, "" if other is None else other.version)
 
-    def _search(self) -> list[FoundNode]:
+    def _search(self) -> list[NodeProcess]:
         now_s = time.monotonic()
         if now_s - self._searched_s >= SEARCH_INTERVAL_S:
             self._searched_s = now_s

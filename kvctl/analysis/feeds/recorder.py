@@ -27,7 +27,7 @@ FORMAT_VERSION = 1
 EVENTS_PER_S_MAX = 200
 
 
-class RecordingHead(msgspec.Struct, frozen=True):
+class RecordingHeader(msgspec.Struct, frozen=True):
     """The first line of a recording."""
 
     format: str
@@ -36,7 +36,7 @@ class RecordingHead(msgspec.Struct, frozen=True):
     began_ms: int
 
 
-class Recorder:
+class FeedRecorder:
     """A context manager that writes observations to a new file.
 
     The file has mode 0600 because it may contain keys.
@@ -49,7 +49,7 @@ class Recorder:
         self._encode = msgspec.json.Encoder().encode
         self._second = 0
         self._events = 0
-        self._left_out = 0
+        self._dropped = 0
         try:
             self._descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         except OSError as error:
@@ -58,9 +58,9 @@ class Recorder:
                 hint="choose a new file name in a writable directory",
             ) from error
         self._closed = False
-        self._write(RecordingHead(FORMAT_NAME, FORMAT_VERSION, cluster, began_ms))
+        self._write(RecordingHeader(FORMAT_NAME, FORMAT_VERSION, cluster, began_ms))
 
-    def __enter__(self) -> Recorder:
+    def __enter__(self) -> FeedRecorder:
         return self
 
     def __exit__(self, *exception: object) -> None:
@@ -68,12 +68,12 @@ class Recorder:
 
     def record(self, observation: Observation) -> None:
         """Append an observation, unless it is an event that exceeds the rate limit."""
-        if isinstance(observation, NodeEvent) and not self._has_room(observation.at_ms):
-            self._left_out += 1
+        if isinstance(observation, NodeEvent) and not self._admit_event(observation.at_ms):
+            self._dropped += 1
             return
-        if self._left_out:
-            self._write(EventsMissed(observation.at_ms, self._left_out))
-            self._left_out = 0
+        if self._dropped:
+            self._write(EventsMissed(observation.at_ms, self._dropped))
+            self._dropped = 0
         self._write(observation)
 
     def close(self) -> None:
@@ -82,14 +82,14 @@ class Recorder:
             self._closed = True
             os.close(self._descriptor)
 
-    def _has_room(self, at_ms: int) -> bool:
+    def _admit_event(self, at_ms: int) -> bool:
         second = at_ms // 1000
         if second != self._second:
             self._second, self._events = second, 0
         self._events += 1
         return self._events <= EVENTS_PER_S_MAX
 
-    def _write(self, line: RecordingHead | Observation) -> None:
+    def _write(self, line: RecordingHeader | Observation) -> None:
         if self.problem or self._closed:
             return
         data = self._encode(line) + b"\n"

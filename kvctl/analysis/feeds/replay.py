@@ -15,49 +15,56 @@ from pathlib import Path
 import msgspec
 
 from kvctl.analysis.feeds.base import Clock, FeedError, FeedKind, Sink
-from kvctl.analysis.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHead
-from kvctl.analysis.model.observation import ClusterSeen, NodeAnswered, NodeSilent, Observation
+from kvctl.analysis.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHeader
+from kvctl.analysis.model.observation import (
+    ClusterObservation,
+    NodeResponse,
+    NodeSilent,
+    Observation,
+)
 from kvctl.analysis.model.reducer import reduce
 from kvctl.analysis.model.state import ClusterView
 from kvctl.errors import NewerFormatError
-from kvctl_node.config.parsing import UNREADABLE, plain_text, why_unreadable
+from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.errors import ProtocolError
 
 
-class Moment(IntEnum):
+class Highlight(IntEnum):
     """A notable change in a recording. If several coincide, the highest value is shown."""
 
-    BETTER = 1
+    RECOVERY = 1
     """A node recovered, or a fault was healed."""
-    MEMBERS = 2
+    TOPOLOGY = 2
     """The ring changed."""
     CONFLICT = 3
     """A node reported more keys with siblings than before."""
     FAULT = 4
     """A fault was injected."""
-    AWAY = 5
+    OUTAGE = 5
     """A node stopped responding."""
 
 
-def moment_of(before: ClusterView, told: Observation, after: ClusterView) -> Moment | None:
+def detect_highlight(
+    before: ClusterView, observation: Observation, after: ClusterView
+) -> Highlight | None:
     """Return the most important change that `observation` caused, or None if it was routine."""
-    found: list[Moment] = []
+    found: list[Highlight] = []
     # Until a node has responded, the ring is only the initial one from the configuration.
-    has_responses = any(node.answered_ms for node in before.nodes.values())
+    has_responses = any(node.responded_ms for node in before.nodes.values())
     if after.ring is not before.ring and has_responses:
-        found.append(Moment.MEMBERS)
-    if isinstance(told, NodeAnswered | NodeSilent) and told.node in before.nodes:
-        old, new = before.nodes[told.node], after.nodes[told.node]
+        found.append(Highlight.TOPOLOGY)
+    if isinstance(observation, NodeResponse | NodeSilent) and observation.node in before.nodes:
+        old, new = before.nodes[observation.node], after.nodes[observation.node]
         if after.faults.keys() - before.faults.keys():
-            found.append(Moment.FAULT)
+            found.append(Highlight.FAULT)
         elif before.faults.keys() - after.faults.keys() or (
             new.answers > old.answers and old.seen_ms
         ):
-            found.append(Moment.BETTER)
+            found.append(Highlight.RECOVERY)
         if old.answers and not new.answers:
-            found.append(Moment.AWAY)
-        if old.answers and new.said.conflicts > old.said.conflicts:
-            found.append(Moment.CONFLICT)
+            found.append(Highlight.OUTAGE)
+        if old.answers and new.snapshot.conflicts > old.snapshot.conflicts:
+            found.append(Highlight.CONFLICT)
     return max(found, default=None)
 
 
@@ -70,28 +77,32 @@ class Recording:
     """A recording loaded into memory. Positions are the original wall-clock times in ms."""
 
     def __init__(
-        self, head: RecordingHead, observations: list[Observation], *, is_cut_off: bool = False
+        self,
+        header: RecordingHeader,
+        observations: list[Observation],
+        *,
+        is_truncated: bool = False,
     ) -> None:
-        self.cluster = head.cluster
-        self.is_cut_off = is_cut_off
+        self.cluster = header.cluster
+        self.is_truncated = is_truncated
         """Whether an incomplete last line was discarded."""
         self._observations = observations
         self._times: list[int] = []
-        self.moments: list[tuple[int, Moment]] = []
+        self.highlights: list[tuple[int, Highlight]] = []
         """The notable changes and their times, oldest first."""
         self._checkpoints = [ClusterView()]
-        latest_ms, view = head.began_ms, ClusterView()
+        latest_ms, view = header.began_ms, ClusterView()
         for count, observation in enumerate(observations, 1):
             # A node's clock may lag behind the observer's, but positions must never decrease.
             latest_ms = max(latest_ms, observation.at_ms)
             self._times.append(latest_ms)
             before, view = view, reduce(view, observation)
-            highlight = moment_of(before, observation, view)
+            highlight = detect_highlight(before, observation, view)
             if highlight is not None:
-                self.moments.append((latest_ms, highlight))
+                self.highlights.append((latest_ms, highlight))
             if count % CHECKPOINT_EVERY == 0:
                 self._checkpoints.append(view)
-        self.began_ms = head.began_ms
+        self.began_ms = header.began_ms
         self.ended_ms = latest_ms
 
     def view_at(self, at_ms: int) -> ClusterView:
@@ -121,32 +132,32 @@ def read_recording(path: Path) -> Recording:
         raise FeedError(f"cannot read {path}: {error.strerror}") from error
     if not lines:
         raise FeedError(f"{path} is empty", hint=_HOW_TO_RECORD)
-    header = _head(path, lines[0])
+    header = _parse_header(path, lines[0])
     decoder = msgspec.json.Decoder(Observation)
     observations: list[Observation] = []
     is_truncated = False
     for number, line in enumerate(lines[1:], 2):
         try:
             observations.append(decoder.decode(line))
-        except UNREADABLE as error:
+        except DECODE_ERRORS as error:
             if number == len(lines) and not line.endswith(b"\n"):
                 is_truncated = True
                 break
-            reason = why_unreadable(error, line)
+            reason = describe_decode_error(error, line)
             raise FeedError(f"invalid entry on line {number} of {path}: {reason}") from error
-    if not any(isinstance(observation, ClusterSeen) for observation in observations):
+    if not any(isinstance(observation, ClusterObservation) for observation in observations):
         reason = "is truncated" if is_truncated else "ends"
         raise FeedError(f"nothing to replay: {path} {reason} right after its header")
     try:
-        return Recording(header, observations, is_cut_off=is_truncated)
+        return Recording(header, observations, is_truncated=is_truncated)
     except ProtocolError as error:
         raise FeedError(f"{path} contains corrupt ring data: {error.message}") from error
 
 
-def _head(path: Path, line: bytes) -> RecordingHead:
+def _parse_header(path: Path, line: bytes) -> RecordingHeader:
     try:
-        header = msgspec.json.decode(plain_text(line), type=RecordingHead)
-    except UNREADABLE as error:
+        header = msgspec.json.decode(normalize_text(line), type=RecordingHeader)
+    except DECODE_ERRORS as error:
         raise FeedError(f"{path} is not a dashboard recording", hint=_HOW_TO_RECORD) from error
     if header.format != FORMAT_NAME:
         raise FeedError(f"{path} is not a dashboard recording: its format is {header.format!r}")

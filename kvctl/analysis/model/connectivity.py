@@ -9,49 +9,49 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from kvctl.analysis.model.observation import ProcessWord
+from kvctl.analysis.model.observation import ProcessStatus
 from kvctl.analysis.model.state import ClusterView, Condition, NodeView
 from kvctl_node.protocol.status import MemberBelief
 
 
-def conditions_of(view: ClusterView) -> dict[str, Condition]:
+def node_conditions(view: ClusterView) -> dict[str, Condition]:
     """Return the condition of every node, by name."""
     serving = serving_nodes(view)
-    reach = reach_of(serving, cut_links(view))
+    reach = reachability(serving, cut_links(view))
     isolated = {name for name in serving if len(serving) > 1 and reach[name] == {name}}
     return {
-        name: _condition(node, is_cut=name in isolated, is_doubted=_is_doubted(view, name))
+        name: _condition(node, is_cut=name in isolated, is_suspected=_is_suspected(view, name))
         for name, node in view.nodes.items()
     }
 
 
-def _condition(node: NodeView, *, is_cut: bool, is_doubted: bool) -> Condition:
+def _condition(node: NodeView, *, is_cut: bool, is_suspected: bool) -> Condition:
     if node.process is None:
         return Condition.UNKNOWN
-    if node.process is ProcessWord.PAUSED:
+    if node.process is ProcessStatus.PAUSED:
         return Condition.PAUSED
-    if node.process in (ProcessWord.DEAD, ProcessWord.STOPPED):
+    if node.process in (ProcessStatus.DEAD, ProcessStatus.STOPPED):
         return Condition.DOWN
     if is_cut:
         return Condition.CUT
-    return Condition.SUSPECT if is_doubted or not node.answers else Condition.UP
+    return Condition.SUSPECT if is_suspected or not node.answers else Condition.UP
 
 
-def beliefs_about(view: ClusterView, member: str) -> dict[str, MemberBelief]:
+def liveness_reports(view: ClusterView, member: str) -> dict[str, MemberBelief]:
     """Return the liveness of `member` according to each other responding node."""
     return {
-        observer: view.beliefs[observer][member]
+        observer: view.liveness[observer][member]
         for observer in serving_nodes(view)
-        if observer != member and member in view.beliefs.get(observer, {})
+        if observer != member and member in view.liveness.get(observer, {})
     }
 
 
-def _is_doubted(view: ClusterView, member: str) -> bool:
+def _is_suspected(view: ClusterView, member: str) -> bool:
     """Return True if a majority of the responding peers consider `member` suspect or down.
 
     A single report is not enough, because an isolated node suspects all of its healthy peers.
     """
-    reports = beliefs_about(view, member).values()
+    reports = liveness_reports(view, member).values()
     suspicions = sum(report.state in ("suspect", "down") for report in reports)
     return 2 * suspicions > len(reports)
 
@@ -61,9 +61,9 @@ def serving_nodes(view: ClusterView) -> tuple[str, ...]:
     return tuple(name for name, node in view.nodes.items() if node.answers)
 
 
-def unproven_copies(view: ClusterView) -> tuple[tuple[str, frozenset[int]], ...]:
+def rebuilding_ranges(view: ClusterView) -> tuple[tuple[str, frozenset[int]], ...]:
     """Return each rebuilding node with the ranges for which it is not yet authoritative."""
-    by_node = ((name, frozenset(node.said.unproven)) for name, node in view.nodes.items())
+    by_node = ((name, frozenset(node.snapshot.unproven)) for name, node in view.nodes.items())
     return tuple((name, ranges) for name, ranges in by_node if ranges)
 
 
@@ -72,7 +72,7 @@ def cut_links(view: ClusterView) -> frozenset[tuple[str, str]]:
     return frozenset(link for fault in view.faults.values() if fault.cuts for link in fault.links)
 
 
-def reach_of(
+def reachability(
     serving: Iterable[str], cut: frozenset[tuple[str, str]]
 ) -> Mapping[str, frozenset[str]]:
     """Map each serving node to the nodes that it can reach in both directions, including itself."""
@@ -87,14 +87,14 @@ def reach_of(
     }
 
 
-def phis_of(view: ClusterView) -> dict[str, float]:
+def median_phis(view: ClusterView) -> dict[str, float]:
     """Return the median of the phi values that the responding peers report for each node.
 
     A node is omitted if no responding peer knows about it.
     """
     phis: dict[str, float] = {}
     for name in view.nodes:
-        reports = beliefs_about(view, name).values()
+        reports = liveness_reports(view, name).values()
         values = sorted((report.phi for report in reports), reverse=True)
         if values:
             phis[name] = values[len(values) // 2]

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from kvctl_node.config import QuorumConfig
 
 
-class CenterQuorum(QuorumConfig, frozen=True):
+class MultiDcQuorum(QuorumConfig, frozen=True):
     """A quorum configuration extended with the consistency level and the data centers."""
 
     level: str = "quorum"
@@ -15,15 +15,17 @@ class CenterQuorum(QuorumConfig, frozen=True):
     """The nodes in each data center."""
 
 
-def quorum_within(quorum: QuorumConfig, centers: Mapping[str, str], level: str) -> QuorumConfig:
+def with_data_centers(
+    quorum: QuorumConfig, node_dcs: Mapping[str, str], level: str
+) -> QuorumConfig:
     """Extend `quorum` with the data centers if there are several.
 
     `node_dcs` maps each node to its data center.
     """
     nodes_by_dc: dict[str, set[str]] = {}
-    for node, dc in centers.items():
+    for node, dc in node_dcs.items():
         nodes_by_dc.setdefault(dc, set()).add(node)
     if len(nodes_by_dc) < 2:
         return quorum
     groups = tuple(map(frozenset, nodes_by_dc.values()))
-    return CenterQuorum(quorum.n, quorum.r, quorum.w, quorum.mode, level, groups)
+    return MultiDcQuorum(quorum.n, quorum.r, quorum.w, quorum.mode, level, groups)

@@ -27,7 +27,7 @@ from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import NodeSnapshot
 
 
-class ProcessWord(Enum):
+class ProcessStatus(Enum):
     """The state of a node's process, which explains why the node is not responding."""
 
     RUNNING = "running"
@@ -44,7 +44,7 @@ class DeclaredNode(Placement, frozen=True):
     name: str
 
 
-class ClusterSeen(msgspec.Struct, frozen=True, tag="cluster"):
+class ClusterObservation(msgspec.Struct, frozen=True, tag="cluster"):
     """The cluster's identity, nodes, ring and quorum settings."""
 
     at_ms: int
@@ -61,7 +61,7 @@ class ClusterSeen(msgspec.Struct, frozen=True, tag="cluster"):
     level: str = "quorum"
 
 
-class NodeAnswered(msgspec.Struct, frozen=True, tag="answer"):
+class NodeResponse(msgspec.Struct, frozen=True, tag="answer"):
     """A node's response to a poll: its status snapshot and the results of admin commands."""
 
     at_ms: int
@@ -91,12 +91,12 @@ class NodeSilent(msgspec.Struct, frozen=True, tag="silent"):
 
     at_ms: int
     node: str
-    process: ProcessWord
+    process: ProcessStatus
     version: str = ""
     """The kvctl version that the node runs, or "" if it matches the observer's."""
 
 
-class OperationSeen(OperationRow, frozen=True, tag="operation"):
+class OperationObservation(OperationRow, frozen=True, tag="operation"):
     """A request and its outcome, reported by its coordinator or its client."""
 
 
@@ -107,7 +107,7 @@ class EventsMissed(msgspec.Struct, frozen=True, tag="missed"):
     count: int
 
 
-class VersionSeen(msgspec.Struct, frozen=True):
+class SiblingVersion(msgspec.Struct, frozen=True):
     """One sibling of a key."""
 
     dot: tuple[str, int]
@@ -128,10 +128,10 @@ class VersionSeen(msgspec.Struct, frozen=True):
         """The size of the full value, or None if unknown."""
         if self.bytes >= 0 or self.value is None:
             return max(0, self.bytes)
-        return len(self.value.encode("utf-8")) if self.is_whole_text else None
+        return len(self.value.encode("utf-8")) if self.is_complete_text else None
 
     @property
-    def is_whole_text(self) -> bool:
+    def is_complete_text(self) -> bool:
         """Whether `value` is untruncated text or a tombstone."""
         return self.enc == "utf-8" and not self.is_cut
 
@@ -142,10 +142,10 @@ class KeyConflict(msgspec.Struct, frozen=True):
     key: str
     clock: tuple[tuple[str, int], ...]
     """The object's vector clock, which covers all siblings and the writes that they replaced."""
-    versions: tuple[VersionSeen, ...]
+    versions: tuple[SiblingVersion, ...]
 
 
-class ConflictsSeen(msgspec.Struct, frozen=True, tag="conflicts"):
+class ConflictScan(msgspec.Struct, frozen=True, tag="conflicts"):
     """The result of a scan for keys with siblings."""
 
     at_ms: int
@@ -157,11 +157,11 @@ class ConflictsSeen(msgspec.Struct, frozen=True, tag="conflicts"):
 
 
 Observation = (
-    ClusterSeen
-    | NodeAnswered
+    ClusterObservation
+    | NodeResponse
     | NodeSilent
     | NodeEvent
-    | OperationSeen
+    | OperationObservation
     | EventsMissed
-    | ConflictsSeen
+    | ConflictScan
 )

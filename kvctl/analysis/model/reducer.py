@@ -13,18 +13,18 @@ from typing import Any
 
 from msgspec.structs import asdict, replace
 
-from kvctl.analysis.model.connectivity import beliefs_about
-from kvctl.analysis.model.dc_quorum import quorum_within
+from kvctl.analysis.model.connectivity import liveness_reports
+from kvctl.analysis.model.dc_quorum import with_data_centers
 from kvctl.analysis.model.event_sequence import EventPosition
 from kvctl.analysis.model.observation import (
-    ClusterSeen,
-    ConflictsSeen,
+    ClusterObservation,
+    ConflictScan,
     EventsMissed,
-    NodeAnswered,
+    NodeResponse,
     NodeSilent,
     Observation,
-    OperationSeen,
-    ProcessWord,
+    OperationObservation,
+    ProcessStatus,
 )
 from kvctl.analysis.model.state import (
     EVENTS_MAX,
@@ -40,12 +40,12 @@ from kvctl.analysis.model.state import (
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
-from kvctl_node.ring.ownership import shares_of
+from kvctl_node.ring.ownership import replica_shares
 from kvctl_node.ring.partition_map import PartitionMap
 
-SERVED = frozenset(("ok", "degraded", "not found", "conflict"))
+SUCCESS_OUTCOMES = frozenset(("ok", "degraded", "not found", "conflict"))
 """The operation outcomes that do not count as failures."""
-EMPTIED_SHOWN_MS = 60_000
+EMPTY_QUEUE_RETENTION_MS = 60_000
 """How long a hint queue stays visible after it has drained."""
 
 
@@ -54,27 +54,27 @@ def reduce(view: ClusterView, observation: Observation) -> ClusterView:
     return _REDUCERS[type(observation)](view, observation)
 
 
-def _on_cluster(view: ClusterView, seen: ClusterSeen) -> ClusterView:
-    if view.cluster_id != seen.cluster_id and view.cluster_id:
+def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
+    if view.cluster_id != cluster.cluster_id and view.cluster_id:
         view = ClusterView()  # a new cluster has reused the name
     ring = view.ring
-    if ring is None or ring.to_document() != seen.ring:
-        ring = PartitionMap.from_document(seen.ring)
-    shares = shares_of(ring.owners)
+    if ring is None or ring.to_document() != cluster.ring:
+        ring = PartitionMap.from_document(cluster.ring)
+    shares = replica_shares(ring.owners)
     nodes = {}
-    for declared in seen.nodes:
+    for declared in cluster.nodes:
         node = view.nodes.get(declared.name, NodeView(declared=declared))
         share = shares.get(declared.name, 0.0)
         nodes[declared.name] = replace(node, declared=declared, share=share)
-    quorum = QuorumConfig(seen.n, seen.r, seen.w, seen.mode)
-    node_dcs = {member.name: member.dc for member in seen.nodes}
+    quorum = QuorumConfig(cluster.n, cluster.r, cluster.w, cluster.mode)
+    node_dcs = {member.name: member.dc for member in cluster.nodes}
     return replace(
         view,
-        cluster=seen.cluster,
-        cluster_id=seen.cluster_id,
-        at_ms=max(view.at_ms, seen.at_ms),
+        cluster=cluster.cluster,
+        cluster_id=cluster.cluster_id,
+        at_ms=max(view.at_ms, cluster.at_ms),
         ring=ring,
-        quorum=quorum_within(quorum, node_dcs, seen.level),
+        quorum=with_data_centers(quorum, node_dcs, cluster.level),
         nodes=nodes,
     )
 
@@ -82,30 +82,30 @@ def _on_cluster(view: ClusterView, seen: ClusterSeen) -> ClusterView:
 # ---------------------------------------------------------------- poll results
 
 
-def _on_answer(view: ClusterView, answer: NodeAnswered) -> ClusterView:
-    node = view.nodes.get(answer.node)
-    if node is None or answer.at_ms <= node.seen_ms:
+def _on_response(view: ClusterView, response: NodeResponse) -> ClusterView:
+    node = view.nodes.get(response.node)
+    if node is None or response.at_ms <= node.seen_ms:
         return view
     updated = replace(
         node,
-        process=ProcessWord.RUNNING,
+        process=ProcessStatus.RUNNING,
         answers=True,
-        version=answer.version,
-        answer=answer,
-        rates=_rates(answer, node.answer),
-        load=_load(view, node, answer),
+        version=response.version,
+        answer=response,
+        rates=_compute_rates(response, node.answer),
+        load=_extend_load(view, node, response),
     )
-    reported = answer.snapshot.quorum
+    reported = response.snapshot.quorum
     quorum = replace(view.quorum, n=reported.n, r=reported.r, w=reported.w, mode=reported.mode)
     # Sequence numbers are only the feed's cursor, so they are cleared here.
-    traced = [replace(row, coordinator=answer.node, number=0) for row in answer.operations]
-    operations = [OperationSeen(**asdict(row)) for row in traced]
+    traced = [replace(row, coordinator=response.node, number=0) for row in response.operations]
+    operations = [OperationObservation(**asdict(row)) for row in traced]
     return replace(
-        _with_node(view, updated, answer.at_ms),
+        _with_node(view, updated, response.at_ms),
         quorum=quorum,
-        hints=_hints(view, answer),
-        merkle={**view.merkle, **{(row.a, row.b): row for row in answer.repair}},
-        operations=_last_operations(view, operations),
+        hints=_update_hints(view, response),
+        merkle={**view.merkle, **{(row.a, row.b): row for row in response.repair}},
+        operations=_merge_operations(view, operations),
     )
 
 
@@ -123,16 +123,20 @@ def _with_node(view: ClusterView, node: NodeView, at_ms: int) -> ClusterView:
     The sample is the lowest heartbeat age that any responding peer reports for the node.
     """
     name, ages_ms = node.declared.name, node.heartbeat_ages_ms
-    reported_ms = [report.age_ms for report in beliefs_about(view, name).values()]
+    reported_ms = [report.age_ms for report in liveness_reports(view, name).values()]
     if reported_ms:
         ages_ms = (*ages_ms[-(HISTORY_MAX - 1) :], min(reported_ms))
     updated = replace(node, seen_ms=at_ms, heartbeat_ages_ms=ages_ms)
     return replace(view, at_ms=max(view.at_ms, at_ms), nodes={**view.nodes, name: updated})
 
 
-def _rates(answer: NodeAnswered, last: NodeAnswered) -> Rates:
+def _compute_rates(response: NodeResponse, previous: NodeResponse) -> Rates:
     """Return the node's rates since its previous response, or zeros if it has restarted."""
-    now, before, elapsed_s = answer.snapshot, last.snapshot, (answer.at_ms - last.at_ms) / 1000
+    now, before, elapsed_s = (
+        response.snapshot,
+        previous.snapshot,
+        (response.at_ms - previous.at_ms) / 1000,
+    )
     if before.generation != now.generation or now.turns < before.turns:
         return Rates()
     (peer_count, client_count), (peer_before, client_before) = (
@@ -146,23 +150,27 @@ def _rates(answer: NodeAnswered, last: NodeAnswered) -> Rates:
     )
 
 
-def _load(view: ClusterView, node: NodeView, answer: NodeAnswered) -> tuple[LoadSample, ...]:
+def _extend_load(
+    view: ClusterView, node: NodeView, response: NodeResponse
+) -> tuple[LoadSample, ...]:
     """Return the node's load history with a new sample for the time since its last response."""
     if not node.answers:
         return node.load  # the interval that the count covers is unknown
     # A restart resets the count.
-    before = node.answer.answered if answer.answered >= node.answer.answered else 0
+    before = node.answer.answered if response.answered >= node.answer.answered else 0
     sample = LoadSample(
-        answer.at_ms,
-        (answer.answered - before) * 1000 / (answer.at_ms - node.answered_ms),
-        tuple(item.took_ms for item in answer.operations),
-        sum(item.outcome not in SERVED for item in answer.operations),
+        response.at_ms,
+        (response.answered - before) * 1000 / (response.at_ms - node.responded_ms),
+        tuple(item.took_ms for item in response.operations),
+        sum(item.outcome not in SUCCESS_OUTCOMES for item in response.operations),
         bool(view.faults) or not all(item.answers for item in view.nodes.values()),
     )
     return (*node.load[-(LOAD_MAX - 1) :], sample)
 
 
-def _hints(view: ClusterView, answer: NodeAnswered) -> Mapping[tuple[str, str], HintQueueView]:
+def _update_hints(
+    view: ClusterView, response: NodeResponse
+) -> Mapping[tuple[str, str], HintQueueView]:
     """Return all hint queues, with those of the responding node updated.
 
     A queue that the response omits has drained, and remains visible for `EMPTY_QUEUE_RETENTION_MS`.
@@ -170,17 +178,17 @@ def _hints(view: ClusterView, answer: NodeAnswered) -> Mapping[tuple[str, str], 
     hints = {
         pair: queue
         for pair, queue in view.hints.items()
-        if queue.now.count or answer.at_ms - queue.at_ms < EMPTIED_SHOWN_MS
+        if queue.latest.count or response.at_ms - queue.at_ms < EMPTY_QUEUE_RETENTION_MS
     }
-    known = {target for holder, target in hints if holder == answer.node}
-    reported = {row.target: row for row in answer.hints if row.count}
+    known = {target for holder, target in hints if holder == response.node}
+    reported = {row.target: row for row in response.hints if row.count}
     for target in known | reported.keys():
-        queue = hints.get((answer.node, target))
-        history = queue.told if queue is not None and queue.now.count else ()
+        queue = hints.get((response.node, target))
+        history = queue.told if queue is not None and queue.latest.count else ()
         if history or target in reported:
             row = reported.get(target, HintQueueRow(target=target, count=0))
-            history = (*history[-(HISTORY_MAX - 1) :], (answer.at_ms, row))
-            hints[answer.node, target] = HintQueueView(answer.node, history)
+            history = (*history[-(HISTORY_MAX - 1) :], (response.at_ms, row))
+            hints[response.node, target] = HintQueueView(response.node, history)
     return hints
 
 
@@ -201,27 +209,29 @@ def _on_event(view: ClusterView, event: NodeEvent) -> ClusterView:
     )
 
 
-def _last_operations(view: ClusterView, told: list[OperationSeen]) -> tuple[OperationSeen, ...]:
-    unseen = [operation for operation in told if operation not in view.operations]
+def _merge_operations(
+    view: ClusterView, reported: list[OperationObservation]
+) -> tuple[OperationObservation, ...]:
+    unseen = [operation for operation in reported if operation not in view.operations]
     operations = sorted((*view.operations, *unseen), key=lambda operation: operation.at_ms)
     return tuple(operations[-OPERATIONS_MAX:])
 
 
-def _on_operation(view: ClusterView, seen: OperationSeen) -> ClusterView:
+def _on_operation(view: ClusterView, operation: OperationObservation) -> ClusterView:
     """Add an operation to the view, unless a client reported it.
 
     Recordings from earlier releases include client reports, which do not list the replicas that
     were contacted. The coordinators report the same operations in full.
     """
-    operations = _last_operations(view, [seen] if seen.asked else [])
+    operations = _merge_operations(view, [operation] if operation.asked else [])
     return view if operations == view.operations else replace(view, operations=operations)
 
 
-def _on_conflicts(view: ClusterView, seen: ConflictsSeen) -> ClusterView:
+def _on_conflicts(view: ClusterView, scan: ConflictScan) -> ClusterView:
     previous = view.siblings
-    if previous is not None and seen.at_ms <= previous.at_ms:
+    if previous is not None and scan.at_ms <= previous.at_ms:
         return view
-    return replace(view, siblings=seen)
+    return replace(view, siblings=scan)
 
 
 def _on_missed(view: ClusterView, missed: EventsMissed) -> ClusterView:
@@ -229,11 +239,11 @@ def _on_missed(view: ClusterView, missed: EventsMissed) -> ClusterView:
 
 
 _REDUCERS: dict[type, Callable[[ClusterView, Any], ClusterView]] = {
-    ClusterSeen: _on_cluster,
-    NodeAnswered: _on_answer,
+    ClusterObservation: _on_cluster,
+    NodeResponse: _on_response,
     NodeSilent: _on_silence,
     NodeEvent: _on_event,
-    OperationSeen: _on_operation,
+    OperationObservation: _on_operation,
     EventsMissed: _on_missed,
-    ConflictsSeen: _on_conflicts,
+    ConflictScan: _on_conflicts,
 }

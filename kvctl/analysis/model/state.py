@@ -18,16 +18,16 @@ import msgspec
 
 from kvctl.analysis.model.event_sequence import EventPosition
 from kvctl.analysis.model.observation import (
-    ConflictsSeen,
+    ConflictScan,
     DeclaredNode,
-    NodeAnswered,
-    OperationSeen,
-    ProcessWord,
+    NodeResponse,
+    OperationObservation,
+    ProcessStatus,
 )
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow, HintQueueRow
 from kvctl_node.protocol.events import NodeEvent
-from kvctl_node.protocol.link_fault import LinkFault, united
+from kvctl_node.protocol.link_fault import LinkFault, merge_fault_reports
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 from kvctl_node.ring.partition_map import PartitionMap
 
@@ -83,7 +83,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     declared: DeclaredNode
     share: float = 0.0
     """The node's ring ownership, as a fraction of all range replicas."""
-    process: ProcessWord | None = None
+    process: ProcessStatus | None = None
     """The process state: None before the first poll, and `RUNNING` after a response."""
     answers: bool = False
     """Whether the node responded to the last poll."""
@@ -91,7 +91,7 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """The kvctl version that the node runs, or "" if it matches the observer's."""
     seen_ms: int = 0
     """The time of the last poll result, whether it was a response or a timeout."""
-    answer: NodeAnswered = NodeAnswered(0, "", 0.0, NodeSnapshot())
+    answer: NodeResponse = NodeResponse(0, "", 0.0, NodeSnapshot())
     """The latest response, or a placeholder with `at_ms` 0 if there has been none."""
     rates: Rates = Rates()
     heartbeat_ages_ms: tuple[int, ...] = ()
@@ -101,12 +101,12 @@ class NodeView(msgspec.Struct, frozen=True, kw_only=True):
     """Load samples, oldest first."""
 
     @property
-    def answered_ms(self) -> int:
+    def responded_ms(self) -> int:
         """The time of the latest response, or 0 if the node has never responded."""
         return self.answer.at_ms
 
     @property
-    def said(self) -> NodeSnapshot:
+    def snapshot(self) -> NodeSnapshot:
         """The status snapshot from the latest response."""
         return self.answer.snapshot
 
@@ -120,7 +120,7 @@ class HintQueueView(msgspec.Struct, frozen=True):
     """
 
     @property
-    def now(self) -> HintQueueRow:
+    def latest(self) -> HintQueueRow:
         """The holder's most recent report."""
         return self.told[-1][1]
 
@@ -138,13 +138,13 @@ class HintQueueView(msgspec.Struct, frozen=True):
     def drained_per_s(self) -> float:
         """The number of hints delivered per second since the peak."""
         since_ms, before = self.peak
-        delivered = max(0, self.now.delivered - before.delivered)
+        delivered = max(0, self.latest.delivered - before.delivered)
         return delivered * 1000 / max(1, self.at_ms - since_ms)
 
     @property
     def eta_s(self) -> float | None:
         """The estimated seconds until the queue is empty, or None if it is not draining."""
-        return self.now.count / self.drained_per_s if self.drained_per_s else None
+        return self.latest.count / self.drained_per_s if self.drained_per_s else None
 
 
 class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
@@ -163,12 +163,12 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     """The hint queues that were non-empty within the last minute, by (holder, target)."""
     merkle: Mapping[tuple[str, str], ComparisonRow] = {}
     """The latest anti-entropy exchange of each node pair, keyed by (initiator, peer)."""
-    operations: tuple[OperationSeen, ...] = ()
+    operations: tuple[OperationObservation, ...] = ()
     """The most recent operations, oldest first."""
     events: tuple[NodeEvent, ...] = ()
     """The most recent events, in order of arrival."""
     events_missed: int = 0
-    siblings: ConflictsSeen | None = None
+    siblings: ConflictScan | None = None
     """The latest scan for keys with siblings, or None before the first scan."""
 
     @property
@@ -177,7 +177,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         return bool(self.nodes) and all(node.process is not None for node in self.nodes.values())
 
     @property
-    def centers(self) -> Mapping[str, list[str]]:
+    def data_centers(self) -> Mapping[str, list[str]]:
         """The nodes in each data center. Empty if the cluster has no named data centers."""
         nodes_by_dc: dict[str, list[str]] = {}
         for name, node in self.nodes.items():
@@ -186,15 +186,15 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         return nodes_by_dc
 
     @cached_property
-    def beliefs(self) -> Mapping[str, Mapping[str, MemberBelief]]:
+    def liveness(self) -> Mapping[str, Mapping[str, MemberBelief]]:
         """Each node's liveness view of its peers, indexed by observer and then by member."""
-        return {name: node.said.members for name, node in self.nodes.items()}
+        return {name: node.snapshot.members for name, node in self.nodes.items()}
 
     @cached_property
     def faults(self) -> Mapping[str, LinkFault]:
         """The active faults that any node has reported, by ID."""
         known = (fault for node in self.nodes.values() for fault in node.answer.faults)
-        return {fault.id: fault for fault in united(known)}
+        return {fault.id: fault for fault in merge_fault_reports(known)}
 
     @cached_property
     def changes(self) -> Mapping[str, ChangesAnswer]:
@@ -205,7 +205,7 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     @property
     def hints_total(self) -> int:
         """The number of pending hints across all nodes."""
-        return sum(queue.now.count for queue in self.hints.values())
+        return sum(queue.latest.count for queue in self.hints.values())
 
     @property
     def conflicts(self) -> int:
@@ -214,8 +214,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
         Every replica of a key counts it, so this sums the highest count reported for each replica
         set.
         """
-        snapshots = [node.said for node in self.nodes.values() if node.answers]
-        snapshots = snapshots or [node.said for node in self.nodes.values()]
+        snapshots = [node.snapshot for node in self.nodes.values() if node.answers]
+        snapshots = snapshots or [node.snapshot for node in self.nodes.values()]
         highest: dict[str, int] = {}
         for snapshot in snapshots:
             for replicas, count in snapshot.conflicts_of.items():

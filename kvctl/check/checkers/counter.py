@@ -15,7 +15,7 @@ from bisect import bisect_left
 from collections.abc import Iterable, Sequence
 from itertools import accumulate
 
-from kvctl.check.checkers.supersession import KeyAccount
+from kvctl.check.checkers.supersession import Subhistory
 from kvctl.check.guarantees import Guarantee
 from kvctl.check.history.operation import Operation
 from kvctl.check.verdict import Finding
@@ -34,11 +34,11 @@ class RunningSum:
         return self._sums[bisect_left(self._indices, index)]
 
 
-def check_totals(accounts: Iterable[KeyAccount]) -> list[Finding]:
+def check_counters(subhistories: Iterable[Subhistory]) -> list[Finding]:
     """Check counters for durability, rejected writes, recency and monotonic reads."""
     lost, excess = Finding(Guarantee.DURABILITY), Finding(Guarantee.REFUSALS)
     stale, monotonic = Finding(Guarantee.RECENCY), Finding(Guarantee.MONOTONIC_READS)
-    for subhistory in accounts:
+    for subhistory in subhistories:
         increments = [change.operation for change in subhistory.changes]
         invoked = RunningSum((op.invoked, op.value) for op in increments)
         acknowledged = RunningSum(
@@ -48,7 +48,9 @@ def check_totals(accounts: Iterable[KeyAccount]) -> list[Finding]:
             assert read.completed is not None
             total = read.value or 0
             lower, upper = acknowledged.before(read.invoked), invoked.before(read.completed)
-            for finding in (stale, lost) if read.final and subhistory.was_changed else (stale,):
+            for finding in (
+                (stale, lost) if read.final and subhistory.has_acknowledged_change else (stale,)
+            ):
                 finding.looked_at += 1
                 if total < lower:
                     message = (
@@ -63,11 +65,11 @@ def check_totals(accounts: Iterable[KeyAccount]) -> list[Finding]:
                     f"{upper}."
                 )
                 excess.add(subhistory.key, message, read)
-        _check_order(monotonic, subhistory.key, subhistory.reads)
+        _check_monotonic(monotonic, subhistory.key, subhistory.reads)
     return [lost, excess, stale, monotonic]
 
 
-def _check_order(finding: Finding, key: str | None, reads: Sequence[Operation]) -> None:
+def _check_monotonic(finding: Finding, key: str | None, reads: Sequence[Operation]) -> None:
     last: dict[int | str, Operation] = {}
     for read in reads:
         previous = last.get(read.process)

@@ -29,16 +29,16 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from kvctl.check.checkers.supersession import KeyAccount
+from kvctl.check.checkers.supersession import Subhistory
 from kvctl.check.guarantees import Guarantee
 from kvctl.check.history.operation import Operation, Outcome
 from kvctl.check.models.base import IMPOSSIBLE, Model
-from kvctl.check.shrink import fewest
+from kvctl.check.shrink import minimize
 from kvctl.check.verdict import Finding
 
 STATES_MAX = 1_000_000
 """The default limit on configurations across all keys: about 200 MB and 30 seconds."""
-STATES_PER_PART = 20_000
+SHRINK_STATES_MAX = 20_000
 """The limit on configurations for each attempt to shrink a counterexample."""
 
 
@@ -46,31 +46,31 @@ class BudgetSpentError(Exception):
     """The search reached its state limit without a result."""
 
 
-class Budget:
+class SearchBudget:
     """The number of states that the search may still visit."""
 
     def __init__(self, states: int = STATES_MAX) -> None:
-        self.left = states
+        self.remaining = states
 
     def spend(self) -> None:
         """Count one state. Raise `BudgetSpentError` if the budget is exhausted."""
-        self.left -= 1
-        if self.left < 0:
+        self.remaining -= 1
+        if self.remaining < 0:
             raise BudgetSpentError
 
 
-class _Reached(NamedTuple):
+class _Configuration(NamedTuple):
     """A point in the search: the operations linearized so far and the resulting model state."""
 
     first: int
     """The position of the first operation that has not been linearized."""
-    others: int
+    bits: int
     """A bit set in which bit i means that operation `first + i` has been linearized."""
     state: object
 
-    def left(self, count: int) -> Iterator[int]:
+    def remaining(self, count: int) -> Iterator[int]:
         """Yield the positions below `count` of the operations that have not been linearized."""
-        taken = self.others
+        taken = self.bits
         while True:
             lowest = ~taken & (taken + 1)
             position = self.first + lowest.bit_length() - 1
@@ -79,34 +79,34 @@ class _Reached(NamedTuple):
             yield position
             taken |= lowest
 
-    def after(self, number: int, state: object) -> _Reached:
+    def advance(self, position: int, state: object) -> _Configuration:
         """Return the configuration after linearizing the operation at `position`."""
-        taken = self.others | 1 << (number - self.first)
+        taken = self.bits | 1 << (position - self.first)
         prefix_length = (~taken & (taken + 1)).bit_length() - 1
-        return _Reached(self.first + prefix_length, taken >> prefix_length, state)
+        return _Configuration(self.first + prefix_length, taken >> prefix_length, state)
 
 
-def is_linearizable(model: Model, operations: Sequence[Operation], budget: Budget) -> bool:
+def is_linearizable(model: Model, operations: Sequence[Operation], budget: SearchBudget) -> bool:
     """Return whether `operations`, given in invocation order, are linearizable.
 
     Raise `BudgetSpentError` if the search exhausts `budget`.
     """
-    operations = _relevant(model, operations)
-    decision = model.has_order(operations)
+    operations = _drop_irrelevant(model, operations)
+    decision = model.decide_without_search(operations)
     if decision is not None:
         return decision
-    model = model.informed_by(operations)
-    stack = [_Reached(0, 0, model.initial)]
-    visited: set[_Reached] = set()
+    model = model.specialize(operations)
+    stack = [_Configuration(0, 0, model.initial)]
+    visited: set[_Configuration] = set()
     while stack:
         current = stack.pop()
         if current in visited:
             continue
         budget.spend()
         visited.add(current)
-        successors: list[_Reached] = []
+        successors: list[_Configuration] = []
         first_end = float("inf")
-        for position in current.left(len(operations)):
+        for position in current.remaining(len(operations)):
             op = operations[position]
             if op.invoked > first_end:
                 break
@@ -115,7 +115,7 @@ def is_linearizable(model: Model, operations: Sequence[Operation], budget: Budge
             state = model.step(current.state, op)
             if state is IMPOSSIBLE:
                 continue
-            successors.append(current.after(position, state))
+            successors.append(current.advance(position, state))
             if model.is_read(op):
                 successors = successors[-1:]
                 break
@@ -125,14 +125,14 @@ def is_linearizable(model: Model, operations: Sequence[Operation], budget: Budge
     return False
 
 
-def _relevant(model: Model, operations: Iterable[Operation]) -> list[Operation]:
+def _drop_irrelevant(model: Model, operations: Iterable[Operation]) -> list[Operation]:
     """Drop rejected operations, unsuccessful reads and unobserved indeterminate changes."""
     observed: set[object] = {None}  # Any read may reflect a change that adds no element.
     for op in operations:
         if op.f == "cas":
             observed.add(op.value[0])
         elif model.is_read(op) and op.outcome is Outcome.OK:
-            observed.update(model.shown(op))
+            observed.update(model.elements(op))
     return [
         op
         for op in operations
@@ -140,24 +140,24 @@ def _relevant(model: Model, operations: Iterable[Operation]) -> list[Operation]:
         or (
             op.outcome is Outcome.INFO
             and not model.is_read(op)
-            and model.change(op).name in observed
+            and model.change(op).element in observed
         )
     ]
 
 
-def check_linearizability(accounts: Iterable[KeyAccount], budget: Budget) -> Finding:
+def check_linearizability(subhistories: Iterable[Subhistory], budget: SearchBudget) -> Finding:
     """Check each key for linearizability, and report a minimal counterexample if it fails."""
     finding = Finding(Guarantee.LINEARIZABILITY)
-    for subhistory in accounts:
+    for subhistory in subhistories:
         operations = tuple(subhistory.operations)
         try:
             linearizable = is_linearizable(subhistory.model, operations, budget)
         except BudgetSpentError:
             finding.gave_up = "the search for a valid order of operations reached its state limit"
             break
-        finding.looked_at += sum(map(subhistory.model.is_answered, operations))
+        finding.looked_at += sum(map(subhistory.model.observes_state, operations))
         if not linearizable:
-            counterexample = smallest(subhistory.model, operations)
+            counterexample = shrink_counterexample(subhistory.model, operations)
             steps = "; ".join(str(op) for op in counterexample)
             message = f"these operations cannot be linearized: {steps}."
             finding.add(subhistory.key, message, *counterexample)
@@ -170,7 +170,7 @@ def check_linearizability(accounts: Iterable[KeyAccount], budget: Budget) -> Fin
 Operations = tuple[Operation, ...]
 
 
-def smallest(model: Model, operations: Operations) -> Operations:
+def shrink_counterexample(model: Model, operations: Operations) -> Operations:
     """Return a small subset of non-linearizable `operations` that is still not linearizable.
 
     Reads are removed first, then elements. Removing an element drops the operation that added it
@@ -182,22 +182,22 @@ def smallest(model: Model, operations: Operations) -> Operations:
         return tuple(op for op in operations if not model.is_read(op) or op in kept)
 
     reads = [op for op in operations if model.is_read(op)]
-    reduced = with_reads(fewest(reads, lambda kept: _is_refuted(model, with_reads(kept))))
-    elements = sorted(model.removable(reduced), key=repr)
+    reduced = with_reads(minimize(reads, lambda kept: _is_refuted(model, with_reads(kept))))
+    elements = sorted(model.removable_elements(reduced), key=repr)
     if not elements:
         return reduced  # A counter, for example, has sums instead of elements.
 
     def with_elements(kept: Sequence[Hashable]) -> Operations:
         removed = frozenset(elements).difference(kept)
-        remaining = (model.without(op, removed) for op in reduced)
+        remaining = (model.without_elements(op, removed) for op in reduced)
         return tuple(op for op in remaining if op is not None)
 
-    return with_elements(fewest(elements, lambda kept: _is_refuted(model, with_elements(kept))))
+    return with_elements(minimize(elements, lambda kept: _is_refuted(model, with_elements(kept))))
 
 
 def _is_refuted(model: Model, operations: Operations) -> bool:
     """Return True if the search proves `operations` non-linearizable within its budget."""
     try:
-        return not is_linearizable(model, operations, Budget(STATES_PER_PART))
+        return not is_linearizable(model, operations, SearchBudget(SHRINK_STATES_MAX))
     except BudgetSpentError:
         return False

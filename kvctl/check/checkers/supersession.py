@@ -23,23 +23,23 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from kvctl.check.history.operation import Operation, Outcome
-from kvctl.check.models.base import Change, Model
+from kvctl.check.models.base import ElementChange, Model
 
 
-class Accounted(NamedTuple):
+class Coverage(NamedTuple):
     """The changes that a read accounts for."""
 
-    names: frozenset[Hashable]
+    elements: frozenset[Hashable]
     """The returned and superseded elements. None represents every delete that had been invoked."""
     horizon: int
     """A history index. Any change invoked before it may have been superseded."""
 
-    def covers(self, change: Change) -> bool:
+    def covers(self, change: ElementChange) -> bool:
         """Return whether the read returned `change` or a value that may have superseded it."""
-        return change.name in self.names or change.operation.invoked < self.horizon
+        return change.element in self.elements or change.operation.invoked < self.horizon
 
 
-class KeyAccount:
+class Subhistory:
     """The operations on one key, indexed for the checkers."""
 
     def __init__(self, model: Model, key: str | None, operations: Sequence[Operation]) -> None:
@@ -48,10 +48,10 @@ class KeyAccount:
         self.operations: list[Operation] = []
         """Successful reads and changes that were not rejected, in invocation order."""
         self.reads: list[Operation] = []
-        self.changes: list[Change] = []
-        self.refused: dict[Hashable, Operation] = {}
-        self.by_name: dict[Hashable, Change] = {}
-        self.repeated: Hashable = None
+        self.changes: list[ElementChange] = []
+        self.rejected: dict[Hashable, Operation] = {}
+        self.by_element: dict[Hashable, ElementChange] = {}
+        self.duplicate: Hashable = None
         """An element that was added twice, which makes the key uncheckable, or None."""
         for operation in operations:
             if model.is_read(operation):
@@ -60,45 +60,47 @@ class KeyAccount:
                     self.operations.append(operation)
                 continue
             change = model.change(operation)
-            if change.name in self.by_name or change.name in self.refused:
-                self.repeated = change.name
+            if change.element in self.by_element or change.element in self.rejected:
+                self.duplicate = change.element
             if operation.outcome is Outcome.FAIL:
-                if change.name is not None:
-                    self.refused[change.name] = operation
+                if change.element is not None:
+                    self.rejected[change.element] = operation
                 continue
             self.changes.append(change)
             self.operations.append(operation)
-            if change.name is not None:
-                self.by_name[change.name] = change
-        self._unnamed = [change for change in self.changes if change.name is None]
+            if change.element is not None:
+                self.by_element[change.element] = change
+        self._removals = [change for change in self.changes if change.element is None]
         self._acknowledged = [
             change
             for change in self.changes
             if change.operation.outcome is Outcome.OK
-            and (change.name is not None or not model.may_return)
+            and (change.element is not None or not model.allows_resurrection)
         ]
-        self._begun = [change.operation.invoked for change in self._acknowledged]
+        self._acknowledged_invoked = [change.operation.invoked for change in self._acknowledged]
 
     @property
-    def was_changed(self) -> bool:
+    def has_acknowledged_change(self) -> bool:
         """Whether the key has an acknowledged change that a read could miss."""
         return bool(self._acknowledged)
 
     @property
-    def was_left_unread(self) -> bool:
+    def lacks_final_read(self) -> bool:
         """Whether the key has an acknowledged change but no successful final read."""
-        return self.was_changed and not self.final_reads
+        return self.has_acknowledged_change and not self.final_reads
 
     @property
     def final_reads(self) -> list[Operation]:
         return [read for read in self.reads if read.final]
 
-    def accounted(self, read: Operation) -> Accounted:
+    def coverage(self, read: Operation) -> Coverage:
         """Return the changes that `read` accounts for."""
         assert read.completed is not None
         until = read.completed
-        returned = self.model.shown(read)
-        pending: list[Hashable] = [*returned, None] if self.model.removals_hide else list(returned)
+        returned = self.model.elements(read)
+        pending: list[Hashable] = (
+            [*returned, None] if self.model.has_invisible_removals else list(returned)
+        )
         elements: set[Hashable] = set()
         horizon = -1
         while pending:
@@ -106,39 +108,41 @@ class KeyAccount:
             if element in elements:
                 continue
             elements.add(element)
-            for change in self._changes_of(element):
+            for change in self._changes_for(element):
                 if change.operation.invoked > until:
                     continue
-                if change.ends is not None:
-                    pending.extend(change.ends)
+                if change.supersedes is not None:
+                    pending.extend(change.supersedes)
                 elif change.operation.completed is None:
                     horizon = until
                 else:
                     horizon = max(horizon, min(until, change.operation.completed))
-        return Accounted(frozenset(elements), horizon)
+        return Coverage(frozenset(elements), horizon)
 
-    def missing(self, read: Operation) -> Iterator[Change]:
+    def missing_changes(self, read: Operation) -> Iterator[ElementChange]:
         """Yield the changes acknowledged before `read` began that it does not account for."""
-        coverage = self.accounted(read)
-        first = bisect_left(self._begun, coverage.horizon)
-        last = bisect_left(self._begun, read.invoked)
+        coverage = self.coverage(read)
+        first = bisect_left(self._acknowledged_invoked, coverage.horizon)
+        last = bisect_left(self._acknowledged_invoked, read.invoked)
         for change in self._acknowledged[first:last]:
             if change.operation.precedes(read) and not coverage.covers(change):
                 yield change
 
-    def surely_ended(self, change: Change) -> set[Hashable]:
+    def superseded_by(self, change: ElementChange) -> set[Hashable]:
         """Return the elements that `change` certainly superseded, directly or transitively."""
         superseded: set[Hashable] = set()
-        pending = list(change.ends or ())
+        pending = list(change.supersedes or ())
         while pending:
             element = pending.pop()
             if element is not None and element not in superseded:
                 superseded.add(element)
-                pending.extend(self.by_name[element].ends or () if element in self.by_name else ())
+                pending.extend(
+                    self.by_element[element].supersedes or () if element in self.by_element else ()
+                )
         return superseded
 
-    def _changes_of(self, name: Hashable) -> Iterable[Change]:
-        if name is None:
-            return self._unnamed
-        change = self.by_name.get(name)
+    def _changes_for(self, element: Hashable) -> Iterable[ElementChange]:
+        if element is None:
+            return self._removals
+        change = self.by_element.get(element)
         return () if change is None else (change,)

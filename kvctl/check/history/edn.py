@@ -15,7 +15,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from kvctl.check.history.operation import frozen_value
+from kvctl.check.history.operation import freeze_value
 
 _TOKEN = re.compile(
     r"""[\s,]+ | ;[^\n]* | (?P<string>"(?:[^"\\]|\\.)*") | (?P<open>\#\{|[\[({]) | (?P<close>[\])}])
@@ -52,7 +52,7 @@ def read_edn_entries(text: str) -> Iterator[tuple[int, Any]]:
 
     A top-level vector or list is replaced by its elements, and may be left unclosed.
     """
-    tokens = _tokens(text)
+    tokens = _tokenize(text)
     closing = ""
     line, counted, to_discard = 1, 0, 0
     for kind, token, offset in tokens:
@@ -65,16 +65,16 @@ def read_edn_entries(text: str) -> Iterator[tuple[int, Any]]:
         elif token == closing and not to_discard:
             closing = ""
         else:
-            form = _entry(kind, token, tokens, line)
+            form = _read_entry(kind, token, tokens, line)
             if to_discard:
                 to_discard -= 1
             else:
                 yield line, form
 
 
-def _entry(kind: str, token: str, tokens: Iterator[Token], line: int) -> Any:
+def _read_entry(kind: str, token: str, tokens: Iterator[Token], line: int) -> Any:
     try:
-        return _form(kind, token, tokens)
+        return _read_form(kind, token, tokens)
     except EdnError as error:
         failure = error
     except RecursionError:
@@ -104,13 +104,13 @@ def write_edn(value: Any) -> str:
     return repr(value)
 
 
-def _tokens(text: str) -> Iterator[Token]:
+def _tokenize(text: str) -> Iterator[Token]:
     for match in _TOKEN.finditer(text):
         if match.lastgroup and match.lastgroup != "tag":
             yield match.lastgroup, match.group(), match.start()
 
 
-def _forms(tokens: Iterator[Token], closing: str) -> Iterator[Any]:
+def _read_forms(tokens: Iterator[Token], closing: str) -> Iterator[Any]:
     """Yield the forms up to a closing bracket."""
     to_discard = 0
     for kind, token, _ in tokens:
@@ -119,7 +119,7 @@ def _forms(tokens: Iterator[Token], closing: str) -> Iterator[Any]:
             continue
         if kind == "close" and token == closing and not to_discard:
             return
-        form = _form(kind, token, tokens)
+        form = _read_form(kind, token, tokens)
         if to_discard:
             to_discard -= 1
         else:
@@ -127,9 +127,9 @@ def _forms(tokens: Iterator[Token], closing: str) -> Iterator[Any]:
     raise EdnError(f"unexpected end of input, expected {closing!r}", is_truncated=True)
 
 
-def _form(kind: str, token: str, tokens: Iterator[Token]) -> Any:
+def _read_form(kind: str, token: str, tokens: Iterator[Token]) -> Any:
     if kind == "open":
-        return _collection(token, list(_forms(tokens, _CLOSES[token])))
+        return _build_collection(token, list(_read_forms(tokens, _CLOSES[token])))
     if kind == "close":
         raise EdnError(f"unmatched {token!r}")
     if kind == "unclosed":
@@ -145,16 +145,16 @@ def _form(kind: str, token: str, tokens: Iterator[Token]) -> Any:
     return token.removeprefix(":")
 
 
-def _collection(opening: str, found: list[Any]) -> Any:
+def _build_collection(opening: str, items: list[Any]) -> Any:
     if opening == "#{":
-        return tuple(sorted(found, key=lambda item: repr(frozen_value(item))))
+        return tuple(sorted(items, key=lambda item: repr(freeze_value(item))))
     if opening != "{":
-        return found
-    if len(found) % 2:
+        return items
+    if len(items) % 2:
         raise EdnError("a map has a key without a value")
-    return {_key(key): value for key, value in zip(found[::2], found[1::2], strict=True)}
+    return {_to_json_key(key): value for key, value in zip(items[::2], items[1::2], strict=True)}
 
 
-def _key(key: Any) -> str | int | float:
+def _to_json_key(key: Any) -> str | int | float:
     """Return `key` if it is a string or a number, and its EDN text otherwise."""
     return key if isinstance(key, str | float) or type(key) is int else write_edn(key)

@@ -13,15 +13,15 @@ import msgspec
 from msgspec.structs import asdict, replace
 
 from kvctl.check.history.formats import FORMAT_HINT, read_entries
-from kvctl.check.history.jepsen import Step, is_transaction, steps_of
-from kvctl.check.history.operation import NEMESIS, HistoryLine, LineType, line_of
+from kvctl.check.history.jepsen import TransactionStep, is_transaction, parse_steps
+from kvctl.check.history.operation import NEMESIS, HistoryLine, LineType, parse_line
 from kvctl.check.history.validation import HistoryError, Problem, type_problem
 
 _REQUIRED = ("process", "type", "f")
 _DESCRIPTIVE = ("error", "node")
 """Fields that are only displayed, so any value is accepted and converted to text."""
 
-OpenTransactions = dict[Any, tuple[int, list[Step]]]
+OpenTransactions = dict[Any, tuple[int, list[TransactionStep]]]
 """The start position and the steps of the transaction that each process has in flight."""
 
 
@@ -45,7 +45,7 @@ def read_lines(content: bytes) -> tuple[list[HistoryLine], list[int]]:
             problems.append(problem)
             continue
         try:
-            for line in _lines(fields, position, has_pairs, open_transactions):
+            for line in _convert_entry(fields, position, has_pairs, open_transactions):
                 lines.append(line)
                 numbers.append(number)
         except (msgspec.ValidationError, ValueError) as error:
@@ -99,8 +99,8 @@ def _field_problem(number: int, fields: Any) -> Problem | None:
     return type_problem(number, fields["type"])
 
 
-def _lines(
-    fields: dict[str, Any], position: int, has_pairs: bool, begun: OpenTransactions
+def _convert_entry(
+    fields: dict[str, Any], position: int, has_pairs: bool, open_transactions: OpenTransactions
 ) -> Iterator[HistoryLine]:
     """Yield the line for an entry, or one line per step for a transaction. Raise `ValueError`."""
     process, f, value = fields["process"], fields["f"], fields.get("value")
@@ -109,19 +109,19 @@ def _lines(
         is_pair = has_pairs and process != NEMESIS
         steps = [(f, *fields["value"]) if is_pair else (f, fields.get("key"), value)]
     elif fields["type"] == "invoke":
-        steps = steps_of(value)
-        begun[process] = (position, steps)
+        steps = parse_steps(value)
+        open_transactions[process] = (position, steps)
     else:
-        transaction, invoked_steps = begun.pop(process, (position, []))
+        transaction, invoked_steps = open_transactions.pop(process, (position, []))
         # Unless a transaction succeeded, the value of its completion carries no information.
-        steps = steps_of(value) if fields["type"] == "ok" else invoked_steps
+        steps = parse_steps(value) if fields["type"] == "ok" else invoked_steps
         if [step[:2] for step in steps] != [step[:2] for step in invoked_steps]:
             raise ValueError("the completed transaction differs from the one the process invoked")
     if len(steps) > 1:
         fields = {**fields, "transaction": transaction}
     for step, (f, key, value) in enumerate(steps):
         name = f"{process}/{step}" if step else process
-        yield line_of({**fields, "process": name, "f": f, "key": key, "value": value}, position)
+        yield parse_line({**fields, "process": name, "f": f, "key": key, "value": value}, position)
 
 
 def _with_ordered_times(lines: list[HistoryLine]) -> Iterator[HistoryLine]:

@@ -15,8 +15,8 @@ import msgspec
 from kvctl.check.history.edn import EdnError, read_edn_entries
 from kvctl.check.history.operation import HistoryLine
 from kvctl.check.history.validation import HistoryError, Problem
-from kvctl.text.json_stream import json_texts
-from kvctl_node.config.parsing import UNREADABLE, plain_text, why_unreadable
+from kvctl.text.json_stream import split_json_stream
+from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 
 Entry = tuple[int, Any]
 """The line on which an entry starts, and its content: plain data or a complete `HistoryLine`."""
@@ -41,8 +41,8 @@ def read_entries(content: bytes) -> tuple[list[Entry], list[Problem]]:
     Raise `HistoryError` if the content is neither JSON nor EDN.
     """
     try:
-        text = plain_text(content)
-    except UNREADABLE as error:
+        text = normalize_text(content)
+    except DECODE_ERRORS as error:
         raise HistoryError([f"cannot read the history: {error}"]) from error
     for match in _FIRST_KEY.finditer(text):
         if match["json"]:
@@ -59,7 +59,7 @@ def _json_entries(content: bytes) -> tuple[list[Entry], list[Problem]]:
     entries: list[Entry] = []
     problems = []
     last = b""
-    for number, text in json_texts(BytesIO(content), bytes_max=len(content)):
+    for number, text in split_json_stream(BytesIO(content), bytes_max=len(content)):
         assert text is not None, "an entry cannot be longer than the input"
         last = text
         try:
@@ -67,8 +67,8 @@ def _json_entries(content: bytes) -> tuple[list[Entry], list[Problem]]:
                 entries.append((number, decoder.decode(text)))
             except msgspec.ValidationError:
                 entries.append((number, msgspec.json.decode(text)))
-        except UNREADABLE as error:
-            problems.append(Problem(number, "invalid JSON", why_unreadable(error, text)))
+        except DECODE_ERRORS as error:
+            problems.append(Problem(number, "invalid JSON", describe_decode_error(error, text)))
     if entries and problems and not content.endswith(b"\n") and _is_truncated(last):
         problems.pop()
     return entries, problems
@@ -77,7 +77,7 @@ def _json_entries(content: bytes) -> tuple[list[Entry], list[Problem]]:
 def _is_truncated(text: bytes) -> bool:
     try:
         msgspec.json.decode(text)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         return "truncated" in str(error)
     return False
 

@@ -16,10 +16,10 @@ from kvctl.check.history.operation import (
     LineType,
     Operation,
     Outcome,
-    fault_note,
-    frozen_value,
+    freeze_value,
+    parse_fault_note,
 )
-from kvctl.check.history.validation import Begun, HistoryError, Problem, problem_of
+from kvctl.check.history.validation import HistoryError, NumberedInvocation, Problem, find_problem
 
 
 class History:
@@ -45,7 +45,7 @@ class History:
         """All lines in order, including those that describe faults."""
         self.line_numbers = line_numbers or range(1, len(self.lines) + 1)
         """The position of each line in its file."""
-        self.operations = _paired(self.lines, self.line_numbers)
+        self.operations = _pair_lines(self.lines, self.line_numbers)
         """The client operations, in invocation order."""
 
     @classmethod
@@ -101,7 +101,7 @@ class History:
         """The injected faults, in the order in which they began."""
         faults: dict[object, Fault] = {}
         for line in self.lines:
-            note = fault_note(line)
+            note = parse_fault_note(line)
             if note is None or note.id is None:
                 continue
             if note.id in faults:
@@ -117,14 +117,14 @@ class History:
         return sum(operation.outcome is outcome for operation in self.operations)
 
 
-def _paired(lines: Sequence[HistoryLine], numbers: Sequence[int]) -> tuple[Operation, ...]:
+def _pair_lines(lines: Sequence[HistoryLine], numbers: Sequence[int]) -> tuple[Operation, ...]:
     problems: dict[int, Problem] = {}  # One per line of the file, even for a transaction.
     invocations: list[HistoryLine] = []
     completed: dict[int, Operation] = {}
-    in_flight: dict[int | str, Begun] = {}
+    in_flight: dict[int | str, NumberedInvocation] = {}
     previous: HistoryLine | None = None
     for number, line in zip(numbers, lines, strict=True):
-        if problem := problem_of(number, line, previous, in_flight.get(line.process)):
+        if problem := find_problem(number, line, previous, in_flight.get(line.process)):
             problems.setdefault(number, problem)
         previous = line
         if line.process == NEMESIS:
@@ -135,31 +135,31 @@ def _paired(lines: Sequence[HistoryLine], numbers: Sequence[int]) -> tuple[Opera
         elif line.process in in_flight:
             _, invocation = in_flight.pop(line.process)
             if not problem:
-                completed[invocation.index] = _operation(invocation, line)
+                completed[invocation.index] = _build_operation(invocation, line)
     if problems:
         raise HistoryError.from_problems(problems.values())
-    return tuple(completed.get(line.index) or _operation(line, None) for line in invocations)
+    return tuple(completed.get(line.index) or _build_operation(line, None) for line in invocations)
 
 
-def _operation(begin: HistoryLine, end: HistoryLine | None) -> Operation:
-    outcome = Outcome.INFO if end is None else Outcome(end.type)
-    last = end if end is not None and outcome is Outcome.OK else begin
-    saw = last.saw if last.saw is not None else begin.saw
+def _build_operation(invocation: HistoryLine, completion: HistoryLine | None) -> Operation:
+    outcome = Outcome.INFO if completion is None else Outcome(completion.type)
+    last = completion if completion is not None and outcome is Outcome.OK else invocation
+    saw = last.saw if last.saw is not None else invocation.saw
     return Operation(
-        process=begin.process,
-        f=begin.f,
-        key=begin.key,
-        value=frozen_value(last.value),
+        process=invocation.process,
+        f=invocation.f,
+        key=invocation.key,
+        value=freeze_value(last.value),
         outcome=outcome,
-        invoked=begin.index,
-        completed=None if end is None or outcome is Outcome.INFO else end.index,
-        invoked_ns=begin.time,
-        completed_ns=None if end is None else end.time,
-        siblings=frozen_value(last.siblings),
-        saw=frozen_value(saw),
-        node=last.node or begin.node,
+        invoked=invocation.index,
+        completed=None if completion is None or outcome is Outcome.INFO else completion.index,
+        invoked_ns=invocation.time,
+        completed_ns=None if completion is None else completion.time,
+        siblings=freeze_value(last.siblings),
+        saw=freeze_value(saw),
+        node=last.node or invocation.node,
         replicas=last.replicas,
-        final=begin.final,
-        error=None if end is None else end.error,
-        transaction=begin.transaction,
+        final=invocation.final,
+        error=None if completion is None else completion.error,
+        transaction=invocation.transaction,
     )

@@ -34,10 +34,10 @@ import msgspec
 from kvctl.check.history.edn import Keyword, write_edn
 from kvctl.check.history.operation import NEMESIS, HistoryLine, LineType
 
-_ELLES = {"read": "r", "write": "w", "append": "append"}
+_TO_ELLE = {"read": "r", "write": "w", "append": "append"}
 """Elle's name for each kvctl operation."""
-_OURS = {name: f for f, name in _ELLES.items()}
-Step = tuple[str, Any, Any]
+_FROM_ELLE = {name: f for f, name in _TO_ELLE.items()}
+TransactionStep = tuple[str, Any, Any]
 """The operation name, key and value of one step of a transaction."""
 
 
@@ -45,13 +45,13 @@ def lines_to_edn(lines: Iterable[HistoryLine]) -> Iterator[str]:
     """Yield an EDN map for each line, merging the lines of a transaction into one map."""
     collected = list(lines)
     is_for_elle = _is_for_elle([line for line in collected if line.process != NEMESIS])
-    for _, group in groupby(collected, key=_place_in_transaction):
+    for _, group in groupby(collected, key=_entry_id):
         steps = list(group)
         line = steps[0]
         is_fault = line.process == NEMESIS
         kind, f, value, error = line.type, line.f, line.value, line.error
         if is_for_elle and not is_fault:
-            f, value = "txn", [[Keyword(_ELLES[step.f]), step.key, step.value] for step in steps]
+            f, value = "txn", [[Keyword(_TO_ELLE[step.f]), step.key, step.value] for step in steps]
         elif line.key is not None:
             value = [line.key, value]
         if line.siblings is not None and line.value is None:
@@ -69,7 +69,7 @@ def lines_to_edn(lines: Iterable[HistoryLine]) -> Iterator[str]:
         yield write_edn({Keyword(name): item for name, item in document.items()})
 
 
-def independent(lines: Iterable[HistoryLine]) -> dict[str, list[HistoryLine]]:
+def split_by_key(lines: Iterable[HistoryLine]) -> dict[str, list[HistoryLine]]:
     """Return a separate history for each key, including the faults, like `jepsen.independent`.
 
     The result is empty for a list workload, because only Elle checks lists and Elle supports keys.
@@ -94,7 +94,7 @@ def _is_for_elle(lines: list[HistoryLine]) -> bool:
     return "append" in names or (has_keys and "write" in names and names <= {"read", "write"})
 
 
-def _place_in_transaction(line: HistoryLine) -> tuple[int, str]:
+def _entry_id(line: HistoryLine) -> tuple[int, str]:
     """Return an ID that is equal for the lines that came from the same entry."""
     return (line.index, "") if line.transaction is None else (-1 - line.transaction, line.type)
 
@@ -107,7 +107,7 @@ def is_transaction(form: dict[str, Any]) -> bool:
     return isinstance(value, list) and all(isinstance(step, list) for step in value)
 
 
-def steps_of(value: Any) -> list[Step]:
+def parse_steps(value: Any) -> list[TransactionStep]:
     """Return the steps in a transaction's value. Raise `ValueError` if it is malformed."""
     if not isinstance(value, list) or not all(
         isinstance(step, list) and len(step) == 3 and isinstance(step[0], str) for step in value
@@ -115,4 +115,4 @@ def steps_of(value: Any) -> list[Step]:
         raise ValueError(
             "expected a list of transaction steps, each with an operation, a key and a value"
         )
-    return [(_OURS.get(f, f), key, content) for f, key, content in value]
+    return [(_FROM_ELLE.get(f, f), key, content) for f, key, content in value]

@@ -22,7 +22,7 @@ import msgspec
 
 NEMESIS = "nemesis"
 """The process that injects faults."""
-SHOWN_MAX = 8
+DISPLAYED_ELEMENTS_MAX = 8
 """The maximum number of list elements that `format_value` includes."""
 
 
@@ -84,7 +84,7 @@ class HistoryLine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     """For a step of a multi-step transaction, the position at which the transaction began."""
 
 
-def line_of(fields: Any, place: int) -> HistoryLine:
+def parse_line(fields: Any, position: int) -> HistoryLine:
     """Convert the fields that another tool wrote to the line at `position` in the history.
 
     The conversion is lenient because data frames write integers as floats and missing fields as
@@ -94,10 +94,10 @@ def line_of(fields: Any, place: int) -> HistoryLine:
     if not isinstance(fields, dict):
         raise msgspec.ValidationError("expected an object")
     present = {name: value for name, value in fields.items() if value is not None}
-    key = _whole(present.get("key"))
+    key = _int_if_integral(present.get("key"))
     complete = {
-        "index": place,
-        "time": place,
+        "index": position,
+        "time": position,
         "value": None,
         **present,
         "key": None if key is None else str(key),
@@ -158,7 +158,7 @@ class Operation(msgspec.Struct, frozen=True):
     @property
     def shown(self) -> str:
         """The value or siblings formatted for display, with long lists truncated."""
-        return text_of(self.siblings if self.siblings is not None else self.value)
+        return format_value(self.siblings if self.siblings is not None else self.value)
 
     def __str__(self) -> str:
         """Return a description such as `process 3 write 3.7 (ok)`."""
@@ -184,7 +184,7 @@ class FaultNote(msgspec.Struct, frozen=True):
     seconds: float = 0.0
 
 
-def fault_note(line: HistoryLine) -> FaultNote | None:
+def parse_fault_note(line: HistoryLine) -> FaultNote | None:
     """Return the note in a nemesis line, or None for a client's line or another tool's format.
 
     Raise `msgspec.ValidationError` if the note is malformed.
@@ -210,14 +210,14 @@ class Fault(msgspec.Struct, frozen=True):
     """The number of messages or processes that the fault affected."""
 
 
-def text_of(value: Any) -> str:
+def format_value(value: Any) -> str:
     """Format a value for display. None becomes `nothing`, and a long list is truncated."""
     if value is None:
         return "nothing"
     if isinstance(value, tuple | list):
-        parts = [text_of(item) for item in value[:SHOWN_MAX]]
-        if len(value) > SHOWN_MAX:
-            parts.append(f"and {len(value) - SHOWN_MAX} more")
+        parts = [format_value(item) for item in value[:DISPLAYED_ELEMENTS_MAX]]
+        if len(value) > DISPLAYED_ELEMENTS_MAX:
+            parts.append(f"and {len(value) - DISPLAYED_ELEMENTS_MAX} more")
         return "[" + ", ".join(parts) + "]"
     return str(value)
 
@@ -232,19 +232,19 @@ class Truth(Enum):
         return self.value
 
 
-def frozen_value(value: Any) -> Any:
+def freeze_value(value: Any) -> Any:
     """Return a hashable form of `value`, with lists, sets and maps converted to tuples."""
     if isinstance(value, bool):
         return Truth.TRUE if value else Truth.FALSE
     if isinstance(value, list | tuple):
-        return tuple(frozen_value(item) for item in value)
+        return tuple(freeze_value(item) for item in value)
     if isinstance(value, dict):
-        return frozen_value(set(frozen_value(list(value.items()))))
+        return freeze_value(set(freeze_value(list(value.items()))))
     if isinstance(value, set | frozenset):
-        return tuple(sorted((frozen_value(item) for item in value), key=repr))
-    return _whole(value)
+        return tuple(sorted((freeze_value(item) for item in value), key=repr))
+    return _int_if_integral(value)
 
 
-def _whole(value: Any) -> Any:
+def _int_if_integral(value: Any) -> Any:
     """Convert a float such as 3.0 to an int, and return any other value unchanged."""
     return int(value) if isinstance(value, float) and value.is_integer() else value

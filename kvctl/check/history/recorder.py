@@ -19,7 +19,7 @@ LINES_PER_WRITE = 256
 """The number of lines that are encoded as a batch, which cuts the encoding time to a third."""
 
 
-class Recorder:
+class HistoryRecorder:
     """A thread-safe list of history lines that is optionally streamed to a file."""
 
     def __init__(self, path: Path | None = None) -> None:
@@ -33,7 +33,7 @@ class Recorder:
         self._encode_lines = msgspec.json.Encoder().encode_lines
         self._began_ns = time.monotonic_ns()
 
-    def note(
+    def record(
         self, process: int | str, type: LineType, f: str, key: str | None, value: Any, **fields: Any
     ) -> HistoryLine:
         """Append and return a line. `fields` are the optional fields of `HistoryLine`. HOT PATH."""

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl.check.history.operation import NEMESIS, HistoryLine, LineType, fault_note
+from kvctl.check.history.operation import NEMESIS, HistoryLine, LineType, parse_fault_note
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.text.problem_summary import ProblemSummary
 
@@ -64,7 +64,7 @@ class HistoryError(KvctlError):
         return error
 
 
-Begun = tuple[int, HistoryLine]
+NumberedInvocation = tuple[int, HistoryLine]
 """The line number and the content of an invocation."""
 
 
@@ -75,35 +75,42 @@ def type_problem(number: int, type: object) -> Problem | None:
     return Problem(number, f"type must be one of {', '.join(LineType)}", f"found {type!r}")
 
 
-def problem_of(
-    number: int, line: HistoryLine, above: HistoryLine | None, begun: Begun | None
+def find_problem(
+    number: int,
+    line: HistoryLine,
+    previous: HistoryLine | None,
+    in_flight: NumberedInvocation | None,
 ) -> Problem | None:
     """Return the reason that `line` cannot follow `previous`, or None if it can.
 
     `in_flight` is the invocation that the line's process has not completed yet, if any.
     """
-    if above is not None and line.index <= above.index:
-        return Problem(number, "indexes must increase", f"{line.index} follows {above.index}")
-    if above is not None and line.time < above.time:
-        return Problem(number, "entries must be in time order", f"{line.time} follows {above.time}")
+    if previous is not None and line.index <= previous.index:
+        return Problem(number, "indexes must increase", f"{line.index} follows {previous.index}")
+    if previous is not None and line.time < previous.time:
+        return Problem(
+            number, "entries must be in time order", f"{line.time} follows {previous.time}"
+        )
     if problem := type_problem(number, line.type):
         return problem
     if line.process != NEMESIS:
-        return _pairing_problem(number, line, begun)
+        return _pairing_problem(number, line, in_flight)
     try:
-        fault_note(line)
+        parse_fault_note(line)
     except msgspec.ValidationError as error:
         return Problem(number, "invalid fault description", str(error))
     return None
 
 
-def _pairing_problem(number: int, line: HistoryLine, begun: Begun | None) -> Problem | None:
-    if begun is None:
+def _pairing_problem(
+    number: int, line: HistoryLine, in_flight: NumberedInvocation | None
+) -> Problem | None:
+    if in_flight is None:
         if line.type == LineType.INVOKE:
             return None
         detail = f"{line.f} by process {line.process}"
         return Problem(number, "completion without an invocation", detail)
-    first, invocation = begun
+    first, invocation = in_flight
     if line.type == LineType.INVOKE:
         detail = f"process {line.process} invoked {invocation.f} on line {first}"
         return Problem(number, "invocation while another operation is in flight", detail)

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from kvctl.check.history.operation import Operation, Outcome, text_of
+from kvctl.check.history.operation import Operation, Outcome, format_value
 
 
 class Impossible:
@@ -29,13 +29,13 @@ IMPOSSIBLE: Final = Impossible()
 """The result of `Model.step` for an operation that cannot happen in the given state."""
 
 
-class Change(NamedTuple):
+class ElementChange(NamedTuple):
     """The element that an operation adds and the elements that it supersedes."""
 
     operation: Operation
-    name: Hashable
+    element: Hashable
     """The added element, or None if the operation adds none, as with a delete."""
-    ends: tuple[Hashable, ...] | None
+    supersedes: tuple[Hashable, ...] | None
     """The superseded elements, or None for all current elements.
 
     A None inside the tuple represents every delete that the client may have seen.
@@ -48,30 +48,31 @@ class Model(ABC):
     name: str
     initial: Hashable = None
     """The state before the first operation."""
-    removals_hide = False
+    has_invisible_removals = False
     """Whether any read may reflect a removal, even if it returns other elements."""
-    may_return = False
+    allows_resurrection = False
     """Whether a removed element may legitimately reappear."""
     has_elements = True
     """Whether reads return individually identifiable elements."""
-    known: tuple[str, ...]
+    operation_names: tuple[str, ...]
     """The supported values of `Operation.f`."""
 
-    def misfit(self, operation: Operation) -> str:
+    def validation_error(self, operation: Operation) -> str:
         """Return a clause that explains why `operation` is invalid here, or "" if it is valid."""
-        if operation.f not in self.known:
+        if operation.f not in self.operation_names:
             return (
-                f"the {self.name} workload supports only {', '.join(self.known)}, not {operation.f}"
+                f"the {self.name} workload supports only "
+                f"{', '.join(self.operation_names)}, not {operation.f}"
             )
         has_value = operation.outcome is Outcome.OK or not self.is_read(operation)
-        if has_value and not self.takes(operation):
+        if has_value and not self.accepts_value(operation):
             return (
-                f"{text_of(operation.value)} is not a valid {operation.f} value in the "
+                f"{format_value(operation.value)} is not a valid {operation.f} value in the "
                 f"{self.name} workload"
             )
         return ""
 
-    def takes(self, operation: Operation) -> bool:
+    def accepts_value(self, operation: Operation) -> bool:
         """Return whether the operation's value is valid. By default, every value is."""
         return True
 
@@ -80,39 +81,39 @@ class Model(ABC):
         """Return the state after a valid operation, or `IMPOSSIBLE` if `state` contradicts it."""
 
     @abstractmethod
-    def change(self, operation: Operation) -> Change:
+    def change(self, operation: Operation) -> ElementChange:
         """Return what `operation` adds and supersedes. It must not be a read."""
 
-    def informed_by(self, operations: Sequence[Operation]) -> Model:
+    def specialize(self, operations: Sequence[Operation]) -> Model:
         """Return a model that uses the reads in `operations` to speed up the search."""
         return self
 
-    def has_order(self, operations: Sequence[Operation]) -> bool | None:
+    def decide_without_search(self, operations: Sequence[Operation]) -> bool | None:
         """Return whether `operations` are linearizable, or None if only a search can decide."""
         return None
 
     def is_read(self, operation: Operation) -> bool:
         return operation.f == "read"
 
-    def is_answered(self, operation: Operation) -> bool:
+    def observes_state(self, operation: Operation) -> bool:
         """Return whether `operation` succeeded with a response that depends on the state."""
         return self.is_read(operation) and operation.outcome is Outcome.OK
 
-    def shown(self, read: Operation) -> tuple[Hashable, ...]:
+    def elements(self, read: Operation) -> tuple[Hashable, ...]:
         """Return the elements that `read` observed."""
         return tuple(read.value or ())
 
-    def without(self, operation: Operation, names: Set[Hashable]) -> Operation | None:
+    def without_elements(self, operation: Operation, removed: Set[Hashable]) -> Operation | None:
         """Return `operation` with the `removed` elements deleted, or None if nothing remains.
 
         Applying this to every operation of a linearizable history leaves it linearizable, provided
         that the elements come from `removable_elements`.
         """
         if operation.f != "read":
-            return None if operation.value in names else operation
-        remaining = tuple(element for element in operation.value or () if element not in names)
+            return None if operation.value in removed else operation
+        remaining = tuple(element for element in operation.value or () if element not in removed)
         return msgspec.structs.replace(operation, value=remaining)
 
-    def removable(self, operations: tuple[Operation, ...]) -> set[Hashable]:
+    def removable_elements(self, operations: tuple[Operation, ...]) -> set[Hashable]:
         """Return the elements that `without_elements` can safely remove from the history."""
         return {op.value for op in operations if not self.is_read(op)}

@@ -16,47 +16,47 @@ from collections.abc import Hashable, Sequence
 from typing import Any
 
 from kvctl.check.history.operation import Operation
-from kvctl.check.models.base import IMPOSSIBLE, Change, Impossible, Model
+from kvctl.check.models.base import IMPOSSIBLE, ElementChange, Impossible, Model
 
-_NOTHING: frozenset[Hashable] = frozenset()
+_EMPTY: frozenset[Hashable] = frozenset()
 
 
 class Collection(Model):
     """A grow-only set: `add` inserts one element, and `read` returns all elements."""
 
     name = "set"
-    initial: Hashable = _NOTHING
-    known: tuple[str, ...] = ("read", "add")
+    initial: Hashable = _EMPTY
+    operation_names: tuple[str, ...] = ("read", "add")
 
-    def takes(self, operation: Operation) -> bool:
+    def accepts_value(self, operation: Operation) -> bool:
         return operation.f != "read" or isinstance(operation.value, tuple | None)
 
-    def informed_by(self, operations: Sequence[Operation]) -> Model:
-        return _InBits(operations)
+    def specialize(self, operations: Sequence[Operation]) -> Model:
+        return _BitSetCollection(operations)
 
     def step(self, state: Any, operation: Operation) -> Hashable | Impossible:
         if operation.f == "read":
-            return state if state == self._whole(operation) else IMPOSSIBLE
-        element = self._element(operation.value)
+            return state if state == self._observed_state(operation) else IMPOSSIBLE
+        element = self._singleton(operation.value)
         added = state | element
         after: Hashable = added if operation.f == "add" else added ^ element
         return after
 
-    def _element(self, value: Hashable) -> Any:
+    def _singleton(self, value: Hashable) -> Any:
         """Return the state that contains only `value`."""
         return frozenset({value})
 
-    def _whole(self, read: Operation) -> Hashable:
+    def _observed_state(self, read: Operation) -> Hashable:
         """Return the state that `read` observed."""
         return frozenset(read.value or ())
 
-    def change(self, operation: Operation) -> Change:
+    def change(self, operation: Operation) -> ElementChange:
         if operation.f == "remove":
-            return Change(operation, None, (operation.value,))
-        return Change(operation, operation.value, ())
+            return ElementChange(operation, None, (operation.value,))
+        return ElementChange(operation, operation.value, ())
 
 
-class _InBits(Collection):
+class _BitSetCollection(Collection):
     """A collection whose state is an integer with one bit per element."""
 
     initial = 0
@@ -65,16 +65,16 @@ class _InBits(Collection):
         changed = dict.fromkeys(op.value for op in operations if op.f != "read")
         self._bits = {element: 1 << position for position, element in enumerate(changed)}
         self._reads = {
-            op.invoked: sum(map(self._element, set(op.value or ())))
+            op.invoked: sum(map(self._singleton, set(op.value or ())))
             for op in operations
             if op.f == "read"
         }
 
-    def _element(self, value: Hashable) -> int:
+    def _singleton(self, value: Hashable) -> int:
         """Return the bit for `value`. An element that was never added gets a bit in no state."""
         return self._bits.get(value, 1 << len(self._bits))
 
-    def _whole(self, read: Operation) -> int:
+    def _observed_state(self, read: Operation) -> int:
         return self._reads[read.invoked]
 
 
@@ -82,9 +82,9 @@ class Cart(Collection):
     """A set that also supports `remove`, and in which removed elements may reappear."""
 
     name = "cart"
-    known = ("read", "add", "remove")
-    removals_hide = True
-    may_return = True
+    operation_names = ("read", "add", "remove")
+    has_invisible_removals = True
+    allows_resurrection = True
 
 
 class AppendList(Model):
@@ -92,16 +92,16 @@ class AppendList(Model):
 
     name = "append"
     initial = ()
-    known = ("read", "append")
+    operation_names = ("read", "append")
 
     def __init__(self, order: tuple[Hashable, ...] = ()) -> None:
         """Create a model whose final list is known to start with the elements in `order`."""
         self._order = order
 
-    def takes(self, operation: Operation) -> bool:
+    def accepts_value(self, operation: Operation) -> bool:
         return operation.f != "read" or isinstance(operation.value, tuple | None)
 
-    def informed_by(self, operations: Sequence[Operation]) -> Model:
+    def specialize(self, operations: Sequence[Operation]) -> Model:
         """Fix the order of appends from the longest read, since a list grows only at its end."""
         reads = (op.value or () for op in operations if op.f == "read")
         return AppendList(max(reads, key=len, default=()))
@@ -114,8 +114,8 @@ class AppendList(Model):
             return IMPOSSIBLE
         return (*state, operation.value)
 
-    def change(self, operation: Operation) -> Change:
-        return Change(operation, operation.value, ())
+    def change(self, operation: Operation) -> ElementChange:
+        return ElementChange(operation, operation.value, ())
 
 
 class Counter(Model):
@@ -124,9 +124,9 @@ class Counter(Model):
     name = "counter"
     initial = 0
     has_elements = False
-    known = ("read", "add")
+    operation_names = ("read", "add")
 
-    def takes(self, operation: Operation) -> bool:
+    def accepts_value(self, operation: Operation) -> bool:
         value = operation.value
         if operation.f == "read":
             return isinstance(value, int | None)
@@ -137,12 +137,12 @@ class Counter(Model):
             return state if state == (operation.value or 0) else IMPOSSIBLE
         return int(state + operation.value)
 
-    def change(self, operation: Operation) -> Change:
-        return Change(operation, None, ())
+    def change(self, operation: Operation) -> ElementChange:
+        return ElementChange(operation, None, ())
 
-    def shown(self, read: Operation) -> tuple[Hashable, ...]:
+    def elements(self, read: Operation) -> tuple[Hashable, ...]:
         """Return the sum as the only element."""
         return (read.value or 0,)
 
-    def removable(self, operations: tuple[Operation, ...]) -> set[Hashable]:
+    def removable_elements(self, operations: tuple[Operation, ...]) -> set[Hashable]:
         return set()

@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import Any
 
 from kvctl.check.history.operation import Operation, Outcome
-from kvctl.check.models.base import IMPOSSIBLE, Change, Impossible, Model
+from kvctl.check.models.base import IMPOSSIBLE, ElementChange, Impossible, Model
 
 # ------------------------------------------------------------------ value zones
 #
@@ -28,13 +28,13 @@ from kvctl.check.models.base import IMPOSSIBLE, Change, Impossible, Model
 class _Zone:
     """The zone of one value, in history indexes."""
 
-    def __init__(self, begins: int, ends: float) -> None:
-        self.begins = begins
-        self.first_end = ends
-        self.last_begin = begins
+    def __init__(self, invoked: int, completed: float) -> None:
+        self.write_invoked = invoked
+        self.first_completed = completed
+        self.last_invoked = invoked
 
 
-def zones_fit(operations: Sequence[Operation]) -> bool | None:
+def check_zones(operations: Sequence[Operation]) -> bool | None:
     """Return whether `operations` are linearizable, or None if only a search can decide.
 
     The caller must remove rejected operations, unsuccessful reads, and indeterminate writes that no
@@ -53,23 +53,25 @@ def zones_fit(operations: Sequence[Operation]) -> bool | None:
         zones[op.value] = _Zone(op.invoked, completed)
     for read in reads:
         zone = None if read.siblings is not None else zones.get(read.value)
-        if zone is None or read.completed is None or read.completed < zone.begins:
+        if zone is None or read.completed is None or read.completed < zone.write_invoked:
             return False
-        zone.first_end = min(zone.first_end, read.completed)
-        zone.last_begin = max(zone.last_begin, read.invoked)
-    return _fit(list(zones.values()))
+        zone.first_completed = min(zone.first_completed, read.completed)
+        zone.last_invoked = max(zone.last_invoked, read.invoked)
+    return _are_compatible(list(zones.values()))
 
 
-def _fit(zones: Sequence[_Zone]) -> bool:
+def _are_compatible(zones: Sequence[_Zone]) -> bool:
     forward = sorted(
-        (zone.first_end, zone.last_begin) for zone in zones if zone.first_end < zone.last_begin
+        (zone.first_completed, zone.last_invoked)
+        for zone in zones
+        if zone.first_completed < zone.last_invoked
     )
     if any(later_begin < end for (_, end), (later_begin, _) in pairwise(forward)):
         return False
     for zone in zones:
-        if zone.first_end > zone.last_begin:
-            before = bisect_left(forward, (zone.last_begin, 0)) - 1
-            if before >= 0 and zone.first_end < forward[before][1]:
+        if zone.first_completed > zone.last_invoked:
+            before = bisect_left(forward, (zone.last_invoked, 0)) - 1
+            if before >= 0 and zone.first_completed < forward[before][1]:
                 return False
     return True
 
@@ -78,9 +80,9 @@ class Register(Model):
     """A register with `read`, `write`, `delete`, and `cas`, whose value is [old, new]."""
 
     name = "register"
-    known = ("read", "write", "delete", "cas")
+    operation_names = ("read", "write", "delete", "cas")
 
-    def takes(self, operation: Operation) -> bool:
+    def accepts_value(self, operation: Operation) -> bool:
         value = operation.value
         return operation.f != "cas" or (isinstance(value, tuple) and len(value) == 2)
 
@@ -99,27 +101,27 @@ class Register(Model):
                 return new if state == old else IMPOSSIBLE
         return IMPOSSIBLE
 
-    def has_order(self, operations: Sequence[Operation]) -> bool | None:
-        return zones_fit(operations)
+    def decide_without_search(self, operations: Sequence[Operation]) -> bool | None:
+        return check_zones(operations)
 
-    def change(self, operation: Operation) -> Change:
+    def change(self, operation: Operation) -> ElementChange:
         if operation.f == "delete":
-            return Change(operation, None, operation.saw)
+            return ElementChange(operation, None, operation.saw)
         element = operation.value[1] if operation.f == "cas" else operation.value
-        return Change(operation, element, operation.saw)
+        return ElementChange(operation, element, operation.saw)
 
-    def is_answered(self, operation: Operation) -> bool:
+    def observes_state(self, operation: Operation) -> bool:
         """Include a successful compare-and-set, which reveals the old value."""
         return operation.f in ("read", "cas") and operation.outcome is Outcome.OK
 
-    def shown(self, read: Operation) -> tuple[Hashable, ...]:
+    def elements(self, read: Operation) -> tuple[Hashable, ...]:
         """Return the values of `read`, with None for a tombstone or a missing key."""
         return read.siblings if read.siblings is not None else (read.value,)
 
-    def without(self, operation: Operation, names: Set[Hashable]) -> Operation | None:
-        involved = self.shown(operation) if operation.f == "read" else (operation.value,)
-        return None if any(element in names for element in involved) else operation
+    def without_elements(self, operation: Operation, removed: Set[Hashable]) -> Operation | None:
+        involved = self.elements(operation) if operation.f == "read" else (operation.value,)
+        return None if any(element in removed for element in involved) else operation
 
-    def removable(self, operations: tuple[Operation, ...]) -> set[Hashable]:
+    def removable_elements(self, operations: tuple[Operation, ...]) -> set[Hashable]:
         swapped = {value for op in operations if op.f == "cas" for value in op.value}
         return {op.value for op in operations if op.f in ("write", "delete")} - swapped

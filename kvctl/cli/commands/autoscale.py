@@ -52,7 +52,7 @@ def off(run: Invocation) -> None:
       kvctl autoscale off
     """
     run.cluster().set_autoscale(enabled=False)
-    run.out.told("autoscaling is off; the current nodes stay in the cluster")
+    run.out.note_if_table("autoscaling is off; the current nodes stay in the cluster")
 
 
 @command("status")
@@ -64,15 +64,15 @@ def status(run: Invocation) -> None:
     """
     document = run.cluster().autoscaling()
     if run.out.format is OutputFormat.TABLE:
-        for sentence in _sentences(document):
-            run.out.sentence(run.shown(sentence))
+        for sentence in _status_lines(document):
+            run.out.wrapped_line(run.with_cluster_option(sentence))
         return
     fields = msgspec.structs.asdict(document)
-    rows = [(name, _text(value)) for name, value in fields.items()]
+    rows = [(name, _format_field(value)) for name, value in fields.items()]
     run.out.result(document, Table(("AUTOSCALING", ""), rows))
 
 
-def _sentences(state: AutoscaleDocument) -> Iterator[str]:
+def _status_lines(state: AutoscaleDocument) -> Iterator[str]:
     """Yield the autoscaler's settings, its latest decision and anything that blocks scaling."""
     if not state.enabled:
         yield "autoscaling is off; run `kvctl autoscale on` to enable it"
@@ -95,7 +95,7 @@ def _sentences(state: AutoscaleDocument) -> Iterator[str]:
         yield f"scaling is blocked: {'; '.join(state.blocked)}"
 
 
-def _text(value: object) -> str:
+def _format_field(value: object) -> str:
     if isinstance(value, tuple):
         return "; ".join(value) or "-"
     return "-" if value in ("", None) else str(value)

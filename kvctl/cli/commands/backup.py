@@ -7,21 +7,21 @@ from pathlib import Path
 from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import At, refuse_file
+from kvctl.cli.options import DcOptions, check_directory_path
 from kvctl.cli.parameters import Between
-from kvctl.cli.render.load_summary import Outcome, exit_code
+from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import Table
 from kvctl.terminal.progress import Progress
-from kvctl.text.escaping import command as shell_join
-from kvctl.text.plural import counted
+from kvctl.text.escaping import shell_join
+from kvctl.text.plural import pluralize
 from kvctl.transfer.backup import (
-    RECORDS,
-    SUMMARY,
+    MANIFEST_FILE,
+    RECORDS_FILE,
     Restorer,
-    r_for_all_writes,
-    read_summary,
-    refuse_backup_in,
+    overlapping_read_quorum,
+    read_manifest,
+    require_no_backup,
     write_backup,
 )
 
@@ -37,7 +37,7 @@ def backup(
         "Read quorum (default: large enough to see every acknowledged write).",
         Between(1),
     ] = None,
-    at: At,
+    at: DcOptions,
 ) -> None:
     """Back up all records, including siblings, to a directory.
 
@@ -48,18 +48,18 @@ def backup(
       kvctl backup monday
       kvctl backup /mnt/kv-$(date +%F) --timeout 1m
     """
-    refuse_file(directory, "specify a directory; it is created if it does not exist")
-    refuse_backup_in(directory)
+    check_directory_path(directory, "specify a directory; it is created if it does not exist")
+    require_no_backup(directory)
     cluster, config = run.open_cluster()
-    with run.connect(at, r=r) as client, Progress("backup", wanted=not run.out.quiet) as progress:
+    with run.connect(at, r=r) as client, Progress("backup", enabled=not run.out.quiet) as progress:
         if r is None and at.level is None:
-            r = r_for_all_writes(config.quorum)
+            r = overlapping_read_quorum(config.quorum)
         document = write_backup(client, cluster.name, directory, r=r, on_key=progress.advance)
     row = (str(directory), f"{document.keys:,}", f"{document.siblings:,}", f"{document.bytes:,}")
-    run.out.done(document, Table(("BACKUP", ">KEYS", ">WITH SIBLINGS", ">BYTES"), [row]))
+    run.out.action_result(document, Table(("BACKUP", ">KEYS", ">WITH SIBLINGS", ">BYTES"), [row]))
 
 
-@command("restore", goes_on=True)
+@command("restore", ignore_broken_pipe=True)
 def restore(
     run: Invocation,
     directory: Annotated[Path, "DIR", "Directory that contains the backup."],
@@ -67,7 +67,7 @@ def restore(
     replace: Annotated[
         bool, "Overwrite existing keys, and delete keys that are not in the backup."
     ] = False,
-    at: At,
+    at: DcOptions,
 ) -> ExitCode:
     """Restore a backup into a cluster.
 
@@ -85,19 +85,19 @@ def restore(
     """
     load = shell_join("kvctl", "load", str(directory))
     hint = f"specify a backup directory, or run `{load}` to import a file of records"
-    if directory.name in (RECORDS, SUMMARY):
+    if directory.name in (RECORDS_FILE, MANIFEST_FILE):
         restore_command = shell_join("kvctl", "restore", str(directory.parent))
         hint = f"run `{restore_command}` to restore the backup that contains this file"
-    refuse_file(directory, hint)
-    summary, reporter = read_summary(directory), Outcome(run)
-    with run.connect(at) as client, Progress("restore", wanted=not run.out.quiet) as progress:
-        restorer = Restorer(client, reporter.on_refusal)
-        with reporter.summed_up(restorer):
+    check_directory_path(directory, hint)
+    summary, reporter = read_manifest(directory), LoadReporter(run)
+    with run.connect(at) as client, Progress("restore", enabled=not run.out.quiet) as progress:
+        restorer = Restorer(client, reporter.on_rejection)
+        with reporter.summarizing(restorer):
             deleted = restorer.restore(directory, replace=replace, on_line=progress.advance)
-    if code := exit_code(restorer):
+    if code := load_exit_code(restorer):
         return code
     if replace:
-        run.out.note(f"deleted {counted(deleted, 'key')} not present in the backup")
+        run.out.note(f"deleted {pluralize(deleted, 'key')} not present in the backup")
     made_at = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(summary.made_at_s))
     run.out.note(f"restored the backup of cluster {summary.cluster!r} taken at {made_at}")
     return ExitCode.DONE

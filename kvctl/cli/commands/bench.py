@@ -8,21 +8,23 @@ from msgspec import Struct
 from msgspec.structs import asdict
 
 from kvctl.bench.runner import BenchReport, remove_keys, run_bench
-from kvctl.bench.worker import WorkerOrder
+from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
 from kvctl.cli.commands.load_target import connect
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import At, ReadQuorum, Target, WriteQuorum
+from kvctl.cli.options import DcOptions, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import OutputFormat, Table
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
 
-KEYS_LEFT = "the benchmark keys are still in the store; run `kvctl bench --cleanup` to delete them"
+KEYS_LEFT_NOTE = (
+    "the benchmark keys are still in the store; run `kvctl bench --cleanup` to delete them"
+)
 
 
-class Measured(Struct, frozen=True):
+class BenchOptions(Struct, frozen=True):
     """Options that define the benchmark's workload and duration."""
 
     workload: Annotated[
@@ -46,11 +48,11 @@ class Measured(Struct, frozen=True):
     keys: Annotated[int, "K", "Number of distinct keys per client.", Between(1)] = 10_000
 
 
-@command("bench", goes_on=True)
+@command("bench", ignore_broken_pipe=True)
 def bench(
     run: Invocation,
     *,
-    what: Measured,
+    what: BenchOptions,
     clients: Annotated[int, "C", "Number of client processes.", Between(1, 256)] = 1,
     yardstick: Annotated[
         bool, "Also measure a TCP echo between two local processes as a baseline."
@@ -62,7 +64,7 @@ def bench(
     target: Target = "",
     r: ReadQuorum = None,
     w: WriteQuorum = None,
-    at: At,
+    at: DcOptions,
 ) -> ExitCode:
     """Measure throughput and latency, verifying every read.
 
@@ -86,38 +88,38 @@ def bench(
         with connect(run, target, at) as client:
             removed = remove_keys(client)
         if run.out.format is OutputFormat.TABLE and run.out.is_terminal:
-            run.out.note(_deleted(removed))
+            run.out.note(_cleanup_message(removed))
         else:
-            run.out.done({"removed": removed}, Table((">REMOVED",), [(str(removed),)]))
+            run.out.action_result({"removed": removed}, Table((">REMOVED",), [(str(removed),)]))
         return ExitCode.DONE
     options, cluster = WorkloadOptions(**asdict(what)), "" if target else run.open_cluster()[0].name
-    order = WorkerOrder(options, cluster, target, run.request_timeout_s, at.dc, at.level, r, w)
-    return _tell(run, run_bench(order, clients=clients, yardstick=yardstick, keep=keep))
+    order = WorkerConfig(options, cluster, target, run.request_timeout_s, at.dc, at.level, r, w)
+    return _show_report(run, run_bench(order, clients=clients, baseline=yardstick, keep=keep))
 
 
-def _tell(run: Invocation, report: BenchReport) -> ExitCode:
+def _show_report(run: Invocation, report: BenchReport) -> ExitCode:
     """Print the metrics, then raise the error or interrupt that ended the run early, if any."""
     metrics = report.to_json()
-    rows = [(name, _figure(value)) for name, value in metrics.items() if value is not None]
+    rows = [(name, _format_metric(value)) for name, value in metrics.items() if value is not None]
     run.out.result(metrics, Table(("METRIC", ">VALUE"), rows))
     for sample in report.error_samples:
         run.out.warn(sample)
     if report.interrupted:
-        run.out.note(f"interrupted; {KEYS_LEFT}")
+        run.out.note(f"interrupted; {KEYS_LEFT_NOTE}")
         raise KeyboardInterrupt
     if report.failure is not None:
-        run.out.note(KEYS_LEFT)
+        run.out.note(KEYS_LEFT_NOTE)
         raise report.failure
     if report.removed:
-        run.out.told(_deleted(report.removed))
+        run.out.note_if_table(_cleanup_message(report.removed))
     return ExitCode.NO if report.errors else ExitCode.DONE
 
 
-def _deleted(keys: int) -> str:
-    return f"deleted {counted(keys, 'benchmark key')}" if keys else "no benchmark keys to delete"
+def _cleanup_message(keys: int) -> str:
+    return f"deleted {pluralize(keys, 'benchmark key')}" if keys else "no benchmark keys to delete"
 
 
-def _figure(value: Any) -> str:
+def _format_metric(value: Any) -> str:
     if isinstance(value, float):
         return f"{value:,.0f}" if value >= 1000 else f"{value:.3g}"
     return f"{value:,}" if isinstance(value, int) else str(value)

@@ -29,26 +29,26 @@ from kvctl.cli.options import (
     ReadQuorum,
     Target,
     WriteQuorum,
-    among,
-    refuse_file,
-    refuse_together,
+    check_directory_path,
+    check_mutually_exclusive,
+    complete_from,
 )
 from kvctl.cli.parameters import Between, Names, Seconds
 from kvctl.errors import ExitCode
 from kvctl.harness.artifacts import RunDirectory
-from kvctl.harness.options import USUAL_NODES, Plan
-from kvctl.harness.phases import Moment
+from kvctl.harness.options import DEFAULT_NODES, Plan
+from kvctl.harness.phases import TrialProgress
 from kvctl.harness.runner import run_check
-from kvctl.harness.workloads import WORKLOADS, workload_named
-from kvctl.stores.fault_schedule import FAULT_WORDS, fault_kinds
+from kvctl.harness.workloads import WORKLOADS, get_workload
+from kvctl.stores.fault_schedule import FAULT_CHOICES, parse_fault_kinds
 from kvctl.terminal.output import Columns, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
 from kvctl_node.errors import InvalidRequestError
 
-COUNT_EVERY_S = 2.0
+PROGRESS_INTERVAL_S = 2.0
 """The time between progress updates. Counting violations takes CPU time from the clients."""
-CODES = {
+EXIT_CODES = {
     Result.VALID: ExitCode.DONE,
     Result.INVALID: ExitCode.NO,
     Result.UNKNOWN: ExitCode.UNDECIDED,
@@ -59,7 +59,7 @@ DEFAULT_FAULTS = ("kill", "partition")
 """Default faults for a temporary cluster. An existing store gets faults only on request."""
 
 
-class NewRun(Struct, frozen=True):
+class NewRunOptions(Struct, frozen=True):
     """Options that apply only to a new run. A recorded run uses its saved settings."""
 
     faults: Annotated[
@@ -67,11 +67,11 @@ class NewRun(Struct, frozen=True):
         "LIST",
         "Faults to inject: kill, pause, restart, partition, link, clock, disk, topology, or none "
         "(default: kill,partition, or none with -c or --target).",
-        among(FAULT_WORDS),
+        complete_from(FAULT_CHOICES),
     ] = ()
     nodes: Annotated[
         int, "-n", "--nodes", "Number of nodes in the temporary cluster.", Between(1, 64)
-    ] = USUAL_NODES
+    ] = DEFAULT_NODES
     mode: Annotated[
         Mode | None,
         "Quorum mode. sloppy: fallback nodes count toward R and W. strict: only primary replicas "
@@ -96,7 +96,7 @@ class NewRun(Struct, frozen=True):
     ] = None
 
 
-@command("check", goes_on=True)
+@command("check", ignore_broken_pipe=True)
 def check(
     run: Invocation,
     workload: Annotated[
@@ -104,15 +104,15 @@ def check(
         "[WORKLOAD]",
         "Workload to run: register, recreate, siblings, set, cart, counter or append "
         "(default: register).",
-        among(WORKLOADS),
+        complete_from(WORKLOADS),
     ] = None,
     *,
-    new: NewRun,
+    new: NewRunOptions,
     demand: Annotated[
         Names,
         "LIST",
         "Guarantees required for a valid verdict (default: all that the store offers).",
-        among(GUARANTEES),
+        complete_from(GUARANTEES),
     ] = (),
     out: Annotated[
         Path | None, "DIR", "Directory for the history, verdict and HTML report."
@@ -145,32 +145,36 @@ def check(
       kvctl check --analyse run1                         recheck a saved history
       kvctl check append --import history.edn --out r2   check a Jepsen history
     """
-    refuse_together(replay=replay, analyse=analyse, import_=import_)
+    check_mutually_exclusive(replay=replay, analyse=analyse, import_=import_)
     if edn and out is None and analyse is None:
         raise InvalidRequestError("--edn requires --out DIR")
     if out is not None:
-        refuse_file(out, "pass a directory to --out; kvctl creates it if necessary")
+        check_directory_path(out, "pass a directory to --out; kvctl creates it if necessary")
     for recorded in filter(None, (replay, analyse)):
-        refuse_file(recorded, "pass a directory created by `kvctl check --out`")
-    if any((replay, analyse, import_)) and (new != NewRun() or (replay and (workload or demand))):
+        check_directory_path(recorded, "pass a directory created by `kvctl check --out`")
+    if any((replay, analyse, import_)) and (
+        new != NewRunOptions() or (replay and (workload or demand))
+    ):
         raise InvalidRequestError(
             "cannot change the workload, faults or other settings of a recorded run",
             hint="remove the extra options, or start a new run without --replay, --analyse "
             "or --import",
         )
     if analyse is not None or import_ is not None:
-        return _judge_recorded(run, analyse, import_, workload, demand, out, edn=edn)
-    plan = RunDirectory(replay).plan() if replay else _planned(run, new, workload, demand)
+        return _check_recorded(run, analyse, import_, workload, demand, out, edn=edn)
+    plan = RunDirectory(replay).read_plan() if replay else _build_plan(run, new, workload, demand)
     return _run(run, plan, out, edn=edn)
 
 
-def _planned(run: Invocation, new: NewRun, workload: str | None, demand: tuple[str, ...]) -> Plan:
+def _build_plan(
+    run: Invocation, new: NewRunOptions, workload: str | None, demand: tuple[str, ...]
+) -> Plan:
     """Build the plan for a new run. Raises `InvalidRequestError` if the options conflict."""
     cluster, target = run.options.cluster, new.target
     if cluster is not None and target:
         raise InvalidRequestError("-c and --target cannot be used together")
     is_temporary = cluster is None and not target
-    if not is_temporary and (new.nodes, new.mode) != (USUAL_NODES, None):
+    if not is_temporary and (new.nodes, new.mode) != (DEFAULT_NODES, None):
         raise InvalidRequestError("--nodes and --mode cannot be used with -c or --target")
     if cluster is not None and (new.r, new.w) != (None, None):
         raise InvalidRequestError(
@@ -182,88 +186,88 @@ def _planned(run: Invocation, new: NewRun, workload: str | None, demand: tuple[s
     resolved = {
         "workload": workload or DEFAULT_WORKLOAD,
         "seed": SystemRandom().getrandbits(32) if new.seed is None else new.seed,
-        "faults": fault_kinds(new.faults or (DEFAULT_FAULTS if is_temporary else ())),
+        "faults": parse_fault_kinds(new.faults or (DEFAULT_FAULTS if is_temporary else ())),
     }
     return Plan(**asdict(new) | resolved, demand=demand)
 
 
 def _run(run: Invocation, plan: Plan, out: Path | None, *, edn: bool) -> ExitCode:
     run.out.note(str(plan))
-    progress = Progress("check", total=plan.seconds, wanted=not run.out.quiet)
+    progress = Progress("check", total=plan.seconds, enabled=not run.out.quiet)
 
-    def on_progress(snapshot: Moment, count_violations: Callable[[], int]) -> None:
-        if progress.is_due(COUNT_EVERY_S):
+    def on_progress(snapshot: TrialProgress, count_violations: Callable[[], int]) -> None:
+        if progress.is_due(PROGRESS_INTERVAL_S):
             progress.show(
-                f"{snapshot.phase}, {snapshot.left_s:.0f} s left | "
+                f"{snapshot.phase}, {snapshot.remaining_s:.0f} s left | "
                 f"{snapshot.operations:,} operations | "
                 f"active faults: {', '.join(snapshot.faults) or 'none'}; hits: {snapshot.hits:,} | "
                 f"violations: {count_violations()}",
-                plan.seconds - snapshot.left_s,
+                plan.seconds - snapshot.remaining_s,
             )
 
-    with FirstInterrupt() as interrupt:
+    with GracefulInterrupt() as interrupt:
         with progress:
             progress.show("starting a cluster", 0)
             checked = run_check(
                 plan,
                 cluster=run.options.cluster,
                 out=out,
-                on_moment=on_progress,
-                is_load_over=interrupt.ends_load,
+                on_progress=on_progress,
+                should_stop_load=interrupt.should_stop,
                 on_warning=run.out.warn,
             )
         # Print the verdict before saving, so that a full disk or an interrupt cannot lose it.
-        code = tell_verdict(run, checked.verdict, plan.demand)
+        code = show_verdict(run, checked.verdict, plan.demand)
         if checked.directory is not None:
-            checked.keep_history()
+            checked.write_history()
             path = quote(str(checked.directory.path))
             on_cluster = f" -c {run.options.cluster}" if run.options.cluster else ""
             commands = (f"kvctl check --replay {path}{on_cluster}", plan.command + on_cluster)
             directory, history = checked.directory, checked.history
-            keep_files(run, directory, history, checked.verdict, str(plan), commands)
+            save_report(run, directory, history, checked.verdict, str(plan), commands)
             if edn:
-                directory.keep_edn(history)
+                directory.write_edn(history)
     return code
 
 
-class FirstInterrupt:
+class GracefulInterrupt:
     """A context manager that turns the first Ctrl-C into a request to stop the workload.
 
     `KeyboardInterrupt` is still raised for a second Ctrl-C, or if the workload has not started yet.
     """
 
     def __init__(self) -> None:
-        self._has_begun = False
-        self._came = False
+        self._has_started = False
+        self._was_interrupted = False
         # If the parent process set SIGINT to be ignored, keep ignoring it.
-        self._is_heard = signal.getsignal(signal.SIGINT) is signal.default_int_handler
+        self._handles_sigint = signal.getsignal(signal.SIGINT) is signal.default_int_handler
 
-    def __enter__(self) -> FirstInterrupt:
-        if self._is_heard:
+    def __enter__(self) -> GracefulInterrupt:
+        if self._handles_sigint:
             signal.signal(signal.SIGINT, self._on_interrupt)
         return self
 
     def __exit__(self, *exception: object) -> None:
-        if self._is_heard:
+        if self._handles_sigint:
             signal.signal(signal.SIGINT, signal.default_int_handler)
 
-    def ends_load(self) -> bool:
+    def should_stop(self) -> bool:
         """Return True after Ctrl-C. The first call marks the start of the workload."""
-        self._has_begun = True
-        return self._came
+        self._has_started = True
+        return self._was_interrupted
 
     def _on_interrupt(self, number: int, frame: FrameType | None) -> None:
-        if self._came or not self._has_begun:
+        if self._was_interrupted or not self._has_started:
             raise KeyboardInterrupt
-        self._came = True
+        self._was_interrupted = True
 
 
 # ------------------------------------------------------------------ recorded histories
 
 
-def _judge_recorded(
+def _check_recorded(
     run: Invocation,
-    of_run: Path | None,
+    run_path: Path | None,
     file: Path | None,
     workload: str | None,
     demand: tuple[str, ...],
@@ -278,11 +282,14 @@ def _judge_recorded(
     """
     directory: RunDirectory | None = None
     required: Sequence[str] = demand
-    if of_run is not None:
-        directory = RunDirectory(of_run)
-        plan, file = directory.plan(), directory.history_path
-        workload, required = workload or plan.workload, demand or directory.promised()
-        title, commands = str(plan), [f"kvctl check --replay {quote(str(of_run))}", plan.command]
+    if run_path is not None:
+        directory = RunDirectory(run_path)
+        plan, file = directory.read_plan(), directory.history_path
+        workload, required = (
+            workload or plan.workload,
+            demand or directory.read_required_guarantees(),
+        )
+        title, commands = str(plan), [f"kvctl check --replay {quote(str(run_path))}", plan.command]
     else:
         assert file is not None
         workload = workload or DEFAULT_WORKLOAD
@@ -293,16 +300,16 @@ def _judge_recorded(
         demanded = f" --demand {','.join(demand)}" if demand else ""
         commands = [f"kvctl check {workload} --import {quote(str(saved))}{demanded}"]
     history = _read_history(file)
-    verdict = check_history(history, workload_named(workload).model, promised=required or None)
-    code = tell_verdict(run, verdict, demand)
+    verdict = check_history(history, get_workload(workload).model, promised=required or None)
+    code = show_verdict(run, verdict, demand)
     if out is not None:
         directory = RunDirectory(out)
-        directory.make(None)
-        directory.keep_history(history)
+        directory.create(None)
+        directory.write_history(history)
     if directory is not None and (out is not None or not demand):
-        keep_files(run, directory, history, verdict, title, commands)
+        save_report(run, directory, history, verdict, title, commands)
     if directory is not None and edn:
-        directory.keep_edn(history)
+        directory.write_edn(history)
     return code
 
 
@@ -316,7 +323,7 @@ def _read_history(file: Path) -> History:
     return History.parse(stream.read())
 
 
-def tell_verdict(run: Invocation, verdict: Verdict, demand: Sequence[str]) -> ExitCode:
+def show_verdict(run: Invocation, verdict: Verdict, demand: Sequence[str]) -> ExitCode:
     """Print the verdict and return the matching exit code."""
     document = verdict.to_json()
     is_table = run.out.format is OutputFormat.TABLE
@@ -328,18 +335,18 @@ def tell_verdict(run: Invocation, verdict: Verdict, demand: Sequence[str]) -> Ex
         ">CHECKED": lambda row: f"{row['looked_at']:,}",
         ">VIOLATIONS": lambda row: f"{row['violations']:,}",
     }
-    run.out.result(document, Table.of(document["guarantees"], columns))
+    run.out.result(document, Table.from_items(document["guarantees"], columns))
     if note := tolerated_note(verdict):
-        run.out.told(f"note: {note}")
+        run.out.note_if_table(f"note: {note}")
     for line in summary_lines(verdict):
         run.out.note(line)
     for name in demand:
         if name not in verdict.promised:
             run.out.warn(f"{name} was not checked: it does not apply to this workload")
-    return CODES[verdict.result]
+    return EXIT_CODES[verdict.result]
 
 
-def keep_files(
+def save_report(
     run: Invocation,
     directory: RunDirectory,
     history: History,
@@ -348,7 +355,7 @@ def keep_files(
     commands: Sequence[str],
 ) -> None:
     """Save the verdict and, if its dependencies are installed, the HTML report."""
-    if directory.keep_verdict(history, verdict, title=title, commands=commands):
+    if directory.write_verdict(history, verdict, title=title, commands=commands):
         run.out.note(f"wrote the report to {directory.report_path}")
     else:
         run.out.note(

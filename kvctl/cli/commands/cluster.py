@@ -11,12 +11,12 @@ from msgspec import Struct
 from msgspec.structs import asdict
 
 from kvctl.api import Cluster
-from kvctl.cli.commands.lifecycle import tells_what_runs
+from kvctl.cli.commands.lifecycle import report_nodes_on_interrupt
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.error_handler import shown_hint
-from kvctl.cli.options import NODE_COUNT, Level, Mode, refuse_together
+from kvctl.cli.error_handler import hint_with_cluster
+from kvctl.cli.options import NODE_COUNT, Level, Mode, check_mutually_exclusive
 from kvctl.cli.parameters import Between, Parameter, Seconds
-from kvctl.cli.render.faults import in_force_note
+from kvctl.cli.render.faults import active_faults_note
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
 from kvctl.cluster.monitoring.models import DoctorFinding, UpReport
@@ -27,11 +27,11 @@ from kvctl.paths import cluster_names
 from kvctl.schemas.cluster import UpDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.durations import format_duration
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.config.loader import load_config
 
 
-class Wish(Struct, frozen=True):
+class ClusterOptions(Struct, frozen=True):
     """The cluster settings that `kvctl up` accepts. Omitted options keep their current values."""
 
     nodes: Annotated[int | None, "-n", "--nodes", "Number of nodes (default: 5).", NODE_COUNT] = (
@@ -89,31 +89,33 @@ class Wish(Struct, frozen=True):
 
 
 _REPLICAS = Parameter("replicas", Annotated[int, "N", "", Between(1)], None)
-_OF_CENTERS = Parameter("replicas", Annotated[dict[str, int], "a=3,b=3", "", Between(1)], None)
+_DC_REPLICAS = Parameter("replicas", Annotated[dict[str, int], "a=3,b=3", "", Between(1)], None)
 
 
-def _options(wish: Wish) -> UpOptions:
+def _to_up_options(options: ClusterOptions) -> UpOptions:
     """Convert command-line options to `UpOptions`.
 
     Raises `InvalidRequestError` for an invalid value, or `ConfigError` for an invalid file.
     """
-    has_dcs = "=" in wish.replicas
+    has_dcs = "=" in options.replicas
     return UpOptions(
-        **asdict(wish)
+        **asdict(options)
         | {
-            "replicas": _REPLICAS.read([wish.replicas]) if wish.replicas and not has_dcs else None,
-            "config": load_config(wish.config) if wish.config else None,
-            "ephemeral": wish.ephemeral or None,
+            "replicas": _REPLICAS.parse([options.replicas])
+            if options.replicas and not has_dcs
+            else None,
+            "config": load_config(options.config) if options.config else None,
+            "ephemeral": options.ephemeral or None,
         },
-        dc_replicas=_OF_CENTERS.read([wish.replicas]) if has_dcs else {},
+        dc_replicas=_DC_REPLICAS.parse([options.replicas]) if has_dcs else {},
     )
 
 
-@command("up", goes_on=True)
+@command("up", ignore_broken_pipe=True)
 def up(
     run: Invocation,
     *,
-    wish: Wish,
+    wish: ClusterOptions,
     redis: Annotated[bool, "Also start the Redis gateway (see `kvctl gateway redis`)."] = False,
     fg: Annotated[bool, "Run in the foreground; Ctrl-C stops the cluster."] = False,
     no_wait: Annotated[bool, "Return without waiting for the nodes to be ready."] = False,
@@ -131,15 +133,15 @@ def up(
       kvctl up --dc a=3,b=3                    two data centers, each with all keys
       kvctl up -c shop --config shop.toml      settings from a configuration file
     """
-    refuse_together(fg=fg, no_wait=no_wait)
-    options, cluster = _options(wish), run.cluster(may_be_new=True)
+    check_mutually_exclusive(fg=fg, no_wait=no_wait)
+    options, cluster = _to_up_options(wish), run.cluster(may_be_new=True)
 
     def start() -> None:
-        with nullcontext() if fg else tells_what_runs(run):
+        with nullcontext() if fg else report_nodes_on_interrupt(run):
             report = cluster.up(options, wait=not no_wait)
         _show_up(run, report, waited=not no_wait)
         if report.in_force:
-            run.out.note(in_force_note(report.in_force))
+            run.out.note(active_faults_note(report.in_force))
         if redis:
             settings = read_settings(cluster.directory) or GatewaySettings()
             cluster.set_gateway(settings)
@@ -165,7 +167,7 @@ def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
     if run.out.is_json:
         run.out.json_line(UpDocument.from_report(report))
         return
-    cluster, nodes = f"cluster {report.cluster!r}", counted(len(config.nodes), "node")
+    cluster, nodes = f"cluster {report.cluster!r}", pluralize(len(config.nodes), "node")
     if not report.started:
         run.out.note(f"{cluster} is already running ({nodes})")
         return
@@ -179,7 +181,7 @@ def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
         run.out.note(f"replicas per data center: {replicas}; consistency level: {config.level}")
 
 
-@command("down", goes_on=True)
+@command("down", ignore_broken_pipe=True)
 def down(
     run: Invocation, *, purge: Annotated[bool, "Delete the cluster and all of its data."] = False
 ) -> None:
@@ -214,21 +216,21 @@ def ls(run: Invocation) -> None:
         ">NODES": "nodes",
         ">RUNNING": "running",
         "EPHEMERAL": lambda cluster: "yes" if cluster.ephemeral else "no",
-        "EXPIRES": lambda cluster: _stamp(cluster.expires_ms),
+        "EXPIRES": lambda cluster: _format_timestamp(cluster.expires_ms),
         "PROBLEM": "problem",
     }
-    run.out.result({"clusters": clusters}, Table.of(clusters, columns), clusters)
+    run.out.result({"clusters": clusters}, Table.from_items(clusters, columns), clusters)
     if not clusters:
-        run.out.told("no clusters found; run `kvctl up` to create one")
+        run.out.note_if_table("no clusters found; run `kvctl up` to create one")
 
 
-def _stamp(at_ms: int) -> str:
+def _format_timestamp(at_ms: int) -> str:
     if not at_ms:
         return "-"
     return datetime.fromtimestamp(at_ms / 1000).isoformat(sep=" ", timespec="seconds")
 
 
-@command("doctor", goes_on=True)
+@command("doctor", ignore_broken_pipe=True)
 def doctor(
     run: Invocation,
     *,
@@ -251,13 +253,13 @@ def doctor(
         "FINDING": "message",
         "REMEDY": _remedy,
     }
-    run.out.result({"findings": findings}, Table.of(findings, columns), findings)
+    run.out.result({"findings": findings}, Table.from_items(findings, columns), findings)
     if not findings:
-        run.out.told("no problems found")
+        run.out.note_if_table("no problems found")
     for name in cluster_names():
-        faults = Cluster(name=name).network.remembered()
+        faults = Cluster(name=name).network.persisted_faults()
         if faults:  # Injected faults are intentional, but often explain puzzling behavior.
-            run.out.note(f"{name}: {shown_hint(in_force_note(faults), name)}")
+            run.out.note(f"{name}: {hint_with_cluster(active_faults_note(faults), name)}")
     return ExitCode.DONE if all(finding.fixed for finding in findings) else ExitCode.NO
 
 

@@ -11,15 +11,22 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Annotated, Literal
 
-from kvctl.cli.app import COMPLETION_VARIABLE, find
-from kvctl.cli.context import Command, GlobalOptions, Invocation, command, commands_in, fields_of
-from kvctl.cli.parameters import Given, Parameter
+from kvctl.cli.app import COMPLETION_VARIABLE, find_command
+from kvctl.cli.context import (
+    Command,
+    GlobalOptions,
+    Invocation,
+    command,
+    group_parameters,
+    load_commands,
+)
+from kvctl.cli.parameters import Parameter, RawValues
 from kvctl.cli.registry import COMMANDS
 from kvctl.errors import ExitCode
 from kvctl_node.errors import InvalidRequestError
 
 Shell = Literal["bash", "zsh", "fish"]
-WhichShell = Annotated[Shell | None, "SHELL", "Shell name: bash, zsh or fish (default: $SHELL)."]
+ShellArgument = Annotated[Shell | None, "SHELL", "Shell name: bash, zsh or fish (default: $SHELL)."]
 
 _BASH = r"""_kvctl_completion() {
     # What was typed, cut at blanks only: bash cuts --cluster=shop and timing.x= at the equals sign.
@@ -45,9 +52,9 @@ _kvctl_completion() {
 
 compdef _kvctl_completion kvctl
 """
-_ASK = "env _KVCTL_COMPLETE=complete_fish KVCTL_TYPED=(commandline -cp) kvctl"
-_FISH = f'complete --command=kvctl -f -a "({_ASK})" -n "{_ASK} > /dev/null"\n'
-_IN_ZSH = str.maketrans({'"': '""', "'": "''", "$": "\\$", "`": "\\`", ":": "\\\\:"})
+_FISH_QUERY = "env _KVCTL_COMPLETE=complete_fish KVCTL_TYPED=(commandline -cp) kvctl"
+_FISH = f'complete --command=kvctl -f -a "({_FISH_QUERY})" -n "{_FISH_QUERY} > /dev/null"\n'
+_ZSH_ESCAPES = str.maketrans({'"': '""', "'": "''", "$": "\\$", "`": "\\`", ":": "\\\\:"})
 _SCRIPTS = {
     "bash": (_BASH, ".bash_completions/kvctl.sh", ".bashrc", "source ~/.bash_completions/kvctl.sh"),
     "zsh": (_ZSH, ".zfunc/_kvctl", ".zshrc", "fpath+=~/.zfunc; autoload -Uz compinit; compinit"),
@@ -57,18 +64,18 @@ _SCRIPTS = {
 
 
 @command("show")
-def show(run: Invocation, shell: WhichShell = None) -> None:
+def show(run: Invocation, shell: ShellArgument = None) -> None:
     """Print the completion script for a shell.
 
     Examples:
       eval "$(kvctl completion show bash)"
       kvctl completion show fish | source
     """
-    run.out.content(_SCRIPTS[_chosen(shell)][0].encode())
+    run.out.content(_SCRIPTS[_detect_shell(shell)][0].encode())
 
 
 @command("install")
-def install(run: Invocation, shell: WhichShell = None) -> None:
+def install(run: Invocation, shell: ShellArgument = None) -> None:
     """Install shell completion for the current user.
 
     Writes the completion script and, for bash and zsh, adds a line that loads it to the shell's
@@ -78,7 +85,7 @@ def install(run: Invocation, shell: WhichShell = None) -> None:
       kvctl completion install
       kvctl completion install zsh
     """
-    shell_name = _chosen(shell)
+    shell_name = _detect_shell(shell)
     script, relative_path, startup, line = _SCRIPTS[shell_name]
     try:
         home = Path.home()
@@ -98,7 +105,7 @@ def install(run: Invocation, shell: WhichShell = None) -> None:
     run.out.note(f"installed {shell_name} completion in {path}; open a new shell to activate it")
 
 
-def _chosen(shell: str | None) -> str:
+def _detect_shell(shell: str | None) -> str:
     name = shell or Path(os.environ.get("SHELL", "")).name
     if name not in _SCRIPTS:
         raise InvalidRequestError(
@@ -117,16 +124,16 @@ def offer(run: Invocation) -> ExitCode:
     """
     shell = os.environ.get(COMPLETION_VARIABLE, "").removeprefix("complete_")
     try:
-        *words, partial = _typed()
+        *words, partial = _typed_words()
         matches = {
             word: description
-            for word, description in offered(words[1:], partial)
+            for word, description in completion_candidates(words[1:], partial)
             if word.startswith(partial)
         }
     except Exception:  # noqa: BLE001 - the command itself reports it when it runs
         return ExitCode.NO
     if shell == "zsh":
-        pairs = ([f'"{text.translate(_IN_ZSH)}"' for text in pair] for pair in matches.items())
+        pairs = ([f'"{text.translate(_ZSH_ESCAPES)}"' for text in pair] for pair in matches.items())
         description = "\n".join(map(":".join, pairs))
         run.out.line(f"_arguments '*: :(({description}))'" if matches else "_files")
     elif os.environ.get("_TYPER_COMPLETE_FISH_ACTION") != "is-args":
@@ -137,7 +144,7 @@ def offer(run: Invocation) -> ExitCode:
     return ExitCode.NO if shell == "fish" and not matches else ExitCode.DONE
 
 
-def _typed() -> list[str]:
+def _typed_words() -> list[str]:
     """Return the words before the cursor. The last word is incomplete and may be empty."""
     line = os.environ.get("KVCTL_TYPED", os.environ.get("_TYPER_COMPLETE_ARGS"))
     if line is None:  # The bash script of an earlier release sets only COMP_WORDS.
@@ -146,41 +153,43 @@ def _typed() -> list[str]:
     return [*line.split(), ""] if line[-1:].isspace() else line.split()
 
 
-def offered(words: list[str], begun: str) -> Iterable[tuple[str, str]]:
+def completion_candidates(words: list[str], partial: str) -> Iterable[tuple[str, str]]:
     """Return (candidate, description) pairs for the word that follows `words`."""
-    given: Given = {}
+    given: RawValues = {}
     pending_option = words[-1:] if words and words[-1].startswith("-") else []
     try:
-        found, rest = find(words, given)
-        rest = found.take(rest, given) if isinstance(found, Command) else rest
+        found, rest = find_command(words, given)
+        rest = found.parse_options(rest, given) if isinstance(found, Command) else rest
         pending_option = []
     except InvalidRequestError:  # The last option is still missing its value.
-        found, rest = find(words[:-1], given)
-    parameters = found.parameters if isinstance(found, Command) else fields_of(GlobalOptions)
+        found, rest = find_command(words[:-1], given)
+    parameters = found.parameters if isinstance(found, Command) else group_parameters(GlobalOptions)
     cluster = given.get("cluster", [None])[-1]
-    option, has_value, _ = begun.partition("=")
+    option, has_value, _ = partial.partition("=")
     for param in parameters:
         if pending_option and pending_option[0] in param.flags:
-            return _values(param, cluster, begun)
+            return _value_candidates(param, cluster, partial)
         if has_value and option in param.flags:
-            return ((f"{option}={value}", "") for value, _ in _values(param, cluster, ""))
-    if begun.startswith("-"):
-        return ((flag, param.about) for param in parameters for flag in param.flags)
+            return ((f"{option}={value}", "") for value, _ in _value_candidates(param, cluster, ""))
+    if partial.startswith("-"):
+        return ((flag, param.help) for param in parameters for flag in param.flags)
     if found == "":
         return ((name, entry.summary) for name, entry in COMMANDS.items())
     name = found if isinstance(found, str) else found.path.partition(" ")[0]
     if COMMANDS[name].is_group and name in (found, words[-1]):  # No subcommand yet.
-        subcommands = commands_in(COMMANDS[name].module)
+        subcommands = load_commands(COMMANDS[name].module)
         return ((name, param.summary) for name, param in subcommands.items())
     arguments = [param for param in parameters if not param.flags]
     index = min(len(rest), len(arguments) - 1)
-    if index < 0 or (index < len(rest) and not arguments[index].takes_many):
+    if index < 0 or (index < len(rest) and not arguments[index].is_variadic):
         return ()
-    return _values(arguments[index], cluster, begun)
+    return _value_candidates(arguments[index], cluster, partial)
 
 
-def _values(one: Parameter, cluster: str | None, begun: str) -> Iterable[tuple[str, str]]:
+def _value_candidates(
+    param: Parameter, cluster: str | None, partial: str
+) -> Iterable[tuple[str, str]]:
     """Return a parameter's completions. In a comma-separated list, complete the last item."""
-    prefix = begun[: begun.rfind(",") + 1]
-    candidates = one.known(cluster) if one.known else one.choices
+    prefix = partial[: partial.rfind(",") + 1]
+    candidates = param.completer(cluster) if param.completer else param.choices
     return ((f"{prefix}{word}", "") for word in candidates)

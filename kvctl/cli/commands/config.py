@@ -19,29 +19,29 @@ import msgspec
 from msgspec import UNSET
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import known_settings
+from kvctl.cli.options import complete_settings
 from kvctl.cli.parameters import Names
-from kvctl.cli.suggestions import habit
+from kvctl.cli.suggestions import equivalent_hint
 from kvctl.cluster.config.diff import CHANGEABLE, EXPLAINED, setting_values, with_setting
 from kvctl.cluster.config.explain import explain as explain_quorum
-from kvctl.cluster.config.explain import explain_levels, leaves_out_earlier_writes
-from kvctl.cluster.config.quorum_overlap import overlap
+from kvctl.cluster.config.explain import explain_levels, may_miss_earlier_writes
+from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl.errors import ClusterNotFoundError, ExitCode, KvctlError
 from kvctl.paths import open_cluster
 from kvctl.schemas.settings import ConfigCheckDocument, SettingDocument
 from kvctl.terminal.output import OutputFormat, Table
-from kvctl.text.escaping import printable
-from kvctl.text.plural import counted
+from kvctl.text.escaping import escape_unprintable
+from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.config.loader import load_config
-from kvctl_node.config.parsing import UNREADABLE, plain_text, why_unreadable
+from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError, StoreError
 
-_FEW = 8
+_HINT_SETTINGS_MAX = 8
 """The maximum number of setting names to list in a hint."""
-_HEAD = """\
+_EDIT_HEADER = """\
 # Cluster settings. Unchanged and deleted lines keep their current values.
 # quorum.* and autoscale.* take effect immediately; other settings when each node restarts.
 """
@@ -77,7 +77,7 @@ def check(
     quorum = config.quorum
     summary = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}"
     run.out.result(
-        ConfigCheckDocument(printable(str(file)), True, [*config.names], quorum),
+        ConfigCheckDocument(escape_unprintable(str(file)), True, [*config.names], quorum),
         Table(("FILE", ">NODES", "QUORUM"), [(str(file), str(len(config.nodes)), summary)]),
     )
 
@@ -95,7 +95,7 @@ def show(run: Invocation) -> None:
     run.out.result(config, Table(("SETTING", "VALUE"), rows))
 
 
-def _known_settings(cluster: str | None) -> Sequence[str]:
+def _complete_setting_names(cluster: str | None) -> Sequence[str]:
     return list(setting_values(open_cluster(cluster)[1]))
 
 
@@ -106,7 +106,7 @@ def get(
         Names,
         "NAME",
         "Setting names as listed by `kvctl config show`, or short names such as r and w.",
-        _known_settings,
+        _complete_setting_names,
     ],
 ) -> None:
     """Print the values of individual settings, one per line.
@@ -125,25 +125,29 @@ def _full_name(name: str, values: dict[str, Any]) -> str:
     for section in ("", "quorum.", "storage.", "nodes."):
         if (candidate := section + name.lower()) in values:
             return candidate
-    raise _no_setting(name, list(values))
+    raise _unknown_setting_error(name, list(values))
 
 
-def _no_setting(wrong: str, known: Sequence[str]) -> InvalidRequestError:
+def _unknown_setting_error(name: str, known: Sequence[str]) -> InvalidRequestError:
     """Return the error for an unknown setting, with a hint that suggests an alternative."""
     listing = f"valid settings: {', '.join(known)}"
-    default_hint = listing if len(known) <= _FEW else "run `kvctl config show` to list the settings"
-    hint = habit(f"{wrong}=") or did_you_mean(wrong, known) or default_hint
-    return InvalidRequestError(f"unknown setting {wrong!r}", hint=hint)
+    default_hint = (
+        listing
+        if len(known) <= _HINT_SETTINGS_MAX
+        else "run `kvctl config show` to list the settings"
+    )
+    hint = equivalent_hint(f"{name}=") or did_you_mean(name, known) or default_hint
+    return InvalidRequestError(f"unknown setting {name!r}", hint=hint)
 
 
-@command("set", goes_on=True)
+@command("set", ignore_broken_pipe=True)
 def set_(
     run: Invocation,
     settings: Annotated[
         Names,
         "NAME=VALUE",
         "Settings to change, such as r=1, w=3 or mode=strict.",
-        known_settings(CHANGEABLE),
+        complete_settings(CHANGEABLE),
     ],
 ) -> ExitCode:
     """Change cluster settings.
@@ -160,7 +164,7 @@ def set_(
     return _apply(run, parse_settings(settings, {"n": "quorum.n", **CHANGEABLE}))
 
 
-@command("edit", goes_on=True)
+@command("edit", ignore_broken_pipe=True)
 def edit(run: Invocation) -> ExitCode:
     """Edit cluster settings in $EDITOR and apply the changes.
 
@@ -175,9 +179,9 @@ def edit(run: Invocation) -> ExitCode:
     folder = Path(tempfile.mkdtemp(prefix="kvctl-"))
     path = folder / "settings.conf"
     lines = "".join(f"{name} = {values[name]}\n" for name in CHANGEABLE.values())
-    path.write_text(_HEAD + lines, encoding="utf-8")
+    path.write_text(_EDIT_HEADER + lines, encoding="utf-8")
     try:
-        edited = parse_settings(_edited(path), CHANGEABLE)
+        edited = parse_settings(_run_editor(path), CHANGEABLE)
         changed = {name: value for name, value in edited.items() if str(values[name]) != value}
         code = _apply(run, changed) if changed else ExitCode.DONE
     except StoreError as error:
@@ -190,7 +194,7 @@ def edit(run: Invocation) -> ExitCode:
     return code
 
 
-def _edited(path: Path) -> list[str]:
+def _run_editor(path: Path) -> list[str]:
     """Open the file in the user's editor, and return its lines without comments or blanks.
 
     Handles the encodings and line endings that editors commonly write. Raises `EditorError`.
@@ -207,19 +211,19 @@ def _edited(path: Path) -> list[str]:
         raise EditorError(f"editor {editor!r} exited with code {code}; no settings were changed")
     data = path.read_bytes()
     try:
-        text = plain_text(data).decode()
-    except UNREADABLE as error:
+        text = normalize_text(data).decode()
+    except DECODE_ERRORS as error:
         raise EditorError(
-            f"cannot read the edited settings: {why_unreadable(error, data)}"
+            f"cannot read the edited settings: {describe_decode_error(error, data)}"
         ) from error
     settings = (line.partition("#")[0].strip() for line in text.splitlines())
     return [setting for setting in settings if setting]
 
 
-def _apply(run: Invocation, wanted: Mapping[str, str]) -> ExitCode:
+def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
     """Apply the settings and print the result. Return exit code 1 if a node did not confirm."""
     before = run.open_cluster()[1]
-    change = run.cluster().change_settings(wanted)
+    change = run.cluster().change_settings(settings)
     quorum, deferred = change.quorum, change.at_start or {}
     needs_start = {
         name for name in deferred if not name.startswith("autoscale.")
@@ -235,7 +239,7 @@ def _apply(run: Invocation, wanted: Mapping[str, str]) -> ExitCode:
             hint=f"run `kvctl restart {' '.join(change.unconfirmed)}` to apply them; nodes load "
             "the saved settings at startup",
         )
-    if leaves_out_earlier_writes(before.quorum, quorum):
+    if may_miss_earlier_writes(before.quorum, quorum):
         run.out.note(
             f"R+W = {quorum.r + quorum.w} > N = {quorum.n} applies only to new writes; reads can "
             "miss earlier writes until the replicas converge"
@@ -243,7 +247,7 @@ def _apply(run: Invocation, wanted: Mapping[str, str]) -> ExitCode:
         run.out.note("hint: run `kvctl wait converged` to wait until the replicas have converged")
     confirmed_by = ",".join(change.confirmed) or "-"
     row = (str(quorum.n), str(quorum.r), str(quorum.w), quorum.mode, confirmed_by)
-    run.out.done(change, Table((">N", ">R", ">W", "MODE", "CONFIRMED BY"), [row]))
+    run.out.action_result(change, Table((">N", ">R", ">W", "MODE", "CONFIRMED BY"), [row]))
     return ExitCode.NO if change.unconfirmed else ExitCode.DONE
 
 
@@ -254,7 +258,7 @@ def explain(
         Names,
         "NAME=VALUE",
         "Settings to explain: n, r, w, mode or durability, such as n=5 r=3.",
-        known_settings(EXPLAINED),
+        complete_settings(EXPLAINED),
     ] = (),
 ) -> None:
     """Explain what a combination of settings does and does not guarantee.
@@ -266,7 +270,7 @@ def explain(
       kvctl config explain r=1 w=1
       kvctl config explain n=5 r=3 w=3 mode=strict durability=fsync
     """
-    config = _supposed(run, parse_settings(settings, EXPLAINED))
+    config = _hypothetical_config(run, parse_settings(settings, EXPLAINED))
     quorum, durability = config.quorum, config.storage.durability
     explanation = explain_quorum(quorum, durability)
     levels = list(explain_levels(config))
@@ -280,12 +284,12 @@ def explain(
     )
     is_plain = run.out.format is OutputFormat.PLAIN
     if not is_plain:
-        run.out.sentence(
-            f"Each key has {counted(quorum.n, 'replica')} (N). A write waits for "
-            f"{counted(quorum.w, 'acknowledgment')} (W), and a read waits for "
-            f"{counted(quorum.r, 'response')} (R)."
+        run.out.wrapped_line(
+            f"Each key has {pluralize(quorum.n, 'replica')} (N). A write waits for "
+            f"{pluralize(quorum.w, 'acknowledgment')} (W), and a read waits for "
+            f"{pluralize(quorum.r, 'response')} (R)."
         )
-        run.out.sentence(overlap(quorum.n, quorum.r, quorum.w, quorum.mode))
+        run.out.wrapped_line(describe_overlap(quorum.n, quorum.r, quorum.w, quorum.mode))
         run.out.line("Guarantees (+ provided, - not provided):")
     for guarantee in explanation.guarantees:
         if is_plain:
@@ -293,21 +297,21 @@ def explain(
                 f"{guarantee.name}\t{'yes' if guarantee.holds else 'no'}\t{guarantee.text}"
             )
         else:
-            run.out.sentence(f"  {'+' if guarantee.holds else '-'} {guarantee.text}")
+            run.out.wrapped_line(f"  {'+' if guarantee.holds else '-'} {guarantee.text}")
     for level in levels:
         run.out.line(f"--level {level.level}{' (the default)' if level.is_default else ''}")
         for text in (level.waits_for, level.sees, level.dark):
-            run.out.sentence(f"    {text}")
+            run.out.wrapped_line(f"    {text}")
 
 
-def _supposed(run: Invocation, wanted: Mapping[str, str]) -> ClusterConfig:
+def _hypothetical_config(run: Invocation, settings: Mapping[str, str]) -> ClusterConfig:
     """Apply `settings` to a copy of the cluster's configuration.
 
     Start from the defaults instead if `settings` sets N or no cluster exists.
     """
     config = ClusterConfig(())
-    if "quorum.n" in wanted:
-        n = with_setting(config, "quorum.n", wanted["quorum.n"]).quorum.n
+    if "quorum.n" in settings:
+        n = with_setting(config, "quorum.n", settings["quorum.n"]).quorum.n
         config = msgspec.structs.replace(config, quorum=QuorumConfig(n, majority(n), majority(n)))
     else:
         try:
@@ -315,7 +319,7 @@ def _supposed(run: Invocation, wanted: Mapping[str, str]) -> ClusterConfig:
         except ClusterNotFoundError:
             if run.options.cluster is not None:
                 raise
-    for name, text in wanted.items():
+    for name, text in settings.items():
         config = with_setting(config, name, text)
     config.quorum.validate()
     config.storage.validate()
@@ -333,7 +337,7 @@ def parse_settings(settings: Sequence[str], known: Mapping[str, str]) -> dict[st
         name, value = name.strip().lower(), value.strip()  # N, R and W are often capitalized.
         full = known.get(name, name)
         if full not in known.values():
-            raise _no_setting(name, list(known))
+            raise _unknown_setting_error(name, list(known))
         if not value:
             raise InvalidRequestError(
                 f"missing value for setting {name!r}", hint=f"use the form {name}=VALUE"

@@ -16,20 +16,20 @@ from typing import Annotated
 import msgspec
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import At, Explain, Key, Limit, Prefix, Via, refuse_together
+from kvctl.cli.options import DcOptions, Explain, Key, Limit, Prefix, Via, check_mutually_exclusive
 from kvctl.cli.render.explain import EXPLAINED_MAX, explain_siblings
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
 from kvctl.cli.render.versions import (
     KeyNotFoundError,
     conflict_hint,
-    dot_in_words,
+    describe_dot,
     format_dot,
     show_put,
     show_siblings,
 )
 from kvctl.client import GetResult
 from kvctl.errors import ExitCode, KvctlError
-from kvctl.terminal.output import Output, OutputFormat, Table, one_line
+from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
 from kvctl.terminal.streams import print_error_lines
 from kvctl_node.errors import InvalidRequestError
 
@@ -51,7 +51,7 @@ def conflicts(
     limit: Limit = None,
     partial: Partial = False,
     via: Via = None,
-    at: At,
+    at: DcOptions,
     explain: Explain = False,
 ) -> None:
     """List keys that have conflicting versions (siblings).
@@ -83,16 +83,16 @@ def conflicts(
                 dots_by_key[result.text] = [format_dot(sibling.dot) for sibling in siblings]
             listing.add(result)
     run.out.end_items()
-    run.out.note_shortened()
+    run.out.note_truncated()
     if explain:
         run.out.explain(explain_siblings(dots_by_key, count - len(dots_by_key)))
     elif dots_by_key:
-        run.out.told(
-            f"{dot_in_words(next(iter(dots_by_key.values()))[0])}; add --explain for details"
+        run.out.note_if_table(
+            f"{describe_dot(next(iter(dots_by_key.values()))[0])}; add --explain for details"
         )
     else:
         matching = f" with prefix '{prefix.decode(errors='replace')}'" if prefix else ""
-        run.out.told(f"no {'reachable ' if gaps else ''}keys{matching} have siblings")
+        run.out.note_if_table(f"no {'reachable ' if gaps else ''}keys{matching} have siblings")
 
 
 class _ConflictListing:
@@ -103,8 +103,10 @@ class _ConflictListing:
         self._rows: list[tuple[str, str, str]] = []
 
     def add(self, result: GetResult) -> None:
-        out, key, siblings = self._out, one_line(result.key), result.siblings
-        versions = [(format_dot(sibling.dot), out.brief(sibling.value)) for sibling in siblings]
+        out, key, siblings = self._out, escape_line(result.key), result.siblings
+        versions = [
+            (format_dot(sibling.dot), out.format_value(sibling.value)) for sibling in siblings
+        ]
         if out.is_terminal and out.format is OutputFormat.TABLE:
             self._rows += [(key, dot, value) for dot, value in versions]
             if len(self._rows) >= TABLE_ROWS_MAX:
@@ -122,7 +124,7 @@ class _ConflictListing:
             self._out.result({}, Table(("KEY", "VERSION", "VALUE"), rows))
 
 
-@command("resolve", goes_on=True)
+@command("resolve", ignore_broken_pipe=True)
 def resolve(
     run: Invocation,
     key: Key,
@@ -131,7 +133,7 @@ def resolve(
     value: Annotated[bytes | None, "V", "New value that replaces all versions."] = None,
     merge: Annotated[str | None, "CMD", "Shell command whose output replaces all versions."] = None,
     via: Via = None,
-    at: At,
+    at: DcOptions,
 ) -> ExitCode:
     """Replace a key's siblings with a single value.
 
@@ -146,7 +148,7 @@ def resolve(
       kvctl resolve cart:7 --value '[]'       replace them all
       kvctl resolve cart:7 --merge 'jq -s "map(.value|fromjson)|add"'
     """
-    refuse_together(pick=pick, value=value, merge=merge)
+    check_mutually_exclusive(pick=pick, value=value, merge=merge)
     with run.connect(at) as client:
         current = client.get(key, via=via)
         if not current.found:
@@ -157,15 +159,17 @@ def resolve(
             run.out.note(f"key '{current.text}' has only one version; nothing to resolve")
             return ExitCode.DONE
         if pick is not None:
-            value = _picked(current, pick)
+            value = _picked_value(current, pick)
         elif merge is not None:
-            value = merged(current.text, (sibling.to_json() for sibling in current.siblings), merge)
+            value = run_merge_command(
+                current.text, (sibling.to_json() for sibling in current.siblings), merge
+            )
         elif value is None:
             show_siblings(run, current)
             run.out.note(f"hint: {conflict_hint(current)}")
             return ExitCode.CONFLICT
         for version in current.siblings:
-            replaced = run.out.brief(version.value, terminal=sys.stderr.isatty())
+            replaced = run.out.format_value(version.value, terminal=sys.stderr.isatty())
             run.out.note(f"replacing {format_dot(version.dot)}={replaced}")
         if value is None:
             result = client.delete(current.key, context=current.context, via=via)
@@ -175,22 +179,24 @@ def resolve(
     return ExitCode.DONE
 
 
-def _picked(found: GetResult, pick: str) -> bytes | None:
+def _picked_value(result: GetResult, pick: str) -> bytes | None:
     """Return the value of the version named `pick`, or None if it is a tombstone.
 
     Raises `InvalidRequestError` if the key has no such version.
     """
-    versions = {format_dot(version.dot): version.value for version in found.siblings}
+    versions = {format_dot(version.dot): version.value for version in result.siblings}
     if pick not in versions:
         known = ", ".join(versions)
         raise InvalidRequestError(
-            f"key '{found.text}' has no version {pick!r}",
+            f"key '{result.text}' has no version {pick!r}",
             hint=f"pick one of these versions: {known}",
         )
     return versions[pick]
 
 
-def merged(key: str, versions: Iterable[Mapping[str, object]], command_line: str) -> bytes:
+def run_merge_command(
+    key: str, versions: Iterable[Mapping[str, object]], command_line: str
+) -> bytes:
     """Pipe the versions as JSON Lines to the user's shell command, and return its output."""
     lines = b"".join(msgspec.json.encode({"key": key, **version}) + b"\n" for version in versions)
     process = subprocess.run(

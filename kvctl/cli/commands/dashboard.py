@@ -18,10 +18,10 @@ from msgspec import Struct
 
 import kvctl
 from kvctl.analysis.feeds.live import LiveFeed
-from kvctl.analysis.feeds.recorder import Recorder
+from kvctl.analysis.feeds.recorder import FeedRecorder
 from kvctl.analysis.feeds.replay import ReplayFeed, read_recording
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import refuse_together
+from kvctl.cli.options import check_mutually_exclusive
 from kvctl.cli.parameters import Between
 from kvctl.cluster.state.lock import Caller
 from kvctl.dashboard.app import KvctlApp, wall_clock_ms
@@ -31,11 +31,11 @@ from kvctl.dashboard.web.launch import DEFAULT_PORT, dashboard_command, serve
 from kvctl.errors import ExitCode
 from kvctl.paths import home_directory
 from kvctl.terminal.tty import check_terminal
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl.analysis.feeds.live import ProcessSeen
+    from kvctl.analysis.feeds.live import ProcessInfo
     from kvctl.analysis.feeds.process_lookup import ProcessLookup
     from kvctl.api import Cluster
 
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 LOCK_WAIT_S = 10.0
 
 
-class Look(Struct, frozen=True):
+class DashboardOptions(Struct, frozen=True):
     """Options that select the dashboard's data source and display."""
 
     read_only: Annotated[bool, "Disable all actions that change the cluster."] = False
@@ -57,7 +57,7 @@ class Look(Struct, frozen=True):
 
 
 @command("dashboard")
-def dashboard(run: Invocation, *, look: Look) -> ExitCode:
+def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
     """Monitor the cluster and inject faults in a terminal UI.
 
     Press 1 to 8 to switch pages, Enter to list the available actions, ? for help and key bindings,
@@ -71,7 +71,9 @@ def dashboard(run: Invocation, *, look: Look) -> ExitCode:
       kvctl dashboard --replay monday.kvrec --cast monday.cast    export for asciinema
       kvctl dashboard --web                    view it in a local browser
     """
-    refuse_together(record=look.record, replay=look.replay, web=look.web and not look.replay)
+    check_mutually_exclusive(
+        record=look.record, replay=look.replay, web=look.web and not look.replay
+    )
     if look.cast is not None and (look.replay is None or look.web):
         raise InvalidRequestError("--cast requires --replay and cannot be used with --web")
     if not look.web and (look.port is not None or look.writable):
@@ -80,7 +82,7 @@ def dashboard(run: Invocation, *, look: Look) -> ExitCode:
         os.environ["NO_COLOR"] = "1"  # Textual has no other way to disable color.
     if look.cast is None and not look.web:
         check_terminal()
-        return _show(run, look)
+        return _run_in_terminal(run, look)
     cluster = "" if look.replay else run.open_cluster()[0].name
     command = dashboard_command(
         cluster=cluster,
@@ -90,48 +92,50 @@ def dashboard(run: Invocation, *, look: Look) -> ExitCode:
     )
     if look.web:
         title = f"kvctl dashboard: {look.replay or cluster}"
-        serve(command, port=look.port or DEFAULT_PORT, title=title, tell=run.out.note)
+        serve(command, port=look.port or DEFAULT_PORT, title=title, announce=run.out.note)
     elif look.replay is not None and look.cast is not None:
-        _cast(run, command, look.replay, look.cast)
+        _export_cast(run, command, look.replay, look.cast)
     return ExitCode.DONE
 
 
-def _show(run: Invocation, look: Look) -> ExitCode:
+def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
     """Run the dashboard in the current terminal."""
     # Startup creates little garbage. The app re-enables GC after the first frame.
     gc.disable()
-    if look.replay is not None:
-        feed = ReplayFeed(read_recording(look.replay), clock=wall_clock_ms)
-        application = KvctlApp(feed, clock=wall_clock_ms, ascii=look.ascii)
+    if options.replay is not None:
+        feed = ReplayFeed(read_recording(options.replay), clock=wall_clock_ms)
+        application = KvctlApp(feed, clock=wall_clock_ms, ascii=options.ascii)
         application.run()
         return ExitCode(application.return_code or 0)
     name, recorder = run.open_cluster()[0].name, None
     with ExitStack() as resources:
-        if look.record is not None:
-            recorder = Recorder(look.record, cluster=name, began_ms=wall_clock_ms())
+        if options.record is not None:
+            recorder = FeedRecorder(options.record, cluster=name, began_ms=wall_clock_ms())
             resources.enter_context(recorder)
-        application = watching_app(
+        application = create_live_app(
             name,
             recorder=recorder,
-            ascii=look.ascii,
+            ascii=options.ascii,
             cluster_option=run.options.cluster or "",
-            read_only=look.read_only,
+            read_only=options.read_only,
         )
         application.run()
     return ExitCode(application.return_code or 0)
 
 
-def _cast(run: Invocation, command: str, replay: Path, out: Path) -> None:
+def _export_cast(run: Invocation, command: str, replay: Path, out: Path) -> None:
     """Replay a recording on a pseudo-terminal and save its output as an asciicast."""
     recording = read_recording(replay)
     seconds = (recording.ended_ms - recording.began_ms) / 1000
     run.out.note(f"exporting the recording in real time; this takes {seconds:.0f}s")
     with out.open("x", encoding="utf-8") as file:
         frames = write_cast(file, shlex.split(command), seconds=seconds, title=replay.stem)
-    run.out.note(f"wrote {counted(frames, 'frame')} to {out}; view the file with `asciinema play`")
+    run.out.note(
+        f"wrote {pluralize(frames, 'frame')} to {out}; view the file with `asciinema play`"
+    )
 
 
-def watching_app(name: str, **options: Any) -> KvctlApp:
+def create_live_app(name: str, **options: Any) -> KvctlApp:
     """Return a dashboard app that monitors a local cluster. `options` is passed to `KvctlApp`."""
 
     def open_cluster() -> Cluster:
@@ -139,7 +143,7 @@ def watching_app(name: str, **options: Any) -> KvctlApp:
         return kvctl.Cluster(name=name, caller=Caller("kvctl dashboard", LOCK_WAIT_S))
 
     return KvctlApp(
-        LiveFeed(name, clock=wall_clock_ms, look_up=partial(_process, name)),
+        LiveFeed(name, clock=wall_clock_ms, look_up=partial(_inspect_process, name)),
         clock=wall_clock_ms,
         open_cluster=open_cluster,
         open_lookups=lambda: Lookups(open_cluster()),
@@ -148,13 +152,13 @@ def watching_app(name: str, **options: Any) -> KvctlApp:
     )
 
 
-def _process(cluster: str, node: str) -> ProcessSeen:
+def _inspect_process(cluster: str, node: str) -> ProcessInfo:
     """Return the state of a node's process as reported by the operating system."""
-    return _lookup_of(cluster)(node)
+    return _process_lookup(cluster)(node)
 
 
 @cache
-def _lookup_of(cluster: str) -> ProcessLookup:
+def _process_lookup(cluster: str) -> ProcessLookup:
     """Return the cluster's process lookup.
 
     It is first needed when a node stops responding, or shortly after the first frame.

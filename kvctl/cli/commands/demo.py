@@ -14,8 +14,8 @@ import msgspec
 
 from kvctl.cli.context import Invocation, command
 from kvctl.demos.fixture import Timing
-from kvctl.demos.library import COURSE, scenario_names, scenario_text, shipped_scenario
-from kvctl.demos.play import perform, perform_in_lab
+from kvctl.demos.library import COURSE, load_bundled_scenario, scenario_names, scenario_text
+from kvctl.demos.play import run_scenario, run_scenario_in_lab
 from kvctl.demos.scenario import Scenario, load_scenario
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import Table
@@ -34,7 +34,7 @@ TimingOption = Annotated[
 ]
 
 
-def known_demos(_: str | None) -> Iterable[str]:
+def complete_demos(_: str | None) -> Iterable[str]:
     return scenario_names()
 
 
@@ -42,7 +42,7 @@ def known_demos(_: str | None) -> Iterable[str]:
 def demo(
     run: Invocation,
     name: Annotated[
-        str | None, "NAME", "Demo to run. Omit it to list the demos.", known_demos
+        str | None, "NAME", "Demo to run. Omit it to list the demos.", complete_demos
     ] = None,
     *,
     step: ByStep = False,
@@ -73,20 +73,22 @@ def demo(
                 "--all cannot be combined with a demo name, --show, --dashboard or --lab",
                 hint="omit --all to run a single demo",
             )
-        return _play_course(run, by_step=step, timing=timing)
+        return _run_all_demos(run, by_step=step, timing=timing)
     if name is None:
         if show or step or dashboard or lab:
             raise InvalidRequestError(
                 "missing demo name", hint="run `kvctl demo` to list the demos"
             )
-        _list(run)
+        _list_demos(run)
     elif show:
         run.out.content(scenario_text(name).encode())
     else:
         if dashboard:
             check_terminal()
-        scenario = shipped_scenario(name)
-        return _play(run, scenario, by_step=step, timing=timing, on_dashboard=dashboard, in_lab=lab)
+        scenario = load_bundled_scenario(name)
+        return _run_scenario(
+            run, scenario, by_step=step, timing=timing, on_dashboard=dashboard, in_lab=lab
+        )
     return ExitCode.DONE
 
 
@@ -110,11 +112,11 @@ def run_file(
       kvctl run mine.toml --timing fast
       kvctl run mine.toml -o json | jq -r .verdict
     """
-    return _play(run, load_scenario(file), by_step=step, timing=timing, in_lab=lab)
+    return _run_scenario(run, load_scenario(file), by_step=step, timing=timing, in_lab=lab)
 
 
-def _list(run: Invocation) -> None:
-    scenarios = [shipped_scenario(name) for name in scenario_names()]
+def _list_demos(run: Invocation) -> None:
+    scenarios = [load_bundled_scenario(name) for name in scenario_names()]
     items = [{"name": scenario.name, "summary": scenario.summary} for scenario in scenarios]
     run.out.result(
         {"demos": items},
@@ -123,20 +125,24 @@ def _list(run: Invocation) -> None:
         ),
         items,
     )
-    run.out.told(f"hint: run `kvctl demo {scenarios[0].name} --step` to start the first demo")
+    run.out.note_if_table(
+        f"hint: run `kvctl demo {scenarios[0].name} --step` to start the first demo"
+    )
 
 
-def _play_course(run: Invocation, *, by_step: bool, timing: Timing) -> ExitCode:
+def _run_all_demos(run: Invocation, *, by_step: bool, timing: Timing) -> ExitCode:
     """Run all demos in teaching order, and return the worst exit code."""
     codes: list[ExitCode] = []
     for number, name in enumerate(COURSE, 1):
         if not run.out.is_json:
             run.out.line(f"{chr(10) if codes else ''}=== {number} of {len(COURSE)}: {name}")
-        codes.append(_play(run, shipped_scenario(name), by_step=by_step, timing=timing))
+        codes.append(
+            _run_scenario(run, load_bundled_scenario(name), by_step=by_step, timing=timing)
+        )
     return ExitCode.NO if ExitCode.NO in codes else max(codes)
 
 
-def _play(
+def _run_scenario(
     run: Invocation,
     scenario: Scenario,
     *,
@@ -153,9 +159,9 @@ def _play(
         )
     try:
         result = (
-            perform_in_lab(scenario, run.out)
+            run_scenario_in_lab(scenario, run.out)
             if in_lab
-            else perform(
+            else run_scenario(
                 scenario,
                 run.out,
                 cluster=cluster,

@@ -8,7 +8,7 @@ import sys
 from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cluster.environment import environment_of
+from kvctl.cluster.environment import cluster_environment
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -29,7 +29,7 @@ def execute(
       kvctl -c test exec -- sh -c 'redis-cli -u "$REDIS_URL" get user:1'
     """
     directory, config = run.open_cluster()
-    environment = {**os.environ, **environment_of(directory)}
+    environment = {**os.environ, **cluster_environment(directory)}
     sys.stdout.flush()
     try:
         # Python ignores these signals, and the program would inherit that. Installing a handler

@@ -13,15 +13,16 @@ import msgspec
 from msgspec import Struct
 
 from kvctl.analysis.availability import cluster_outlook, describe_side
-from kvctl.analysis.model.connectivity import reach_of
-from kvctl.analysis.model.dc_quorum import quorum_within
+from kvctl.analysis.model.connectivity import reachability
+from kvctl.analysis.model.dc_quorum import with_data_centers
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import For, among, known_nodes
-from kvctl.cli.parameters import Between, Milliseconds, Names, Share
-from kvctl.cli.render.faults import effect_of, end_of, links_of
+from kvctl.cli.options import For, complete_from, known_nodes
+from kvctl.cli.parameters import Between, Milliseconds, Names, Percentage
+from kvctl.cli.render.faults import format_effect, format_expiry, format_links
 from kvctl.cluster.faults.injection import Injected
 from kvctl.cluster.faults.links import isolate_links, partition_links
-from kvctl.cluster.node_selectors import nodes_by_center, nodes_meant
+from kvctl.cluster.node_selectors import expand_selectors
+from kvctl.cluster.node_selectors import nodes_by_dc
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.node_names import split_list
@@ -29,19 +30,19 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link
 
-NO_TIME = Milliseconds(0)
+NO_DELAY = Milliseconds(0)
 DryRun = Annotated[bool, "Show what each side could read and write, without cutting any links."]
-COLUMNS: Columns = {
+FAULT_COLUMNS: Columns = {
     "ID": "id",
     "KIND": "kind",
-    "LINKS": links_of,
-    "EFFECT": effect_of,
+    "LINKS": format_links,
+    "EFFECT": format_effect,
     ">HITS": "hits",
-    "ENDS": end_of,
+    "ENDS": format_expiry,
 }
 
 
-@command("partition", goes_on=True)
+@command("partition", ignore_broken_pipe=True)
 def partition(
     run: Invocation,
     groups: Annotated[list[str], "NODE,...", "Groups of nodes to separate.", known_nodes],
@@ -63,18 +64,18 @@ def partition(
       kvctl partition @a @b                   separate two data centers
     """
     config = run.open_cluster()[1]
-    nodes_by_dc = nodes_by_center(config)
-    sides = [nodes_meant(nodes_by_dc, split_list(group)) for group in groups]
+    dcs = nodes_by_dc(config)
+    sides = [expand_selectors(dcs, split_list(group)) for group in groups]
     links, bridges = partition_links(config.names, sides)
     if dry_run:
-        foresee(run, links)
+        show_dry_run(run, links)
         return
     _show_injected(run, run.cluster().partition(*groups, for_s=for_))
     if bridges:
         run.out.note(f"{', '.join(bridges)} can still reach all groups (not listed in any group)")
 
 
-@command("isolate", goes_on=True)
+@command("isolate", ignore_broken_pipe=True)
 def isolate(
     run: Invocation,
     nodes: Annotated[Names, "NODE", "Nodes to isolate.", known_nodes],
@@ -99,38 +100,38 @@ def isolate(
         inward = outward = True
     if dry_run:
         config = run.open_cluster()[1]
-        nodes_by_dc = nodes_by_center(config)
-        foresee(
-            run, isolate_links(config.names, nodes, nodes_by_dc, inward=inward, outward=outward)
-        )
+        dcs = nodes_by_dc(config)
+        show_dry_run(run, isolate_links(config.names, nodes, dcs, inward=inward, outward=outward))
         return
     _show_injected(run, run.cluster().isolate(*nodes, inward=inward, outward=outward, for_s=for_))
 
 
-class Effect(Struct, frozen=True):
+class EffectOptions(Struct, frozen=True):
     """Options that define how a link fault affects messages."""
 
-    delay_ms: Annotated[Milliseconds, "--delay", "Latency to add to each message."] = NO_TIME
-    jitter_ms: Annotated[Milliseconds, "--jitter", "Random variation in the delay."] = NO_TIME
-    loss: Annotated[Share, "Fraction of messages to drop, such as 10%."] = Share(0)
-    duplicate: Annotated[Share, "--dup", "Fraction of messages to deliver twice."] = Share(0)
+    delay_ms: Annotated[Milliseconds, "--delay", "Latency to add to each message."] = NO_DELAY
+    jitter_ms: Annotated[Milliseconds, "--jitter", "Random variation in the delay."] = NO_DELAY
+    loss: Annotated[Percentage, "Fraction of messages to drop, such as 10%."] = Percentage(0)
+    duplicate: Annotated[Percentage, "--dup", "Fraction of messages to deliver twice."] = (
+        Percentage(0)
+    )
     drop: Annotated[bool, "Drop all messages."] = False
     messages: Annotated[
         str,
         "--kind",
         "KIND",
         "Message type to affect, such as put, hint or gossip.",
-        among(MESSAGE_KINDS),
+        complete_from(MESSAGE_KINDS),
     ] = ""
     first: Annotated[int, "Affect only the first N messages that each node sends.", Between(1)] = 0
 
 
-@command("link", goes_on=True)
+@command("link", ignore_broken_pipe=True)
 def link(
     run: Invocation,
     links: Annotated[Names, "LINK", "Links: n1>n2 (one way) or n1<>n2 (both); * means any node."],
     *,
-    effect: Effect,
+    effect: EffectOptions,
     for_: For = None,
 ) -> None:
     """Add latency, message loss or cuts to individual links.
@@ -161,10 +162,10 @@ def _show_injected(run: Invocation, injected: Injected) -> None:
     document = InjectedDocument(
         **msgspec.structs.asdict(fault), told=injected.told, later=injected.later
     )
-    columns = {title: column for title, column in COLUMNS.items() if title != ">HITS"}
+    columns = {title: column for title, column in FAULT_COLUMNS.items() if title != ">HITS"}
     if not run.out.is_terminal:
         columns = {"ID": "id"}
-    run.out.done(document, Table.of([fault], columns))
+    run.out.action_result(document, Table.from_items([fault], columns))
     if injected.later:
         run.out.note(
             f"no response from {', '.join(injected.later)}; "
@@ -184,12 +185,12 @@ def faults(run: Invocation) -> None:
       kvctl faults -o json | jq '.faults[].hits'
     """
     active = run.cluster().faults()
-    run.out.result(FaultsDocument(active), Table.of(active, COLUMNS), active)
+    run.out.result(FaultsDocument(active), Table.from_items(active, FAULT_COLUMNS), active)
     if not active:
-        run.out.told("no active faults")
+        run.out.note_if_table("no active faults")
 
 
-@command("heal", goes_on=True)
+@command("heal", ignore_broken_pipe=True)
 def heal(run: Invocation, fault: Annotated[str, "ID", "Fault ID (default: all)."] = "") -> None:
     """Remove one or all injected faults.
 
@@ -203,9 +204,9 @@ def heal(run: Invocation, fault: Annotated[str, "ID", "Fault ID (default: all)."
     healed = run.cluster().heal(fault)
     document = HealedDocument(healed.faults, healed.later)
     columns: Columns = {"HEALED": "id", "KIND": "kind", ">HITS": "hits"}
-    run.out.done(document, Table.of(healed, columns), document.healed)
+    run.out.action_result(document, Table.from_items(healed, columns), document.healed)
     if not healed:
-        run.out.told("no active faults to heal")
+        run.out.note_if_table("no active faults to heal")
     if healed.later:
         run.out.warn(
             f"no response from {', '.join(healed.later)}; "
@@ -217,7 +218,7 @@ def heal(run: Invocation, fault: Annotated[str, "ID", "Fault ID (default: all)."
 # ------------------------------------------------------------------ dry run
 
 
-def foresee(run: Invocation, links: Iterable[Link]) -> None:
+def show_dry_run(run: Invocation, links: Iterable[Link]) -> None:
     """Print each side's availability if `links` were cut, without cutting them.
 
     This uses the same calculation as the dashboard's dialog, taking into account the nodes that are
@@ -230,16 +231,16 @@ def foresee(run: Invocation, links: Iterable[Link]) -> None:
     with run.connect() as client:
         ring = client.describe().ring
     dc_by_node = {spec.name: spec.dc for spec in config.nodes}
-    quorum = quorum_within(status.quorum, dc_by_node, config.level)
-    outlook = cluster_outlook(ring, quorum, reach_of(serving, frozenset(cut | {*links})))
+    quorum = with_data_centers(status.quorum, dc_by_node, config.level)
+    outlook = cluster_outlook(ring, quorum, reachability(serving, frozenset(cut | {*links})))
     rows = [(describe_side(side),) for side in outlook.sides]
     title = f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}; dry run, no links were cut"
     run.out.result(outlook, Table(("AVAILABILITY ON EACH SIDE",), rows, title), outlook.sides)
-    for sentence in _meaning(outlook, quorum):
+    for sentence in _explain_outlook(outlook, quorum):
         run.out.note(sentence)
 
 
-def _meaning(outlook: ClusterOutlook, quorum: QuorumConfig) -> Iterator[str]:
+def _explain_outlook(outlook: ClusterOutlook, quorum: QuorumConfig) -> Iterator[str]:
     """Explain what clients on each side of the network partition would observe."""
     if any(side.writes_degraded for side in outlook.sides):
         yield "Writes for unreachable replicas are delivered later by hinted handoff."

@@ -42,7 +42,7 @@ def redis(
     if password_file is not None:
         settings = replace(settings, password_file=str(password_file.expanduser().absolute()))
     run.cluster().set_gateway(settings)
-    return _show(run, run.out.done)
+    return _show(run, run.out.action_result)
 
 
 @command("off")
@@ -53,7 +53,7 @@ def off(run: Invocation) -> None:
       kvctl gateway off
     """
     run.cluster().set_gateway(None)
-    run.out.told("the Redis gateway is off")
+    run.out.note_if_table("the Redis gateway is off")
 
 
 @command("status")

@@ -10,17 +10,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated, Literal
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import At, ReadQuorum, RequestMode, Trace, Via
+from kvctl.cli.options import DcOptions, ReadQuorum, RequestMode, Trace, Via
 from kvctl.cli.render.versions import (
     KeyNotFoundError,
     conflict_hint,
     explain_read,
+    maybe_trace,
     show_siblings,
-    traced,
 )
 from kvctl.cli.suggestions import hint_for_pattern
 from kvctl.errors import ConflictError, ExitCode
-from kvctl.terminal.output import OutputFormat, one_line
+from kvctl.terminal.output import OutputFormat, escape_line
 from kvctl.text.command_hints import kvctl_command
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ def get(
         "Read repair mode. `async`: repair stale replicas after responding. `blocking`: repair "
         "them before responding.",
     ] = "async",
-    at: At,
+    at: DcOptions,
     trace: Trace = None,
 ) -> ExitCode:
     """Print the value of a key.
@@ -63,14 +63,14 @@ def get(
     worst = ExitCode.DONE
     with run.connect(at, r=r) as client:
         for key in keys:
-            with traced(run, client, trace):
+            with maybe_trace(run, client, trace):
                 result = client.get(key, r=r, mode=mode, repair=repair, via=via, explain=explain)
-            worst = max(worst, _show_get(run, result, alone=len(keys) == 1))
-    run.out.note_shortened()
+            worst = max(worst, _show_get(run, result, is_only_key=len(keys) == 1))
+    run.out.note_truncated()
     return worst
 
 
-def _show_get(run: Invocation, result: GetResult, *, alone: bool) -> ExitCode:
+def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool) -> ExitCode:
     is_table = run.out.format is OutputFormat.TABLE
     if run.out.is_json:
         run.out.json_line(result.to_json())
@@ -83,15 +83,15 @@ def _show_get(run: Invocation, result: GetResult, *, alone: bool) -> ExitCode:
         if not hint and is_table:  # Skip the hint for scripts, which often just probe for a key.
             why_command = kvctl_command("why", result.text)
             hint = f"run `{why_command}` to see whether the key was ever written or deleted"
-        return run.tell(KeyNotFoundError(f"key '{result.text}' not found", hint=hint))
+        return run.report_error(KeyNotFoundError(f"key '{result.text}' not found", hint=hint))
     if len(result.siblings) > 1:
         if is_table:
             show_siblings(run, result)
         message = f"key '{result.text}' has {len(result.siblings)} conflicting versions"
-        return run.tell(ConflictError(message, hint=conflict_hint(result)))
+        return run.report_error(ConflictError(message, hint=conflict_hint(result)))
     value = result.value or b""
-    if alone and not run.out.is_json:
+    if is_only_key and not run.out.is_json:
         run.out.content(value)
     elif not run.out.is_json:
-        run.out.line(f"{one_line(result.key)}\t{run.out.brief(value)}")
+        run.out.line(f"{escape_line(result.key)}\t{run.out.format_value(value)}")
     return ExitCode.DONE

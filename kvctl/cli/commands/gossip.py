@@ -9,13 +9,13 @@ from typing import Annotated
 
 import msgspec
 
-from kvctl.analysis.diagrams.space_time import clock_time
-from kvctl.analysis.event_format import listed_with_and
+from kvctl.analysis.diagrams.space_time import format_local_time
+from kvctl.analysis.event_format import join_with_and
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import Explain, known_nodes
-from kvctl.cli.render.explain import doubts_in, explain_gossip
-from kvctl.cli.render.faults import effect_of, links_of
-from kvctl.cluster.monitoring.logs import events_told
+from kvctl.cli.render.explain import explain_gossip, group_suspicions
+from kvctl.cli.render.faults import format_effect, format_links
+from kvctl.cluster.monitoring.logs import read_events
 from kvctl.cluster.monitoring.models import DEAD, PAUSED, STOPPED, UNRESPONSIVE, UP, ClusterStatus
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, WaitDocument
@@ -27,14 +27,14 @@ from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import MemberBelief
 
 _CONDITIONS = ("ready", "converged", "hints=0", "noticed")
-_TOLD = {"member_suspected": "suspected", "member_down": "down"}
-_PROCESS = {
+_STATE_BY_EVENT = {"member_suspected": "suspected", "member_down": "down"}
+_PROCESS_MESSAGES = {
     DEAD: "{0} is dead ({1}); run `kvctl start {0}` to restart it.",
     STOPPED: "{0} is stopped; run `kvctl start {0}` to start it.",
     PAUSED: "{0} is paused; run `kvctl resume {0}` to resume it.",
     UNRESPONSIVE: "{0} is running but not responding; check `kvctl logs {0}` for the cause.",
 }
-Since = Mapping[tuple[str, str], Sequence[NodeEvent]]
+SuspicionEvents = Mapping[tuple[str, str], Sequence[NodeEvent]]
 """The suspect and down events for each (viewer, member) pair since the member was last alive."""
 
 
@@ -52,9 +52,9 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
       kvctl gossip -o json | jq .views.n1.n3.state
     """
     directory, config = run.open_cluster()
-    with run.cluster().asking() as nodes:
-        rows = nodes.ask_all(GOSSIP, NoArguments())
-        silent = nodes.silent(rows)
+    with run.cluster().admin_client() as nodes:
+        rows = nodes.query_all(GOSSIP, NoArguments())
+        silent = nodes.unresponsive(rows)
     members = list(dict.fromkeys([*config.names, *chain(*rows.values())]))
     viewers = sorted(rows, key=members.index)
     dc_by_node = config.centers
@@ -64,12 +64,15 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
     table = Table(
         ("NODE", *(f"SEES {labels[member]}" for member in members)),
         [
-            (labels[node], *(_belief(rows[node].get(member)) for member in members))
+            (labels[node], *(_format_liveness(rows[node].get(member)) for member in members))
             for node in viewers
         ],
     )
     views = {
-        name: {member: BeliefDocument.of(liveness) for member, liveness in rows[name].items()}
+        name: {
+            member: BeliefDocument.from_liveness(liveness)
+            for member, liveness in rows[name].items()
+        }
         for name in viewers
     }
     items = [
@@ -80,8 +83,8 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
     document = GossipDocument(views=views)
     run.out.result(document, table, items)
     if explain:
-        suspicions = doubts_told(directory, document.views)
-        details = partial(_details, run.cluster().status(), suspicions)
+        suspicions = read_suspicion_events(directory, document.views)
+        details = partial(_explain_suspicion, run.cluster().status(), suspicions)
         uses_fallbacks = config.quorum.mode == "sloppy" and len(config.nodes) > config.quorum.n
         explanation = explain_gossip(
             document, config.timing.suspect_after_ms, silent, details, uses_fallbacks=uses_fallbacks
@@ -89,19 +92,21 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
         run.out.explain(explanation)
     if silent:
         run.out.note(f"no response from {', '.join(silent)}")
-    if not explain and doubts_in(document):
-        run.out.told("hint: run `kvctl gossip --explain` to see why a node is suspect or down")
+    if not explain and group_suspicions(document):
+        run.out.note_if_table(
+            "hint: run `kvctl gossip --explain` to see why a node is suspect or down"
+        )
 
 
-def _belief(belief: MemberBelief | None) -> str:
-    if belief is None:
+def _format_liveness(liveness: MemberBelief | None) -> str:
+    if liveness is None:
         return "-"
-    if belief.state in ("up", "left"):
-        return belief.state
-    return f"{belief.state} {format_duration(belief.age_ms / 1000)}"
+    if liveness.state in ("up", "left"):
+        return liveness.state
+    return f"{liveness.state} {format_duration(liveness.age_ms / 1000)}"
 
 
-@command("wait", goes_on=True)
+@command("wait", ignore_broken_pipe=True)
 def wait(
     run: Invocation,
     condition: Annotated[
@@ -129,52 +134,57 @@ def wait(
     if run.out.is_json:
         run.out.json_line(WaitDocument(text, round(seconds, 3)))
     else:
-        run.out.told(f"condition {text!r} met after {format_duration(seconds)}")
+        run.out.note_if_table(f"condition {text!r} met after {format_duration(seconds)}")
 
 
 # ------------------------------------------------------------------ suspicion
 
 
-def _details(
-    status: ClusterStatus, since: Since, members: Sequence[str], viewers: Sequence[str]
+def _explain_suspicion(
+    status: ClusterStatus,
+    suspicions: SuspicionEvents,
+    members: Sequence[str],
+    viewers: Sequence[str],
 ) -> Iterator[str]:
     """Explain when and why `viewers` marked `members` as suspect or down."""
-    if timeline := since_when(members, viewers, since):
+    if timeline := describe_suspicion_times(members, viewers, suspicions):
         verb = "has" if len(members) == 1 else "have"
-        yield f"{listed_with_and(members)} {verb} been {timeline}."
-    yield from causes_of(members, viewers, status, status.in_force)
+        yield f"{join_with_and(members)} {verb} been {timeline}."
+    yield from explain_suspicion_causes(members, viewers, status, status.in_force)
 
 
-def doubts_told(directory: ClusterDirectory, viewers: Iterable[str]) -> Since:
+def read_suspicion_events(directory: ClusterDirectory, viewers: Iterable[str]) -> SuspicionEvents:
     """Read the current suspect and down events from the event logs of `viewers`."""
     events_by_pair: dict[tuple[str, str], list[NodeEvent]] = {}
-    for event in events_told(directory, viewers, about=b'"member_'):
+    for event in read_events(directory, viewers, containing=b'"member_'):
         events = events_by_pair.setdefault((event.node, str(event.fields.get("member"))), [])
-        if event.kind in _TOLD:
+        if event.kind in _STATE_BY_EVENT:
             events.append(event)
         elif event.kind == "member_alive":
             events.clear()
     return events_by_pair
 
 
-def since_when(members: Sequence[str], viewers: Sequence[str], since: Since) -> str:
+def describe_suspicion_times(
+    members: Sequence[str], viewers: Sequence[str], suspicions: SuspicionEvents
+) -> str:
     """Describe when any viewer first marked the members, or return "" if no events remain.
 
     Example: `suspected since 12:03:04.120 (no direct contact) and down since 12:03:06.001`.
     """
-    events = [event for pair in product(viewers, members) for event in since.get(pair, ())]
+    events = [event for pair in product(viewers, members) for event in suspicions.get(pair, ())]
     parts = []
-    for kind, state in _TOLD.items():
+    for kind, state in _STATE_BY_EVENT.items():
         of_kind = [event for event in events if event.kind == kind]
         if of_kind:
             first = min(of_kind, key=lambda event: event.at_ms)
             because = first.fields.get("because")
             why = f" ({because})" if because else ""
-            parts.append(f"{state} since {clock_time(first.at_ms)}{why}")
+            parts.append(f"{state} since {format_local_time(first.at_ms)}{why}")
     return " and ".join(parts)
 
 
-def causes_of(
+def explain_suspicion_causes(
     members: Sequence[str],
     viewers: Sequence[str],
     status: ClusterStatus,
@@ -183,8 +193,8 @@ def causes_of(
     """Yield the causes that kvctl can see but the nodes cannot: process states and faults."""
     nodes = {node.id: node for node in status.nodes if node.id in members}
     for member, node in nodes.items():
-        if node.state in _PROCESS:
-            yield _PROCESS[node.state].format(member, node.reason.rstrip("."))
+        if node.state in _PROCESS_MESSAGES:
+            yield _PROCESS_MESSAGES[node.state].format(member, node.reason.rstrip("."))
     running = sorted(member for member, node in nodes.items() if node.state == UP)
     if not running:
         return
@@ -193,11 +203,12 @@ def causes_of(
     for fault in relevant:
         yield (
             f"Fault {fault.id} affects the links between these nodes "
-            f"({effect_of(fault)}: {links_of(fault)}); run `kvctl heal {fault.id}` to remove it."
+            f"({format_effect(fault)}: {format_links(fault)}); run `kvctl heal {fault.id}` to "
+            "remove it."
         )
     if not relevant:
         verb, pronoun = ("responds", "it") if len(running) == 1 else ("respond", "they")
         yield (
-            f"{listed_with_and(running)} {verb} to kvctl and no injected fault affects these "
+            f"{join_with_and(running)} {verb} to kvctl and no injected fault affects these "
             f"links, so {pronoun} may have been slow for a while or may have just come back."
         )

@@ -7,13 +7,13 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Annotated
 
-from kvctl.cli.app import find
+from kvctl.cli.app import find_command
 from kvctl.cli.context import Command, Invocation, all_commands, command
 from kvctl.cli.help_text import group_help, help_text
 from kvctl.cli.parameters import Names
 from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.manual.catalog import definition_text, find_page, find_term, topic_text, topics
-from kvctl.terminal.output import Table, drawing
+from kvctl.terminal.output import Table, load_renderer
 from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.codec import PROTOCOL_VERSION
@@ -34,10 +34,10 @@ def version(run: Invocation) -> None:
 # ------------------------------------------------------------------ man pages
 
 
-_MARK = re.compile(r"\*\*(.+?)\*\*|`(.+?)`|\*(\S.*?)\*")
+_INLINE_MARKUP = re.compile(r"\*\*(.+?)\*\*|`(.+?)`|\*(\S.*?)\*")
 
 
-def man_page(name: str, about: str, text: str, *, section: int = 7) -> str:
+def man_page(name: str, summary: str, text: str, *, section: int = 7) -> str:
     """Convert Markdown headings, paragraphs, lists, code and tables to a troff man page.
 
     Use section 7 for manual topics and section 1 for commands.
@@ -45,7 +45,7 @@ def man_page(name: str, about: str, text: str, *, section: int = 7) -> str:
     lines = [
         f'.TH "KVCTL-{name.upper()}" {section}',
         ".SH NAME",
-        f"kvctl-{name} \\- {_escaped(about)}",
+        f"kvctl-{name} \\- {_escape_troff(summary)}",
         ".SH DESCRIPTION",
     ]
     fenced = is_code = False
@@ -58,48 +58,54 @@ def man_page(name: str, about: str, text: str, *, section: int = 7) -> str:
         if line_is_code != is_code:
             lines.append(".nf" if line_is_code else ".fi")
             is_code = line_is_code
-        lines += [_sheltered(_escaped(line))] if is_code else _prose(line)
+        lines += (
+            [_escape_control_line(_escape_troff(line))] if is_code else _convert_prose_line(line)
+        )
     return "\n".join([*lines, ""])
 
 
-def _prose(line: str) -> list[str]:
+def _convert_prose_line(line: str) -> list[str]:
     if line.startswith("#"):
         depth = len(line) - len(line.lstrip("#"))
-        return [f"{'.SH' if depth < 3 else '.SS'} {_marked(line.lstrip('# '))}"]
+        return [f"{'.SH' if depth < 3 else '.SS'} {_convert_inline_markup(line.lstrip('# '))}"]
     if line.startswith("* "):
-        return [".IP \\(bu 2", _marked(line[2:])]
+        return [".IP \\(bu 2", _convert_inline_markup(line[2:])]
     if line.startswith("| ---"):
         return []
     if line.startswith("| "):
         first, *rest = [cell.strip() for cell in line.strip("|").split(" | ")]
-        return [".TP", _marked(first), _marked(", ".join(cell for cell in rest if cell)) or "\\&"]
-    return [_sheltered(_marked(line))] if line else [".PP"]
+        return [
+            ".TP",
+            _convert_inline_markup(first),
+            _convert_inline_markup(", ".join(cell for cell in rest if cell)) or "\\&",
+        ]
+    return [_escape_control_line(_convert_inline_markup(line))] if line else [".PP"]
 
 
-def _sheltered(line: str) -> str:
+def _escape_control_line(line: str) -> str:
     """Escape a line that troff would otherwise interpret as a request."""
     return f"\\&{line}" if line.startswith((".", "'")) else line
 
 
-def _marked(text: str) -> str:
+def _convert_inline_markup(text: str) -> str:
     """Convert Markdown emphasis and code spans to troff bold."""
     parts, offset = [], 0
-    for match in _MARK.finditer(text):
+    for match in _INLINE_MARKUP.finditer(text):
         parts += [
-            _escaped(text[offset : match.start()]),
+            _escape_troff(text[offset : match.start()]),
             "\\fB",
-            _escaped(match[match.lastindex or 0]),
+            _escape_troff(match[match.lastindex or 0]),
         ]
         parts.append("\\fR")
         offset = match.end()
-    return "".join(parts) + _escaped(text[offset:])
+    return "".join(parts) + _escape_troff(text[offset:])
 
 
-def _escaped(text: str) -> str:
+def _escape_troff(text: str) -> str:
     return text.replace("\\", "\\e").replace("-", "\\-")
 
 
-def known_topics(_: str | None) -> Iterable[str]:
+def complete_topics(_: str | None) -> Iterable[str]:
     return (*topics(), *COMMANDS)
 
 
@@ -107,7 +113,7 @@ def known_topics(_: str | None) -> Iterable[str]:
 def show_help(
     run: Invocation,
     topic: Annotated[
-        Names, "TOPIC", "Manual page, glossary term, exit code or command.", known_topics
+        Names, "TOPIC", "Manual page, glossary term, exit code or command.", complete_topics
     ] = (),
     *,
     write: Annotated[
@@ -129,47 +135,49 @@ def show_help(
                 "--write cannot be combined with a topic",
                 hint="omit the topic to write the whole manual",
             )
-        _write(run, write)
+        _write_manual(run, write)
     elif not topic:
         descriptions = topics()
         items = [{"topic": name, "about": text} for name, text in descriptions.items()]
         run.out.result(
             {"topics": items}, Table(("TOPIC", "DESCRIPTION"), list(descriptions.items())), items
         )
-        run.out.told("hint: run `kvctl help TOPIC` to read a page, or `kvctl --help` for commands")
+        run.out.note_if_table(
+            "hint: run `kvctl help TOPIC` to read a page, or `kvctl --help` for commands"
+        )
     else:
-        _explain(run, topic)
+        _show_topic(run, topic)
 
 
-def _explain(run: Invocation, words: tuple[str, ...]) -> None:
+def _show_topic(run: Invocation, words: tuple[str, ...]) -> None:
     """Show a page, a command's help or a definition, in that order of precedence."""
     query = " ".join(words)
     path = (*ALIASES.get(words[0], words[:1]), *words[1:])
     if find_page(query):
-        _read(run, topic_text(query))
+        _display(run, topic_text(query))
         if query in COMMANDS:
-            run.out.told(f"hint: run `kvctl {query} --help` for the command's options")
+            run.out.note_if_table(f"hint: run `kvctl {query} --help` for the command's options")
     elif path[0] in COMMANDS and not (words[1:] and find_term(query)):  # `merkle tree` is a term
-        found, _ = find(path, {})
+        found, _ = find_command(path, {})
         page = help_text(found) if isinstance(found, Command) else group_help(found)
-        _read(run, page, is_markdown=False)
+        _display(run, page, is_markdown=False)
         if term := find_term(query):
-            run.out.told(f"hint: see `kvctl help {term.page}` for background on this term")
+            run.out.note_if_table(f"hint: see `kvctl help {term.page}` for background on this term")
     else:
-        _read(run, definition_text(query) or topic_text(query))
+        _display(run, definition_text(query) or topic_text(query))
 
 
-def _read(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
+def _display(run: Invocation, text: str, *, is_markdown: bool = True) -> None:
     """Print help text, rendering Markdown in a pager if stdout is a terminal."""
     if run.out.is_json:
         run.out.json_line({"text": text})
     elif run.out.is_terminal and is_markdown:
-        drawing().show_page(text, color=run.out.color)
+        load_renderer().show_page(text, color=run.out.color)
     else:
         run.out.content(text.encode())
 
 
-def _write(run: Invocation, folder: Path) -> None:
+def _write_manual(run: Invocation, folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     for name, summary in topics().items():
         text = topic_text(name)

@@ -12,40 +12,40 @@ from pathlib import Path
 from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import NODE_COUNT, known_settings
+from kvctl.cli.options import NODE_COUNT, complete_settings
 from kvctl.cli.parameters import Between, Names
 from kvctl.cluster.config.diff import CHANGEABLE
 from kvctl.errors import ExitCode
-from kvctl.lab.assertions.parser import read_claim
+from kvctl.lab.assertions.parser import parse_assertion
 from kvctl.lab.examples import EXAMPLES, example_text
 from kvctl.lab.puzzles.attempt import Attempt
-from kvctl.lab.puzzles.progress import Progress as PuzzleProgress
-from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, puzzle_named
+from kvctl.lab.puzzles.progress import PuzzleProgress
+from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, find_puzzle
 from kvctl.lab.search.search import find
 from kvctl.lab.steps.diagram import draw
-from kvctl.lab.steps.script import Script, read_script
-from kvctl.lab.steps.session import Taken
-from kvctl.lab.steps.settings import read_settings
-from kvctl.lab.steps.state import document_of, messages_of
+from kvctl.lab.steps.script import Script, parse_script
+from kvctl.lab.steps.session import StepResult
+from kvctl.lab.steps.settings import parse_settings
+from kvctl.lab.steps.state import message_documents, run_document
 from kvctl.schemas.lab import LabPuzzle, LabPuzzles, LabStep, LabWay
 from kvctl.terminal.output import Columns, Output, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.tty import check_terminal
-from kvctl.text.plural import counted
-from kvctl_node.config.parsing import UNREADABLE, plain_text, why_unreadable
+from kvctl.text.plural import pluralize
+from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.errors import InvalidRequestError
 
 STDIN = "-"
-RUNS = 300
+DEFAULT_RUNS = 300
 Seed = Annotated[int, "Random seed; the same seed gives the same run.", Between(0, 10**18)]
-_MESSAGES: Columns = {
+_MESSAGE_COLUMNS: Columns = {
     "FROM": "sender",
     "TO": "receiver",
     "KIND": "kind",
     "KEY": "key",
     "CONTENT": "text",
 }
-_PUZZLES: Columns = {
+_PUZZLE_COLUMNS: Columns = {
     ">#": "number",
     "NAME": "name",
     "PUZZLE": "title",
@@ -53,11 +53,11 @@ _PUZZLES: Columns = {
 }
 
 
-def known_puzzles(_: str | None) -> Iterable[str]:
+def complete_puzzles(_: str | None) -> Iterable[str]:
     return (puzzle.name for puzzle in all_puzzles())
 
 
-@command("open", draws=[OutputFormat.MERMAID])
+@command("open", diagrams=[OutputFormat.MERMAID])
 def open_lab(
     run: Invocation,
     file: Annotated[str, "FILE", "Lab script or built-in example to open."] = "",
@@ -83,82 +83,82 @@ def open_lab(
     """
     is_interactive = sys.stdin.isatty()
     source = script or file or ("" if is_interactive else STDIN)
-    steps = _read(source, [f"nodes={nodes}", f"seed={seed}"])
+    steps = _load_script(source, [f"nodes={nodes}", f"seed={seed}"])
     if script or run.options.output or not (is_interactive and run.out.is_terminal):
-        _play(run.out, steps)
+        _run_script(run.out, steps)
         return
     check_terminal()
     from kvctl.lab.tui.app import LabApp  # noqa: PLC0415 - Textual takes half a second
 
-    LabApp(steps.opened()).run()
+    LabApp(steps.run_to_marker()).run()
 
 
-def _read(place: str, usual: list[str]) -> Script:
+def _load_script(source: str, defaults: list[str]) -> Script:
     """Load a lab script from stdin, a file or a built-in example.
 
     Cluster settings in the script override `defaults`.
     """
-    if not place:
-        return read_script("", usual=usual)
-    if place == STDIN:
-        return read_script(_piped(), "stdin", usual)
-    if place in EXAMPLES and not Path(place).exists():
-        return read_script(example_text(place), place)._replace(here=0)
+    if not source:
+        return parse_script("", default_settings=defaults)
+    if source == STDIN:
+        return parse_script(_read_stdin(), "stdin", defaults)
+    if source in EXAMPLES and not Path(source).exists():
+        return parse_script(example_text(source), source)._replace(here=0)
     try:
-        data = Path(place).read_bytes()
+        data = Path(source).read_bytes()
     except OSError as error:
         hint = f"specify a lab script or one of these examples: {', '.join(EXAMPLES)}"
-        raise InvalidRequestError(f"cannot read {place}: {error.strerror}", hint) from error
-    return read_script(_text_of(data, place), place, usual)
+        raise InvalidRequestError(f"cannot read {source}: {error.strerror}", hint) from error
+    return parse_script(_decode_script(data, source), source, defaults)
 
 
-def _piped() -> str:
-    return _text_of(sys.stdin.buffer.read(), "stdin")
+def _read_stdin() -> str:
+    return _decode_script(sys.stdin.buffer.read(), "stdin")
 
 
-def _text_of(data: bytes, source: str) -> str:
+def _decode_script(data: bytes, source: str) -> str:
     try:
-        return plain_text(data).decode()
-    except UNREADABLE as error:
+        return normalize_text(data).decode()
+    except DECODE_ERRORS as error:
         raise InvalidRequestError(
-            f"cannot read steps from {source}: {why_unreadable(error, data)}"
+            f"cannot read steps from {source}: {describe_decode_error(error, data)}"
         ) from error
 
 
-def _play(out: Output, script: Script) -> None:
+def _run_script(out: Output, script: Script) -> None:
     """Run every step of a script and print the results."""
-    lab_run = script.begin()
+    lab_run = script.new_run()
     for step in script.play(lab_run):
         if out.format is OutputFormat.JSONL:
-            out.json_line(LabStep(step.line, step.said))
+            out.json_line(LabStep(step.line, step.summary))
         elif out.format is OutputFormat.PLAIN:
-            out.line(f"{step.line}\t{step.said}")
+            out.line(f"{step.line}\t{step.summary}")
         elif out.format is OutputFormat.TABLE:
             out.line(step.line)
             _print_events(out, step)
     if out.format is OutputFormat.MERMAID:
         out.content(draw(lab_run).encode())
     elif out.format is OutputFormat.JSON:
-        out.json_line(document_of(lab_run))
-    elif out.format is OutputFormat.TABLE and (in_flight := messages_of(lab_run)):
-        out.result({}, Table.of(in_flight, _MESSAGES, title="in flight"))
+        out.json_line(run_document(lab_run))
+    elif out.format is OutputFormat.TABLE and (in_flight := message_documents(lab_run)):
+        out.result({}, Table.from_items(in_flight, _MESSAGE_COLUMNS, title="in flight"))
 
 
-def _print_events(out: Output, taken: Taken) -> None:
-    for event in taken.events:
-        out.sentence(f"    {event}")
+def _print_events(out: Output, step: StepResult) -> None:
+    for event in step.events:
+        out.wrapped_line(f"    {event}")
 
 
-@command("find", goes_on=True)
-def find_way(
+@command("find", ignore_broken_pipe=True)
+def search_steps(
     run: Invocation,
     claim: Annotated[str, "CLAIM", "Assertion to satisfy, such as 'siblings(cart) > 1'."],
     settings: Annotated[
-        Names, "NAME=VALUE", "Cluster settings, such as r=1 w=1.", known_settings(CHANGEABLE)
+        Names, "NAME=VALUE", "Cluster settings, such as r=1 w=1.", complete_settings(CHANGEABLE)
     ] = (),
     *,
     seed: Seed = 0,
-    runs: Annotated[int, "Maximum number of random runs to try.", Between(1)] = RUNS,
+    runs: Annotated[int, "Maximum number of random runs to try.", Between(1)] = DEFAULT_RUNS,
 ) -> ExitCode:
     """Search for a short sequence of steps that satisfies an assertion.
 
@@ -171,27 +171,27 @@ def find_way(
       kvctl lab find 'lost(cart)' r=1 w=1 > lost.lab
       kvctl lab find 'down(n2) by n1' nodes=5
     """
-    assertion = read_claim(claim)
+    assertion = parse_assertion(claim)
     given = [*settings, *([f"seed={seed}"] if seed else [])]
-    with Progress("search", wanted=not run.out.quiet, counted="steps") as progress:
-        result = find(assertion, read_settings(given), runs, progress.advance)
+    with Progress("search", enabled=not run.out.quiet, unit="steps") as progress:
+        result = find(assertion, parse_settings(given), runs, progress.advance)
     script = None if result.run is None else f"{result.run.text}expect {assertion.text}\n"
     if run.out.is_json:
         run.out.json_line(LabWay(assertion.text, result.runs, result.steps, script))
     elif script is not None:
         run.out.content(script.encode())
-    effort = f"{counted(result.runs, 'run')} ({counted(result.steps, 'step')})"
+    effort = f"{pluralize(result.runs, 'run')} ({pluralize(result.steps, 'step')})"
     if script is None:
         run.out.note(f"no match found after {effort}; increase --runs or try another --seed")
         return ExitCode.NO
-    run.out.told(f"found a match after {effort}")
+    run.out.note_if_table(f"found a match after {effort}")
     return ExitCode.DONE
 
 
 @command("puzzles")
-def work_on_puzzles(
+def puzzles_command(
     run: Invocation,
-    name: Annotated[str, "NAME", "Puzzle name or number.", known_puzzles] = "",
+    name: Annotated[str, "NAME", "Puzzle name or number.", complete_puzzles] = "",
     *,
     hint: Annotated[bool, "Show the next hint."] = False,
     solution: Annotated[bool, "Show a solution and explain each step."] = False,
@@ -209,19 +209,19 @@ def work_on_puzzles(
     """
     solved = PuzzleProgress()
     if not name:
-        found = [_document(puzzle, solved) for puzzle in all_puzzles()]
-        run.out.result(LabPuzzles(found), Table.of(found, _PUZZLES), found)
-        run.out.told("run `kvctl lab puzzles NAME` to start a puzzle")
+        found = [_puzzle_document(puzzle, solved) for puzzle in all_puzzles()]
+        run.out.result(LabPuzzles(found), Table.from_items(found, _PUZZLE_COLUMNS), found)
+        run.out.note_if_table("run `kvctl lab puzzles NAME` to start a puzzle")
         return ExitCode.DONE
-    puzzle = puzzle_named(name)
+    puzzle = find_puzzle(name)
     if hint:
-        run.out.sentence(solved.next_hint(puzzle))
+        run.out.wrapped_line(solved.next_hint(puzzle))
     elif solution:
-        _replay(run.out, puzzle)
+        _show_solution(run.out, puzzle)
     elif run.out.is_json:
-        run.out.json_line(_document(puzzle, solved))
+        run.out.json_line(_puzzle_document(puzzle, solved))
     elif not sys.stdin.isatty():
-        return _try_steps(run.out, puzzle, solved)
+        return _check_solution(run.out, puzzle, solved)
     else:
         check_terminal()
         from kvctl.lab.tui.puzzle_app import PuzzleApp  # noqa: PLC0415 - Textual takes a while
@@ -230,8 +230,8 @@ def work_on_puzzles(
     return ExitCode.DONE
 
 
-def _document(puzzle: Puzzle, solved: PuzzleProgress) -> LabPuzzle:
-    progress = solved.of(puzzle.name)
+def _puzzle_document(puzzle: Puzzle, solved: PuzzleProgress) -> LabPuzzle:
+    progress = solved.get(puzzle.name)
     return LabPuzzle(
         number=puzzle.number,
         name=puzzle.name,
@@ -243,46 +243,46 @@ def _document(puzzle: Puzzle, solved: PuzzleProgress) -> LabPuzzle:
     )
 
 
-def _replay(out: Output, puzzle: Puzzle) -> None:
+def _show_solution(out: Output, puzzle: Puzzle) -> None:
     """Run a puzzle's solution, printing the explanation before each step."""
     attempt = Attempt(puzzle)
-    out.sentence(puzzle.task)
+    out.wrapped_line(puzzle.task)
     out.line(attempt.run.settings.line)
     for line in puzzle.solution:
         if line.startswith("#"):
             out.line("")
-            out.sentence(line.removeprefix("# "))
+            out.wrapped_line(line.removeprefix("# "))
         else:
-            _take(out, attempt, line)
+            _run_step(out, attempt, line)
     _print_lesson(out, puzzle)
 
 
 def _print_lesson(out: Output, puzzle: Puzzle) -> None:
     out.line("")
     for sentence in puzzle.lesson:
-        out.sentence(sentence)
+        out.wrapped_line(sentence)
 
 
-def _take(out: Output, attempt: Attempt, line: str) -> None:
+def _run_step(out: Output, attempt: Attempt, line: str) -> None:
     step = attempt.take(line)
     if step is not None:
         out.line(f"> {step.line}")
         _print_events(out, step)
 
 
-def _try_steps(out: Output, puzzle: Puzzle, solved: PuzzleProgress) -> ExitCode:
+def _check_solution(out: Output, puzzle: Puzzle, solved: PuzzleProgress) -> ExitCode:
     """Run steps from stdin until the goal is reached, and report whether it was."""
     attempt = Attempt(puzzle)
-    for line in map(str.strip, _piped().splitlines()):
+    for line in map(str.strip, _read_stdin().splitlines()):
         if line and not line.startswith("#"):
-            _take(out, attempt, line)
-            if attempt.finding.holds:
+            _run_step(out, attempt, line)
+            if attempt.goal_result.holds:
                 break
-    result, steps = attempt.finding, attempt.run.lines
+    result, steps = attempt.goal_result, attempt.run.lines
     if not result.holds:
-        out.sentence(f"not solved: {result.why}")
+        out.wrapped_line(f"not solved: {result.reason}")
         return ExitCode.NO
-    solved.solve(puzzle.name, steps)
-    out.sentence(f"solved in {counted(len(steps), 'step')}: {result.why}")
+    solved.record_solution(puzzle.name, steps)
+    out.wrapped_line(f"solved in {pluralize(len(steps), 'step')}: {result.reason}")
     _print_lesson(out, puzzle)
     return ExitCode.DONE

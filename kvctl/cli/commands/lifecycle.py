@@ -29,7 +29,7 @@ All = Annotated[bool, "--all", "Select all nodes in the cluster."]
 NoWait = Annotated[bool, "Return without waiting for the nodes to be ready."]
 
 
-@command("start", goes_on=True)
+@command("start", ignore_broken_pipe=True)
 def start(
     run: Invocation, nodes: Nodes = (), *, everyone: All = False, no_wait: NoWait = False
 ) -> None:
@@ -41,12 +41,12 @@ def start(
       kvctl start n1 n2
       kvctl start --all
     """
-    with tells_what_runs(run):
-        affected = _chosen(run, nodes, everyone).start(*nodes, wait=not no_wait)
+    with report_nodes_on_interrupt(run):
+        affected = _cluster_for_selection(run, nodes, everyone).start(*nodes, wait=not no_wait)
     _show(run, "started", affected)
 
 
-@command("stop", goes_on=True)
+@command("stop", ignore_broken_pipe=True)
 def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
     """Stop nodes gracefully.
 
@@ -58,11 +58,13 @@ def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
       kvctl stop n3 --for 10s
     """
     grace_s = run.options.timeout or 10.0
-    affected = _chosen(run, nodes, everyone).stop(*nodes, for_s=for_, grace_s=grace_s)
+    affected = _cluster_for_selection(run, nodes, everyone).stop(
+        *nodes, for_s=for_, grace_s=grace_s
+    )
     _show(run, "stopped", affected, for_)
 
 
-@command("restart", goes_on=True)
+@command("restart", ignore_broken_pipe=True)
 def restart(
     run: Invocation,
     nodes: Nodes = (),
@@ -84,13 +86,13 @@ def restart(
     """
     if rolling and no_wait:
         raise InvalidRequestError("--rolling and --no-wait cannot be used together")
-    with tells_what_runs(run):
-        cluster = _chosen(run, nodes, everyone)
+    with report_nodes_on_interrupt(run):
+        cluster = _cluster_for_selection(run, nodes, everyone)
         affected = cluster.restart(*nodes, wait=not no_wait, rolling=rolling)
     _show(run, "restarted", affected)
 
 
-@command("kill", goes_on=True)
+@command("kill", ignore_broken_pipe=True)
 def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
     """Kill nodes immediately (SIGKILL).
 
@@ -101,10 +103,12 @@ def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
       kvctl kill n2
       kvctl kill n1,n2 --for 30s
     """
-    _show(run, "killed", _chosen(run, nodes, everyone).kill(*nodes, for_s=for_), for_)
+    _show(
+        run, "killed", _cluster_for_selection(run, nodes, everyone).kill(*nodes, for_s=for_), for_
+    )
 
 
-@command("pause", goes_on=True)
+@command("pause", ignore_broken_pipe=True)
 def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
     """Suspend nodes so that they stop responding (SIGSTOP).
 
@@ -114,20 +118,22 @@ def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: Fo
       kvctl pause n2
       kvctl pause n2 --for 10s
     """
-    _show(run, "paused", _chosen(run, nodes, everyone).pause(*nodes, for_s=for_), for_)
+    _show(
+        run, "paused", _cluster_for_selection(run, nodes, everyone).pause(*nodes, for_s=for_), for_
+    )
 
 
-@command("resume", goes_on=True)
+@command("resume", ignore_broken_pipe=True)
 def resume(run: Invocation, nodes: Nodes = (), *, everyone: All = False) -> None:
     """Resume paused nodes (SIGCONT).
 
     Examples:
       kvctl resume n2
     """
-    _show(run, "resumed", _chosen(run, nodes, everyone).resume(*nodes))
+    _show(run, "resumed", _cluster_for_selection(run, nodes, everyone).resume(*nodes))
 
 
-@command("wipe", goes_on=True)
+@command("wipe", ignore_broken_pipe=True)
 def wipe(
     run: Invocation, nodes: Nodes = (), *, everyone: All = False, no_wait: NoWait = False
 ) -> None:
@@ -139,25 +145,25 @@ def wipe(
     Examples:
       kvctl wipe n3
     """
-    with tells_what_runs(run):
-        affected = _chosen(run, nodes, everyone).wipe(*nodes, wait=not no_wait)
+    with report_nodes_on_interrupt(run):
+        affected = _cluster_for_selection(run, nodes, everyone).wipe(*nodes, wait=not no_wait)
     _show(run, "wiped", affected)
     if affected:
-        run.out.told(
+        run.out.note_if_table(
             "a wiped node does not count toward read quorums until it is rebuilt from the other "
             "replicas"
         )
-        run.out.told("hint: run `kvctl wait converged` to wait for the rebuild")
+        run.out.note_if_table("hint: run `kvctl wait converged` to wait for the rebuild")
 
 
-def _chosen(run: Invocation, nodes: tuple[str, ...], everyone: bool) -> Cluster:
+def _cluster_for_selection(run: Invocation, nodes: tuple[str, ...], select_all: bool) -> Cluster:
     """Validate the node selection and return the cluster.
 
     `Cluster` methods treat an empty selection as all nodes, so the CLI requires `--all` for that.
     """
-    if everyone and nodes:
+    if select_all and nodes:
         raise InvalidRequestError("--all cannot be used together with node names")
-    if not everyone and not nodes:
+    if not select_all and not nodes:
         raise InvalidRequestError(
             "no nodes specified", hint="specify one or more nodes, or use --all"
         )
@@ -171,28 +177,28 @@ def _show(run: Invocation, verb: str, nodes: tuple[str, ...], for_s: float | Non
     document = {verb: list(nodes), "for_s": for_s} if for_s else {verb: list(nodes)}
     names = ", ".join(nodes)
     if run.out.format is not OutputFormat.TABLE:
-        run.out.done(document, Table((verb.upper(),), [(node,) for node in nodes]))
+        run.out.action_result(document, Table((verb.upper(),), [(node,) for node in nodes]))
     elif nodes and not run.out.is_silent:
-        run.out.sentence(f"{verb} {names}")
+        run.out.wrapped_line(f"{verb} {names}")
     if not nodes:
-        run.out.told(f"nothing to do: no nodes needed to be {verb}")
+        run.out.note_if_table(f"nothing to do: no nodes needed to be {verb}")
     elif for_s:
         undo = "resume" if verb == "paused" else "restart"
-        run.out.told(f"{names} will {undo} automatically in {format_duration(for_s)}")
+        run.out.note_if_table(f"{names} will {undo} automatically in {format_duration(for_s)}")
 
 
 @contextmanager
-def tells_what_runs(run: Invocation) -> Iterator[None]:
+def report_nodes_on_interrupt(run: Invocation) -> Iterator[None]:
     """On Ctrl-C inside the block, print which nodes are running and re-raise the interrupt."""
     try:
         yield
     except KeyboardInterrupt:
-        for line in _what_runs(run.cluster(may_be_new=True)):
+        for line in _interrupt_summary(run.cluster(may_be_new=True)):
             run.out.note(line)
         raise
 
 
-def _what_runs(cluster: Cluster) -> list[str]:
+def _interrupt_summary(cluster: Cluster) -> list[str]:
     try:
         pids, names = cluster.running_pids(), cluster.nodes
     except ClusterNotFoundError:

@@ -18,17 +18,17 @@ from contextlib import ExitStack
 from typing import IO, Annotated, Literal
 
 from kvctl.cli.commands.load_options import InputOptions
-from kvctl.cli.commands.load_target import Mover, connect, define
+from kvctl.cli.commands.load_target import ExternalLoader, connect, ensure_schema
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import At, Prefix, ReadQuorum, Target, WriteQuorum
+from kvctl.cli.options import DcOptions, Prefix, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between
-from kvctl.cli.render.load_summary import Outcome, exit_code
+from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.client import GetResult
 from kvctl.errors import ExitCode
 from kvctl.stores.client_adapter import EXPIRY, StoreClient
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl.transfer import csv_dump
 from kvctl.transfer.formats import read_entries
 from kvctl.transfer.input_stream import read_chunks
@@ -50,7 +50,7 @@ _DryRun = Annotated[
 ]
 
 
-@command("load", goes_on=True)
+@command("load", ignore_broken_pipe=True)
 def load(
     run: Invocation,
     file: Annotated[str, "FILE", "JSON, CSV or TSV file, or - for standard input."] = "-",
@@ -59,7 +59,7 @@ def load(
     w: WriteQuorum = None,
     in_flight: _InFlight = None,
     target: Target = "",
-    at: At,
+    at: DcOptions,
     merge: _Merge = None,
     dry_run: _DryRun = False,
 ) -> ExitCode:
@@ -88,32 +88,32 @@ def load(
         raise InvalidRequestError("--merge and --dry-run require --target")
     with ExitStack() as stack:
         if not dry_run:
-            stream, size = _open(file, stack)
+            stream, size = _open_input(file, stack)
         client = stack.enter_context(connect(run, target, at, w=w))
         if target:
-            define(run, client, dry_run=dry_run)
+            ensure_schema(run, client, dry_run=dry_run)
         if dry_run:
             return ExitCode.DONE
-        reporter, in_flight = Outcome(run), in_flight or client.usual_in_flight
+        reporter, in_flight = LoadReporter(run), in_flight or client.usual_in_flight
         loader = (
-            Mover(reporter.on_refusal, in_flight=in_flight, merge=merge)
+            ExternalLoader(reporter.on_rejection, in_flight=in_flight, merge=merge)
             if target
-            else Loader(reporter.on_refusal, in_flight=in_flight, w=w)
+            else Loader(reporter.on_rejection, in_flight=in_flight, w=w)
         )
         chunks = read_chunks(stream, loader.on_idle)
-        entries = reporter.described(read_entries(chunks, options, reporter.input, file))
+        entries = reporter.announce_format(read_entries(chunks, options, reporter.input, file))
         if size is not None and not target:
             entries = in_ring_order(entries)
         show_progress = not run.out.quiet and not run.out.is_json
         with (
-            Progress("load", total=size, wanted=show_progress) as progress,
-            reporter.summed_up(loader),
+            Progress("load", total=size, enabled=show_progress) as progress,
+            reporter.summarizing(loader),
         ):
             loader.load(client, entries, progress.advance)
-    return exit_code(loader)
+    return load_exit_code(loader)
 
 
-def _open(file: str, stack: ExitStack) -> tuple[IO[bytes], int | None]:
+def _open_input(file: str, stack: ExitStack) -> tuple[IO[bytes], int | None]:
     """Open the input and return it with its size in bytes.
 
     The size is None for anything but a regular file, such as a pipe, where reads may block.
@@ -146,7 +146,7 @@ def dump(
         "spreadsheet formulas escaped.",
     ] = "jsonl",
     target: Target = "",
-    at: At,
+    at: DcOptions,
 ) -> ExitCode:
     """Export all records as JSON Lines or CSV.
 
@@ -168,7 +168,7 @@ def dump(
     show_progress = not run.out.quiet and not run.out.is_terminal
     with (
         connect(run, target, at, r=r) as client,
-        Progress("dump", wanted=show_progress) as progress,
+        Progress("dump", enabled=show_progress) as progress,
     ):
         results: Iterable[GetResult] = client.scan(prefix, r=r)
         if format == "csv":
@@ -181,8 +181,8 @@ def dump(
             else:
                 run.out.json_line(record_document(result))
             progress.advance()
-    run.out.note(f"exported {counted(progress.records, 'record')}")
+    run.out.note(f"exported {pluralize(progress.records, 'record')}")
     skipped: dict[str, int] = client.left_out if isinstance(client, StoreClient) else {}
     for template, count in skipped.items():
-        run.out.warn(f"skipped {template.format(counted(count, 'key'))}")
+        run.out.warn(f"skipped {template.format(pluralize(count, 'key'))}")
     return ExitCode.NO if skipped.keys() - {EXPIRY} else ExitCode.DONE

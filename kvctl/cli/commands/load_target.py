@@ -9,29 +9,29 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from kvctl.cli.commands.conflicts import merged
-from kvctl.cli.commands.load_verify import NAMED_MAX, Comparison
+from kvctl.cli.commands.conflicts import run_merge_command
+from kvctl.cli.commands.load_verify import LISTED_KEYS_MAX, LoadVerifier
 from kvctl.client.results import encode_value
 from kvctl.schemas.data import DefinitionDocument
-from kvctl.stores.base import bytes_of
-from kvctl.stores.client_adapter import connect_to
-from kvctl.stores.target import Asked
-from kvctl.terminal.output import Table, one_line
+from kvctl.stores.base import encode_key
+from kvctl.stores.client_adapter import connect_external
+from kvctl.stores.target import RequestOptions
+from kvctl.terminal.output import Table, escape_line
 from kvctl.text.command_hints import kvctl_command
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl.transfer.entries import LoadedRecord
-from kvctl.transfer.loader import Loader, OnRefusal
+from kvctl.transfer.loader import Loader, OnRejection
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:
     from kvctl.cli.context import Invocation
-    from kvctl.cli.options import At
+    from kvctl.cli.options import DcOptions
     from kvctl.client import Batch, Client
     from kvctl.stores.client_adapter import StoreClient
 
 
 def connect(
-    run: Invocation, target: str, at: At, *, r: int | None = None, w: int | None = None
+    run: Invocation, target: str, at: DcOptions, *, r: int | None = None, w: int | None = None
 ) -> Client:
     """Return a client for the store at the `target` URL, or for the cluster if it is empty.
 
@@ -40,18 +40,18 @@ def connect(
     """
     if not target:
         return run.connect(at, r=r, w=w)
-    at.refuse_with(r, w)
-    return connect_to(target, Asked(r, w, at.level, at.dc, run.options.timeout))
+    at.reject_explicit_quorums(r, w)
+    return connect_external(target, RequestOptions(r, w, at.level, at.dc, run.options.timeout))
 
 
-def define(run: Invocation, client: Client, *, dry_run: bool) -> None:
+def ensure_schema(run: Invocation, client: Client, *, dry_run: bool) -> None:
     """Print and run the statements that create any missing schema. A dry run only prints them."""
     target = cast("StoreClient", client).target
-    statements = [f"{statement};" for statement in target.missing_definition()]
+    statements = [f"{statement};" for statement in target.missing_schema()]
     if not dry_run:
         for statement in statements:
             run.out.note(statement)
-        target.define()
+        target.create_schema()
         return
     rows = [(statement,) for statement in statements]
     run.out.result(DefinitionDocument(definition=statements), Table(("DEFINITION",), rows))
@@ -59,64 +59,66 @@ def define(run: Invocation, client: Client, *, dry_run: bool) -> None:
         run.out.note("the target store needs no schema changes")
 
 
-class Mover(Loader):
+class ExternalLoader(Loader):
     """A loader that writes records to an external store and then verifies them."""
 
-    silent = (IndeterminateError, UnavailableError)  # This includes refused connections.
-    silent_hint = "check that the target store is running and has free space"
+    outage_errors = (IndeterminateError, UnavailableError)  # This includes refused connections.
+    outage_hint = "check that the target store is running and has free space"
 
-    def __init__(self, on_refusal: OnRefusal, *, in_flight: int, merge: str | None) -> None:
+    def __init__(self, on_rejection: OnRejection, *, in_flight: int, merge: str | None) -> None:
         """Create a loader. `merge` is a shell command that merges siblings into one value."""
-        super().__init__(on_refusal, in_flight=in_flight)
+        super().__init__(on_rejection, in_flight=in_flight)
         self._merge = merge
-        self._sent = Comparison()
+        self._verifier = LoadVerifier()
 
     def flush(self, batch: Batch) -> None:
         """Do nothing: an external store's batch sends each write from a background thread."""
 
     def finish(self, client: Client) -> None:
         """Read all records back, which also determines the outcome of indeterminate writes."""
-        self._sent.compare(client, self.in_flight)
-        self.differing = self._sent.differ + self._sent.unread
-        if not self.differing:
+        self._verifier.verify(client, self.in_flight)
+        self.mismatched = self._verifier.mismatched + self._verifier.unreadable
+        if not self.mismatched:
             self.loaded, self.indeterminate = self.loaded + self.indeterminate, 0
 
     def counts(self) -> dict[str, int]:
-        return {**super().counts(), "differing": self.differing}
+        return {**super().counts(), "differing": self.mismatched}
 
     def summary(self) -> str:
-        verifier = self._sent
-        if not (verifier.equal or self.differing):
+        verifier = self._verifier
+        if not (verifier.matched or self.mismatched):
             return super().summary()  # Nothing was read back.
         parts = [
             super().summary(),
-            f"verified {counted(verifier.equal, 'key')} in the target store",
+            f"verified {pluralize(verifier.matched, 'key')} in the target store",
         ]
-        if verifier.differ:
-            keys = ", ".join(map(one_line, map(bytes_of, verifier.differing)))
+        if verifier.mismatched:
+            keys = ", ".join(map(escape_line, map(encode_key, verifier.mismatched_keys)))
             parts.append(
-                f"{verifier.differ:,} did not match: {keys}"
-                f"{', ...' * (verifier.differ > NAMED_MAX)}"
+                f"{verifier.mismatched:,} did not match: {keys}"
+                f"{', ...' * (verifier.mismatched > LISTED_KEYS_MAX)}"
             )
-        if verifier.unread:
-            parts.append(f"{verifier.unread:,} could not be read back")
+        if verifier.unreadable:
+            parts.append(f"{verifier.unreadable:,} could not be read back")
         return "; ".join(parts)
 
     def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
         try:
-            value = record.versions[0] if len(record.versions) == 1 else self._decided(record)
+            value = (
+                record.versions[0] if len(record.versions) == 1 else self._merge_siblings(record)
+            )
         except StoreError as error:
-            self.refuse(number, record.key, error)
+            self.reject(number, record.key, error)
             return
-        self._sent.note(bytes_of(record.key), value)
+        self._verifier.record(encode_key(record.key), value)
         super().submit(batch, number, LoadedRecord(record.key, (value,)))
 
-    def refuse(self, number: int, key: str, error: StoreError) -> None:
+    def reject(self, number: int, key: str, error: StoreError) -> None:
         if key and not isinstance(error, IndeterminateError):
-            self._sent.forget(bytes_of(key))
-        super().refuse(number, key, error)
+            self._verifier.discard(encode_key(key))
+        super().reject(number, key, error)
 
-    def _decided(self, record: LoadedRecord) -> bytes:
+    def _merge_siblings(self, record: LoadedRecord) -> bytes:
         """Return a record's merged value. Raises `InvalidRequestError` without `--merge`."""
         if self._merge is None:
             raise InvalidRequestError(
@@ -128,4 +130,4 @@ class Mover(Loader):
         documents = (
             {"value": text, "enc": enc, "deleted": deleted} for deleted, text, enc in values
         )
-        return merged(record.key, documents, self._merge)
+        return run_merge_command(record.key, documents, self._merge)

@@ -14,41 +14,41 @@ import hashlib
 import sqlite3
 from typing import TYPE_CHECKING
 
-from kvctl.transfer.loader import DOUBTS_MORE
+from kvctl.transfer.loader import FAILURE_MARGIN
 
 if TYPE_CHECKING:
     from kvctl.client import Client, Pending
 
-KEPT_AT_ONCE = 1000
-NAMED_MAX = 20
+INSERT_BATCH_SIZE = 1000
+LISTED_KEYS_MAX = 20
 
 
-class Comparison:
+class LoadVerifier:
     """A log of the values sent to a store. Call `record` for each write, then `verify`."""
 
     def __init__(self) -> None:
-        self.equal = 0
-        self.differing: list[str] = []
+        self.matched = 0
+        self.mismatched_keys: list[str] = []
         """The first few keys whose value is different or missing."""
-        self.differ = 0
-        self.unread = 0
+        self.mismatched = 0
+        self.unreadable = 0
         """The number of keys that could not be read."""
-        self._file = sqlite3.connect("")
-        self._file.execute("CREATE TABLE sent (key BLOB PRIMARY KEY, hash BLOB) WITHOUT ROWID")
-        self._fresh: dict[bytes, bytes] = {}
+        self._db = sqlite3.connect("")
+        self._db.execute("CREATE TABLE sent (key BLOB PRIMARY KEY, hash BLOB) WITHOUT ROWID")
+        self._buffer: dict[bytes, bytes] = {}
 
-    def note(self, key: bytes, value: bytes | None) -> None:
+    def record(self, key: bytes, value: bytes | None) -> None:
         """Record the value sent for a key. None means that the key was deleted."""
-        self._fresh[key] = _hash_of(value)
-        if len(self._fresh) >= KEPT_AT_ONCE:
-            self._keep()
+        self._buffer[key] = _hash_value(value)
+        if len(self._buffer) >= INSERT_BATCH_SIZE:
+            self._flush()
 
-    def forget(self, key: bytes) -> None:
+    def discard(self, key: bytes) -> None:
         """Exclude a key from verification because the store rejected its write."""
-        self._keep()
-        self._file.execute("DELETE FROM sent WHERE key = ?", (key,))
+        self._flush()
+        self._db.execute("DELETE FROM sent WHERE key = ?", (key,))
 
-    def compare(self, client: Client, in_flight: int) -> None:
+    def verify(self, client: Client, in_flight: int) -> None:
         """Read every key back and compare its value with the one sent.
 
         After many consecutive failures, stop and count the remaining keys as unreadable.
@@ -59,32 +59,32 @@ class Comparison:
             nonlocal failures
             failures = 0 if pending.error is None else failures + 1
             if pending.error is not None:
-                self.unread += 1
+                self.unreadable += 1
                 return
             result = pending.result()
             [value] = result.values or (None,)
-            if _hash_of(value) == self._hash_sent(result.key):
-                self.equal += 1
+            if _hash_value(value) == self._expected_hash(result.key):
+                self.matched += 1
                 return
-            self.differ += 1
-            if self.differ <= NAMED_MAX:
-                self.differing.append(result.text)
+            self.mismatched += 1
+            if self.mismatched <= LISTED_KEYS_MAX:
+                self.mismatched_keys.append(result.text)
 
         with client.batch(in_flight) as batch:
-            self._keep()
-            keys = self._file.execute("SELECT key FROM sent")
+            self._flush()
+            keys = self._db.execute("SELECT key FROM sent")
             for (key,) in keys:
                 batch.get(key, on_done=on_read)
-                if failures > in_flight + DOUBTS_MORE:
-                    self.unread += sum(1 for _ in keys)
+                if failures > in_flight + FAILURE_MARGIN:
+                    self.unreadable += sum(1 for _ in keys)
 
-    def _hash_sent(self, key: bytes) -> object:
-        return self._file.execute("SELECT hash FROM sent WHERE key = ?", (key,)).fetchone()[0]
+    def _expected_hash(self, key: bytes) -> object:
+        return self._db.execute("SELECT hash FROM sent WHERE key = ?", (key,)).fetchone()[0]
 
-    def _keep(self) -> None:
-        self._file.executemany("REPLACE INTO sent VALUES (?, ?)", self._fresh.items())
-        self._fresh.clear()
+    def _flush(self) -> None:
+        self._db.executemany("REPLACE INTO sent VALUES (?, ?)", self._buffer.items())
+        self._buffer.clear()
 
 
-def _hash_of(value: bytes | None) -> bytes:
+def _hash_value(value: bytes | None) -> bytes:
     return b"" if value is None else hashlib.blake2b(value, digest_size=16).digest()

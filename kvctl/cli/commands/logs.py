@@ -19,18 +19,18 @@ from typing import Annotated, Any
 import msgspec
 
 from kvctl.analysis.diagrams.sequence_diagram import mermaid_diagram
-from kvctl.analysis.diagrams.space_time import clock_time
-from kvctl.analysis.event_format import details_of
-from kvctl.analysis.feeds.refresh_rate import found_nothing
-from kvctl.analysis.happened_before import SHIVIZ_PATTERN, key_of, shiviz_log
+from kvctl.analysis.diagrams.space_time import format_local_time
+from kvctl.analysis.event_format import format_fields
+from kvctl.analysis.feeds.refresh_rate import is_clean_background_exchange
+from kvctl.analysis.happened_before import SHIVIZ_PATTERN, event_key, shiviz_log
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import among, known_nodes
+from kvctl.cli.options import complete_from, known_nodes
 from kvctl.cli.parameters import Between, Names, Seconds
 from kvctl.client.request_builder import check_key
-from kvctl.cluster.monitoring.logs import STAMP_LENGTH, NodeFiles, stamped
+from kvctl.cluster.monitoring.logs import STAMP_LENGTH, NodeLogTails, with_timestamps
 from kvctl.errors import ClusterNotFoundError
-from kvctl.terminal.output import DIAGRAMS, OutputFormat, one_line
-from kvctl.terminal.streams import pause_while_read
+from kvctl.terminal.output import DIAGRAM_FORMATS, OutputFormat, escape_line
+from kvctl.terminal.streams import sleep_while_stdout_open
 from kvctl_node.config.node_layout import EVENT_FILE, LOG_FILE
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError
@@ -64,25 +64,25 @@ def logs(
       kvctl logs --tail 20
       kvctl logs --since 5m
     """
-    files = NodeFiles(run.open_cluster()[0], LOG_FILE, nodes)
+    files = NodeLogTails(run.open_cluster()[0], LOG_FILE, nodes)
     width = max(len(name) for name in files.by_name)
     begin = ""
     if since is not None:
         begin = datetime.fromtimestamp(time.time() - since, UTC).isoformat(timespec="milliseconds")
 
     def read(lines: Iterable[bytes], node: str) -> Iterator[Line]:
-        return ((at, node, text) for at, text in stamped(lines))
+        return ((at, node, text) for at, text in with_timestamps(lines))
 
-    for at, node, line in _lines_of(run, files, read, begin, tail=tail, follow=follow):
-        text = one_line(line)
+    for at, node, line in _read_lines(run, files, read, begin, tail=tail, follow=follow):
+        text = escape_line(line)
         if run.out.is_json:
             run.out.json_line({"node": node, "at": at, "line": text})
         else:
-            run.out.sentence(f"{node:<{width}}  {in_local_time(text)}")
+            run.out.wrapped_line(f"{node:<{width}}  {localize_timestamp(text)}")
     run.out.end_items()
 
 
-@command("events", draws=True)
+@command("events", diagrams=True)
 def events(
     run: Invocation,
     *,
@@ -90,7 +90,10 @@ def events(
     node: Annotated[Names, "NODE,...", "Show only events from these nodes.", known_nodes] = (),
     key: Annotated[bytes | None, "K", "Show only events for this key."] = None,
     kind: Annotated[
-        Names, "KIND,...", "Event kinds to show; see `kvctl help events`.", among(EVENT_KINDS)
+        Names,
+        "KIND,...",
+        "Event kinds to show; see `kvctl help events`.",
+        complete_from(EVENT_KINDS),
     ] = (),
     tail: Tail = None,
     since: Since = None,
@@ -107,7 +110,7 @@ def events(
       kvctl events -f -o jsonl | jq .kind    machine-readable output
       kvctl events --tail 50 -o mermaid      sequence diagram (or -o shiviz)
     """
-    is_diagram = run.out.format in DIAGRAMS
+    is_diagram = run.out.format in DIAGRAM_FORMATS
     if is_diagram and follow:
         raise InvalidRequestError(
             f"-o {run.out.format} cannot be used with --follow",
@@ -122,7 +125,7 @@ def events(
             )
     if key is not None:
         check_key(key, run.open_cluster()[1].limits.key_bytes_max)
-    files = NodeFiles(run.open_cluster()[0], EVENT_FILE, node)
+    files = NodeLogTails(run.open_cluster()[0], EVENT_FILE, node)
     begin_ms = (time.time() - since) * 1000 if since is not None else 0
     is_brief = run.out.format is OutputFormat.TABLE and not kind
 
@@ -131,26 +134,26 @@ def events(
             event = read_event(line)  # None for a line truncated by a full disk
             if event is None or (kind and event.kind not in kind):
                 continue
-            if key is not None and not is_about(event, key.decode()):
+            if key is not None and not mentions_key(event, key.decode()):
                 continue
-            if not (is_brief and found_nothing(event)):
+            if not (is_brief and is_clean_background_exchange(event)):
                 yield event.at_ms, name, event
 
-    entries = _lines_of(run, files, read, begin_ms, tail=tail, follow=follow)
+    entries = _read_lines(run, files, read, begin_ms, tail=tail, follow=follow)
     if is_diagram:
-        _draw(run, [event for _, _, event in entries], list(files.by_name))
+        _print_diagram(run, [event for _, _, event in entries], list(files.by_name))
         return
     for _, _, event in entries:
         if run.out.is_json:
             run.out.json_line(event.to_document())
         else:
-            run.out.sentence(format_event(event))
+            run.out.wrapped_line(format_event(event))
     run.out.end_items()
 
 
-def _draw(run: Invocation, events: list[NodeEvent], nodes: list[str]) -> None:
+def _print_diagram(run: Invocation, events: list[NodeEvent], nodes: list[str]) -> None:
     """Print the events as a Mermaid diagram or a ShiViz log, depending on `-o`."""
-    details = {key_of(event): details_of(event.fields) for event in events}
+    details = {event_key(event): format_fields(event.fields) for event in events}
     if run.out.format is OutputFormat.MERMAID:
         run.out.content(mermaid_diagram(events, nodes, details).encode())
         return
@@ -158,9 +161,9 @@ def _draw(run: Invocation, events: list[NodeEvent], nodes: list[str]) -> None:
     run.out.note(f"use this log parsing expression in ShiViz: {SHIVIZ_PATTERN}")
 
 
-def _lines_of(
+def _read_lines(
     run: Invocation,
-    files: NodeFiles,
+    files: NodeLogTails,
     read: Callable[[Iterable[bytes], str], Iterator[Line]],
     begin: Any,
     *,
@@ -178,10 +181,10 @@ def _lines_of(
         history = (line for line in read_new_lines() if line[0] >= begin)
         yield from history if tail is None else deque(history, maxlen=tail)
         while follow:
-            pause_while_read(POLL_INTERVAL_S)
+            sleep_while_stdout_open(POLL_INTERVAL_S)
             yield from read_new_lines()
             try:
-                files.look_for_nodes()
+                files.refresh_nodes()
             except ClusterNotFoundError:
                 run.out.note("stopped following because the cluster was deleted")
                 return
@@ -189,7 +192,7 @@ def _lines_of(
                 continue  # A selected node has left the cluster, and its lines were already read.
 
 
-def in_local_time(text: str) -> str:
+def localize_timestamp(text: str) -> str:
     """Convert a log line's timestamp to the local time zone, including the UTC offset."""
     try:
         at = datetime.fromisoformat(text[:STAMP_LENGTH]).astimezone()
@@ -200,7 +203,7 @@ def in_local_time(text: str) -> str:
     return at.isoformat(timespec="milliseconds") + text[STAMP_LENGTH:]
 
 
-def is_about(event: NodeEvent, key: str) -> bool:
+def mentions_key(event: NodeEvent, key: str) -> bool:
     """Return True if the key is the event's `key`, or is among the sample in its `keys`."""
     keys = event.fields.get("keys", ())
     return event.fields.get("key") == key or (isinstance(keys, list) and key in keys)
@@ -208,11 +211,11 @@ def is_about(event: NodeEvent, key: str) -> bool:
 
 def format_event(event: NodeEvent) -> str:
     """Format an event as a line such as `12:03:04.120  n1  hint_stored  target=n3 key=user:1`."""
-    details = " ".join(f"{name}={_brief(value)}" for name, value in event.fields.items())
-    return f"{clock_time(event.at_ms)}  {event.node}  {event.kind}  {details}".rstrip()
+    details = " ".join(f"{name}={_format_field(value)}" for name, value in event.fields.items())
+    return f"{format_local_time(event.at_ms)}  {event.node}  {event.kind}  {details}".rstrip()
 
 
-def _brief(value: Any) -> str:
+def _format_field(value: Any) -> str:
     if isinstance(value, str):
-        return one_line(value.encode("utf-8", "surrogateescape"))
+        return escape_line(value.encode("utf-8", "surrogateescape"))
     return msgspec.json.encode(value).decode()

@@ -12,16 +12,22 @@ from typing import Annotated
 
 from kvctl.api import Cluster
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import refuse_together
+from kvctl.cli.options import check_mutually_exclusive
 from kvctl.errors import PortTakenError
-from kvctl.metrics.exposition import CLUSTER_METRICS, COUNTER, NODE_METRICS, TextFormat, exposition
+from kvctl.metrics.exposition import (
+    CLUSTER_METRICS,
+    COUNTER,
+    NODE_METRICS,
+    TextFormat,
+    format_metrics,
+)
 from kvctl.metrics.server import CONNECTIONS_MAX, ScrapeServer, parse_address
 from kvctl_node.errors import InvalidRequestError
-from kvctl_node.runtime.fd_limits import allow_connections, client_files
+from kvctl_node.runtime.fd_limits import client_fd_budget, reserve_connection_fds
 
 METRICS_TIMEOUT_S = 1.0
-_FILES = Path(__file__).parents[2] / "metrics"
-_FIRST = (
+_ASSETS_DIR = Path(__file__).parents[2] / "metrics"
+_FEATURED_METRICS = (
     "kvctl_keys",
     "kvctl_messages_received",
     "kvctl_cpu_seconds",
@@ -31,7 +37,7 @@ _FIRST = (
 )
 """The metrics whose panels come first in the Grafana dashboard."""
 _UNITS = {"bytes": "bytes", "seconds": "s", "ratio": "percentunit"}
-_RATES = {"bytes": "Bps", "seconds": "percentunit"}
+_RATE_UNITS = {"bytes": "Bps", "seconds": "percentunit"}
 """Grafana units for counter rates. CPU seconds per second is a fraction of one core."""
 
 
@@ -55,27 +61,29 @@ def metrics(
       kvctl metrics --grafana > kvctl.json     dashboard to import into Grafana
       kvctl metrics --alerts > kvctl.rules.yml
     """
-    refuse_together(listen=listen, grafana=grafana, alerts=alerts)
+    check_mutually_exclusive(listen=listen, grafana=grafana, alerts=alerts)
     if grafana:
         run.out.content(grafana_dashboard().encode())
     elif alerts:
-        run.out.content((_FILES / "alerts.yml").read_bytes())
+        run.out.content((_ASSETS_DIR / "alerts.yml").read_bytes())
     elif listen is not None:
         _serve(run, listen)
     else:
         run.out.content(_collect(run, run.cluster(), TextFormat.OPEN_METRICS).encode())
 
 
-def _collect(run: Invocation, cluster: Cluster, form: TextFormat, patience_s: float = inf) -> str:
-    timeout_s = min(run.options.timeout or METRICS_TIMEOUT_S, patience_s)
-    return exposition(cluster.status(timeout_s=timeout_s), form)
+def _collect(
+    run: Invocation, cluster: Cluster, text_format: TextFormat, timeout_max_s: float = inf
+) -> str:
+    timeout_s = min(run.options.timeout or METRICS_TIMEOUT_S, timeout_max_s)
+    return format_metrics(cluster.status(timeout_s=timeout_s), text_format)
 
 
 def _serve(run: Invocation, address: str) -> None:
     """Serve metrics until interrupted. If the cluster stops, its nodes are reported as down."""
     host, port = parse_address(address)
     cluster = run.cluster()
-    allow_connections(CONNECTIONS_MAX, client_files(len(cluster.nodes)))
+    reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(cluster.nodes)))
     try:
         server = ScrapeServer(host, port, partial(_collect, run, cluster))
     except (UnicodeError, OSError) as error:
@@ -96,13 +104,13 @@ def _serve(run: Invocation, address: str) -> None:
 
 def grafana_dashboard() -> str:
     """Return an importable Grafana dashboard as JSON, with one panel per metric."""
-    dashboard = json.loads((_FILES / "grafana.json").read_bytes())
+    dashboard = json.loads((_ASSETS_DIR / "grafana.json").read_bytes())
     panels = dashboard["panels"]
     [state] = panels
     definitions = {name: (description, False) for name, (_, description) in CLUSTER_METRICS.items()}
     definitions |= {metric.name: (metric.help, metric.kind == COUNTER) for metric in NODE_METRICS}
     del definitions["kvctl_node_state"]
-    for name in dict.fromkeys((*_FIRST, *definitions)):
+    for name in dict.fromkeys((*_FEATURED_METRICS, *definitions)):
         description, is_counter = definitions[name]
         suffix, selector = name.rpartition("_")[2], '{cluster=~"$cluster"}'
         row, column = divmod(len(panels), 3)
@@ -112,7 +120,7 @@ def grafana_dashboard() -> str:
             else name + selector,
             "legendFormat": "{{node}} {{peer}} {{socket}} {{reason}} {{parameter}}",
         }
-        unit = _RATES.get(suffix, "ops") if is_counter else _UNITS.get(suffix, "short")
+        unit = _RATE_UNITS.get(suffix, "ops") if is_counter else _UNITS.get(suffix, "short")
         panel = {
             "id": len(panels) + 1,
             "title": name.removeprefix("kvctl_").replace("_", " "),

@@ -10,23 +10,23 @@ from typing import Annotated
 from msgspec import Struct
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import NODE_COUNT, known_centers, known_nodes
+from kvctl.cli.options import NODE_COUNT, complete_dcs, known_nodes
 from kvctl.cli.parameters import Names
 from kvctl.cluster.membership.change_request import (
-    WantedChange,
-    joining,
-    leaving,
-    replacing,
-    reweighing,
+    MembershipChange,
+    bootstrap_request,
+    decommission_request,
+    replacement_request,
+    reweight_request,
 )
-from kvctl.cluster.membership.data_loss import Cost
-from kvctl.cluster.membership.manager import MOVE_TIMEOUT_S, Members
-from kvctl.cluster.processes.foreground import ended_like_interrupts
+from kvctl.cluster.membership.data_loss import DataLossEstimate
+from kvctl.cluster.membership.manager import REBALANCE_TIMEOUT_S, Members
+from kvctl.cluster.processes.foreground import interrupt_on_termination
 from kvctl.errors import AlreadyRunningError, ContradictionError, ExitCode, NameTakenError
 from kvctl.schemas.cluster import ChangesDocument, PlanDocument
 from kvctl.terminal.output import Document, OutputFormat, Table
 from kvctl.text.durations import format_duration
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import PlanAnswer
@@ -50,18 +50,18 @@ _PHASES = {
     "pending": "streaming data to the new replicas; reads still go to the old replicas",
     "switched": "reads switched to the new replicas",
 }
-_GOES_ON = (
+_INTERRUPTED_NOTES = (
     "interrupted; the membership change continues in the background",
     "hint: run `kvctl node changes --watch` to follow it, or `kvctl node cancel` to roll it back "
     "before reads switch to the new replicas",
 )
-Wish = Callable[[ClusterConfig], WantedChange]
+ChangeBuilder = Callable[[ClusterConfig], MembershipChange]
 """A function that builds a change request from the current configuration. It may be called again if
 a concurrent change alters the membership first.
 """
 
 
-class Steps(Struct, frozen=True):
+class ApplyOptions(Struct, frozen=True):
     """Options that control whether a membership change is previewed, applied and awaited."""
 
     plan: Annotated[bool, "Show the plan and its version without applying it."] = False
@@ -89,12 +89,12 @@ def changes(
       kvctl node changes --watch    follow the change until it completes
     """
     members = run.cluster().members
-    run.out.goes_on = not watch  # The exit code is the result.
+    run.out.ignore_broken_pipe = not watch  # The exit code is the result.
     while True:
         document = members.changes()
         run.out.result(document, _changes_table(document), document.blocked_by)
         if document.is_at_rest:
-            run.out.told("no membership change is in progress")
+            run.out.note_if_table("no membership change is in progress")
             return ExitCode.DONE
         if not watch:
             return ExitCode.NO
@@ -122,7 +122,7 @@ def _changes_table(document: ChangesDocument) -> Table:
     return Table(("NODE", ">KEYS LEFT", "WAITING BECAUSE"), rows, title)
 
 
-@command("add", goes_on=True)
+@command("add", ignore_broken_pipe=True)
 def add(
     run: Invocation,
     names: Annotated[
@@ -136,9 +136,9 @@ def add(
         str,
         "DC",
         "Data center of the new nodes; required if the cluster has data centers.",
-        known_centers,
+        complete_dcs,
     ] = "",
-    steps: Steps,
+    steps: ApplyOptions,
 ) -> ExitCode:
     """Add nodes to the cluster and stream their share of the data to them.
 
@@ -159,21 +159,23 @@ def add(
     members = run.cluster().members
     if not steps.plan and set(names) & set(members.config.names):
         members.resume()  # A killed command may have left a running node that is not a member.
-    return _carry_out(
+    return _run_change(
         run,
-        lambda config: joining(config, names, count=count, capacity=capacity, zone=zone, dc=dc),
+        lambda config: bootstrap_request(
+            config, names, count=count, capacity=capacity, zone=zone, dc=dc
+        ),
         steps,
     )
 
 
-@command("rm", goes_on=True)
+@command("rm", ignore_broken_pipe=True)
 def rm(
     run: Invocation,
     nodes: Annotated[Names, "NODE", "Nodes to remove.", known_nodes],
     *,
     lost: Lost = False,
     force: Force = False,
-    steps: Steps,
+    steps: ApplyOptions,
 ) -> ExitCode:
     """Decommission nodes: stream their data to the remaining nodes, then remove them.
 
@@ -187,14 +189,16 @@ def rm(
       kvctl node rm n4 n5 --plan    preview ownership and data movement
       kvctl node rm n4 --lost       force-remove it and rebuild from other replicas
     """
-    return _carry_out(
-        run, lambda config: leaving(config, nodes, gives_up=lost, by_force=force), steps
+    return _run_change(
+        run,
+        lambda config: decommission_request(config, nodes, gives_up=lost, by_force=force),
+        steps,
     )
 
 
-@command("replace", goes_on=True)
+@command("replace", ignore_broken_pipe=True)
 def replace(
-    run: Invocation, node: Node, *, lost: Lost = False, force: Force = False, steps: Steps
+    run: Invocation, node: Node, *, lost: Lost = False, force: Force = False, steps: ApplyOptions
 ) -> ExitCode:
     """Replace a node with a new one that has the same capacity and zone.
 
@@ -205,13 +209,13 @@ def replace(
       kvctl node replace n2           move the data on n2 to a new node
       kvctl node replace n2 --lost    n2 is gone: bootstrap from the other replicas
     """
-    return _carry_out(
-        run, lambda config: replacing(config, node, gives_up=lost, by_force=force), steps
+    return _run_change(
+        run, lambda config: replacement_request(config, node, gives_up=lost, by_force=force), steps
     )
 
 
-@command("set", goes_on=True)
-def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: Steps) -> ExitCode:
+@command("set", ignore_broken_pipe=True)
+def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: ApplyOptions) -> ExitCode:
     """Change a node's capacity and rebalance the ring.
 
     The cluster keeps serving requests: reads go to the old replicas until the new ones have
@@ -221,10 +225,10 @@ def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: Steps) -> Ex
       kvctl node set n1 --capacity 2 --plan    preview ownership and data movement
       kvctl node set n1 --capacity 2           rebalance and wait for completion
     """
-    return _carry_out(run, lambda config: reweighing(config, {node: capacity}), steps)
+    return _run_change(run, lambda config: reweight_request(config, {node: capacity}), steps)
 
 
-@command("cancel", goes_on=True)
+@command("cancel", ignore_broken_pipe=True)
 def cancel(run: Invocation) -> None:
     """Roll back the membership change in progress.
 
@@ -239,20 +243,20 @@ def cancel(run: Invocation) -> None:
     run.out.note("rolled back the membership change")
 
 
-def _carry_out(run: Invocation, wish: Wish, steps: Steps) -> ExitCode:
+def _run_change(run: Invocation, build_change: ChangeBuilder, options: ApplyOptions) -> ExitCode:
     """Plan, start and wait for a membership change, stopping earlier if `options` says so."""
     members = run.cluster().members
-    change = wish(members.config)
+    change = build_change(members.config)
     cost = members.cost(change) if change.gives_up else None
     if cost is not None:
         if cost.running and not change.by_force:
             raise AlreadyRunningError(
-                cost.needless("--lost"),
+                cost.running_warning("--lost"),
                 hint="omit --lost to decommission normally, or add --force to force-remove anyway",
             )
         for sentence in cost.warnings():
             run.out.warn(sentence)
-    if steps.plan:
+    if options.plan:
         planned = members.plan(change)
         _show_plan(run, planned, members.config.quorum, cost, run.out.result)
         if not run.out.is_json:
@@ -262,26 +266,26 @@ def _carry_out(run: Invocation, wish: Wish, steps: Steps) -> ExitCode:
                 "plan expires if the topology changes"
             )
         return ExitCode.DONE
-    if cost is not None and cost.partitions and not _is_sure(run, change, steps):
+    if cost is not None and cost.partitions and not _confirm_data_loss(run, change, options):
         run.out.note("canceled; no changes were made")
         return ExitCode.NO
-    with ended_like_interrupts():
-        _begin(run, members, wish, steps, cost)
+    with interrupt_on_termination():
+        _start_change(run, members, build_change, options, cost)
     return ExitCode.DONE
 
 
-def _is_sure(run: Invocation, wanted: WantedChange, steps: Steps) -> bool:
+def _confirm_data_loss(run: Invocation, change: MembershipChange, options: ApplyOptions) -> bool:
     """Return True if the user accepts the data loss, prompting for it on a terminal.
 
     Without a prompt, raises `ContradictionError` unless `--force` was given or the change adds a
     replacement node.
     """
-    if steps.commit is None and run.out.is_terminal and sys.stdin.isatty():
+    if options.commit is None and run.out.is_terminal and sys.stdin.isatty():
         run.out.warn(
             "the keys in these token ranges will be lost permanently; type yes to continue:"
         )
         return sys.stdin.readline().strip().lower() == "yes"
-    if not wanted.by_force and not wanted.joining:
+    if not change.by_force and not change.joining:
         raise ContradictionError(
             "this change would discard the last replica of some keys",
             hint="if any of these nodes still has its disk, start it; otherwise add --force to "
@@ -290,13 +294,21 @@ def _is_sure(run: Invocation, wanted: WantedChange, steps: Steps) -> bool:
     return True
 
 
-def _begin(run: Invocation, members: Members, wish: Wish, steps: Steps, cost: Cost | None) -> None:
+def _start_change(
+    run: Invocation,
+    members: Members,
+    build_change: ChangeBuilder,
+    options: ApplyOptions,
+    cost: DataLossEstimate | None,
+) -> None:
     before = members.config.quorum
     plan = None
     while plan is None:
-        change = wish(members.config)  # Picks unused names, or rejects an explicit name in use.
+        change = build_change(
+            members.config
+        )  # Picks unused names, or rejects an explicit name in use.
         try:
-            plan = members.begin(change, version=steps.commit, timeout_s=run.wait_timeout_s)
+            plan = members.begin(change, version=options.commit, timeout_s=run.wait_timeout_s)
         except KeyboardInterrupt:
             run.out.note(
                 "interrupted; run `kvctl node changes` to see whether the change has started"
@@ -304,7 +316,7 @@ def _begin(run: Invocation, members: Members, wish: Wish, steps: Steps, cost: Co
             raise
         except NameTakenError:
             continue
-    _show_plan(run, plan, before, cost, run.out.done)
+    _show_plan(run, plan, before, cost, run.out.action_result)
     if not plan.alters:
         run.out.note("nothing to do: the cluster already has the requested topology")
         return
@@ -313,18 +325,18 @@ def _begin(run: Invocation, members: Members, wish: Wish, steps: Steps, cost: Co
         run.out.note(f"replacing {old} with {new}")
     elif new or old:
         run.out.note(f"adding {new}" if new else f"removing {old}")
-    if steps.no_wait:
-        members.leave_going(change)
+    if options.no_wait:
+        members.detach(change)
         return
     reported_phases = {"stable", "between"}
     try:
-        timeout_s = run.options.timeout or MOVE_TIMEOUT_S
+        timeout_s = run.options.timeout or REBALANCE_TIMEOUT_S
         for document in members.follow(change, plan, timeout_s=timeout_s):
             if document.phase not in reported_phases:
                 reported_phases.add(document.phase)
                 run.out.note(_PHASES[document.phase])
     except KeyboardInterrupt:
-        for line in _GOES_ON:
+        for line in _INTERRUPTED_NOTES:
             run.out.note(line)
         raise
     run.out.note("rebalance complete")
@@ -334,17 +346,17 @@ def _show_plan(
     run: Invocation,
     plan: PlanAnswer,
     before: QuorumConfig,
-    cost: Cost | None,
+    cost: DataLossEstimate | None,
     show: Callable[[Document, Table], None],
 ) -> None:
     rows = [
         (name, f"{share.before:.1%}", f"{share.after:.1%}") for name, share in plan.shares.items()
     ]
-    title = f"{counted(plan.moves, 'virtual node')} to move (about {counted(plan.keys, 'key')})"
+    title = f"{pluralize(plan.moves, 'virtual node')} to move (about {pluralize(plan.keys, 'key')})"
     if run.out.format is OutputFormat.PLAIN:
         run.out.note(title)
     partitions, keys = (cost.partitions, cost.keys) if cost else (0, 0)
-    document = PlanDocument.of(plan, before, partitions, keys)
+    document = PlanDocument.from_plan(plan, before, partitions, keys)
     show(document, Table(("NODE", ">SHARE BEFORE", ">SHARE AFTER"), rows, title))
     quorum = document.quorum
     if quorum.n != before.n and not run.out.is_json:

@@ -9,16 +9,16 @@ from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import (
-    At,
     Context,
+    DcOptions,
     Key,
     RequestMode,
     Trace,
     Via,
     WriteQuorum,
-    refuse_together,
+    check_mutually_exclusive,
 )
-from kvctl.cli.render.versions import show_put, traced
+from kvctl.cli.render.versions import maybe_trace, show_put
 from kvctl.cli.suggestions import hint_for_pattern
 from kvctl.terminal.streams import open_stdin
 from kvctl_node.errors import InvalidRequestError, TooLargeError
@@ -26,7 +26,7 @@ from kvctl_node.errors import InvalidRequestError, TooLargeError
 _HINT_NO_VALUE = "use `kvctl put KEY VALUE`, or `kvctl put KEY -` to read from a file or pipe"
 
 
-@command("put", goes_on=True)
+@command("put", ignore_broken_pipe=True)
 def put(
     run: Invocation,
     key: Key,
@@ -41,7 +41,7 @@ def put(
         bool, "Write without a causal context, keeping existing versions as siblings."
     ] = False,
     via: Via = None,
-    at: At,
+    at: DcOptions,
     trace: Trace = None,
 ) -> None:
     """Store a value under a key.
@@ -56,12 +56,12 @@ def put(
       kvctl put user:1 bob --level each      require a quorum in every data center
       kvctl put user:1 carol --context "$(kvctl get user:1 -o json | jq -r .context)"
     """
-    refuse_together(blind=blind, context=context)
+    check_mutually_exclusive(blind=blind, context=context)
     if value is None:
         raise InvalidRequestError("missing argument VALUE", hint=_HINT_NO_VALUE)
     if value == b"-":
         value = _read_stdin(run)
-    with run.connect(at, w=w) as client, traced(run, client, trace):
+    with run.connect(at, w=w) as client, maybe_trace(run, client, trace):
         result = client.put(key, value, w=w, mode=mode, context=context, blind=blind, via=via)
     show_put(run, result, "stored")
 
@@ -83,7 +83,7 @@ def _read_stdin(run: Invocation) -> bytes:
     return value
 
 
-@command("del", goes_on=True)
+@command("del", ignore_broken_pipe=True)
 def delete(
     run: Invocation,
     key: Key,
@@ -92,7 +92,7 @@ def delete(
     mode: RequestMode = None,
     context: Context = None,
     via: Via = None,
-    at: At,
+    at: DcOptions,
 ) -> None:
     """Delete a key.
 
@@ -112,9 +112,9 @@ def delete(
     if run.out.is_json:
         run.out.json_line({**result.to_json(), "found": False})
     else:
-        run.out.told(f"key '{result.text}' not found; nothing to delete")
+        run.out.note_if_table(f"key '{result.text}' not found; nothing to delete")
         if hint := hint_for_pattern(result.text):
-            run.out.told(f"hint: {hint}")
+            run.out.note_if_table(f"hint: {hint}")
     if result.text in run.open_cluster()[1].names:  # `kvctl rm n5` probably meant the node.
         run.out.warn(
             f"{result.text} is a node, but this command only deletes keys",

@@ -6,24 +6,24 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Annotated, Literal
 
-from kvctl.analysis.feeds.merkle_lookup import look_into
-from kvctl.analysis.merkle_diff import KeySeen, Level, Pair, TreePosition
+from kvctl.analysis.feeds.merkle_lookup import fetch_level
+from kvctl.analysis.merkle_diff import KeyDiff, Pair, TreeLevel, TreePosition
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import Explain, known_centers, known_nodes
+from kvctl.cli.options import Explain, complete_dcs, known_nodes
 from kvctl.cli.parameters import Between, Names
-from kvctl.cli.render.explain import explain_hints, explain_pairs
-from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cli.render.explain import explain_exchanges, explain_hints
+from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.repair_sessions import Rows
 from kvctl.errors import ExitCode
 from kvctl.schemas.replication import HintsDocument, RepairDocument
-from kvctl.terminal.output import Columns, OutputFormat, Table, cells_of, one_line
+from kvctl.terminal.output import Columns, OutputFormat, Table, escape_line, format_row
 from kvctl.text.durations import format_duration
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.protocol.admin_messages import ComparisonRow
 
-KEYS_NAMED = 5
+EXPLAINED_KEYS_MAX = 5
 """The maximum number of differing keys to explain. Only the first gets its full tree path."""
-_COMPARISON: Columns = {
+_EXCHANGE_COLUMNS: Columns = {
     "A": "a",
     "B": "b",
     ">RANGES": "partitions",
@@ -35,7 +35,7 @@ _COMPARISON: Columns = {
     "STATE": "state",
     "LEVEL": "level",
 }
-_HINTS: Columns = {
+_HINT_COLUMNS: Columns = {
     "HOLDER": "holder",
     "TARGET": "target",
     ">HINTS": "count",
@@ -48,7 +48,7 @@ _HINTS: Columns = {
 # ------------------------------------------------------------------ hints
 
 
-@command("hints", goes_on=True)
+@command("hints", ignore_broken_pipe=True)
 def hints(
     run: Invocation,
     action: Annotated[
@@ -71,10 +71,10 @@ def hints(
     """
     replicas = run.cluster().replicas
     document = replicas.hints() if action is None else replicas.hold_hints(action == "hold")
-    _show_hints(run, document, is_asked_for=action is None)
+    _show_hints(run, document, is_query=action is None)
     if action is not None:
         paused_note = "paused hint delivery; run `kvctl hints release` to resume it"
-        run.out.told(paused_note if action == "hold" else "resumed hint delivery")
+        run.out.note_if_table(paused_note if action == "hold" else "resumed hint delivery")
     if explain:
         run.out.explain(explain_hints(document))
     if document.silent:
@@ -83,7 +83,7 @@ def hints(
         )
 
 
-@command("handoff", goes_on=True)
+@command("handoff", ignore_broken_pipe=True)
 def handoff(
     run: Invocation,
     nodes: Annotated[
@@ -100,7 +100,7 @@ def handoff(
       kvctl handoff n4
     """
     remaining = run.cluster().replicas.push_hints(*nodes, timeout_s=run.wait_timeout_s)
-    _show_hints(run, remaining, is_asked_for=False)
+    _show_hints(run, remaining, is_query=False)
     if remaining.silent:
         run.out.warn(
             f"no response from {', '.join(remaining.silent)}; "
@@ -119,13 +119,13 @@ def handoff(
     return ExitCode.NO if remaining.queues or remaining.silent else ExitCode.DONE
 
 
-def _show_hints(run: Invocation, document: HintsDocument, *, is_asked_for: bool) -> None:
-    show = run.out.result if is_asked_for else run.out.done
-    show(document, Table.of(document.queues, _HINTS), document.queues)
+def _show_hints(run: Invocation, document: HintsDocument, *, is_query: bool) -> None:
+    show = run.out.result if is_query else run.out.action_result
+    show(document, Table.from_items(document.queues, _HINT_COLUMNS), document.queues)
     if not document.queues:
-        run.out.told("no pending hints")
+        run.out.note_if_table("no pending hints")
     if document.dropped:
-        dropped = counted(document.dropped, "hint was", "hints were")
+        dropped = pluralize(document.dropped, "hint was", "hints were")
         run.out.note(f"{dropped} dropped; run `kvctl repair` to synchronize the replicas")
 
 
@@ -152,28 +152,28 @@ def merkle(
     """
     cluster = run.cluster()
     row = cluster.replicas.compare(one, other, partition, timeout_s=run.wait_timeout_s)
-    run.out.goes_on = check  # The exit code is the result.
+    run.out.ignore_broken_pipe = check  # The exit code is the result.
     rows = [] if row is None else [row]
-    run.out.result(row or ComparisonRow(a=one, b=other, state="equal"), _compared(run, rows))
+    run.out.result(row or ComparisonRow(a=one, b=other, state="equal"), _exchange_table(run, rows))
     if row is None:
         run.out.note(f"{one} and {other} have no token ranges in common")
     if explain:
-        run.out.explain(explain_pairs(rows))
+        run.out.explain(explain_exchanges(rows))
         if row is not None and row.keys_differing:
-            with cluster.asking() as nodes:
-                run.out.explain(explain_way(nodes, (one, other), partition))
-    code = _warn_of_interrupted(run, rows)
+            with cluster.admin_client() as nodes:
+                run.out.explain(explain_differing_keys(nodes, (one, other), partition))
+    code = _warn_if_interrupted(run, rows)
     return ExitCode.NO if check and row is not None and row.keys_differing else code
 
 
-@command("repair", goes_on=True)
+@command("repair", ignore_broken_pipe=True)
 def repair(
     run: Invocation,
     nodes: Annotated[
         Names, "NODE", "Nodes to repair against all peers (default: all).", known_nodes
     ] = (),
     *,
-    dc: Annotated[str, "DC", "Data center to bring up to date.", known_centers] = "",
+    dc: Annotated[str, "DC", "Data center to bring up to date.", complete_dcs] = "",
     watch: Annotated[bool, "Show the progress of each pair of nodes."] = False,
     explain: Explain = False,
 ) -> ExitCode:
@@ -197,10 +197,10 @@ def repair(
         shown[:] = rows
         if changed and run.out.format is OutputFormat.TABLE:
             run.out.clear_screen()
-            run.out.result(RepairDocument(pairs=tuple(rows)), _compared(run, rows))
+            run.out.result(RepairDocument(pairs=tuple(rows)), _exchange_table(run, rows))
             return
         for row in changed:
-            run.out.item(row, "\t".join(cells_of(row, _COMPARISON)))
+            run.out.item(row, "\t".join(format_row(row, _EXCHANGE_COLUMNS)))
 
     rows = run.cluster().replicas.repair(
         *nodes,
@@ -209,41 +209,41 @@ def repair(
         on_progress=show_progress if watch else lambda _: None,
     )
     if not watch:
-        run.out.done(RepairDocument(pairs=rows), _compared(run, rows), rows)
+        run.out.action_result(RepairDocument(pairs=rows), _exchange_table(run, rows), rows)
     if explain:
-        run.out.explain(explain_pairs(rows))
-    return _warn_of_interrupted(run, rows)
+        run.out.explain(explain_exchanges(rows))
+    return _warn_if_interrupted(run, rows)
 
 
-def _compared(run: Invocation, rows: Iterable[ComparisonRow]) -> Table:
+def _exchange_table(run: Invocation, rows: Iterable[ComparisonRow]) -> Table:
     """Return a table with one row per pair of nodes.
 
     To save width, the `table` format omits the LEVEL column unless an exchange is unfinished.
     """
-    rows, columns = list(rows), dict(_COMPARISON)
+    rows, columns = list(rows), dict(_EXCHANGE_COLUMNS)
     if run.out.format is OutputFormat.TABLE and all(row.level in ("", "done") for row in rows):
         del columns["LEVEL"]
-    return Table.of(rows, columns)
+    return Table.from_items(rows, columns)
 
 
-def _warn_of_interrupted(run: Invocation, rows: Iterable[ComparisonRow]) -> ExitCode:
+def _warn_if_interrupted(run: Invocation, rows: Iterable[ComparisonRow]) -> ExitCode:
     interrupted = [row for row in rows if row.state == "interrupted"]
     for row in interrupted:
         run.out.warn(f"comparison of {row.a} and {row.b} was interrupted: {row.reason}")
     return ExitCode.NO if interrupted else ExitCode.DONE
 
 
-def explain_way(nodes: NodeCommands, pair: Pair, partition: int | None) -> Iterator[str]:
+def explain_differing_keys(nodes: AdminClient, pair: Pair, partition: int | None) -> Iterator[str]:
     """Explain the tree path to the first differing key, and the clocks of the first few keys.
 
     Yield nothing if the nodes have converged in the meantime.
     """
     start = TreePosition(pair)
     if partition is not None:
-        start = TreePosition(pair, Level.LEAVES, partition)
-    found = list(islice(_differing(nodes, start), KEYS_NAMED + 1))
-    for index, (position, key) in enumerate(found[:KEYS_NAMED]):
-        name = one_line(key.key.encode())
+        start = TreePosition(pair, TreeLevel.LEAVES, partition)
+    found = list(islice(_find_differing_keys(nodes, start), EXPLAINED_KEYS_MAX + 1))
+    for index, (position, key) in enumerate(found[:EXPLAINED_KEYS_MAX]):
+        name = escape_line(key.key.encode())
         if index == 0:
             steps = " > ".join([*position.path, f"key {name}"])
             yield f"The comparison found {name} by following the hashes that differ: {steps}."
@@ -252,15 +252,17 @@ def explain_way(nodes: NodeCommands, pair: Pair, partition: int | None) -> Itera
                 yield f"On {node}, the vector clock of key {name} is {clock}."
             else:
                 yield f"{node} does not have key {name}."
-    if len(found) > KEYS_NAMED:
+    if len(found) > EXPLAINED_KEYS_MAX:
         yield "More keys differ; run `kvctl repair` to synchronize them all."
 
 
-def _differing(nodes: NodeCommands, place: TreePosition) -> Iterator[tuple[TreePosition, KeySeen]]:
+def _find_differing_keys(
+    nodes: AdminClient, position: TreePosition
+) -> Iterator[tuple[TreePosition, KeyDiff]]:
     """Yield each differing key under a Merkle tree position, together with its leaf."""
-    subtree = look_into(nodes, place)  # The comparison has already reported any errors.
-    yield from ((place, key) for key in subtree.keys if not key.is_equal)
+    subtree = fetch_level(nodes, position)  # The comparison has already reported any errors.
+    yield from ((position, key) for key in subtree.keys if not key.is_equal)
     for child in subtree.children:
-        child_position = place.entered(child.number)
+        child_position = position.descend(child.number)
         if not child.is_equal and child_position is not None:
-            yield from _differing(nodes, child_position)
+            yield from _find_differing_keys(nodes, child_position)

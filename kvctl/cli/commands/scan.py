@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import At, Limit, Prefix, ReadQuorum, Via
+from kvctl.cli.options import DcOptions, Limit, Prefix, ReadQuorum, Via
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
 from kvctl.errors import ConflictError
-from kvctl.terminal.output import one_line
-from kvctl.text.plural import counted
+from kvctl.terminal.output import escape_line
+from kvctl.text.plural import pluralize
 
-_CONFLICTS_NAMED = 10
+_CONFLICT_WARNINGS_MAX = 10
 """The maximum number of conflicting keys to warn about individually. The rest are only counted."""
 
 
@@ -25,7 +25,7 @@ def scan(
     partial: Partial = False,
     r: ReadQuorum = None,
     via: Via = None,
-    at: At,
+    at: DcOptions,
 ) -> None:
     """List keys and values, optionally by prefix.
 
@@ -49,18 +49,18 @@ def scan(
             if run.out.is_json:
                 run.out.json_line({"key": result.text} if keys_only else result.to_json())
                 continue
-            value = f"\t{run.out.brief(siblings[0].value)}" if len(siblings) == 1 else ""
-            run.out.line(one_line(result.key) + value)
-            if len(siblings) > 1 and conflicts <= _CONFLICTS_NAMED:
+            value = f"\t{run.out.format_value(siblings[0].value)}" if len(siblings) == 1 else ""
+            run.out.line(escape_line(result.key) + value)
+            if len(siblings) > 1 and conflicts <= _CONFLICT_WARNINGS_MAX:
                 run.out.warn(f"key '{result.text}' has {len(siblings)} conflicting versions")
     run.out.end_items()
-    run.out.note_shortened()
+    run.out.note_truncated()
     if not found:
         prefix_text = prefix.decode(errors="replace")
         message = "no reachable keys found" if gaps else "no keys found"
-        run.out.told(f"{message} with prefix '{prefix_text}'" if prefix else message)
+        run.out.note_if_table(f"{message} with prefix '{prefix_text}'" if prefix else message)
     if conflicts:
-        keys = counted(conflicts, "key has", "keys have")
+        keys = pluralize(conflicts, "key has", "keys have")
         raise ConflictError(
             f"{keys} conflicting versions{'' if gaps else '; the scan is otherwise complete'}",
             hint=f"run `{'kvctl conflicts --partial' if gaps else 'kvctl conflicts'}` to list the "

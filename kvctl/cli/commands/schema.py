@@ -17,14 +17,14 @@ from kvctl.cluster.monitoring.models import ClusterSummary, DoctorFinding
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.demos.runner import Result as DemoResult
 from kvctl.schemas import cluster, data, faults, lab, replication, reports, settings
-from kvctl.schemas.base import Document, fields_of
+from kvctl.schemas.base import Document, documented_fields
 from kvctl.terminal.output import Table
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import ComparisonRow
 
 
-def structs_within(types: Iterable[type]) -> list[type[msgspec.Struct]]:
+def find_structs(types: Iterable[type]) -> list[type[msgspec.Struct]]:
     """Return the Structs among `types`, including those nested in their fields."""
     found: dict[type[msgspec.Struct], None] = {}
     pending: list[Any] = list(multi_type_info(types))
@@ -43,9 +43,9 @@ def structs_within(types: Iterable[type]) -> list[type[msgspec.Struct]]:
 
 def describe_fields(definition: dict[str, Any], struct: type[msgspec.Struct]) -> None:
     """Add the description of each field to the schema of its Struct."""
-    for field in fields_of(struct):
-        if field.about:
-            definition["properties"][field.name].setdefault("description", field.about)
+    for field in documented_fields(struct):
+        if field.description:
+            definition["properties"][field.name].setdefault("description", field.description)
 
 
 DIALECT = "https://json-schema.org/draft/2020-12/schema"
@@ -124,7 +124,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
 """The possible document types for each schema name that `kvctl schema` accepts."""
 
 
-def schema_of(name: str) -> dict[str, Any]:
+def build_schema(name: str) -> dict[str, Any]:
     """Return the named JSON Schema. Raises `InvalidRequestError` if the name is unknown."""
     types = SCHEMAS.get(name.replace(" ", "-"))  # Accept command names like `node changes`.
     if types is None:
@@ -132,7 +132,7 @@ def schema_of(name: str) -> dict[str, Any]:
             f"unknown schema {name!r}", hint=f"use one of: {', '.join(sorted(SCHEMAS))}"
         )
     variants, definitions = msgspec.json.schema_components(types, ref_template="#/$defs/{name}")
-    structs = {cls.__name__: cls for cls in structs_within(types)}
+    structs = {cls.__name__: cls for cls in find_structs(types)}
     for title, definition in definitions.items():
         struct = structs.get(title)
         if struct is not None:
@@ -173,7 +173,7 @@ def schema(
       kvctl schema status > status.json    save the schema of `kvctl status`
     """
     if name is not None:
-        run.out.content(msgspec.json.format(msgspec.json.encode(schema_of(name))) + b"\n")
+        run.out.content(msgspec.json.format(msgspec.json.encode(build_schema(name))) + b"\n")
         return
     names = sorted(SCHEMAS)
     run.out.result(

@@ -6,7 +6,7 @@ import time
 from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.render.faults import in_force_note
+from kvctl.cli.render.faults import active_faults_note
 from kvctl.cluster.monitoring.models import ClusterStatus
 from kvctl.errors import ExitCode
 from kvctl.schemas.cluster import StatusDocument
@@ -14,7 +14,7 @@ from kvctl.terminal.output import Columns, OutputFormat, Table
 
 STATUS_TIMEOUT_S = 1.0
 WATCH_INTERVAL_S = 1.0
-_DEAD = {
+_DEAD_SIDECAR_NOTES = {
     "gateway": "the Redis gateway has died; run `kvctl up` to restart it",
     "autoscale": "autoscaling is enabled but the autoscaler has died; run `kvctl up` to restart it",
 }
@@ -41,7 +41,7 @@ def status(
       kvctl status --check && deploy                  deploy only if all nodes are up
       kvctl status -o json | jq -r '.nodes[].state'   node states for a script
     """
-    run.out.goes_on = check and not watch  # The exit code is the result.
+    run.out.ignore_broken_pipe = check and not watch  # The exit code is the result.
     cluster = run.cluster()
     while True:
         status = cluster.status(timeout_s=run.options.timeout or STATUS_TIMEOUT_S)
@@ -74,11 +74,13 @@ def _show(run: Invocation, status: ClusterStatus) -> None:
         # Reasons are too long for a terminal column, so they are printed below the table.
         **({} if is_table else {"REASON": "reason"}),
     }
-    run.out.result(StatusDocument.from_report(status), Table.of(status.nodes, columns, title))
+    run.out.result(
+        StatusDocument.from_report(status), Table.from_items(status.nodes, columns, title)
+    )
     for node in status.nodes:
         if node.reason:
-            run.out.told(f"{node.id}: {node.reason}")
+            run.out.note_if_table(f"{node.id}: {node.reason}")
     for name in status.missing:
-        run.out.note(_DEAD[name])
+        run.out.note(_DEAD_SIDECAR_NOTES[name])
     if status.in_force:
-        run.out.note(in_force_note(status.in_force))
+        run.out.note(active_faults_note(status.in_force))

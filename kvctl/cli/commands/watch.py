@@ -30,13 +30,13 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import Prefix
 from kvctl.cli.parameters import Between
 from kvctl.client import Client, GetResult
-from kvctl.cluster.monitoring.log_tail import RotatedLines
-from kvctl.cluster.monitoring.logs import NodeFiles
+from kvctl.cluster.monitoring.log_tail import LogTail
+from kvctl.cluster.monitoring.logs import NodeLogTails
 from kvctl.errors import MissedChangesError
 from kvctl.paths import ClusterDirectory
-from kvctl.terminal.output import Output, one_line
-from kvctl.terminal.streams import pause_while_read
-from kvctl.text.plural import counted
+from kvctl.terminal.output import Output, escape_line
+from kvctl.terminal.streams import sleep_while_stdout_open
+from kvctl.text.plural import pluralize
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.events import NodeEvent, read_event
@@ -44,11 +44,11 @@ from kvctl_node.protocol.events import NodeEvent, read_event
 POLL_INTERVAL_S = 0.1
 WARNING_INTERVAL_S = 1.0
 """Minimum time between warnings about missed writes."""
-_RECORD_ALL = (
+_RECORD_ALL_HINT = (
     "to see every write, run `kvctl config set limits.writes_told_per_s=0` and restart the nodes"
 )
 _POSITION = re.compile(r"([^:]+):([0-9]{1,19}):([0-9]{1,19})")
-_READ_ALL = "read all keys again, then start a new watch without --after"
+_RESTART_HINT = "read all keys again, then start a new watch without --after"
 
 
 @command("watch")
@@ -80,7 +80,7 @@ def watch(
     """
     directory, config = run.open_cluster()
     if config.limits.writes_told_per_s:
-        run.out.note(f"writes are sampled under heavy load; {_RECORD_ALL}")
+        run.out.note(f"writes are sampled under heavy load; {_RECORD_ALL_HINT}")
     run.note_if_stopped()
     feed = ChangeFeed(directory, None if after is None else parse_position(after))
     prefix_text = prefix.decode("utf-8", "replace")
@@ -92,7 +92,7 @@ def watch(
     )
     with closing(feed), closing(gaps), run.connect() as client:
         for event in islice(changes, limit):
-            current = None if keys_only else _read(run, client, str(event.fields["key"]))
+            current = None if keys_only else _read_current(run, client, str(event.fields["key"]))
             _show(run, event, current, feed.position, gaps.take())
     run.out.end_items()
 
@@ -105,7 +105,7 @@ class _MissedWrites:
         self._scope = " (counting all keys, not only the prefix)" if has_prefix else ""
         self._since_record = self._since_warning = 0
         self._next_warning_s = -math.inf
-        self._hint = _RECORD_ALL
+        self._hint = _RECORD_ALL_HINT
 
     def counting(self, events: Iterable[NodeEvent]) -> Iterator[NodeEvent]:
         """Yield the events unchanged, adding up the writes that they report as skipped."""
@@ -129,13 +129,13 @@ class _MissedWrites:
     def close(self) -> None:
         """Warn about any missed writes that have not been reported yet."""
         if self._since_warning:
-            missed = counted(self._since_warning, "write")
+            missed = pluralize(self._since_warning, "write")
             self._out.warn(f"missed {missed} under heavy load{self._scope}", self._hint)
             self._since_warning, self._hint = 0, ""
             self._next_warning_s = time.monotonic() + WARNING_INTERVAL_S
 
 
-def _read(run: Invocation, client: Client, key: str) -> GetResult | None:
+def _read_current(run: Invocation, client: Client, key: str) -> GetResult | None:
     """Read the key's current value. On failure, warn and return None so the watch continues."""
     try:
         return client.get(key)
@@ -145,10 +145,10 @@ def _read(run: Invocation, client: Client, key: str) -> GetResult | None:
 
 
 def _show(
-    run: Invocation, event: NodeEvent, found: GetResult | None, position: str, missed: int
+    run: Invocation, event: NodeEvent, current: GetResult | None, position: str, missed: int
 ) -> None:
     key, op, dot = (event.fields.get(name) for name in ("key", "op", "dot"))
-    siblings = () if found is None else found.siblings
+    siblings = () if current is None else current.siblings
     document = {
         "at": event.at_ms,
         "node": event.node,
@@ -156,16 +156,18 @@ def _show(
         "op": op,
         "dot": dot,
         "sure": event.fields.get("sure", True),
-        "now": None if found is None else [sibling.to_json() for sibling in siblings],
+        "now": None if current is None else [sibling.to_json() for sibling in siblings],
         "position": position,
         "missed": missed,
     }
-    values = "\t".join(one_line(sibling.value) for sibling in siblings if sibling.value is not None)
+    values = "\t".join(
+        escape_line(sibling.value) for sibling in siblings if sibling.value is not None
+    )
     if op == "del":
         values = ""  # Any current value was written after this delete.
-    elif run.out.is_terminal and found and dot not in [[*sibling.dot] for sibling in siblings]:
+    elif run.out.is_terminal and current and dot not in [[*sibling.dot] for sibling in siblings]:
         values = "(already overwritten)"
-    run.out.item(document, f"{op}\t{one_line(str(key).encode())}\t{values}")
+    run.out.item(document, f"{op}\t{escape_line(str(key).encode())}\t{values}")
 
 
 def parse_position(text: str) -> dict[str, EventPosition]:
@@ -191,28 +193,28 @@ class ChangeFeed:
         Nodes that are absent from `after` are treated as new and read from the start. Raises
         `MissedChangesError` if a node in `after` has left the cluster or lacks the given event.
         """
-        self._places = dict(after or {})
-        self._nodes = NodeFiles(directory, EVENT_FILE)
-        for name in sorted(self._places.keys() - self._nodes.by_name.keys()):
+        self._positions = dict(after or {})
+        self._nodes = NodeLogTails(directory, EVENT_FILE)
+        for name in sorted(self._positions.keys() - self._nodes.by_name.keys()):
             raise MissedChangesError(
                 f"cannot resume from this position: {name} has left the cluster, "
                 "so its events are no longer available",
-                hint=_READ_ALL,
+                hint=_RESTART_HINT,
             )
         self._unread = {name: file.new_lines() for name, file in self._nodes.by_name.items()}
         """The lines after the starting position, in the files that existed when the feed opened."""
         for name, lines in self._unread.items():
             if after is None:
-                for position, _ in _events_in(lines):
-                    self._places[name] = position
+                for position, _ in _parse_events(lines):
+                    self._positions[name] = position
             elif name in after:
-                _read_up_to(after[name], name, lines)
+                _skip_through(after[name], name, lines)
 
     @property
     def position(self) -> str:
         """The position of the last event yielded, in the format that `--after` accepts."""
         return ",".join(
-            f"{name}:{last[0]}:{last[1]}" for name, last in sorted(self._places.items())
+            f"{name}:{last[0]}:{last[1]}" for name, last in sorted(self._positions.items())
         )
 
     def events(self, after_poll: Callable[[], None] = lambda: None) -> Iterator[NodeEvent]:
@@ -222,61 +224,62 @@ class ChangeFeed:
         been yielded. Raises `MissedChangesError` if events were deleted before they could be read.
         """
         while True:
-            departed = tuple(self._nodes.left)
+            departed = tuple(self._nodes.departed)
             for event in merge(
                 *(self._new_events(name, file) for name, file in self._nodes.by_name.items()),
                 key=attrgetter("at_ms"),
             ):
-                self._places[event.node] = EventPosition(event.generation, event.seq)
+                self._positions[event.node] = EventPosition(event.generation, event.seq)
                 yield event
             for name in departed:
-                self._nodes.forget(name)
-                self._places.pop(name, None)
+                self._nodes.close_node(name)
+                self._positions.pop(name, None)
             after_poll()
-            pause_while_read(POLL_INTERVAL_S)
-            self._nodes.look_for_nodes()
+            sleep_while_stdout_open(POLL_INTERVAL_S)
+            self._nodes.refresh_nodes()
 
     def close(self) -> None:
         """Close the event files."""
         self._nodes.close()
 
-    def _new_events(self, name: str, file: RotatedLines) -> Iterator[NodeEvent]:
-        last = self._places.get(name)
-        for position, event in _events_in(chain(self._unread.pop(name, ()), file.new_lines())):
+    def _new_events(self, name: str, file: LogTail) -> Iterator[NodeEvent]:
+        last = self._positions.get(name)
+        for position, event in _parse_events(chain(self._unread.pop(name, ()), file.new_lines())):
             if last is not None and position not in (
                 last._replace(seq=last.seq + 1),
                 (position[0], 1),
             ):
-                raise _are_gone(name)
+                raise _missed_events_error(name)
             last = position
             yield event
 
 
-def _events_in(lines: Iterable[bytes]) -> Iterator[tuple[EventPosition, NodeEvent]]:
+def _parse_events(lines: Iterable[bytes]) -> Iterator[tuple[EventPosition, NodeEvent]]:
     for line in lines:
         event = read_event(line)
         if event is not None:  # A full disk can truncate a line; the next event reveals the gap.
             yield EventPosition(event.generation, event.seq), event
 
 
-def _read_up_to(wanted: EventPosition, name: str, lines: Iterable[bytes]) -> None:
+def _skip_through(target: EventPosition, name: str, lines: Iterable[bytes]) -> None:
     """Consume lines up to and including the `target` event.
 
     Raises `MissedChangesError` if that event is missing, since later events may be missing too.
     """
-    for position, _ in _events_in(lines):
-        if position > wanted:
-            raise _are_gone(name)
-        if position == wanted:
+    for position, _ in _parse_events(lines):
+        if position > target:
+            raise _missed_events_error(name)
+        if position == target:
             return
     raise MissedChangesError(
         f"the position is ahead of the event log of {name}; it comes from another cluster, or from "
         "an earlier cluster with the same name",
-        hint=_READ_ALL,
+        hint=_RESTART_HINT,
     )
 
 
-def _are_gone(name: str) -> MissedChangesError:
+def _missed_events_error(name: str) -> MissedChangesError:
     return MissedChangesError(
-        f"missed some events from {name}, which retains only its most recent events", hint=_READ_ALL
+        f"missed some events from {name}, which retains only its most recent events",
+        hint=_RESTART_HINT,
     )

@@ -7,17 +7,24 @@ from typing import Annotated
 
 from msgspec.structs import replace
 
-from kvctl.analysis.diagrams.space_time import clock_time, timeline_text
-from kvctl.analysis.event_format import listed_with_and
-from kvctl.analysis.key_history import Told, name_of, other_sentence, sentence_of, told, writes_in
-from kvctl.cli.commands.logs import is_about
+from kvctl.analysis.diagrams.space_time import format_local_time, timeline_text
+from kvctl.analysis.event_format import join_with_and
+from kvctl.analysis.key_history import (
+    WriteEffect,
+    describe_replication_event,
+    describe_write,
+    extract_writes,
+    format_dot,
+    trace_effects,
+)
+from kvctl.cli.commands.logs import mentions_key
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.render.versions import dot_in_words, is_tombstone
+from kvctl.cli.render.versions import describe_dot, is_tombstone
 from kvctl.client.request_builder import check_key
-from kvctl.cluster.monitoring.logs import events_told
+from kvctl.cluster.monitoring.logs import read_events
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.schemas.data import StoryDocument, WriteDocument
-from kvctl.terminal.output import one_line
+from kvctl.terminal.output import escape_line
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.events import NodeEvent
 
@@ -42,14 +49,14 @@ def why(
     directory, config = run.open_cluster()
     check_key(key, config.limits.key_bytes_max)
     text, names = key.decode(), config.names
-    events = [event for event in events_told(directory, names) if is_about(event, text)]
-    history = list(told(writes_in(events)))
+    events = [event for event in read_events(directory, names) if mentions_key(event, text)]
+    history = list(trace_effects(extract_writes(events)))
     if run.out.is_json:
-        run.out.json_line(StoryDocument(text, [_document(entry) for entry in history]))
+        run.out.json_line(StoryDocument(text, [_write_document(entry) for entry in history]))
     elif diagram:
-        _draw(run, events, names)
+        _print_timeline(run, events, names)
     elif events:
-        _tell(run, key, history, events)
+        _print_history(run, key, history, events)
     if not events:
         run.out.note(
             "no events found for this key; it may never have been written, or not recently"
@@ -59,39 +66,43 @@ def why(
     return ExitCode.DONE if events else ExitCode.NO
 
 
-def _document(one: Told) -> WriteDocument:
-    write = one.write
+def _write_document(entry: WriteEffect) -> WriteDocument:
+    write = entry.write
     return WriteDocument(
         at=write.at_ms,
         node=write.node,
         op=write.op,
         dot=write.dot,
         version=sorted(write.saw.items()),
-        replaced=list(one.replaced),
-        beside=[other.dot for other in one.beside],
+        replaced=list(entry.replaced),
+        beside=[other.dot for other in entry.siblings],
         acked=list(write.acked),
         hinted=dict(write.hinted),
     )
 
 
-def _tell(run: Invocation, key: bytes, story: list[Told], events: list[NodeEvent]) -> None:
-    lines = [(entry.write.at_ms, sentence_of(entry)) for entry in story]
-    lines += [(event.at_ms, text) for event in events if (text := other_sentence(event))]
+def _print_history(
+    run: Invocation, key: bytes, history: list[WriteEffect], events: list[NodeEvent]
+) -> None:
+    lines = [(entry.write.at_ms, describe_write(entry)) for entry in history]
+    lines += [
+        (event.at_ms, text) for event in events if (text := describe_replication_event(event))
+    ]
     for at_ms, text in sorted(lines, key=lambda line: line[0]):
-        _print_entry(run, clock_time(at_ms), text.split("\n"))
-    _print_entry(run, "now", _now(run, key))
-    if story:
-        last = name_of(story[-1].write.dot)
-        run.out.told(f"{dot_in_words(last)}; see `kvctl help clock`")
+        _print_entry(run, format_local_time(at_ms), text.split("\n"))
+    _print_entry(run, "now", _describe_current_state(run, key))
+    if history:
+        last = format_dot(history[-1].write.dot)
+        run.out.note_if_table(f"{describe_dot(last)}; see `kvctl help clock`")
 
 
 def _print_entry(run: Invocation, when: str, facts: Iterable[str]) -> None:
     """Print one fact per line, with the time in front of the first."""
     for index, fact in enumerate(facts):
-        run.out.sentence(f"{'' if index else when:<12}  {fact}")
+        run.out.wrapped_line(f"{'' if index else when:<12}  {fact}")
 
 
-def _now(run: Invocation, key: bytes) -> Iterator[str]:
+def _describe_current_state(run: Invocation, key: bytes) -> Iterator[str]:
     """Read the key and describe its current versions."""
     try:
         with run.connect() as client:
@@ -100,7 +111,8 @@ def _now(run: Invocation, key: bytes) -> Iterator[str]:
         yield f"The key cannot be read: {error.message}"
         return
     versions = [
-        f"{name_of(sibling.dot)} = {run.out.brief(sibling.value)}" for sibling in result.siblings
+        f"{format_dot(sibling.dot)} = {run.out.format_value(sibling.value)}"
+        for sibling in result.siblings
     ]
     if not result.found and is_tombstone(result):
         yield "The key is deleted; its replicas hold a tombstone."
@@ -111,10 +123,10 @@ def _now(run: Invocation, key: bytes) -> Iterator[str]:
     else:
         yield f"The key has {len(versions)} siblings: {', '.join(versions)}"
     if unreachable := (result.explanation or {}).get("unreachable", []):
-        yield f"{listed_with_and(unreachable)} could not be reached and may hold other versions."
+        yield f"{join_with_and(unreachable)} could not be reached and may hold other versions."
 
 
-def _draw(run: Invocation, events: list[NodeEvent], names: Sequence[str]) -> None:
+def _print_timeline(run: Invocation, events: list[NodeEvent], names: Sequence[str]) -> None:
     stripped = []
     for event in events:
         fields = {
@@ -122,4 +134,4 @@ def _draw(run: Invocation, events: list[NodeEvent], names: Sequence[str]) -> Non
         }
         stripped.append(replace(event, fields=fields))
     for line in timeline_text(stripped, names).splitlines():
-        run.out.line(one_line(line.encode()) if not run.out.is_terminal else line)
+        run.out.line(escape_line(line.encode()) if not run.out.is_terminal else line)

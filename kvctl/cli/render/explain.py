@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from kvctl.analysis.event_format import listed_with_and
+from kvctl.analysis.event_format import join_with_and
 from kvctl.schemas.cluster import GossipDocument, RingDocument
 from kvctl.schemas.replication import HintsDocument
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.durations import format_duration
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.ring.partition_map import PartitionMap
@@ -26,7 +26,7 @@ _LEAF_COST_BYTES_MAX = 3000
 """The maximum cost of locating one differing leaf: 32 + 32 + 64 hashes plus the leaf's keys."""
 
 
-_QUORUM_AT = {
+_QUORUM_BY_LEVEL = {
     "": "A write waits for W={w} of the replicas, and a read waits for R={r}.",
     "quorum": "A write waits for W={w} of the replicas and a read for R={r}, in any data center.",
     "local": "Reads and writes wait for a majority of the replicas in one data center.",
@@ -34,7 +34,7 @@ _QUORUM_AT = {
 }
 
 
-def explain_place(
+def explain_placement(
     ring: PartitionMap, key: bytes, quorum: QuorumConfig, level: str = ""
 ) -> Iterator[str]:
     """Explain step by step how a key maps to its replicas.
@@ -54,7 +54,7 @@ def explain_place(
         "enough zones."
     )
     yield "   Every node knows the same preference lists, so any node can accept a request."
-    yield f"5. {_QUORUM_AT[level].format(w=quorum.w, r=quorum.r)}"
+    yield f"5. {_QUORUM_BY_LEVEL[level].format(w=quorum.w, r=quorum.r)}"
     if not fallbacks:
         yield "6. The key has no fallback nodes, because every node is a primary replica."
     elif quorum.mode == "strict":
@@ -88,7 +88,7 @@ def explain_ring(document: RingDocument, n: int) -> Iterator[str]:
     else:
         yield (
             f"{most_loaded.node} is furthest above its target, "
-            f"with {counted(most_loaded.replicas, 'replica')}: "
+            f"with {pluralize(most_loaded.replicas, 'replica')}: "
             f"{most_loaded.share:.2%} instead of {most_loaded.target:.2%}."
         )
     yield "The FIRST column counts the ranges for which a node heads the preference list."
@@ -118,11 +118,11 @@ def explain_gossip(
     yield f"A peer is suspect if it does not respond or its heartbeat is more than {window} old."
     yield f"A peer is down when two nodes have had no heartbeat from it, by any path, for {window}."
     yield "A single broken link is therefore not enough to mark a node down."
-    suspicions = doubts_in(document)
+    suspicions = group_suspicions(document)
     for (state, viewers), members in suspicions.items():
         verb = "considers" if len(viewers) == 1 else "consider"
-        subjects = listed_with_and(members)
-        statement = f"{listed_with_and(viewers)} {verb} {subjects} {state}"
+        subjects = join_with_and(members)
+        statement = f"{join_with_and(viewers)} {verb} {subjects} {state}"
         if state == "down":
             yield f"{statement}."
             if uses_fallbacks:
@@ -141,13 +141,13 @@ def explain_gossip(
     suspected = {member for members in suspicions.values() for member in members}
     unnoticed = sorted(set(silent) - suspected)
     if unnoticed:
-        yield f"{listed_with_and(unnoticed)} did not respond to this command."
+        yield f"{join_with_and(unnoticed)} did not respond to this command."
         yield f"The other nodes have not detected the failure yet, which can take {window}."
     elif not suspicions:
         yield "No node in this cluster considers a peer suspect or down."
 
 
-def doubts_in(document: GossipDocument) -> dict[tuple[str, tuple[str, ...]], list[str]]:
+def group_suspicions(document: GossipDocument) -> dict[tuple[str, tuple[str, ...]], list[str]]:
     """Group the suspect and down members by their state and the nodes that report that state."""
     viewers: dict[tuple[str, str], list[str]] = {}
     for viewer, row in document.views.items():
@@ -175,11 +175,11 @@ def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator
     yield "A version is identified by its coordinator and a counter, such as n1:3."
     for key, versions in dots.items():
         yield (
-            f"Key {key} has concurrent versions {listed_with_and(versions)}; "
+            f"Key {key} has concurrent versions {join_with_and(versions)}; "
             f"run `{kvctl_command('why', key)}` to see their history."
         )
     if others:
-        keys = counted(others, "other key")
+        keys = pluralize(others, "other key")
         yield f"{keys} listed above also got siblings in one of these ways."
     if dots:
         yield "Run `kvctl resolve KEY` to resolve the siblings of a key."
@@ -195,7 +195,7 @@ def explain_hints(document: HintsDocument) -> Iterator[str]:
     for queue in document.queues:
         age = format_duration(max(queue.oldest_ms, 1) / 1000)
         ages = f"{age} old" if queue.count == 1 else f"up to {age} old"
-        yield f"{queue.holder} has {counted(queue.count, 'hint')} for {queue.target} ({ages})."
+        yield f"{queue.holder} has {pluralize(queue.count, 'hint')} for {queue.target} ({ages})."
         if queue.held:
             yield (
                 f"Delivery from {queue.holder} to {queue.target} is paused; "
@@ -206,7 +206,7 @@ def explain_hints(document: HintsDocument) -> Iterator[str]:
         yield "Run `kvctl events --kind hint_stored,hint_delivered` to see earlier hints."
 
 
-def explain_pairs(rows: Sequence[ComparisonRow]) -> Iterator[str]:
+def explain_exchanges(rows: Sequence[ComparisonRow]) -> Iterator[str]:
     """Explain what each Merkle tree exchange found, and the traffic it saved over a full copy."""
     yield "A Merkle tree summarizes the data on a node as a hierarchy of hashes."
     yield (
@@ -216,8 +216,8 @@ def explain_pairs(rows: Sequence[ComparisonRow]) -> Iterator[str]:
     yield "If the replicas are in sync, the comparison takes a single small request."
     for row in rows:
         if row.state != "interrupted":
-            yield from _found(row)
-            yield _cost(row)
+            yield from _describe_differences(row)
+            yield _describe_traffic(row)
     if any(_is_mostly_hashes(row) for row in rows):
         yield (
             "Finding one differing leaf takes about 2 kB of hashes, however small its keys are, so "
@@ -232,16 +232,16 @@ def _is_mostly_hashes(row: ComparisonRow) -> bool:
     return few and small and row.bytes > row.full_copy_bytes / 10
 
 
-def _found(row: ComparisonRow) -> Iterator[str]:
+def _describe_differences(row: ComparisonRow) -> Iterator[str]:
     """Describe the differences between a pair of nodes.
 
     Pairs are repaired concurrently, so another exchange may already have fixed some differences.
     """
     pair = f"{row.a} and {row.b}"
-    leaves = counted(row.leaves_differing, "leaf", "leaves")
-    keys = counted(row.keys_differing, "key")
+    leaves = pluralize(row.leaves_differing, "leaf", "leaves")
+    keys = pluralize(row.keys_differing, "key")
     if not row.keys_differing:
-        yield f"{pair} are in sync across {counted(row.partitions, 'shared range')}."
+        yield f"{pair} are in sync across {pluralize(row.partitions, 'shared range')}."
         if row.leaves_differing:
             yield f"{leaves} differed at first, but a concurrent repair had already fixed the keys."
     elif row.state != "repaired":
@@ -254,7 +254,7 @@ def _found(row: ComparisonRow) -> Iterator[str]:
             yield "A concurrent repair had already fixed the rest."
 
 
-def _cost(row: ComparisonRow) -> str:
+def _describe_traffic(row: ComparisonRow) -> str:
     kinds = " of hashes, keys and records" if row.state == "repaired" else " of hashes and keys"
     sent = f"{row.a} and {row.b} exchanged {row.bytes:,} bytes{kinds if row.keys_differing else ''}"
     if row.full_copy_bytes <= row.bytes:

@@ -5,22 +5,22 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 
-from kvctl.cluster.faults.links import link_words
+from kvctl.cluster.faults.links import format_links as format_link_pairs
 from kvctl.text.durations import format_duration
 from kvctl_node.protocol.link_fault import LinkFault
 
 LINKS_SHOWN_MAX = 6
 
 
-def links_of(fault: LinkFault) -> str:
+def format_links(fault: LinkFault) -> str:
     """Format a fault's links as `n1<>n2 n1>n3`, abbreviating long lists."""
-    links = link_words(fault.links)
+    links = format_link_pairs(fault.links)
     if len(links) > LINKS_SHOWN_MAX:
         return f"{' '.join(links[:LINKS_SHOWN_MAX])} and {len(links) - LINKS_SHOWN_MAX} more"
     return " ".join(links)
 
 
-def effect_of(fault: LinkFault) -> str:
+def format_effect(fault: LinkFault) -> str:
     """Describe a fault's effect, such as `loses 10%, delays 200ms±50ms`."""
     effects = []
     if fault.drop:
@@ -39,15 +39,17 @@ def effect_of(fault: LinkFault) -> str:
     return ", ".join(effects)
 
 
-def end_of(fault: LinkFault) -> str:
+def format_expiry(fault: LinkFault) -> str:
     if fault.expires_ms is None:
         return "when healed"
     return f"in {format_duration(max(0.0, fault.expires_ms / 1000 - time.time()))}"
 
 
-def in_force_note(faults: Iterable[LinkFault]) -> str:
+def active_faults_note(faults: Iterable[LinkFault]) -> str:
     """List the active faults and the command that removes them."""
-    descriptions = [f"{fault.id} ({effect_of(fault)}: {links_of(fault)})" for fault in faults]
+    descriptions = [
+        f"{fault.id} ({format_effect(fault)}: {format_links(fault)})" for fault in faults
+    ]
     is_plural = len(descriptions) > 1
     return (
         f"active {'faults' if is_plural else 'fault'}: {', '.join(descriptions)}; "

@@ -12,25 +12,25 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.error_handler import print_error_document
 from kvctl.errors import ExitCode, exit_code_of
 from kvctl.terminal.streams import print_error
-from kvctl.transfer.entries import Entry, InputReport
+from kvctl.transfer.entries import InputEntry, InputReport
 from kvctl.transfer.loader import Loader
 from kvctl_node.errors import StoreError
 
 
-class Outcome:
+class LoadReporter:
     """A reporter that prints the errors and final summary of an import."""
 
     def __init__(self, run: Invocation) -> None:
         self._out = run.out
         self.input = InputReport()
 
-    def on_refusal(self, number: int, key: str, error: StoreError) -> None:
+    def on_rejection(self, number: int, key: str, error: StoreError) -> None:
         """Print an error document for a failed record. Text output groups failures at the end."""
         if self._out.is_json:
             code = int(exit_code_of(error))
             print_error_document(code, error.kind, error.message, error.hint, line=number, key=key)
 
-    def described(self, entries: Iterator[Entry]) -> Iterator[Entry]:
+    def announce_format(self, entries: Iterator[InputEntry]) -> Iterator[InputEntry]:
         """Yield the entries, and print how the input is interpreted as soon as that is known."""
         first = list(islice(entries, 1))
         if self.input.description:
@@ -38,7 +38,7 @@ class Outcome:
         yield from chain(first, entries)
 
     @contextmanager
-    def summed_up(self, loader: Loader) -> Iterator[None]:
+    def summarizing(self, loader: Loader) -> Iterator[None]:
         """Print the counts of stored, rejected and indeterminate records when the block exits.
 
         The summary is also printed after an interrupt, and after an error if any record was
@@ -49,15 +49,15 @@ class Outcome:
                 yield
         except KeyboardInterrupt:
             self._out.note("interrupted")
-            self._sum_up(loader)
+            self._print_summary(loader)
             raise
         except StoreError:
             if any(loader.counts().values()):
-                self._sum_up(loader)
+                self._print_summary(loader)
             raise
-        self._sum_up(loader)
+        self._print_summary(loader)
 
-    def _sum_up(self, loader: Loader) -> None:
+    def _print_summary(self, loader: Loader) -> None:
         report, problems = self.input, loader.problems.lines()
         if self._out.is_json:
             details = {
@@ -100,8 +100,8 @@ def _draining_on_interrupt(loader: Loader) -> Iterator[None]:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
-def exit_code(loader: Loader) -> ExitCode:
+def load_exit_code(loader: Loader) -> ExitCode:
     """Return the exit code for an import that ran to completion."""
-    if loader.refused or loader.differing:
+    if loader.rejected or loader.mismatched:
         return ExitCode.NO
     return ExitCode.INDETERMINATE if loader.indeterminate else ExitCode.DONE

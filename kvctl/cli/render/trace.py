@@ -30,17 +30,17 @@ from typing import TYPE_CHECKING, BinaryIO
 
 from kvctl.client.clock import monotonic
 from kvctl.client.request import PendingGet, PendingPut
-from kvctl.cluster.monitoring.admin_client import NodeCommands
-from kvctl.cluster.monitoring.admin_connections import looks
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.terminal.streams import print_error
 from kvctl_node.protocol.client_messages import ClientPut, GetDone, PutDone
-from kvctl_node.protocol.otlp import Span, SpanKind, Value, trace_line
+from kvctl_node.protocol.otlp import AttributeValue, Span, SpanKind, encode_trace
 from kvctl_node.protocol.trace_messages import (
     TRACE,
     TRACED,
     TraceAnswer,
     TraceRequest,
-    request_span,
+    request_span_id,
 )
 
 if TYPE_CHECKING:
@@ -48,12 +48,12 @@ if TYPE_CHECKING:
     from kvctl.paths import ClusterDirectory
     from kvctl_node.config import ClusterConfig
 
-_LOOK_EVERY_S = 0.01
-_NUMBER_BITS = 48
+_POLL_INTERVAL_S = 0.01
+_REQUEST_ID_BITS = 48
 """The number of random bits in a traced request's ID, enough to avoid other clients' IDs."""
-_REMEMBERED = 8
+_RECENT_REQUESTS = 8
 """The number of requests to retain, since the client may also send topology requests."""
-SILENT = "kvctl.silent"
+SILENT_ATTRIBUTE = "kvctl.silent"
 """The span attribute that lists nodes that were sent a request but reported no span."""
 _CLOCK = "this machine's monotonic clock, aligned to the client's wall clock"
 
@@ -67,10 +67,10 @@ def trace(
     Raises `OSError` before the request if the file cannot be opened. A later write failure is only
     a warning, because the request has already been made.
     """
-    with _open(file) as output, NodeCommands(directory, config) as nodes:
-        responsive = list(_ask(nodes, nodes.names))
-        client.remember(_REMEMBERED)
-        client.number_next(TRACED + secrets.randbits(_NUMBER_BITS))
+    with _open(file) as output, AdminClient(directory, config) as nodes:
+        responsive = list(_query_spans(nodes, nodes.names))
+        client.remember(_RECENT_REQUESTS)
+        client.number_next(TRACED + secrets.randbits(_REQUEST_ID_BITS))
         try:
             yield
         finally:
@@ -88,42 +88,42 @@ def _open(file: Path) -> BinaryIO:
     return os.fdopen(os.open(file, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600), "ab", 0)
 
 
-def _write(lines: BinaryIO, spans: Sequence[Span], cluster: str) -> None:
-    resource: dict[str, Value] = {"service.namespace": cluster, "kvctl.clock": _CLOCK}
+def _write(output: BinaryIO, spans: Sequence[Span], cluster: str) -> None:
+    resource: dict[str, AttributeValue] = {"service.namespace": cluster, "kvctl.clock": _CLOCK}
     epoch_ns = time.time_ns() - time.monotonic_ns()
-    trace = trace_line(secrets.token_hex(16), spans, resource, epoch_ns=epoch_ns)
+    trace = encode_trace(secrets.token_hex(16), spans, resource, epoch_ns=epoch_ns)
     try:
-        lines.write(trace + b"\n")
+        output.write(trace + b"\n")
     except OSError as error:
         print_error(f"warning: cannot write the trace: {error.strerror}")
 
 
-def _ask(nodes: NodeCommands, names: Iterable[str]) -> dict[str, TraceAnswer]:
-    return nodes.ask(dict.fromkeys(names, TraceRequest()), TRACE, may_refuse=True)
+def _query_spans(nodes: AdminClient, names: Iterable[str]) -> dict[str, TraceAnswer]:
+    return nodes.query(dict.fromkeys(names, TraceRequest()), TRACE, may_refuse=True)
 
 
 def _collect(
-    nodes: NodeCommands, awake: Sequence[str], root: Span, patience_s: float
+    nodes: AdminClient, responsive: Sequence[str], root: Span, timeout_s: float
 ) -> list[Span]:
     """Poll the nodes until the trace is complete or times out, and return its spans."""
     spans = [root]
-    for _ in looks(patience_s, every_s=_LOOK_EVERY_S):
-        responses = _ask(nodes, awake).values()
-        spans = spans_from(root, [span for response in responses for span in response.spans])
+    for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
+        responses = _query_spans(nodes, responsive).values()
+        spans = assemble_trace(root, [span for response in responses for span in response.spans])
         is_open = any(response.is_open for response in responses)
-        if not is_open and all(SILENT not in span.attributes for span in spans):
+        if not is_open and all(SILENT_ATTRIBUTE not in span.attributes for span in spans):
             break
     return spans
 
 
-def spans_from(root: Span, told: Sequence[Span]) -> list[Span]:
+def assemble_trace(root: Span, reported: Sequence[Span]) -> list[Span]:
     """Return the root span and its descendants, with parents before their children."""
     spans = [root]
     for span in spans:  # The list grows during iteration, giving a breadth-first order.
-        children = [child for child in told if child.parent == span.id]
+        children = [child for child in reported if child.parent == span.id]
         missing = Counter(span.asked) - Counter(part.process for part in children)
         if missing:
-            span.attributes[SILENT] = sorted(missing)
+            span.attributes[SILENT_ATTRIBUTE] = sorted(missing)
         spans += children
     if root.name == "get":
         for span in spans:
@@ -131,12 +131,12 @@ def spans_from(root: Span, told: Sequence[Span]) -> list[Span]:
     return spans
 
 
-def _client_span(asked: PendingPut | PendingGet) -> Span:
+def _client_span(pending: PendingPut | PendingGet) -> Span:
     """Build the root span, which covers the request as the client saw it."""
-    request, reply = asked.request, asked.reply
+    request, reply = pending.request, pending.reply
     op = "put" if isinstance(request, ClientPut) else "get"
-    attributes: dict[str, Value] = {"db.system.name": "kvctl", "db.operation.name": op}
-    attributes["kvctl.key"] = asked.key.decode("utf-8", "backslashreplace")
+    attributes: dict[str, AttributeValue] = {"db.system.name": "kvctl", "db.operation.name": op}
+    attributes["kvctl.key"] = pending.key.decode("utf-8", "backslashreplace")
     if isinstance(request, ClientPut):
         attributes["kvctl.attempts"] = request.attempt + 1
     if isinstance(reply, PutDone):
@@ -150,10 +150,10 @@ def _client_span(asked: PendingPut | PendingGet) -> Span:
     return Span(
         process="kvctl",
         name=op,
-        id=request_span("", request.id),
+        id=request_span_id("", request.id),
         kind=SpanKind.CLIENT,
-        began_ns=int((asked.started_at + offset_s) * 1e9),
-        ended_ns=int((asked.finished_at + offset_s) * 1e9),
+        began_ns=int((pending.started_at + offset_s) * 1e9),
+        ended_ns=int((pending.finished_at + offset_s) * 1e9),
         attributes=attributes,
-        error=asked.error.message if asked.error else "",
+        error=pending.error.message if pending.error else "",
     )

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kvctl.cli.context import Invocation
-from kvctl.cluster.config.quorum_overlap import overlap
+from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.terminal.output import Table
 from kvctl.text.command_hints import kvctl_command
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ class KeyNotFoundError(KvctlError):
     exit_code = ExitCode.NO
 
 
-def traced(run: Invocation, client: Client, file: Path | None) -> AbstractContextManager[None]:
+def maybe_trace(run: Invocation, client: Client, file: Path | None) -> AbstractContextManager[None]:
     """Return a context manager that traces a put or get to `file`, or a no-op if it is None."""
     if file is None:
         return nullcontext()
@@ -49,22 +49,22 @@ def show_put(run: Invocation, result: PutResult, verb: str) -> None:
     if run.out.is_json:
         run.out.json_line(result.to_json())
         return
-    run.out.told(
+    run.out.note_if_table(
         f"{verb} {result.text} on {', '.join(result.acked)} "
         f"(coordinator {result.coordinator}, clock {format_clock(result.version)})"
     )
     for holder, primary in sorted(result.hinted.items()):
-        run.out.told(f"fallback node {holder} stored a hint for {primary}")
+        run.out.note_if_table(f"fallback node {holder} stored a hint for {primary}")
     for holder in sorted({*result.away.values()} - {*result.hinted}):
         unreachable = sorted(
             replica for replica, hint_holder in result.away.items() if hint_holder == holder
         )
         are, them = ("is", "it") if len(unreachable) == 1 else ("are", "them")
-        run.out.told(
+        run.out.note_if_table(
             f"{', '.join(unreachable)} {are} unreachable; {holder} will store a hint for {them}"
         )
     if result.degraded and not (result.hinted or result.away):
-        run.out.told(
+        run.out.note_if_table(
             "a primary replica is unreachable; it will receive the write by hinted handoff"
         )
     if result.siblings > 1 and not run.out.quiet:
@@ -77,10 +77,13 @@ def show_put(run: Invocation, result: PutResult, verb: str) -> None:
 def show_siblings(run: Invocation, result: GetResult) -> None:
     """Print the versions of a key as a table on stdout."""
     # Siblings share the key's vector clock, so only their dots distinguish them.
-    rows = [(format_dot(sibling.dot), run.out.brief(sibling.value)) for sibling in result.siblings]
+    rows = [
+        (format_dot(sibling.dot), run.out.format_value(sibling.value))
+        for sibling in result.siblings
+    ]
     title = f"{result.text}: {len(rows)} versions"
     run.out.result(result.to_json(), Table(("VERSION", "VALUE"), rows, title))
-    run.out.note_shortened()
+    run.out.note_truncated()
 
 
 def conflict_hint(result: GetResult) -> str:
@@ -102,7 +105,7 @@ def format_clock(version: Sequence[tuple[str, int]]) -> str:
     return " ".join(map(format_dot, version))
 
 
-def dot_in_words(dot: str) -> str:
+def describe_dot(dot: str) -> str:
     """Return a sentence that explains a dot such as `n1:3`."""
     node, _, count = dot.rpartition(":")
     return f"version {dot} is the {_ordinal(count)} write to its key coordinated by {node}"
@@ -113,23 +116,26 @@ def _ordinal(digits: str) -> str:
     return digits + ("th" if digits[-2:-1] == "1" else suffix)
 
 
-def _listed(items: Sequence[str]) -> str:
+def _join_with_and(items: Sequence[str]) -> str:
     """Join items as in "n1, n2 and n3"."""
     return f"{', '.join(items[:-1])} and {items[-1]}" if len(items) > 1 else "".join(items)
 
 
-def _braced(version: Sequence[tuple[str, int]]) -> str:
+def _format_braced_clock(version: Sequence[tuple[str, int]]) -> str:
     """Format a vector clock for use inside a sentence: `{n1:3, n2:1}`."""
     return f"{{{', '.join(map(format_dot, version))}}}"
 
 
-def clock_in_words(version: Sequence[tuple[str, int]]) -> str:
+def describe_clock(version: Sequence[tuple[str, int]]) -> str:
     """Return a sentence that explains the counters in a vector clock."""
     parts = [
-        f"{count:,} by {node}" if index else f"{counted(count, 'write')} coordinated by {node}"
+        f"{count:,} by {node}" if index else f"{pluralize(count, 'write')} coordinated by {node}"
         for index, (node, count) in enumerate(version)
     ]
-    return f"Vector clock {_braced(version)} records {_listed(parts) or 'no writes'}."
+    return (
+        f"Vector clock {_format_braced_clock(version)} records "
+        f"{_join_with_and(parts) or 'no writes'}."
+    )
 
 
 # ------------------------------------------------------------------ read explanation
@@ -145,16 +151,18 @@ def explain_read(result: GetResult, quorum: QuorumConfig | None = None) -> Itera
     fallbacks: dict[str, str] = explanation.get("stand_ins", {})
     responses_by_node: dict[str, Any] = explanation.get("answers", {})
     token_range = explanation.get("partition")
-    yield f"The key is in token range {token_range}, replicated on {_listed(primaries)}."
+    yield f"The key is in token range {token_range}, replicated on {_join_with_and(primaries)}."
     responses = "response" if r == 1 else "responses"
     yield f"{result.coordinator} coordinated the read and waited for R={r} {responses}."
     if fallbacks:
         yield "Fallback nodes were queried in place of unreachable primary replicas."
     responding_primaries = [node for node in sorted(responses_by_node) if node not in fallbacks]
     if quorum is not None and len(responding_primaries) < r and r + quorum.w > len(primaries):
-        others = _listed([node for node in primaries if node not in responding_primaries])
+        others = _join_with_and([node for node in primaries if node not in responding_primaries])
         responders = (
-            f"only {_listed(responding_primaries)}" if responding_primaries else "none of them"
+            f"only {_join_with_and(responding_primaries)}"
+            if responding_primaries
+            else "none of them"
         )
         yield (
             "The R+W > N guarantee does not apply to this read: it counts primary replicas, and "
@@ -162,23 +170,23 @@ def explain_read(result: GetResult, quorum: QuorumConfig | None = None) -> Itera
         )
         yield f"The read would miss a write stored only on {others}."
     elif quorum is not None:
-        yield overlap(len(primaries), r, quorum.w, quorum.mode)
+        yield describe_overlap(len(primaries), r, quorum.w, quorum.mode)
     unreachable = explanation.get("unreachable", [])
     if unreachable:
-        yield f"{_listed(unreachable)} could not be reached."
+        yield f"{_join_with_and(unreachable)} could not be reached."
     for node, response in sorted(responses_by_node.items()):
         role = f", the fallback node for {fallbacks[node]}," if node in fallbacks else ""
-        yield f"{node}{role} {_answer(response)}."
+        yield f"{node}{role} {_describe_response(response)}."
     silent = [node for node in explanation.get("silent", []) if node not in unreachable]
     if silent:
-        yield f"{_listed(silent)} had not responded when the read completed."
-    yield _outcome(result)
+        yield f"{_join_with_and(silent)} had not responded when the read completed."
+    yield _describe_outcome(result)
     current_clocks = [
         response["version"] for response in responses_by_node.values() if response["current"]
     ]
     if result.found and current_clocks:
-        yield clock_in_words(current_clocks[0])
-        context = _braced(current_clocks[0])
+        yield describe_clock(current_clocks[0])
+        context = _format_braced_clock(current_clocks[0])
         yield f"The causal context of this read is {context}; -o json prints its token."
         yield (
             "Pass the token to `put --context` to overwrite only the versions that this read saw "
@@ -192,15 +200,15 @@ def is_tombstone(result: GetResult) -> bool:
     return any(response.get("version") is not None for response in responses)
 
 
-def _answer(answer: dict[str, Any]) -> str:
-    version = answer.get("version")
+def _describe_response(response: dict[str, Any]) -> str:
+    version = response.get("version")
     if version is None:
         return "has no record of the key"
-    age = "the newest among the responses" if answer.get("current") else "stale or incomplete"
-    return f"returned version {_braced(version)}, which is {age}"
+    age = "the newest among the responses" if response.get("current") else "stale or incomplete"
+    return f"returned version {_format_braced_clock(version)}, which is {age}"
 
 
-def _outcome(result: GetResult) -> str:
+def _describe_outcome(result: GetResult) -> str:
     if not result.found:
         if is_tombstone(result):
             return "The key was deleted: a tombstone supersedes all earlier versions."

@@ -20,38 +20,38 @@ from typing import Any
 from msgspec.structs import asdict
 
 from kvctl.cluster.config.diff import APPLIED_AT_START, setting_values, with_setting
-from kvctl.cluster.config.explain import changed_live
-from kvctl.cluster.lifecycle.sidecars import steer_autoscaling
+from kvctl.cluster.config.explain import update_quorum
+from kvctl.cluster.lifecycle.sidecars import reconcile_autoscaler
 from kvctl.cluster.monitoring.admin_connections import AdminConnections
-from kvctl.cluster.processes.discovery import running_among
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.processes.discovery import running_nodes
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.client_messages import ClientSetQuorum, QuorumSet
 
-_ASK_S = 2.0
+_REQUEST_TIMEOUT_S = 2.0
 
 
-def change_settings(held: HeldState, wanted: Mapping[str, Any]) -> QuorumChange:
+def change_settings(state: LockedState, changes: Mapping[str, Any]) -> QuorumChange:
     """Save settings atomically, and send the quorum settings to the running nodes.
 
     A value of None leaves a setting unchanged. Raises `InvalidRequestError` for a value of the
     wrong type, `ContradictionError` if N would change, and `ConfigError` if the result is invalid.
     """
-    before = config = held.config
-    for name, value in wanted.items():
+    before = config = state.config
+    for name, value in changes.items():
         if value is not None:
             config = with_setting(config, name, value)
-    quorum = changed_live(config.name, before.quorum, asdict(config.quorum))
+    quorum = update_quorum(config.name, before.quorum, asdict(config.quorum))
     if config != before:
-        held.save(config)
-    at_start = [name for name in wanted if name in APPLIED_AT_START]
+        state.save(config)
+    at_start = [name for name in changes if name in APPLIED_AT_START]
     confirmed: tuple[str, ...] = ()
     unconfirmed: tuple[str, ...] = ()
-    if len(at_start) < len(wanted):
-        confirmed, unconfirmed = _tell_nodes(held, quorum)
-    if any(name.startswith("autoscale.") for name in wanted) and running_among(held.processes()):
-        steer_autoscaling(held)
+    if len(at_start) < len(changes):
+        confirmed, unconfirmed = _broadcast_quorum(state, quorum)
+    if any(name.startswith("autoscale.") for name in changes) and running_nodes(state.processes()):
+        reconcile_autoscaler(state)
     change = QuorumChange(quorum=quorum, confirmed=confirmed, unconfirmed=unconfirmed)
     if at_start:
         old, new = setting_values(before), setting_values(config)
@@ -59,12 +59,14 @@ def change_settings(held: HeldState, wanted: Mapping[str, Any]) -> QuorumChange:
     return change
 
 
-def _tell_nodes(held: HeldState, quorum: QuorumConfig) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def _broadcast_quorum(
+    state: LockedState, quorum: QuorumConfig
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Send the quorum settings, and return the nodes that did and did not confirm them."""
-    processes = held.processes()
-    running = running_among(processes)
+    processes = state.processes()
+    running = running_nodes(processes)
     request = ClientSetQuorum(0, quorum.r, quorum.w, quorum.mode)
-    with AdminConnections(held.config, held.directory.keys) as nodes:
-        replies = nodes.ask(dict.fromkeys(running, request), timeout_s=_ASK_S)
+    with AdminConnections(state.config, state.directory.keys) as nodes:
+        replies = nodes.query(dict.fromkeys(running, request), timeout_s=_REQUEST_TIMEOUT_S)
     confirmed = tuple(name for name in running if isinstance(replies[name], QuorumSet))
     return confirmed, tuple(name for name in processes if name not in confirmed)

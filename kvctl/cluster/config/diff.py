@@ -63,88 +63,99 @@ CHANGEABLE = {**_LIVE, **{name: name for name in sorted(APPLIED_AT_START)}}
 """The full names of the settings that `kvctl config set` can change, by command-line name."""
 EXPLAINED = {"n": "quorum.n", **_LIVE, "durability": "storage.durability"}
 """The full names of the settings that `kvctl config explain` can vary, by command-line name."""
-_GIVEN_BY_KVCTL = frozenset({"cluster_id", "former_clusters", "made_at", "ports_chosen"})
+_GENERATED_FIELDS = frozenset({"cluster_id", "former_clusters", "made_at", "ports_chosen"})
 
-SET_LIVE = "run `kvctl config set NAME=VALUE` to change it without a restart"
-SET_AT_START = "run `kvctl config set NAME=VALUE` and restart the nodes to change it"
-FIXED_FOR_LIFE = (
+SET_LIVE_HINT = "run `kvctl config set NAME=VALUE` to change it without a restart"
+SET_AT_START_HINT = "run `kvctl config set NAME=VALUE` and restart the nodes to change it"
+IMMUTABLE_HINT = (
     "recreate the cluster with `kvctl down --purge` (deletes all data) and `kvctl up`; this "
     "setting is fixed at creation"
 )
-MEMBERS = "run `kvctl node add` or `kvctl node rm NODE` to resize the cluster"
-CAPACITY = "run `kvctl node set NODE --capacity C` to change it without downtime"
-_IDENTITY = "remove the setting from the file; it is assigned automatically"
-_DOWN_FIRST = "run `kvctl down`, then repeat this command; nodes read this setting only at startup"
-_NAME = "remove the name from the file, or select that cluster with -c"
-_WAYS_OUT = {
-    "name": _NAME,
-    "capacity": CAPACITY,
-    **dict.fromkeys(_LIVE.values(), SET_LIVE),
-    **dict.fromkeys(_GIVEN_BY_KVCTL, _IDENTITY),
+RESIZE_HINT = "run `kvctl node add` or `kvctl node rm NODE` to resize the cluster"
+CAPACITY_HINT = "run `kvctl node set NODE --capacity C` to change it without downtime"
+_GENERATED_HINT = "remove the setting from the file; it is assigned automatically"
+_STOP_FIRST_HINT = (
+    "run `kvctl down`, then repeat this command; nodes read this setting only at startup"
+)
+_NAME_HINT = "remove the name from the file, or select that cluster with -c"
+_HINTS = {
+    "name": _NAME_HINT,
+    "capacity": CAPACITY_HINT,
+    **dict.fromkeys(_LIVE.values(), SET_LIVE_HINT),
+    **dict.fromkeys(_GENERATED_FIELDS, _GENERATED_HINT),
 }
 """Error hints by a setting's full name or last component. Other settings are immutable."""
 
 
-class Change(NamedTuple):
+class ConfigDifference(NamedTuple):
     """A field's current value, and the value that a file or option requests."""
 
     field: str
     """The field or option, such as `repair.keys_per_s`, `partitions`, `n2.zone` or `--zone n2`."""
     actual: object
-    wanted: object
-    way_out: str
+    requested: object
+    hint: str
     """The hint to show if the change is rejected."""
 
-    def refusal(self, cluster: str, *, why: str = "") -> ContradictionError:
+    def to_error(self, cluster: str, *, why: str = "") -> ContradictionError:
         """Return an error that names the field and both values, and includes the hint."""
         return ContradictionError(
-            f"the configuration file sets {self.field} to {_shown(self.wanted)}, but cluster "
-            f"{cluster!r} has {_shown(self.actual)}{why}",
-            hint=self.way_out,
+            f"the configuration file sets {self.field} to {_format_value(self.requested)}, "
+            "but cluster "
+            f"{cluster!r} has {_format_value(self.actual)}{why}",
+            hint=self.hint,
         )
 
 
-def _shown(value: object) -> str:
+def _format_value(value: object) -> str:
     return "none" if value in (None, "") else str(value)
 
 
-def refuse_identity(name: str, file: ClusterConfig) -> None:
+def reject_identity_fields(name: str, file: ClusterConfig) -> None:
     """Raise `ContradictionError` if a new cluster's file sets a generated field or another name."""
     if file.name not in ("", name):
         raise ContradictionError(
             f"the configuration file has name {file.name!r}, but the cluster is {name!r}",
-            hint=_NAME,
+            hint=_NAME_HINT,
         )
-    for field in _GIVEN_BY_KVCTL:
+    for field in _GENERATED_FIELDS:
         if getattr(file, field):
-            raise ContradictionError(f"the configuration file must not set {field}", hint=_IDENTITY)
+            raise ContradictionError(
+                f"the configuration file must not set {field}", hint=_GENERATED_HINT
+            )
 
 
-def fixed_changes(config: ClusterConfig, wanted: ClusterConfig) -> list[Change]:
+def immutable_changes(config: ClusterConfig, requested: ClusterConfig) -> list[ConfigDifference]:
     """Return the file's changes that cannot be applied, in configuration order."""
-    return [change for change in _changes(config, wanted) if change.field not in APPLIED_AT_START]
+    return [
+        change for change in _differences(config, requested) if change.field not in APPLIED_AT_START
+    ]
 
 
 def apply_at_start(
-    config: ClusterConfig, wanted: ClusterConfig, *, running: bool
+    config: ClusterConfig, requested: ClusterConfig, *, running: bool
 ) -> tuple[ClusterConfig, tuple[str, ...]]:
     """Apply the file's startup settings, and return the configuration and a message per change.
 
     Raises `ContradictionError`, naming the first change, if there are changes and `running` is
     true.
     """
-    changes = [change for change in _changes(config, wanted) if change.field in APPLIED_AT_START]
+    changes = [
+        change for change in _differences(config, requested) if change.field in APPLIED_AT_START
+    ]
     if changes and running:
-        raise changes[0]._replace(way_out=_DOWN_FIRST).refusal(config.name, why=" and is running")
+        raise (
+            changes[0]._replace(hint=_STOP_FIRST_HINT).to_error(config.name, why=" and is running")
+        )
     for change in changes:
-        config = with_setting(config, change.field, change.wanted)
+        config = with_setting(config, change.field, change.requested)
     config.validate()
     return config, tuple(
-        f"{change.field} changed from {change.actual} to {change.wanted}" for change in changes
+        f"{change.field} changed from {change.actual} to {change.requested}" for change in changes
     )
 
 
-_IN_WORDS = {int: "an integer", float: "a number", bool: "true or false"}
+_TYPE_NAMES = {int: "an integer", float: "a number", bool: "true or false"}
 
 
 def with_setting(config: ClusterConfig, field: str, value: object) -> ClusterConfig:
@@ -163,7 +174,7 @@ def with_setting(config: ClusterConfig, field: str, value: object) -> ClusterCon
         UnicodeEncodeError,
     ) as error:  # the string is not valid Unicode
         display_name = field.removeprefix("quorum.")
-        type_name = _IN_WORDS.get(kind, f"of type {kind}")
+        type_name = _TYPE_NAMES.get(kind, f"of type {kind}")
         unit = " (milliseconds)" if name.endswith("_ms") else ""
         raise InvalidRequestError(
             f"{display_name} must be {type_name}{unit}, not {value!r}"
@@ -192,19 +203,21 @@ def with_capacities(config: ClusterConfig, capacities: Mapping[str, float]) -> C
     return msgspec.structs.replace(config, nodes=specs)
 
 
-def _changes(config: ClusterConfig, wanted: ClusterConfig) -> Iterator[Change]:
+def _differences(config: ClusterConfig, requested: ClusterConfig) -> Iterator[ConfigDifference]:
     """Yield every field that differs, starting with the node list, as nodes are matched by name."""
-    if config.names != wanted.names:
-        yield Change("nodes", ",".join(config.names), ",".join(wanted.names), MEMBERS)
-    current_values, requested_values = setting_values(config), setting_values(wanted)
+    if config.names != requested.names:
+        yield ConfigDifference(
+            "nodes", ",".join(config.names), ",".join(requested.names), RESIZE_HINT
+        )
+    current_values, requested_values = setting_values(config), setting_values(requested)
     for field in {**current_values, **requested_values}:
         actual, value = current_values.get(field), requested_values.get(field)
         name = field.rpartition(".")[2]
-        is_generated = field in _GIVEN_BY_KVCTL
+        is_generated = field in _GENERATED_FIELDS
         is_unset = not value and (is_generated or name == "name" or name.endswith("_port"))
         if value != actual and not is_unset:
-            hint = _WAYS_OUT.get(field) or _WAYS_OUT.get(name, FIXED_FOR_LIFE)
-            yield Change(field.removeprefix("nodes."), actual, value, hint)
+            hint = _HINTS.get(field) or _HINTS.get(name, IMMUTABLE_HINT)
+            yield ConfigDifference(field.removeprefix("nodes."), actual, value, hint)
 
 
 def setting_values(config: ClusterConfig) -> dict[str, Any]:

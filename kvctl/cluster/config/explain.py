@@ -22,7 +22,7 @@ import msgspec
 from kvctl.errors import ContradictionError
 from kvctl.schemas.settings import ExplainDocument, LevelDocument
 from kvctl.schemas.settings import GuaranteeDocument as Guarantee
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import majority
 
@@ -64,7 +64,7 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
         f"A write waits for W={w} and a read for R={r} of all {n} replicas, regardless of data "
         "center.",
         visibility,
-        _when_dark(replicas, quorum),
+        _describe_outage(replicas, quorum),
     )
     yield LevelDocument(
         "each",
@@ -78,7 +78,7 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
     )
 
 
-def _when_dark(replicas: Mapping[str, int], quorum: QuorumConfig) -> str:
+def _describe_outage(replicas: Mapping[str, int], quorum: QuorumConfig) -> str:
     """Describe the effect of one data center's outage at the `quorum` level."""
     needed = {"writes": quorum.w, "reads": quorum.r}
     stopped_by: dict[str, list[str]] = {}
@@ -103,13 +103,13 @@ def _when_dark(replicas: Mapping[str, int], quorum: QuorumConfig) -> str:
 # ------------------------------------------------------------------ quorum settings
 
 
-def changed_live(cluster: str, old: QuorumConfig, given: Mapping[str, object]) -> QuorumConfig:
+def update_quorum(cluster: str, old: QuorumConfig, changes: Mapping[str, object]) -> QuorumConfig:
     """Return the quorum settings with `changes` applied, if a running cluster allows that.
 
     Raises `ContradictionError` if N would change, which requires moving data, and `ConfigError` if
     the result is invalid.
     """
-    new = msgspec.structs.replace(old, **given)
+    new = msgspec.structs.replace(old, **changes)
     if new.n != old.n:
         raise ContradictionError(
             f"cannot change the replication factor (N) of cluster {cluster!r} from {old.n} to "
@@ -179,7 +179,7 @@ def _reads_see_writes(quorum: QuorumConfig) -> Guarantee:
     return Guarantee("read_your_writes", overlap and mode == "strict", text)
 
 
-def leaves_out_earlier_writes(before: QuorumConfig, quorum: QuorumConfig) -> bool:
+def may_miss_earlier_writes(before: QuorumConfig, quorum: QuorumConfig) -> bool:
     """Return True if reads see all writes acknowledged under `quorum`, but may miss older ones.
 
     If R has not decreased, it still overlaps every write quorum that it overlapped before. With a
@@ -215,30 +215,30 @@ def _one_side_writes(quorum: QuorumConfig) -> Guarantee:
     return Guarantee("one_side_writes", majority, text)
 
 
-def _available(what: str, n: int, needed: int, mode: str, letter: str) -> Guarantee:
+def _available(operations: str, n: int, needed: int, mode: str, letter: str) -> Guarantee:
     spare = n - needed
     if spare:
         text = (
-            f"{what.capitalize()} tolerate the failure of {spare} of a key's {n} replicas "
+            f"{operations.capitalize()} tolerate the failure of {spare} of a key's {n} replicas "
             f"(N-{letter} = {spare})."
         )
     else:
         need = "need" if mode == "strict" else "normally need"
-        text = f"{what.capitalize()} {need} every replica of a key (N-{letter} = 0)."
+        text = f"{operations.capitalize()} {need} every replica of a key (N-{letter} = 0)."
     down = "If more are down" if spare else "If a replica is down"
     if mode == "strict":
-        text += f" {down}, {what} for that key fail."
-    elif what == "writes":
+        text += f" {down}, {operations} for that key fail."
+    elif operations == "writes":
         text += (
             f" {down}, fallback nodes accept the write and store a hint, so writes succeed as long "
-            f"as {counted(needed, 'healthy node is', 'healthy nodes are')} reachable."
+            f"as {pluralize(needed, 'healthy node is', 'healthy nodes are')} reachable."
         )
     else:
         text += (
             f" {down}, a read succeeds only if fallback nodes hold the key, because a fallback "
             "node that lacks a key cannot prove that the key does not exist."
         )
-    return Guarantee(f"{what}_survive_a_failure", spare > 0 or mode == "sloppy", text)
+    return Guarantee(f"{operations}_survive_a_failure", spare > 0 or mode == "sloppy", text)
 
 
 def _disk_loss(quorum: QuorumConfig) -> Guarantee:
@@ -251,7 +251,7 @@ def _disk_loss(quorum: QuorumConfig) -> Guarantee:
     else:
         text = (
             f"An acknowledged write is stored on at least {w} disks, so it survives the loss of "
-            f"{counted(w - 1, 'disk')} even before the remaining replicas catch up."
+            f"{pluralize(w - 1, 'disk')} even before the remaining replicas catch up."
         )
     return Guarantee("acknowledged_writes_survive_a_lost_disk", w > 1, text)
 

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 
 
-def overlap(n: int, r: int, w: int, mode: str) -> str:
+def describe_overlap(n: int, r: int, w: int, mode: str) -> str:
     """Describe whether a read is guaranteed to see the latest acknowledged write."""
     if r + w <= n:
         return (
@@ -14,7 +14,7 @@ def overlap(n: int, r: int, w: int, mode: str) -> str:
         )
     text = (
         f"R+W > N ({r}+{w} > {n}), so read and write quorums share at least "
-        f"{counted(r + w - n, 'replica')} and a read sees the latest acknowledged write."
+        f"{pluralize(r + w - n, 'replica')} and a read sees the latest acknowledged write."
     )
     if mode == "sloppy":
         text += (

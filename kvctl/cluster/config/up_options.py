@@ -14,19 +14,19 @@ from typing import TypeVar
 import msgspec
 
 from kvctl.cluster.config.diff import (
-    CAPACITY,
-    FIXED_FOR_LIFE,
-    MEMBERS,
-    SET_AT_START,
-    SET_LIVE,
-    Change,
-    fixed_changes,
-    refuse_identity,
+    CAPACITY_HINT,
+    IMMUTABLE_HINT,
+    RESIZE_HINT,
+    SET_AT_START_HINT,
+    SET_LIVE_HINT,
+    ConfigDifference,
+    immutable_changes,
+    reject_identity_fields,
     with_quorum,
 )
 from kvctl.errors import ContradictionError
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
-from kvctl_node.config.data_centers import majority, usual_replicas
+from kvctl_node.config.data_centers import default_dc_replicas, majority
 from kvctl_node.errors import ConfigError
 
 PORTS_PER_NODE = 3
@@ -79,17 +79,17 @@ def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str,
             hint="define the data centers, such as `--dc a=3,b=3`",
         )
     if base is None and options.dc:
-        base = _with_centers(options)
+        base = _multi_dc_config(options)
     elif base is None:
         count = DEFAULT_NODES if options.nodes is None else options.nodes
         if count < 1:
             raise ConfigError(f"a cluster needs at least one node, not {count}")
         n = min(DEFAULT_REPLICAS, count) if options.replicas is None else options.replicas
-        base = _usual_config([""] * count, n)
+        base = _default_config([""] * count, n)
         if count < DEFAULT_REPLICAS:
-            announcements = (_small_cluster_sentence(count, overlay(base, options).quorum),)
+            announcements = (_small_cluster_message(count, overlay(base, options).quorum),)
     else:
-        refuse_identity(name, base)
+        reject_identity_fields(name, base)
         if options.nodes is not None and options.nodes != len(base.nodes):
             raise ContradictionError(
                 f"-n {options.nodes} does not match the nodes in the configuration file: "
@@ -107,7 +107,7 @@ def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str,
     return config, announcements
 
 
-def _with_centers(options: UpOptions) -> ClusterConfig:
+def _multi_dc_config(options: UpOptions) -> ClusterConfig:
     """Return a configuration with nodes numbered across data centers. Raises `ConfigError`."""
     nodes_per_dc = options.dc
     if options.nodes not in (None, sum(nodes_per_dc.values())):
@@ -117,19 +117,19 @@ def _with_centers(options: UpOptions) -> ClusterConfig:
             hint="omit -n",
         )
     dcs = [dc for dc, count in nodes_per_dc.items() for _ in range(count)]
-    replicas = dict(options.dc_replicas) or usual_replicas(dcs)
+    replicas = dict(options.dc_replicas) or default_dc_replicas(dcs)
     if options.replicas is not None:
         replicas = dict.fromkeys(nodes_per_dc, options.replicas)
-    return msgspec.structs.replace(_usual_config(dcs, sum(replicas.values())), replicas=replicas)
+    return msgspec.structs.replace(_default_config(dcs, sum(replicas.values())), replicas=replicas)
 
 
-def _usual_config(centers: Sequence[str], n: int) -> ClusterConfig:
+def _default_config(node_dcs: Sequence[str], n: int) -> ClusterConfig:
     """Return a configuration with majority quorums and one node per entry in `node_dcs`."""
-    nodes = tuple(NodeSpec(f"n{number}", dc=dc) for number, dc in enumerate(centers, 1))
+    nodes = tuple(NodeSpec(f"n{number}", dc=dc) for number, dc in enumerate(node_dcs, 1))
     return with_quorum(ClusterConfig(nodes), QuorumConfig(n=n, r=majority(n), w=majority(n)))
 
 
-def _small_cluster_sentence(count: int, quorum: QuorumConfig) -> str:
+def _small_cluster_message(count: int, quorum: QuorumConfig) -> str:
     return (
         f"using N={quorum.n} R={quorum.r} W={quorum.w} for a {count}-node cluster; "
         "tolerating a node failure requires at least 3 nodes"
@@ -140,13 +140,13 @@ def overlay(base: ClusterConfig, options: UpOptions) -> ClusterConfig:
     """Return `base` with the given options applied. Raises `ConfigError`."""
     replicas = None if base.replicas else options.replicas  # N is per data center there
     quorum = QuorumConfig(
-        n=_given(replicas, base.quorum.n),
-        r=_given(options.r, base.quorum.r),
-        w=_given(options.w, base.quorum.w),
-        mode=_given(options.mode, base.quorum.mode),
+        n=_or_default(replicas, base.quorum.n),
+        r=_or_default(options.r, base.quorum.r),
+        w=_or_default(options.w, base.quorum.w),
+        mode=_or_default(options.mode, base.quorum.mode),
     )
     storage: StorageConfig = msgspec.structs.replace(
-        base.storage, durability=_given(options.durability, base.storage.durability)
+        base.storage, durability=_or_default(options.durability, base.storage.durability)
     )
     for named in (*options.capacity, *options.zone):
         base.node(named)
@@ -165,13 +165,13 @@ def overlay(base: ClusterConfig, options: UpOptions) -> ClusterConfig:
         nodes=nodes,
         quorum=quorum,
         storage=storage,
-        level=_given(options.level, base.level),
-        partitions=_given(options.partitions, base.partitions),
+        level=_or_default(options.level, base.level),
+        partitions=_or_default(options.partitions, base.partitions),
     )
 
 
-def _given(wanted: Value | None, kept: Value) -> Value:
-    return kept if wanted is None else wanted
+def _or_default(value: Value | None, default: Value) -> Value:
+    return default if value is None else value
 
 
 def number_ports(nodes: tuple[NodeSpec, ...], base_port: int) -> tuple[NodeSpec, ...]:
@@ -195,52 +195,60 @@ def number_ports(nodes: tuple[NodeSpec, ...], base_port: int) -> tuple[NodeSpec,
 
 def check_contradictions(config: ClusterConfig, options: UpOptions, *, ephemeral: bool) -> None:
     """Raise `ContradictionError` for the first option that conflicts with an existing cluster."""
-    for option, actual, requested, hint in _claims(config, options, ephemeral):
+    for option, actual, requested, hint in _compare_options(config, options, ephemeral):
         if requested is not None and requested != actual:
             raise ContradictionError(
-                f"cluster {config.name!r} {_conflict(option, actual, requested)}",
+                f"cluster {config.name!r} {_describe_conflict(option, actual, requested)}",
                 hint=f"omit {option.split()[0]} to keep the current value, or {hint}",
             )
     if options.config is not None:
-        for change in fixed_changes(config, overlay(options.config, options)):
-            raise change.refusal(config.name)
+        for change in immutable_changes(config, overlay(options.config, options)):
+            raise change.to_error(config.name)
 
 
-def _conflict(option: str, actual: object, wanted: object) -> str:
+def _describe_conflict(option: str, actual: object, requested: object) -> str:
     """Describe how an existing cluster differs from an option, as a clause without its subject."""
     if option == "-n":
-        return f"already has {actual} {'node' if actual == 1 else 'nodes'}, not {wanted}"
+        return f"already has {actual} {'node' if actual == 1 else 'nodes'}, not {requested}"
     if option == "--ephemeral":
-        return "already exists and is not ephemeral" if wanted else "is already ephemeral"
+        return "already exists and is not ephemeral" if requested else "is already ephemeral"
     separator = "=" if " " in option else " "
     current = f"uses {option}{separator}{actual}" if actual else "already exists"
-    return f"{current} and cannot be started with {option}{separator}{wanted}"
+    return f"{current} and cannot be started with {option}{separator}{requested}"
 
 
-def _claims(config: ClusterConfig, options: UpOptions, ephemeral: bool) -> Iterator[Change]:
+def _compare_options(
+    config: ClusterConfig, options: UpOptions, ephemeral: bool
+) -> Iterator[ConfigDifference]:
     """Yield each option's requested value along with the cluster's current value."""
     nodes_per_dc = Counter(spec.dc for spec in config.nodes if spec.dc)
-    yield Change("-n", len(config.nodes), options.nodes, MEMBERS)
+    yield ConfigDifference("-n", len(config.nodes), options.nodes, RESIZE_HINT)
     for dc, count in options.dc.items():
-        hint = MEMBERS if nodes_per_dc[dc] else FIXED_FOR_LIFE
-        yield Change(f"--dc {dc}", nodes_per_dc[dc], count, hint)
+        hint = RESIZE_HINT if nodes_per_dc[dc] else IMMUTABLE_HINT
+        yield ConfigDifference(f"--dc {dc}", nodes_per_dc[dc], count, hint)
     for dc, count in options.dc_replicas.items():
-        yield Change(f"--replicas {dc}", config.replicas.get(dc, 0), count, FIXED_FOR_LIFE)
+        yield ConfigDifference(
+            f"--replicas {dc}", config.replicas.get(dc, 0), count, IMMUTABLE_HINT
+        )
     actuals = set(config.replicas.values()) or {config.quorum.n}
     actual = next(iter(actuals)) if len(actuals) == 1 else 0
-    yield Change("--replicas", actual, options.replicas, FIXED_FOR_LIFE)
-    yield Change("-r", config.quorum.r, options.r, SET_LIVE)
-    yield Change("-w", config.quorum.w, options.w, SET_LIVE)
-    yield Change("--mode", config.quorum.mode, options.mode, SET_LIVE)
-    yield Change("--level", config.level, options.level, SET_AT_START)
-    yield Change("--durability", config.storage.durability, options.durability, FIXED_FOR_LIFE)
-    yield Change("--partitions", config.partitions, options.partitions, FIXED_FOR_LIFE)
-    yield Change("--ephemeral", ephemeral, options.ephemeral, FIXED_FOR_LIFE)
+    yield ConfigDifference("--replicas", actual, options.replicas, IMMUTABLE_HINT)
+    yield ConfigDifference("-r", config.quorum.r, options.r, SET_LIVE_HINT)
+    yield ConfigDifference("-w", config.quorum.w, options.w, SET_LIVE_HINT)
+    yield ConfigDifference("--mode", config.quorum.mode, options.mode, SET_LIVE_HINT)
+    yield ConfigDifference("--level", config.level, options.level, SET_AT_START_HINT)
+    yield ConfigDifference(
+        "--durability", config.storage.durability, options.durability, IMMUTABLE_HINT
+    )
+    yield ConfigDifference("--partitions", config.partitions, options.partitions, IMMUTABLE_HINT)
+    yield ConfigDifference("--ephemeral", ephemeral, options.ephemeral, IMMUTABLE_HINT)
     for name, capacity in options.capacity.items():
-        yield Change(f"--capacity {name}", config.node(name).capacity, capacity, CAPACITY)
+        yield ConfigDifference(
+            f"--capacity {name}", config.node(name).capacity, capacity, CAPACITY_HINT
+        )
     for name, zone in options.zone.items():
-        yield Change(f"--zone {name}", config.node(name).zone, zone, FIXED_FOR_LIFE)
+        yield ConfigDifference(f"--zone {name}", config.node(name).zone, zone, IMMUTABLE_HINT)
     if options.base_port is not None:
         numbered = number_ports(config.nodes, options.base_port) == config.nodes
         port = options.base_port if numbered else config.nodes[0].client_port
-        yield Change("--base-port", port, options.base_port, FIXED_FOR_LIFE)
+        yield ConfigDifference("--base-port", port, options.base_port, IMMUTABLE_HINT)

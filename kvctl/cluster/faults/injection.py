@@ -23,11 +23,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kvctl.cluster.faults.links import LinksMeant
-from kvctl.cluster.monitoring.admin_client import Answer, Arguments, NodeCommands
-from kvctl.cluster.monitoring.status import locate
-from kvctl.cluster.node_selectors import nodes_by_center
-from kvctl.cluster.processes.discovery import running_among
+from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.monitoring.admin_client import AdminClient, Arguments, Response
+from kvctl.cluster.monitoring.status import locate_processes
+from kvctl.cluster.node_selectors import nodes_by_dc
+from kvctl.cluster.processes.discovery import running_nodes
 from kvctl.cluster.state.lock import Caller
 from kvctl.cluster.state.registry import ClusterRun, Registry
 from kvctl.errors import HomeError
@@ -48,8 +48,8 @@ from kvctl_node.protocol.link_fault import (
     LinkFault,
     decode_faults,
     encode_faults,
-    number_of,
-    united,
+    merge_fault_reports,
+    parse_fault_number,
 )
 
 
@@ -118,7 +118,7 @@ class Network:
         `["n1", "n2,n3"]` means two groups, as on the command line. Nodes in no group keep all their
         links. Raises `InvalidRequestError`.
         """
-        selector = LinksMeant.said("partition", groups)
+        selector = LinkSelector.parse("partition", groups)
         return self._inject(selector, FaultOptions(drop=True, for_s=for_s))
 
     def isolate(
@@ -130,33 +130,35 @@ class Network:
         for_s: float | None = None,
     ) -> Injected:
         """Cut all links to (`inward`) and from (`outward`) nodes. Raises `InvalidRequestError`."""
-        selector = LinksMeant.said("isolate", [nodes], inward=inward, outward=outward)
+        selector = LinkSelector.parse("isolate", [nodes], inward=inward, outward=outward)
         return self._inject(selector, FaultOptions(drop=True, for_s=for_s))
 
     def link(self, links: Sequence[str], options: FaultOptions) -> Injected:
         """Drop, delay or duplicate messages on links like `n1>n2`. Raises `InvalidRequestError`."""
-        return self._inject(LinksMeant.said("link", [links]), options)
+        return self._inject(LinkSelector.parse("link", [links]), options)
 
-    def cover(self, joining: Sequence[str]) -> None:
+    def extend_faults(self, joining: Sequence[str]) -> None:
         """Extend the active faults to the joining nodes that their selectors match.
 
         The nodes must be in the configuration, but not running yet.
         """
         if not self._run.faults:
             return
-        with self._held() as config:
-            for fault in self._active(config):
-                links = {link for link in self._meant_now(config, fault) if {*link} & {*joining}}
+        with self._lock() as config:
+            for fault in self._active_faults(config):
+                links = {
+                    link for link in self._current_links(config, fault) if {*link} & {*joining}
+                }
                 if links:
                     all_links = tuple(sorted(links.union(fault.links)))
-                    self._tell(config, replace(fault, links=all_links, hits=0))
+                    self._distribute(config, replace(fault, links=all_links, hits=0))
 
-    def _meant_now(self, config: ClusterConfig, fault: LinkFault) -> tuple[Link, ...]:
+    def _current_links(self, config: ClusterConfig, fault: LinkFault) -> tuple[Link, ...]:
         """Return the links that a fault's selector matches, or none if it was not recorded."""
-        selector = self._run.faults.get(fault.id, LinksMeant(fault.kind))
+        selector = self._run.faults.get(fault.id, LinkSelector(fault.kind))
         departed = {name for link in fault.links for name in link}.difference(config.names)
         try:
-            return selector.among((*config.names, *departed), nodes_by_center(config))
+            return selector.resolve((*config.names, *departed), nodes_by_dc(config))
         except InvalidRequestError:
             return ()  # one side has no nodes left
 
@@ -165,24 +167,24 @@ class Network:
 
         This method takes no lock.
         """
-        return self._active(self._directory.load())
+        return self._active_faults(self._directory.load())
 
-    def remembered(self) -> tuple[LinkFault, ...]:
+    def persisted_faults(self) -> tuple[LinkFault, ...]:
         """Return the active faults from the nodes' files, without queries. Hits may be stale."""
-        return _in_force(self._in_files(_node_directories(self._directory)))
+        return _merge_unexpired(self._faults_on_disk(_node_directories(self._directory)))
 
     def heal(self, fault_id: str = "") -> Healed:
         """Heal one fault, or all faults, immediately on every responsive or stopped node.
 
         Raises `InvalidRequestError` for an unknown ID, and `HomeError`.
         """
-        with self._held() as config:
+        with self._lock() as config:
             if fault_id:
                 self._check_known(config, fault_id)
             return self._heal(config, str(fault_id))  # convert an `Injected` to a plain ID
 
     @contextmanager
-    def _held(self) -> Iterator[ClusterConfig]:
+    def _lock(self) -> Iterator[ClusterConfig]:
         self._directory.load()  # fail first, so that a missing cluster gets no lock file
         with self._caller.lock(self._directory.faults_lock_path):
             yield self._directory.load()
@@ -191,75 +193,78 @@ class Network:
     def _run(self) -> ClusterRun:
         return self._registry.read(self._directory.name)
 
-    def _inject(self, meant: LinksMeant, options: FaultOptions) -> Injected:
+    def _inject(self, selector: LinkSelector, options: FaultOptions) -> Injected:
         """Inject a fault, which is active on every responsive node when this method returns.
 
         Raises `InvalidRequestError` if the fault is invalid or a node rejects it. In that case, no
         node keeps the fault.
         """
-        with self._held() as config:
-            fault = self._new_fault(config, meant, options)
+        with self._lock() as config:
+            fault = self._new_fault(config, selector, options)
             try:
-                return self._tell(config, fault)
+                return self._distribute(config, fault)
             except StoreError:
                 self._heal(config, fault.id)
                 raise
 
     def _new_fault(
-        self, config: ClusterConfig, meant: LinksMeant, options: FaultOptions
+        self, config: ClusterConfig, selector: LinkSelector, options: FaultOptions
     ) -> LinkFault:
         """Create a fault with a new ID, and record its selector in the registry."""
-        links = meant.among(config.names, nodes_by_center(config))
+        links = selector.resolve(config.names, nodes_by_dc(config))
         effect = options._asdict()
         for_s = effect.pop("for_s")
         expires_ms = None if for_s is None else _now_ms() + round(for_s * 1000)
-        numbers = [number_of(active.id) for active in self._active(config)]
+        numbers = [parse_fault_number(active.id) for active in self._active_faults(config)]
         number = 1 + max([self._run.faults_made, *numbers])
         fault = LinkFault(
-            id=f"f{number}", kind=meant.kind, links=links, expires_ms=expires_ms, **effect
+            id=f"f{number}", kind=selector.kind, links=links, expires_ms=expires_ms, **effect
         )
         fault.validate()
         self._registry.update(
             self._directory.name,
-            lambda run: replace(run, faults={**run.faults, fault.id: meant}, faults_made=number),
+            lambda run: replace(run, faults={**run.faults, fault.id: selector}, faults_made=number),
         )
         return fault
 
-    def _tell(self, config: ClusterConfig, fault: LinkFault) -> Injected:
+    def _distribute(self, config: ClusterConfig, fault: LinkFault) -> Injected:
         """Send a fault to the nodes on its links, or write it to the files of unresponsive ones."""
         arguments = {name: fault.at(name) for name in config.names if fault.touches(name)}
-        responses = self._ask(config, FAULT_SET, arguments)
+        responses = self._query(config, FAULT_SET, arguments)
         unresponsive = tuple(name for name in arguments if name not in responses)
         for name in unresponsive:
-            path = self._file_of(name)
-            stored = _kept(path)
+            path = self._faults_path(name)
+            stored = _read_faults(path)
             others = [existing for existing in stored if existing.id != fault.id]
             hits = sum(existing.hits for existing in stored if existing.id == fault.id)
-            _rewrite(path, [*others, replace(arguments[name], hits=hits)])
+            _write_faults(path, [*others, replace(arguments[name], hits=hits)])
         return Injected(fault, tuple(name for name in arguments if name in responses), unresponsive)
 
-    def _active(self, config: ClusterConfig) -> tuple[LinkFault, ...]:
-        responses = self._ask(config, FAULTS, dict.fromkeys(config.names, NoArguments()))
+    def _active_faults(self, config: ClusterConfig) -> tuple[LinkFault, ...]:
+        responses = self._query(config, FAULTS, dict.fromkeys(config.names, NoArguments()))
         found = [fault for response in responses.values() for fault in response.faults]
         unresponsive = [
             name for name in _node_directories(self._directory) if name not in responses
         ]
-        return _in_force([*found, *self._in_files(unresponsive)])
+        return _merge_unexpired([*found, *self._faults_on_disk(unresponsive)])
 
     def _heal(self, config: ClusterConfig, fault_id: str) -> Healed:
-        responses = self._ask(
+        responses = self._query(
             config, FAULT_LIFT, dict.fromkeys(config.names, LiftRequest(fault_id))
         )
         healed = [fault for response in responses.values() for fault in response.lifted]
         for name in _node_directories(self._directory):
             if name not in responses:
-                healed.extend(_lift_in_file(self._file_of(name), fault_id))
-        self._registry.update(self._directory.name, lambda run: _without(run, fault_id))
+                healed.extend(_heal_in_file(self._faults_path(name), fault_id))
+        self._registry.update(self._directory.name, lambda run: _without_fault(run, fault_id))
         unresponsive = [name for name in config.names if name not in responses]
-        return Healed(united(healed), tuple(locate(self._directory, self._run, unresponsive)))
+        return Healed(
+            merge_fault_reports(healed),
+            tuple(locate_processes(self._directory, self._run, unresponsive)),
+        )
 
     def _check_known(self, config: ClusterConfig, fault_id: str) -> None:
-        active = [fault.id for fault in self._active(config)]
+        active = [fault.id for fault in self._active_faults(config)]
         if fault_id not in active and fault_id not in self._run.faults:
             raise InvalidRequestError(
                 f"unknown fault {fault_id!r}",
@@ -268,33 +273,39 @@ class Network:
                 else "no faults are active",
             )
 
-    def _ask(
+    def _query(
         self,
         config: ClusterConfig,
-        command: AdminCommand[Arguments, Answer],
+        command: AdminCommand[Arguments, Response],
         arguments: Mapping[str, Arguments],
-    ) -> dict[str, Answer]:
+    ) -> dict[str, Response]:
         """Send a command to the named nodes that have a process and are not paused."""
-        running = running_among(locate(self._directory, self._run, arguments))
+        running = running_nodes(locate_processes(self._directory, self._run, arguments))
         if not running:
             return {}
-        with NodeCommands(self._directory, config) as nodes:
-            return nodes.ask({name: arguments[name] for name in running}, command)
+        with AdminClient(self._directory, config) as nodes:
+            return nodes.query({name: arguments[name] for name in running}, command)
 
-    def _in_files(self, names: Sequence[str]) -> list[LinkFault]:
-        return [fault for name in names for fault in _kept(self._file_of(name))]
+    def _faults_on_disk(self, names: Sequence[str]) -> list[LinkFault]:
+        return [fault for name in names for fault in _read_faults(self._faults_path(name))]
 
-    def _file_of(self, name: str) -> Path:
+    def _faults_path(self, name: str) -> Path:
         return self._directory.node(name) / FAULTS_FILE
 
+    # Names from earlier releases
+    cover = extend_faults
+    remembered = persisted_faults
 
-def _in_force(found: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
+
+def _merge_unexpired(found: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
     """Merge the faults reported by several nodes, and drop the expired ones."""
     now_ms = _now_ms()
-    return united(fault for fault in found if fault.expires_ms is None or fault.expires_ms > now_ms)
+    return merge_fault_reports(
+        fault for fault in found if fault.expires_ms is None or fault.expires_ms > now_ms
+    )
 
 
-def _without(run: ClusterRun, fault_id: str) -> ClusterRun:
+def _without_fault(run: ClusterRun, fault_id: str) -> ClusterRun:
     """Return the run state without the given fault, or without any fault if the ID is empty."""
     remaining = {
         other_id: selector
@@ -318,7 +329,7 @@ def _node_directories(directory: ClusterDirectory) -> list[str]:
         raise HomeError(f"cannot read {folder}: {error.strerror}") from error
 
 
-def _kept(path: Path) -> tuple[LinkFault, ...]:
+def _read_faults(path: Path) -> tuple[LinkFault, ...]:
     """Return the faults in a file. Like the node, treat a missing or corrupt file as empty."""
     try:
         return decode_faults(path.read_bytes())
@@ -328,16 +339,16 @@ def _kept(path: Path) -> tuple[LinkFault, ...]:
         raise HomeError(f"cannot read {path}: {error.strerror}") from error
 
 
-def _lift_in_file(path: Path, fault_id: str) -> list[LinkFault]:
+def _heal_in_file(path: Path, fault_id: str) -> list[LinkFault]:
     """Remove one fault, or all faults, from a node's file, and return the removed ones."""
-    stored = _kept(path)
+    stored = _read_faults(path)
     healed = [fault for fault in stored if fault_id in ("", fault.id)]
     if healed:
-        _rewrite(path, [fault for fault in stored if fault not in healed])
+        _write_faults(path, [fault for fault in stored if fault not in healed])
     return healed
 
 
-def _rewrite(path: Path, faults: list[LinkFault]) -> None:
+def _write_faults(path: Path, faults: list[LinkFault]) -> None:
     if faults:
         make_private_directory(path.parent)
         write_private_file(path, encode_faults(faults))

@@ -18,17 +18,17 @@ from types import MappingProxyType
 
 import msgspec
 
-from kvctl.cluster.node_selectors import check_names, nodes_meant
+from kvctl.cluster.node_selectors import check_names, expand_selectors
 from kvctl.text.node_names import split_list
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import Link
 
-Centers = Mapping[str, Sequence[str]]
-ONE_CENTER: Centers = MappingProxyType({})
-EVERYBODY = "*"
+NodesByDc = Mapping[str, Sequence[str]]
+NO_DCS: NodesByDc = MappingProxyType({})
+WILDCARD = "*"
 
 
-class LinksMeant(msgspec.Struct, frozen=True):
+class LinkSelector(msgspec.Struct, frozen=True):
     """The links of a fault as the user specified them, so that they also match future nodes."""
 
     kind: str
@@ -39,23 +39,23 @@ class LinksMeant(msgspec.Struct, frozen=True):
     outward: bool = True
 
     @classmethod
-    def said(
-        cls, kind: str, words: Iterable[str | Sequence[str]], **directions: bool
-    ) -> LinksMeant:
+    def parse(
+        cls, kind: str, groups: Iterable[str | Sequence[str]], **directions: bool
+    ) -> LinkSelector:
         """Parse groups of comma-separated selectors. Raises `InvalidRequestError`."""
-        return cls(kind, tuple(tuple(split_list(group)) for group in words), **directions)
+        return cls(kind, tuple(tuple(split_list(group)) for group in groups), **directions)
 
-    def among(self, names: Sequence[str], centers: Centers) -> tuple[Link, ...]:
+    def resolve(self, names: Sequence[str], dc_nodes: NodesByDc) -> tuple[Link, ...]:
         """Return the matching links among the given nodes. Raises `InvalidRequestError`."""
         if self.kind == "partition":
-            sides = [nodes_meant(centers, group) for group in self.words]
+            sides = [expand_selectors(dc_nodes, group) for group in self.words]
             return partition_links(names, sides)[0]
         selectors = [selector for group in self.words for selector in group]
         if self.kind == "isolate":
             return isolate_links(
-                names, selectors, centers, inward=self.inward, outward=self.outward
+                names, selectors, dc_nodes, inward=self.inward, outward=self.outward
             )
-        return described_links(names, selectors, centers)
+        return parse_links(names, selectors, dc_nodes)
 
 
 def partition_links(
@@ -95,8 +95,8 @@ def partition_links(
 
 def isolate_links(
     names: Sequence[str],
-    words: Sequence[str],
-    centers: Centers = ONE_CENTER,
+    selectors: Sequence[str],
+    dc_nodes: NodesByDc = NO_DCS,
     *,
     inward: bool,
     outward: bool,
@@ -107,8 +107,8 @@ def isolate_links(
     `InvalidRequestError` for an unknown node, or if there is no link to cut.
     """
     links: set[Link] = set()
-    for selector in words:
-        side = nodes_meant(centers, [selector])
+    for selector in selectors:
+        side = expand_selectors(dc_nodes, [selector])
         check_names(names, side)
         others = [node for node in names if node not in side]
         links.update((other, name) for other in others for name in side if inward)
@@ -118,8 +118,8 @@ def isolate_links(
     return tuple(sorted(links))
 
 
-def described_links(
-    names: Sequence[str], descriptions: Iterable[str], centers: Centers = ONE_CENTER
+def parse_links(
+    names: Sequence[str], descriptions: Iterable[str], dc_nodes: NodesByDc = NO_DCS
 ) -> tuple[Link, ...]:
     """Return the links in expressions such as `n1>n2` (one direction) and `n1<>n2` (both).
 
@@ -137,15 +137,15 @@ def described_links(
                 f"invalid link {description!r}",
                 hint="use 'n1>n2' for one direction or 'n1<>n2' for both, including the quotes",
             )
-        for source in _meant(names, sender, centers):
-            for target in _meant(names, receiver, centers):
+        for source in _resolve_endpoint(names, sender, dc_nodes):
+            for target in _resolve_endpoint(names, receiver, dc_nodes):
                 if source != target:
                     links.add((source, target))
                     links.update({(target, source)} if both_ways else ())
     return tuple(sorted(links))
 
 
-def link_words(links: Iterable[Link]) -> list[str]:
+def format_links(links: Iterable[Link]) -> list[str]:
     """Return expressions for the links, in the syntax that `parse_links` accepts."""
     link_set = set(links)
     expressions = []
@@ -157,9 +157,9 @@ def link_words(links: Iterable[Link]) -> list[str]:
     return expressions
 
 
-def _meant(names: Sequence[str], word: str, centers: Centers) -> Sequence[str]:
-    if word == EVERYBODY:
+def _resolve_endpoint(names: Sequence[str], selector: str, dc_nodes: NodesByDc) -> Sequence[str]:
+    if selector == WILDCARD:
         return names
-    selected = nodes_meant(centers, [word])
+    selected = expand_selectors(dc_nodes, [selector])
     check_names(names, selected)
     return selected

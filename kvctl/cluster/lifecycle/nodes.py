@@ -24,40 +24,40 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from kvctl.cluster.lifecycle.upgrade import check_room, upgrade_data
+from kvctl.cluster.lifecycle.upgrade import check_disk_space, upgrade_data
 from kvctl.cluster.processes.discovery import (
     GRACE_S,
     ProcessIdentity,
     ProcessState,
-    end_processes,
     kill_processes,
+    process_state,
     send_signal,
-    state_of,
-    wait_state,
+    terminate_processes,
+    wait_for_state,
 )
-from kvctl.cluster.processes.orphans import end_displaced
+from kvctl.cluster.processes.orphans import stop_displaced
 from kvctl.cluster.processes.ports import check_ports
 from kvctl.cluster.processes.readiness import wait_until_ready
 from kvctl.cluster.processes.spawn import spawn_node
-from kvctl.cluster.processes.version_skew import refuse_strangers
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.registry import RUNNING, STOPPED
 from kvctl.errors import ContradictionError, HomeError, KvctlError, NodeStartError
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import KEPT_BY_WIPE
-from kvctl_node.runtime.fd_limits import check_hard_limit, node_files
-from kvctl_node.storage.offline_identity import read_past_identity
+from kvctl_node.runtime.fd_limits import check_hard_limit, node_fd_budget
+from kvctl_node.storage.offline_identity import read_offline_identity
 
-LOST_EPOCHS = 1 << 20
+ACTOR_EPOCH_MARGIN = 1 << 20
 """The amount added to the last known actor epoch if a disk cannot be read before it is wiped.
 
 It exceeds the number of epochs that a node can start between two status queries.
 """
-_SIGNAL_S = 10.0
+_SIGNAL_TIMEOUT_S = 10.0
 
 
 def start_nodes(
-    held: HeldState, wanted: Sequence[str], *, timeout_s: float | None = None
+    state: LockedState, selectors: Sequence[str], *, timeout_s: float | None = None
 ) -> tuple[str, ...]:
     """Start the selected nodes that have no process, and wait until all selected nodes are ready.
 
@@ -65,52 +65,52 @@ def start_nodes(
     `resume`, and `ClusterUnreachableError` if a running node uses an incompatible protocol. Also
     raises `PortTakenError`, `NodeStartError` or `WaitTimeoutError`.
     """
-    names = held.chosen(wanted)
-    end_displaced(held, names)
-    refuse_strangers(held.processes())
+    names = state.select_nodes(selectors)
+    stop_displaced(state, names)
+    reject_incompatible_nodes(state.processes())
     started: list[str] = []
     while True:
-        processes = held.processes()
-        started += _start_missing(held, names, processes)
+        processes = state.processes()
+        started += _start_missing(state, names, processes)
         if timeout_s is None:
             return tuple(started)
         try:
             snapshots = wait_until_ready(
-                held.directory, held.config, processes, names, timeout_s=timeout_s
+                state.directory, state.config, processes, names, timeout_s=timeout_s
             )
         except NodeStartError:
             # A node that was just killed may have appeared to be running, so start it too.
-            gone = {name for name in names if state_of(processes[name]) is ProcessState.GONE}
+            gone = {name for name in names if process_state(processes[name]) is ProcessState.GONE}
             if not gone or not gone.isdisjoint(started):
                 raise
         else:
-            held.remember_snapshots(snapshots)
+            state.record_snapshots(snapshots)
             return tuple(started)
 
 
 def _start_missing(
-    held: HeldState, names: Sequence[str], processes: dict[str, ProcessIdentity]
+    state: LockedState, names: Sequence[str], processes: dict[str, ProcessIdentity]
 ) -> list[str]:
     """Start the nodes that are not in `processes`, add them to it, and return their names."""
     down = [name for name in names if name not in processes]
-    _refuse_paused(names, processes)
+    _reject_paused(names, processes)
     if down:
-        check_open_files(held.config)
-        upgrade_data(held, down)
-    check_ports([held.config.node(name) for name in down])
-    held.remember_wanted(names, RUNNING)
+        check_open_files(state.config)
+        upgrade_data(state, down)
+    check_ports([state.config.node(name) for name in down])
+    state.record_desired_state(names, RUNNING)
     try:
         for name in down:
-            node_run = held.run.node(name)
-            processes[name] = spawn_node(held.directory, name, held.config.cluster_id, node_run)
+            node_run = state.run.node(name)
+            processes[name] = spawn_node(state.directory, name, state.config.cluster_id, node_run)
     except KvctlError:
         # A node that could not be spawned did not crash, so record it as stopped, not dead.
-        held.remember_wanted([name for name in down if name not in processes], STOPPED)
+        state.record_desired_state([name for name in down if name not in processes], STOPPED)
         raise
     finally:
-        held.remember(  # also records processes that were found by scanning
+        state.record_nodes(  # also records processes that were found by scanning
             {
-                name: replace(held.run.node(name), **identity._asdict())
+                name: replace(state.run.node(name), **identity._asdict())
                 for name, identity in processes.items()
             }
         )
@@ -121,11 +121,11 @@ def check_open_files(config: ClusterConfig) -> None:
     """Raise `OpenFilesError` if the open file limit is too low for this cluster's nodes."""
     count = len(config.nodes)
     subject = config.nodes[0].name if count == 1 else f"each of the {count} nodes"
-    check_hard_limit(node_files(config).total, subject)
+    check_hard_limit(node_fd_budget(config).total, subject)
 
 
-def _refuse_paused(names: Sequence[str], processes: dict[str, ProcessIdentity]) -> None:
-    paused = [name for name in names if state_of(processes.get(name)) is ProcessState.PAUSED]
+def _reject_paused(names: Sequence[str], processes: dict[str, ProcessIdentity]) -> None:
+    paused = [name for name in names if process_state(processes.get(name)) is ProcessState.PAUSED]
     if paused:
         raise ContradictionError(
             f"cannot start {', '.join(paused)}: paused, not stopped",
@@ -134,77 +134,87 @@ def _refuse_paused(names: Sequence[str], processes: dict[str, ProcessIdentity]) 
 
 
 def stop_nodes(
-    held: HeldState, wanted: Sequence[str] = (), *, grace_s: float = GRACE_S, then: str = STOPPED
+    state: LockedState,
+    selectors: Sequence[str] = (),
+    *,
+    grace_s: float = GRACE_S,
+    desired_state: str = STOPPED,
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Stop nodes gracefully. Return the nodes that were running, and those that needed SIGKILL.
 
     `desired_state` is recorded first, so that the next command finds it if this one is interrupted.
     """
-    names = held.chosen(wanted)
-    held.remember_snapshots(held.ask_running(names))
-    held.remember_wanted(names, then)
-    processes = held.processes(names)
-    forced = end_processes(list(processes.values()), grace_s=grace_s)
-    held.remember_gone(names)
+    names = state.select_nodes(selectors)
+    state.record_snapshots(state.query_running(names))
+    state.record_desired_state(names, desired_state)
+    processes = state.processes(names)
+    forced = terminate_processes(list(processes.values()), grace_s=grace_s)
+    state.record_exited(names)
     killed = tuple(name for name, identity in processes.items() if identity in forced)
     return tuple(processes), killed
 
 
 def restart_nodes(
-    held: HeldState, wanted: Sequence[str], *, timeout_s: float | None
+    state: LockedState, selectors: Sequence[str], *, timeout_s: float | None
 ) -> tuple[str, ...]:
     """Stop nodes gracefully, start them again, and return their names."""
-    names = held.chosen(wanted)
-    refuse_strangers(held.processes(name for name in held.config.names if name not in names))
-    check_room(held.directory, names)
-    stop_nodes(held, names)
-    return start_nodes(held, names, timeout_s=timeout_s)
+    names = state.select_nodes(selectors)
+    reject_incompatible_nodes(
+        state.processes(name for name in state.config.names if name not in names)
+    )
+    check_disk_space(state.directory, names)
+    stop_nodes(state, names)
+    return start_nodes(state, names, timeout_s=timeout_s)
 
 
-def kill_nodes(held: HeldState, wanted: Sequence[str]) -> tuple[str, ...]:
+def kill_nodes(state: LockedState, selectors: Sequence[str]) -> tuple[str, ...]:
     """Send SIGKILL to nodes, wait for them to exit, and return those that had a process.
 
     Their desired state stays `running`, so they are reported as dead, as after a real crash.
     """
-    names = held.chosen(wanted)
-    processes = held.processes(names)
-    held.remember_wanted(processes, RUNNING)
+    names = state.select_nodes(selectors)
+    processes = state.processes(names)
+    state.record_desired_state(processes, RUNNING)
     kill_processes(list(processes.values()))
     return tuple(processes)
 
 
-def pause_nodes(held: HeldState, wanted: Sequence[str]) -> tuple[str, ...]:
+def pause_nodes(state: LockedState, selectors: Sequence[str]) -> tuple[str, ...]:
     """Pause nodes with SIGSTOP. Raises `ContradictionError` if a named node is down."""
-    return _stop_or_continue(held, wanted, signal.SIGSTOP, ProcessState.PAUSED, "pause")
+    return _signal_nodes(state, selectors, signal.SIGSTOP, ProcessState.PAUSED, "pause")
 
 
-def resume_nodes(held: HeldState, wanted: Sequence[str]) -> tuple[str, ...]:
+def resume_nodes(state: LockedState, selectors: Sequence[str]) -> tuple[str, ...]:
     """Resume nodes with SIGCONT. Raises `ContradictionError` if a named node is down."""
-    return _stop_or_continue(held, wanted, signal.SIGCONT, ProcessState.RUNNING, "resume")
+    return _signal_nodes(state, selectors, signal.SIGCONT, ProcessState.RUNNING, "resume")
 
 
-def _stop_or_continue(
-    held: HeldState, wanted: Sequence[str], number: signal.Signals, state: ProcessState, verb: str
+def _signal_nodes(
+    locked: LockedState,
+    selectors: Sequence[str],
+    number: signal.Signals,
+    target: ProcessState,
+    verb: str,
 ) -> tuple[str, ...]:
     """Signal nodes, wait until they reach `target`, and return those whose state changed.
 
     Without selectors, this signals every node that has a process.
     """
-    names = held.chosen(wanted)
-    processes = held.processes(names)
-    missing = [name for name in names if wanted and name not in processes]
+    names = locked.select_nodes(selectors)
+    processes = locked.processes(names)
+    missing = [name for name in names if selectors and name not in processes]
     if missing:
         raise ContradictionError(
             f"cannot {verb} {', '.join(missing)}: not running",
             hint=f"run `kvctl start {' '.join(missing)}`",
         )
     changed = {
-        name: process for name, process in processes.items() if state_of(process) is not state
+        name: process for name, process in processes.items() if process_state(process) is not target
     }
-    held.remember_wanted(processes, RUNNING)
+    locked.record_desired_state(processes, RUNNING)
     for identity in changed.values():
         send_signal(identity, number)
-    late = wait_state(changed.values(), state, timeout_s=_SIGNAL_S)
+    late = wait_for_state(changed.values(), target, timeout_s=_SIGNAL_TIMEOUT_S)
     for name, identity in changed.items():
         if identity in late:
             raise KvctlError(f"{name} (process {identity.pid}) did not {verb}")
@@ -212,48 +222,50 @@ def _stop_or_continue(
 
 
 def wipe_nodes(
-    held: HeldState, wanted: Sequence[str], *, timeout_s: float | None
+    state: LockedState, selectors: Sequence[str], *, timeout_s: float | None
 ) -> tuple[str, ...]:
     """Delete the nodes' data, restart those that were running or dead, and return all names.
 
     Dead nodes are restarted because wiping is the fix for a disk that is too corrupt to start from.
     """
-    names = held.chosen(wanted)
-    refuse_strangers(held.processes(other for other in held.config.names if other not in names))
-    running = held.processes(names)
+    names = state.select_nodes(selectors)
+    reject_incompatible_nodes(
+        state.processes(other for other in state.config.names if other not in names)
+    )
+    running = state.processes(names)
     to_restart = [
-        name for name in names if name in running or held.run.node(name).wanted == RUNNING
+        name for name in names if name in running or state.run.node(name).wanted == RUNNING
     ]
     if to_restart:
-        stop_nodes(held, to_restart, then=RUNNING)
+        stop_nodes(state, to_restart, desired_state=RUNNING)
     for name in names:
-        _remember_past(held, name)
-        _delete_data(held, name)
+        _record_identity(state, name)
+        _delete_data(state, name)
     if to_restart:
-        start_nodes(held, to_restart, timeout_s=timeout_s)
+        start_nodes(state, to_restart, timeout_s=timeout_s)
     return names
 
 
-def _remember_past(held: HeldState, name: str) -> None:
+def _record_identity(state: LockedState, name: str) -> None:
     """Record a stopped node's highest generation and actor epoch before its disk is deleted."""
-    node_run = held.run.node(name)
-    disk = read_past_identity(held.directory.node(name))
+    node_run = state.run.node(name)
+    disk = read_offline_identity(state.directory.node(name))
     if disk is None:
-        highest = (node_run.generation, node_run.actor_epoch + LOST_EPOCHS)
+        highest = (node_run.generation, node_run.actor_epoch + ACTOR_EPOCH_MARGIN)
     else:
         highest = (
             max(node_run.generation, disk.generation),
             max(node_run.actor_epoch, disk.actor_epoch),
         )
-    held.remember_of([name], generation=highest[0], actor_epoch=highest[1])
+    state.update_nodes([name], generation=highest[0], actor_epoch=highest[1])
 
 
-def _delete_data(held: HeldState, name: str) -> None:
+def _delete_data(state: LockedState, name: str) -> None:
     """Delete everything in a stopped node's directory except its logs, atomically by a rename.
 
     A partially emptied directory would look like a corrupt disk rather than a new one.
     """
-    path = held.directory.node(name)
+    path = state.directory.node(name)
     if not path.exists():
         return
     discarded = path.with_name(f".{name}.wiped-{secrets.token_hex(4)}")

@@ -17,82 +17,82 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from kvctl.cluster.lifecycle import nodes
-from kvctl.cluster.processes.discovery import find_deferred
-from kvctl.cluster.processes.spawn import spawn_deferred
-from kvctl.cluster.state.locked_state import HeldState
-from kvctl.cluster.state.registry import DeferredAction
+from kvctl.cluster.processes.discovery import find_background_processes
+from kvctl.cluster.processes.spawn import spawn_background
+from kvctl.cluster.state.locked_state import LockedState
+from kvctl.cluster.state.registry import ScheduledAction
 
 START = "start"
 RESUME = "resume"
 DOWN = "down"
 
 
-def defer(held: HeldState, action: str, after_s: float) -> DeferredAction:
+def schedule_action(state: LockedState, action: str, after_s: float) -> ScheduledAction:
     """Start a detached process that runs an action after a delay.
 
     The caller must record the returned action in the registry. Raises `NodeStartError` if the
     process cannot be started.
     """
     due_ms = time.time_ns() // 1_000_000 + round(after_s * 1000)
-    nonce = spawn_deferred(held.directory, action, due_ms=due_ms)
-    return DeferredAction(nonce, action, due_ms)
+    nonce = spawn_background(state.directory, action, due_ms=due_ms)
+    return ScheduledAction(nonce, action, due_ms)
 
 
-def for_a_time(
-    held: HeldState, change: Callable[[], tuple[str, ...]], undo: str, for_s: float | None
+def apply_temporarily(
+    state: LockedState, change: Callable[[], tuple[str, ...]], undo: str, for_s: float | None
 ) -> tuple[str, ...]:
     """Apply a change to nodes, and schedule the `undo` action unless `for_s` is None.
 
     Returns the nodes that were changed. The other nodes keep their scheduled actions.
     """
-    before = held.run.nodes
+    before = state.run.nodes
     changed = change()
     if for_s is None:
         return changed
     for name, node_run in before.items():
         if node_run.deferred is not None and name not in changed:
-            held.remember_of([name], deferred=node_run.deferred)
+            state.update_nodes([name], deferred=node_run.deferred)
     if changed:
-        held.remember_of(changed, deferred=defer(held, undo, for_s))
+        state.update_nodes(changed, deferred=schedule_action(state, undo, for_s))
     return changed
 
 
-def keep_expiry(held: HeldState, ttl_s: float | None) -> DeferredAction | None:
+def schedule_expiry(state: LockedState, ttl_s: float | None) -> ScheduledAction | None:
     """Schedule the cluster to stop after `ttl_s`, or keep the existing expiry if that is None.
 
     If the process for an existing expiry is gone, as after a reboot, this starts a new one unless
     the expiry time has passed.
     """
-    expiry = held.run.expiry
+    expiry = state.run.expiry
     if ttl_s is None:
         if expiry is None or expiry.id in {
-            process.nonce for process in find_deferred(held.directory.path)
+            process.nonce for process in find_background_processes(state.directory.path)
         }:
             return expiry
         left_s = expiry.due_ms / 1000 - time.time()
         ttl_s = left_s if left_s > 0 else None
-    expiry = None if ttl_s is None else defer(held, DOWN, ttl_s)
-    held.remember_cluster(replace(held.run, expiry=expiry))
+    expiry = None if ttl_s is None else schedule_action(state, DOWN, ttl_s)
+    state.record_cluster(replace(state.run, expiry=expiry))
     return expiry
 
 
-def act(held: HeldState, action_id: str) -> bool:
+def run_action(state: LockedState, action_id: str) -> bool:
     """Start or resume the nodes for which the action is still scheduled.
 
     Returns True, without doing anything, if the action is the expiry of the entire cluster.
     """
-    if held.run.expiry is not None and held.run.expiry.id == action_id:
+    if state.run.expiry is not None and state.run.expiry.id == action_id:
         return True
     due = [
         (node, node_run.deferred.action)
-        for node, node_run in held.run.nodes.items()
+        for node, node_run in state.run.nodes.items()
         if node_run.deferred is not None and node_run.deferred.id == action_id
     ]
     to_start = [node for node, action in due if action == START]
-    running = held.processes()
+    running = state.processes()
     to_resume = [node for node, action in due if action == RESUME and node in running]
     if to_start:
-        nodes.start_nodes(held, to_start)
+        nodes.start_nodes(state, to_start)
     if to_resume:
-        nodes.resume_nodes(held, to_resume)
+        nodes.resume_nodes(state, to_resume)
     return False

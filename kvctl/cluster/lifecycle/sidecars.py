@@ -12,25 +12,29 @@ from typing import Final
 
 from msgspec.structs import asdict
 
-from kvctl.cluster.monitoring.admin_connections import looks
-from kvctl.cluster.processes.discovery import ProcessIdentity, end_processes, find_deferred
+from kvctl.cluster.monitoring.admin_connections import poll
+from kvctl.cluster.processes.discovery import (
+    ProcessIdentity,
+    find_background_processes,
+    terminate_processes,
+)
 from kvctl.cluster.processes.ports import check_port, is_listening
-from kvctl.cluster.processes.spawn import spawn_deferred, start_autoscaling
+from kvctl.cluster.processes.spawn import spawn_background, start_autoscaling
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import NodeStartError, WaitTimeoutError
 from kvctl.gateway.settings import HOST, LOG_FILE, GatewaySettings, read_settings, write_settings
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import GatewayDocument
 from kvctl_node.config import ClusterConfig
 
-WORDS_BESIDE: Final = {"gateway": "the Redis gateway", "autoscale": "the autoscaler"}
+SIDECAR_LABELS: Final = {"gateway": "the Redis gateway", "autoscale": "the autoscaler"}
 _GRACE_S: Final = 2.0
-_START_S: Final = 20.0
-_LOOK_S: Final = 0.05
+_START_TIMEOUT_S: Final = 20.0
+_POLL_INTERVAL_S: Final = 0.05
 
 
-def missing_beside(state: HeldState) -> list[str]:
+def missing_sidecars(state: LockedState) -> list[str]:
     """Return the sidecars that are enabled but not running."""
     enabled = {
         "gateway": read_settings(state.directory) is not None,
@@ -39,28 +43,28 @@ def missing_beside(state: HeldState) -> list[str]:
     return [
         name
         for name, is_enabled in enabled.items()
-        if is_enabled and not find_deferred(state.directory.path, f"--{name}")
+        if is_enabled and not find_background_processes(state.directory.path, f"--{name}")
     ]
 
 
-def start_beside(held: HeldState, name: str) -> None:
+def start_sidecar(state: LockedState, name: str) -> None:
     """Start a missing sidecar. Raises the same errors as `set_gateway`."""
     if name == "autoscale":
-        start_autoscaling(held.directory)
+        start_autoscaling(state.directory)
     else:
-        set_gateway(held, read_settings(held.directory))
+        set_gateway(state, read_settings(state.directory))
 
 
 # ------------------------------------------------------------------ autoscaling
 
 
-def steer_autoscaling(held: HeldState) -> None:
+def reconcile_autoscaler(state: LockedState) -> None:
     """Start or stop the autoscaler to match its settings."""
-    running = find_deferred(held.directory.path, "--autoscale")
-    if not held.config.autoscale.enabled:
-        end_processes(running, grace_s=_GRACE_S)
-    elif not running and held.processes():
-        start_autoscaling(held.directory)
+    running = find_background_processes(state.directory.path, "--autoscale")
+    if not state.config.autoscale.enabled:
+        terminate_processes(running, grace_s=_GRACE_S)
+    elif not running and state.processes():
+        start_autoscaling(state.directory)
 
 
 def autoscale_document(directory: ClusterDirectory, config: ClusterConfig) -> AutoscaleDocument:
@@ -70,7 +74,7 @@ def autoscale_document(directory: ClusterDirectory, config: ClusterConfig) -> Au
     return AutoscaleDocument(
         **asdict(config.autoscale),
         **latest,
-        running=bool(find_deferred(directory.path, "--autoscale")),
+        running=bool(find_background_processes(directory.path, "--autoscale")),
         age_ms=time.time_ns() // 1_000_000 - at_ms if at_ms else None,
     )
 
@@ -80,7 +84,7 @@ def autoscale_document(directory: ClusterDirectory, config: ClusterConfig) -> Au
 
 def find_gateway(directory: Path) -> list[ProcessIdentity]:
     """Return the gateway's processes, or an empty list if it is not running."""
-    return find_deferred(directory, "--gateway")
+    return find_background_processes(directory, "--gateway")
 
 
 def is_serving(directory: ClusterDirectory, settings: GatewaySettings) -> bool:
@@ -102,14 +106,14 @@ def gateway_document(directory: ClusterDirectory) -> GatewayDocument:
     )
 
 
-def set_gateway(held: HeldState, settings: GatewaySettings | None) -> None:
+def set_gateway(state: LockedState, settings: GatewaySettings | None) -> None:
     """Start the gateway, or restart it if its settings differ. Stop it if `settings` is None.
 
     Raises `ConfigError`, `PortTakenError` or `NodeStartError`.
     """
-    running = find_gateway(held.directory.path)
-    current = read_settings(held.directory)
-    if current is not None and not is_serving(held.directory, current):
+    running = find_gateway(state.directory.path)
+    current = read_settings(state.directory)
+    if current is not None and not is_serving(state.directory, current):
         current = None
     if settings is not None and settings == current:
         return
@@ -117,21 +121,23 @@ def set_gateway(held: HeldState, settings: GatewaySettings | None) -> None:
         settings.password()
         if current is None or current.port != settings.port:
             check_port(HOST, settings.port, "Redis gateway")
-    end_processes(running, grace_s=_GRACE_S)
-    write_settings(held.directory, settings)
+    terminate_processes(running, grace_s=_GRACE_S)
+    write_settings(state.directory, settings)
     if settings is not None:
-        _start(held, settings)
+        _start_gateway(state, settings)
 
 
-def _start(held: HeldState, settings: GatewaySettings) -> None:
+def _start_gateway(state: LockedState, settings: GatewaySettings) -> None:
     """Start the gateway process, and wait until it accepts connections."""
-    directory = held.directory
-    spawn_deferred(directory, "gateway", "--gateway", "redis")
-    for _ in looks(_START_S, every_s=_LOOK_S):
+    directory = state.directory
+    spawn_background(directory, "gateway", "--gateway", "redis")
+    for _ in poll(_START_TIMEOUT_S, every_s=_POLL_INTERVAL_S):
         if is_serving(directory, settings):
             return
         if not find_gateway(directory.path):
             log_lines = (directory.path / LOG_FILE).read_text(errors="replace").splitlines()
             reason = log_lines[-1] if log_lines else "the process exited immediately"
             raise NodeStartError(f"the Redis gateway failed to start: {reason}")
-    raise WaitTimeoutError(f"the Redis gateway did not accept connections within {_START_S:.0f} s")
+    raise WaitTimeoutError(
+        f"the Redis gateway did not accept connections within {_START_TIMEOUT_S:.0f} s"
+    )

@@ -15,21 +15,21 @@ import msgspec
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle import nodes, scheduled_actions
-from kvctl.cluster.lifecycle.sidecars import WORDS_BESIDE, missing_beside, start_beside
+from kvctl.cluster.lifecycle.sidecars import SIDECAR_LABELS, missing_sidecars, start_sidecar
 from kvctl.cluster.membership.finalize import resume_change
 from kvctl.cluster.monitoring.models import UpReport
-from kvctl.cluster.monitoring.status import without_writes
+from kvctl.cluster.monitoring.status import write_rejection_warnings
 from kvctl.cluster.processes.discovery import kill_processes
-from kvctl.cluster.processes.orphans import clear_place, end_unclaimed
-from kvctl.cluster.processes.version_skew import other_releases, still_run
+from kvctl.cluster.processes.orphans import stop_leftover_processes, stop_orphans
+from kvctl.cluster.processes.version_skew import describe_releases, other_releases
 from kvctl.cluster.state.create import create_cluster, open_existing, start_all
 from kvctl.cluster.state.lock import Caller
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.registry import ClusterRun, Registry
 from kvctl.errors import ClusterNotFoundError, CopiedClusterError, HomeError, NewerFormatError
 from kvctl.paths import ClusterDirectory, make_private_directory
 from kvctl.schemas.cluster import DownDocument
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError, StoreError
@@ -40,18 +40,18 @@ def bring_up(
 ) -> UpReport:
     """Implement `Cluster.up`. If `timeout_s` is None, do not wait for the nodes to be ready."""
     started_s = time.monotonic()
-    with _opened(directory, options, caller) as (state, is_new, announcements):
+    with _open_or_create(directory, options, caller) as (state, is_new, announcements):
         resumed = nodes.resume_nodes(state, ())
         try:
             started, port_conflict = start_all(state, timeout_s=timeout_s)
         finally:  # the nodes keep running even if they were not ready in time
-            expiry = scheduled_actions.keep_expiry(state, options.ttl_s)
+            expiry = scheduled_actions.schedule_expiry(state, options.ttl_s)
         sidecar_errors = []
-        for name in missing_beside(state):
+        for name in missing_sidecars(state):
             try:
-                start_beside(state, name)
+                start_sidecar(state, name)
             except StoreError as error:
-                sidecar_errors.append(f"{WORDS_BESIDE[name]} is not running: {error.message}")
+                sidecar_errors.append(f"{SIDECAR_LABELS[name]} is not running: {error.message}")
         if state.config.members_changed:
             resume_change(state)
         snapshots = {
@@ -67,9 +67,10 @@ def bring_up(
             port_messages = (f"{port_conflict}; assigned new ports to all nodes",)
         outdated = other_releases(state.processes())
         version_warning = (
-            f"{still_run(outdated)}; run `kvctl restart --all --rolling` to upgrade to {VERSION}"
+            f"{describe_releases(outdated)}; run `kvctl restart --all "
+            f"--rolling` to upgrade to {VERSION}"
         )
-        faults = Network(directory).remembered()
+        faults = Network(directory).persisted_faults()
         return UpReport(
             cluster=directory.name,
             created=is_new,
@@ -80,7 +81,7 @@ def bring_up(
             ),
             announcements=announcements + port_messages + rebuilding,
             warnings=(
-                *without_writes(snapshots).values(),
+                *write_rejection_warnings(snapshots).values(),
                 *sidecar_errors,
                 *([version_warning] if outdated else []),
             ),
@@ -95,35 +96,35 @@ def bring_up(
 
 
 @contextmanager
-def _opened(
+def _open_or_create(
     directory: ClusterDirectory, options: UpOptions, caller: Caller
-) -> Iterator[tuple[HeldState, bool, tuple[str, ...]]]:
+) -> Iterator[tuple[LockedState, bool, tuple[str, ...]]]:
     """Lock the cluster, creating it if needed. Yield its state, whether it is new, and messages."""
     make_private_directory(directory.home)
     make_private_directory(directory.path.parent)
-    directory.refuse_foreign()
+    directory.reject_foreign()
     with ExitStack() as stack:
-        had_no_directory = _take_place(directory, caller, stack)
-        orphan_message = clear_place(directory)
+        had_no_directory = _lock_directory(directory, caller, stack)
+        orphan_message = stop_orphans(directory)
         is_new = not directory.exists()
         if is_new:
             directory.check_format()
-            _refuse_orphaned_data(directory)
+            _reject_orphaned_data(directory)
             try:
                 config, announcements = create_cluster(directory, options)
             except StoreError:
                 if had_no_directory:
                     directory.remove()
                 raise
-            state = HeldState(directory, config, caller)
+            state = LockedState(directory, config, caller)
             run = ClusterRun(cluster_id=config.cluster_id, ephemeral=bool(options.ephemeral))
-            state.remember_cluster(run)
+            state.record_cluster(run)
         else:
             state, announcements = open_existing(directory, options, caller)
         yield state, is_new, ((orphan_message,) if orphan_message else ()) + announcements
 
 
-def _take_place(directory: ClusterDirectory, caller: Caller, stack: ExitStack) -> bool:
+def _lock_directory(directory: ClusterDirectory, caller: Caller, stack: ExitStack) -> bool:
     """Create and lock the directory until `stack` closes. Return True if it did not exist.
 
     A concurrent `down --purge` can delete the directory, including the lock file that this call is
@@ -139,7 +140,7 @@ def _take_place(directory: ClusterDirectory, caller: Caller, stack: ExitStack) -
         return had_no_directory
 
 
-def _refuse_orphaned_data(directory: ClusterDirectory) -> None:
+def _reject_orphaned_data(directory: ClusterDirectory) -> None:
     """Raise `HomeError` if the directory contains node data but no `cluster.json`.
 
     A new configuration would have a different ring, and the nodes would not find their keys.
@@ -147,7 +148,7 @@ def _refuse_orphaned_data(directory: ClusterDirectory) -> None:
     databases = directory.databases()
     if databases:
         raise HomeError(
-            f"{directory.path} contains data for {counted(len(databases), 'node')}, but "
+            f"{directory.path} contains data for {pluralize(len(databases), 'node')}, but "
             "cluster.json is missing",
             hint="restore cluster.json, choose another cluster name with -c, or run "
             "`kvctl down --purge` to delete the data",
@@ -165,9 +166,9 @@ def take_down(
     This also works if the configuration is corrupt, the disk is full or the directory is gone,
     because it must always be possible to get rid of a cluster.
     """
-    directory.refuse_foreign()
+    directory.reject_foreign()
     if not directory.path.exists():
-        leftover, forced = end_unclaimed(directory, grace_s=grace_s)
+        leftover, forced = stop_leftover_processes(directory, grace_s=grace_s)
         if leftover:
             return DownDocument(directory.name, leftover, forced, purged=False)
     with caller.lock(directory.lock_path):
@@ -175,7 +176,7 @@ def take_down(
         stopped: tuple[str, ...] = ()
         killed: tuple[str, ...] = ()
         if config is not None:
-            state = HeldState(directory, config)
+            state = LockedState(directory, config)
             purge = purge or state.run.ephemeral
             if purge:  # the data is about to be deleted, so skip the graceful shutdown
                 running = state.processes()
@@ -183,11 +184,11 @@ def take_down(
                 stopped = tuple(running)
             else:
                 stopped, killed = nodes.stop_nodes(state, (), grace_s=grace_s)
-                state.remember_cluster(msgspec.structs.replace(state.run, expiry=None))
-        leftover, forced = end_unclaimed(directory, grace_s=grace_s)
+                state.record_cluster(msgspec.structs.replace(state.run, expiry=None))
+        leftover, forced = stop_leftover_processes(directory, grace_s=grace_s)
         if purge:
             directory.remove()
-            Registry(directory.home).forget(directory.name)
+            Registry(directory.home).delete(directory.name)
     return DownDocument(directory.name, [*stopped, *leftover], [*killed, *forced], purge)
 
 

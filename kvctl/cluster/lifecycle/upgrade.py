@@ -14,95 +14,100 @@ from pathlib import Path
 import msgspec
 
 from kvctl.cluster.processes.discovery import find_nodes
-from kvctl.cluster.processes.version_skew import refuse_strangers
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import HomeError, NodeStartError
 from kvctl.paths import ClusterDirectory, MadeAt
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StorageError
 from kvctl_node.storage.migrations import FORMAT_VERSION, v4
-from kvctl_node.storage.migrations.runner import bring_up_to_date, data_bytes, format_of, is_older
+from kvctl_node.storage.migrations.runner import (
+    data_bytes,
+    needs_migration,
+    read_format_version,
+    run_migration,
+)
 
-SILENT_S = 2.0
+PROGRESS_INTERVAL_S = 2.0
 """The delay before the first progress message, and the interval between later ones."""
-_UNKNOWN = Path("another place")
-ROOM_BYTES = 256 * 1024
+_UNKNOWN_ORIGIN = Path("another place")
+NODE_OVERHEAD_BYTES = 256 * 1024
 """The disk space that one node's files may need regardless of the amount of data."""
 
 
-def upgrade_data(held: HeldState, names: Sequence[str]) -> None:
+def upgrade_data(state: LockedState, names: Sequence[str]) -> None:
     """Migrate the data of stopped nodes if necessary, and record the current kvctl version.
 
     Raises `HomeError`, before changing anything, if there is not enough disk space. Raises
     `NodeStartError` if a node's data is corrupt.
     """
-    check_room(held.directory, names)
-    config = with_place(held.directory, held.config)
-    if config != held.config or held.directory.written_by() != VERSION:
-        held.save(config)
-        held.directory.load()  # rejects a copy, which `up` must adopt first
-    older = _older(held.directory, names)
+    check_disk_space(state.directory, names)
+    config = with_origin(state.directory, state.config)
+    if config != state.config or state.directory.written_by() != VERSION:
+        state.save(config)
+        state.directory.load()  # rejects a copy, which `up` must adopt first
+    older = _outdated_formats(state.directory, names)
     if not older:
         return
-    sizes = {name: data_bytes(held.directory.node(name)) for name in older}
-    progress = _Progress(held.caller.notify, sum(sizes.values()))
+    sizes = {name: data_bytes(state.directory.node(name)) for name in older}
+    progress = _MigrationProgress(state.caller.notify, sum(sizes.values()))
     # The old data belongs to the original cluster ID, because only later releases adopt copies.
-    cluster_id = (*held.config.former_clusters, held.config.cluster_id)[0]
+    cluster_id = (*state.config.former_clusters, state.config.cluster_id)[0]
     for name in older:
         progress.begin(sizes[name])
         try:
-            bring_up_to_date(
-                held.directory.node(name),
+            run_migration(
+                state.directory.node(name),
                 owner=f"{cluster_id} {name}",
-                reap_grace_ms=held.config.repair.reap_grace_ms,
-                advance=progress.advance,
+                reap_grace_ms=state.config.repair.reap_grace_ms,
+                on_progress=progress.advance,
             )
         except StorageError as error:
             raise NodeStartError(
                 f"cannot upgrade the data on {name} to storage format {FORMAT_VERSION}: "
                 f"{error.message}",
                 hint=error.hint
-                or f"run `kvctl -c {held.directory.name} wipe {name}` to erase the node and "
+                or f"run `kvctl -c {state.directory.name} wipe {name}` to erase the node and "
                 "rebuild it from its peers",
             ) from error
-    held.caller.notify(
+    state.caller.notify(
         f"upgraded the data on {', '.join(older)} from storage format {min(older.values())} to "
         f"{FORMAT_VERSION}"
     )
 
 
-def _older(directory: ClusterDirectory, names: Sequence[str]) -> dict[str, int]:
+def _outdated_formats(directory: ClusterDirectory, names: Sequence[str]) -> dict[str, int]:
     """Return the storage format version of each node whose data needs migration."""
-    formats = {name: format_of(directory.node(name)) for name in names}
-    return {name: version for name, version in formats.items() if is_older(version)}
+    formats = {name: read_format_version(directory.node(name)) for name in names}
+    return {name: version for name, version in formats.items() if needs_migration(version)}
 
 
-def check_room(directory: ClusterDirectory, names: Sequence[str]) -> None:
+def check_disk_space(directory: ClusterDirectory, names: Sequence[str]) -> None:
     """Raise `HomeError` if there is not enough disk space to migrate the nodes' data.
 
     Nodes are migrated one at a time, and their old files are deleted only after the new ones are
     written. The database is written twice, because it goes through its write-ahead log first. A new
     file can be 25% larger than the old one, with small records growing the most.
     """
-    sizes = [data_bytes(directory.node(name)) for name in _older(directory, names)]
+    sizes = [data_bytes(directory.node(name)) for name in _outdated_formats(directory, names)]
     if not sizes:
         return
-    needed = 2 * max(sizes) + sum(sizes) // 4 + ROOM_BYTES * len(sizes)
+    needed = 2 * max(sizes) + sum(sizes) // 4 + NODE_OVERHEAD_BYTES * len(sizes)
     free = shutil.disk_usage(directory.path).free
     if free < needed:
         raise HomeError(
             f"not enough disk space to upgrade the storage format of cluster {directory.name!r}: "
-            f"{_megabytes(needed)} required, {_megabytes(needed - free)} short",
+            f"{_format_megabytes(needed)} required, {_format_megabytes(needed - free)} short",
             hint="free some disk space, then try again; nothing was changed",
         )
 
 
-def _megabytes(count: int) -> str:
+def _format_megabytes(count: int) -> str:
     return f"{-(-count // 1_000_000)} MB"
 
 
-class _Progress:
+class _MigrationProgress:
     """A reporter of periodic progress messages during a long migration."""
 
     def __init__(self, notify: Callable[[str], None], total_bytes: int) -> None:
@@ -114,7 +119,7 @@ class _Progress:
 
         Reads may stop short of it, because the node's files contain more than data.
         """
-        self._due_s = time.monotonic() + SILENT_S
+        self._due_s = time.monotonic() + PROGRESS_INTERVAL_S
 
     def begin(self, node_bytes: int) -> None:
         """Move on to the next node, whose files total `node_bytes`."""
@@ -125,12 +130,12 @@ class _Progress:
         """Record that `count` more bytes were read, and report progress if it is due."""
         self._done_bytes = min(self._done_bytes + count, self._end_bytes)
         if time.monotonic() >= self._due_s:
-            self._due_s = time.monotonic() + SILENT_S
+            self._due_s = time.monotonic() + PROGRESS_INTERVAL_S
             percent = 100 * self._done_bytes // self._total_bytes
             self._notify(f"upgrading data to storage format {FORMAT_VERSION}: {percent}%")
 
 
-def with_place(directory: ClusterDirectory, config: ClusterConfig) -> ClusterConfig:
+def with_origin(directory: ClusterDirectory, config: ClusterConfig) -> ClusterConfig:
     """Return the configuration with `made_at` filled in, which kvctl 0.1.0 did not record.
 
     The nodes of 0.1.0 recorded when each disk was created, which was after the `format` file. If
@@ -138,14 +143,14 @@ def with_place(directory: ClusterDirectory, config: ClusterConfig) -> ClusterCon
     `HomeError`, or `ClusterUnreachableError` if the old nodes are still running.
     """
     homes = [directory.node(name) for name in config.names]
-    oldest_format = [home for home in homes if format_of(home) == v4.FROM]
+    oldest_format = [home for home in homes if read_format_version(home) == v4.SOURCE_FORMAT]
     if config.made_at or not oldest_format:
         return config
     running = [node for node in find_nodes() if node.directory == directory.path]
-    refuse_strangers({node.name: node.identity for node in running})
-    marks = [v4.disk_mark(home) for home in oldest_format]
-    origin = directory.place()
+    reject_incompatible_nodes({node.name: node.identity for node in running})
+    marks = [v4.read_marker_times(home) for home in oldest_format]
+    origin = directory.current_origin()
     if all(recorded != actual and recorded < origin.changed_ns for recorded, actual in marks):
-        origin = MadeAt(0, 0, _UNKNOWN)  # the ports may still be those of the original
+        origin = MadeAt(0, 0, _UNKNOWN_ORIGIN)  # the ports may still be those of the original
         return msgspec.structs.replace(config, made_at=str(origin), ports_chosen=True)
     return msgspec.structs.replace(config, made_at=str(origin))

@@ -13,15 +13,15 @@ from collections.abc import Callable, Mapping
 
 from kvctl.cluster.membership.finalize import undecided_joiners
 from kvctl.cluster.membership.progress import are_voting
-from kvctl.cluster.monitoring.admin_client import NodeCommands
-from kvctl.cluster.monitoring.admin_connections import looks
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.state.registry import ClusterRun
 from kvctl.errors import WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
-    ASK_AGAIN,
     CANCEL,
     CHANGES,
+    RETRY_HINT,
     ChangesAnswer,
     NoArguments,
 )
@@ -30,7 +30,7 @@ POLL_INTERVAL_S = 0.05
 
 
 def roll_back(
-    nodes: NodeCommands, run: ClusterRun, notify: Callable[[str], None], *, timeout_s: float
+    nodes: AdminClient, run: ClusterRun, notify: Callable[[str], None], *, timeout_s: float
 ) -> None:
     """Roll back the change in progress, and return once the nodes have agreed to the rollback.
 
@@ -39,8 +39,8 @@ def roll_back(
     """
     requested: ChangesAnswer | None = None
     obstacle = ""
-    for _ in looks(timeout_s, every_s=POLL_INTERVAL_S):
-        responses = nodes.ask_all(CHANGES, NoArguments())
+    for _ in poll(timeout_s, every_s=POLL_INTERVAL_S):
+        responses = nodes.query_all(CHANGES, NoArguments())
         name = max(
             responses, key=lambda node: (responses[node].epoch, not responses[node].in_doubt)
         )
@@ -69,24 +69,24 @@ def roll_back(
     )
 
 
-def _open_vote(nodes: NodeCommands, run: ClusterRun, answers: Mapping[str, ChangesAnswer]) -> str:
+def _open_vote(nodes: AdminClient, run: ClusterRun, responses: Mapping[str, ChangesAnswer]) -> str:
     """Describe the vote that may still start a change, or return "" if there is none."""
-    if are_voting(answers):
+    if are_voting(responses):
         return "the nodes are still voting on a membership change"
-    if joiners := undecided_joiners(nodes.names, answers, run):
+    if joiners := undecided_joiners(nodes.names, responses, run):
         return (
             f"the vote on adding {', '.join(joiners)} may still be open "
-            f"(no response from {', '.join(nodes.silent(answers))})"
+            f"(no response from {', '.join(nodes.unresponsive(responses))})"
         )
     return ""
 
 
-def _request_rollback(nodes: NodeCommands, name: str) -> bool:
+def _request_rollback(nodes: AdminClient, name: str) -> bool:
     """Ask a node to propose the rollback. Return False if the request must be repeated."""
     try:
-        nodes.ask_one(name, CANCEL, NoArguments())
+        nodes.query_one(name, CANCEL, NoArguments())
     except UnavailableError as error:
-        if error.hint != ASK_AGAIN:
+        if error.hint != RETRY_HINT:
             raise
         return False
     return True

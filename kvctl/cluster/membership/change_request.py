@@ -11,13 +11,13 @@ import msgspec
 from kvctl.errors import ContradictionError
 from kvctl.text.node_names import split_list
 from kvctl_node.config import ClusterConfig, NodeSpec
-from kvctl_node.config.data_centers import no_such_center
+from kvctl_node.config.data_centers import unknown_dc_error
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import ChangeRequest, NewMember
 
 
 @dataclass(frozen=True, slots=True)
-class WantedChange:
+class MembershipChange:
     """A requested membership change: the nodes to add, decommission or reweight."""
 
     joining: tuple[NodeSpec, ...] = ()
@@ -34,7 +34,7 @@ class WantedChange:
         """The nodes to force-remove."""
         return self.leaving if self.gives_up else ()
 
-    def was_taken_back(self, config: ClusterConfig, before: Mapping[str, float]) -> bool:
+    def was_rolled_back(self, config: ClusterConfig, before: Mapping[str, float]) -> bool:
         """Return True if `config` shows that this finished change was rolled back.
 
         `before` holds the capacities before the change. A capacity that matches neither its old nor
@@ -87,8 +87,11 @@ class WantedChange:
         encoded = msgspec.json.encode(self.request(), order="deterministic")
         return f"{map_version}-{mmh3.hash(encoded, signed=False):08x}"
 
+    # Names from earlier releases
+    was_taken_back = was_rolled_back
 
-def joining(
+
+def bootstrap_request(
     config: ClusterConfig,
     names: Sequence[str] = (),
     *,
@@ -96,7 +99,7 @@ def joining(
     capacity: float = 1.0,
     zone: str = "",
     dc: str = "",
-) -> WantedChange:
+) -> MembershipChange:
     """Return a change that adds the named nodes, and generates names until there are `count`.
 
     `dc` is required if the cluster has data centers. Raises `ConfigError`, `ContradictionError` or
@@ -108,7 +111,7 @@ def joining(
             hint=f"choose one with --dc, such as `--dc {next(iter(config.replicas))}`",
         )
     if dc and dc not in config.replicas:
-        raise no_such_center(dc, config.replicas)
+        raise unknown_dc_error(dc, config.replicas)
     taken = config.names
     for name in names:
         if name in taken:
@@ -125,12 +128,12 @@ def joining(
         number += 1
     specs = tuple(NodeSpec(name=name, capacity=capacity, zone=zone, dc=dc) for name in new_names)
     msgspec.structs.replace(config, nodes=config.nodes + specs).validate()
-    return WantedChange(joining=specs)
+    return MembershipChange(joining=specs)
 
 
-def leaving(
+def decommission_request(
     config: ClusterConfig, names: Sequence[str], *, gives_up: bool = False, by_force: bool = False
-) -> WantedChange:
+) -> MembershipChange:
     """Return a change that decommissions nodes, or force-removes them if `gives_up` is set.
 
     Raises `ConfigError` for an unknown node, and `InvalidRequestError` for `by_force` without
@@ -143,24 +146,24 @@ def leaving(
         raise InvalidRequestError(
             "--force requires --lost", hint="add --lost if the node's disk is permanently lost"
         )
-    return WantedChange(leaving=tuple(names), gives_up=gives_up, by_force=by_force)
+    return MembershipChange(leaving=tuple(names), gives_up=gives_up, by_force=by_force)
 
 
-def replacing(
+def replacement_request(
     config: ClusterConfig, name: str, *, gives_up: bool = False, by_force: bool = False
-) -> WantedChange:
+) -> MembershipChange:
     """Return a change that replaces a node with one of the same capacity, zone and data center.
 
     Raises `ConfigError` or `InvalidRequestError`.
     """
-    decommission = leaving(config, [name], gives_up=gives_up, by_force=by_force)
+    decommission = decommission_request(config, [name], gives_up=gives_up, by_force=by_force)
     old = config.node(name)
-    bootstrap = joining(config, capacity=old.capacity, zone=old.zone, dc=old.dc)
+    bootstrap = bootstrap_request(config, capacity=old.capacity, zone=old.zone, dc=old.dc)
     return replace(decommission, joining=bootstrap.joining)
 
 
-def reweighing(config: ClusterConfig, capacities: Mapping[str, float]) -> WantedChange:
+def reweight_request(config: ClusterConfig, capacities: Mapping[str, float]) -> MembershipChange:
     """Return a change that sets the capacities of nodes. Raises `ConfigError`."""
     for name, capacity in capacities.items():
         msgspec.structs.replace(config.node(name), capacity=capacity).validate()
-    return WantedChange(capacities=dict(capacities))
+    return MembershipChange(capacities=dict(capacities))

@@ -14,17 +14,17 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import NamedTuple
 
-from kvctl.cluster.monitoring.admin_client import ANSWER_TIMEOUT_S, NodeCommands
+from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
 from kvctl.errors import ClusterUnreachableError
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.data_centers import Level, majority
+from kvctl_node.config.data_centers import ConsistencyLevel, majority
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
 from kvctl_node.protocol.client_messages import ClientDescribe, Description
 from kvctl_node.ring.partition_map import PartitionMap
 
 
-class Cost(NamedTuple):
+class DataLossEstimate(NamedTuple):
     """The consequences of force-removing a set of nodes."""
 
     running: tuple[str, ...] = ()
@@ -41,7 +41,7 @@ class Cost(NamedTuple):
     def warnings(self) -> Iterator[str]:
         """Yield the warnings to show before the nodes are removed."""
         if self.partitions:
-            keys = "" if self.keys is None else f" (about {counted(self.keys, 'key')})"
+            keys = "" if self.keys is None else f" (about {pluralize(self.keys, 'key')})"
             yield (
                 f"{self.partitions} of {self.of} token ranges{keys} would lose all of their "
                 "replicas"
@@ -49,11 +49,11 @@ class Cost(NamedTuple):
         if self.enough_for_writes:
             yield (
                 "acknowledged writes may be lost: a write needed only "
-                f"{counted(self.enough_for_writes, 'replica')}, so it may not have reached any of "
-                "the remaining nodes"
+                f"{pluralize(self.enough_for_writes, 'replica')}, so it may not have reached "
+                "any of the remaining nodes"
             )
 
-    def needless(self, option: str) -> str:
+    def running_warning(self, option: str) -> str:
         """Return a warning that `option` is unnecessary for running nodes, or "" if none run."""
         if not self.running:
             return ""
@@ -63,20 +63,26 @@ class Cost(NamedTuple):
             "would be streamed to other nodes before removal"
         )
 
+    def needless(self, option: str) -> str:
+        """Return `running_warning`; this is its name in earlier releases."""
+        return self.running_warning(option)
 
-def cost_of(nodes: NodeCommands, names: Collection[str], config: ClusterConfig) -> Cost:
+
+def estimate_data_loss(
+    nodes: AdminClient, names: Collection[str], config: ClusterConfig
+) -> DataLossEstimate:
     """Estimate the effect of force-removing nodes. Raises `ClusterUnreachableError`.
 
     If no other member responds, only `running` is filled in. The removal cannot begin in that case.
     """
-    responses = nodes.told(CHANGES)
+    responses = nodes.broadcast(CHANGES)
     running = tuple(name for name in names if name in responses)
     staying = {name: response for name, response in responses.items() if name not in names}
     if not staying:
-        return Cost(running)
+        return DataLossEstimate(running)
     newest = max(staying, key=lambda name: staying[name].epoch)
     requests = {newest: ClientDescribe(0)}
-    reply = nodes.connections.ask(requests, timeout_s=ANSWER_TIMEOUT_S)[newest]
+    reply = nodes.connections.query(requests, timeout_s=RESPONSE_TIMEOUT_S)[newest]
     if not isinstance(reply, Description):
         raise ClusterUnreachableError(
             f"{newest} did not respond to a request for the ring topology",
@@ -84,31 +90,31 @@ def cost_of(nodes: NodeCommands, names: Collection[str], config: ClusterConfig) 
         )
     ring = PartitionMap.from_document(reply.ring)
     lost = {*names, *staying[newest].lost}
-    lost_ranges, write_quorum = partitions_without(ring, lost), _fewest_for_a_write(config)
-    return Cost(
+    lost_ranges, write_quorum = count_lost_ranges(ring, lost), _write_quorum_size(config)
+    return DataLossEstimate(
         running,
         partitions=lost_ranges,
         of=ring.partitions,
-        keys=_keys_in(lost_ranges, staying),
+        keys=_estimate_keys(lost_ranges, staying),
         enough_for_writes=write_quorum if len(lost) >= write_quorum else 0,
     )
 
 
-def _fewest_for_a_write(config: ClusterConfig) -> int:
+def _write_quorum_size(config: ClusterConfig) -> int:
     """Return the minimum number of replicas that acknowledge a write with the default settings."""
-    if Level.parse(config.level) is Level.LOCAL:
+    if ConsistencyLevel.parse(config.level) is ConsistencyLevel.LOCAL:
         return min(map(majority, config.replicas.values()))
     return config.quorum.w
 
 
-def partitions_without(ring: PartitionMap, lost: Collection[str]) -> int:
+def count_lost_ranges(ring: PartitionMap, lost: Collection[str]) -> int:
     """Return the number of token ranges whose replicas are all in `lost`."""
     return sum(set(replicas) <= set(lost) for replicas in ring.owners)
 
 
-def _keys_in(partitions: int, answers: Mapping[str, ChangesAnswer]) -> int | None:
+def _estimate_keys(partitions: int, responses: Mapping[str, ChangesAnswer]) -> int | None:
     """Estimate the number of keys in `partitions` ranges from the remaining nodes' average."""
-    owned = sum(response.owned for response in answers.values())
+    owned = sum(response.owned for response in responses.values())
     if not partitions or not owned:
         return None if partitions else 0
-    return round(partitions * sum(response.keys for response in answers.values()) / owned)
+    return round(partitions * sum(response.keys for response in responses.values()) / owned)

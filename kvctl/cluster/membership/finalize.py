@@ -22,12 +22,12 @@ import msgspec
 
 from kvctl.cluster.config.diff import with_capacities, with_quorum
 from kvctl.cluster.lifecycle.nodes import stop_nodes
-from kvctl.cluster.membership.progress import are_voting, newest_of
-from kvctl.cluster.monitoring.admin_client import ANSWER_TIMEOUT_S, NodeCommands
+from kvctl.cluster.membership.progress import are_voting, newest_response
+from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots
-from kvctl.cluster.processes.spawn import see_members_through
-from kvctl.cluster.state.autoscale import forget_added
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.processes.spawn import spawn_membership_finalizer
+from kvctl.cluster.state.autoscale import untrack_added_node
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.registry import ClusterRun
 from kvctl.errors import HomeError
 from kvctl.paths import REMOVED_FOLDER, make_private_directory
@@ -35,61 +35,61 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
 
 
-def settle(held: HeldState) -> None:
+def finalize_change(state: LockedState) -> None:
     """Sync the configuration with the nodes, and remove non-members that are safe to stop."""
-    with NodeCommands(held.directory, held.config) as nodes:
-        responses = nodes.told(CHANGES)
-        snapshots = nodes.connections.ask_status(responses, timeout_s=ANSWER_TIMEOUT_S)
-    held.remember_snapshots(snapshots)
-    _follow_quorum(held, snapshots)
-    _follow_capacities(held, newest_of(responses))
-    for name in dispensable(held.config.names, responses, held.run):
-        is_decommissioned = name in responses and not held.run.node(name).given_up
-        discard_node(held, name, is_empty=is_decommissioned)
+    with AdminClient(state.directory, state.config) as nodes:
+        responses = nodes.broadcast(CHANGES)
+        snapshots = nodes.connections.query_status(responses, timeout_s=RESPONSE_TIMEOUT_S)
+    state.record_snapshots(snapshots)
+    _sync_quorum(state, snapshots)
+    _sync_capacities(state, newest_response(responses))
+    for name in removable_nodes(state.config.names, responses, state.run):
+        is_decommissioned = name in responses and not state.run.node(name).given_up
+        discard_node(state, name, is_empty=is_decommissioned)
 
 
-def resume_change(held: HeldState) -> None:
+def resume_change(state: LockedState) -> None:
     """Finalize an abandoned change, or start a background process that waits to finalize it.
 
     The cluster may have been stopped during the change, or the command that began it killed.
     """
-    settle(held)
-    with NodeCommands(held.directory, held.config) as nodes:
-        responses = nodes.told(CHANGES)
-    newest = newest_of(responses)
+    finalize_change(state)
+    with AdminClient(state.directory, state.config) as nodes:
+        responses = nodes.broadcast(CHANGES)
+    newest = newest_response(responses)
     if newest is None:
         return
-    if newest.pending or are_voting(responses) or newest.members.keys() != set(held.config.names):
-        see_members_through(held.directory)
+    if newest.pending or are_voting(responses) or newest.members.keys() != set(state.config.names):
+        spawn_membership_finalizer(state.directory)
 
 
-def _follow_quorum(held: HeldState, snapshots: Snapshots) -> None:
+def _sync_quorum(state: LockedState, snapshots: Snapshots) -> None:
     """Save the N, R and W that the nodes use, if their N differs from the configuration."""
     newest = max(snapshots.values(), key=lambda snapshot: snapshot.ring_epoch, default=None)
-    config = held.config
+    config = state.config
     if newest is None or (newest.quorum.n, newest.replicas) == (config.quorum.n, config.replicas):
         return
     quorum = QuorumConfig(**msgspec.structs.asdict(newest.quorum))
-    held.save(msgspec.structs.replace(with_quorum(config, quorum), replicas=newest.replicas))
+    state.save(msgspec.structs.replace(with_quorum(config, quorum), replicas=newest.replicas))
 
 
-def _follow_capacities(held: HeldState, newest: ChangesAnswer | None) -> None:
+def _sync_capacities(state: LockedState, newest: ChangesAnswer | None) -> None:
     """Save the capacities that the nodes use, because a change may have been rolled back."""
     if newest is not None and newest.epoch and not newest.pending:
-        config = with_capacities(held.config, newest.capacities)
-        if config != held.config:
-            held.save(config)
+        config = with_capacities(state.config, newest.capacities)
+        if config != state.config:
+            state.save(config)
 
 
 def undecided_joiners(
-    names: Sequence[str], answers: Mapping[str, ChangesAnswer], run: ClusterRun
+    names: Sequence[str], responses: Mapping[str, ChangesAnswer], run: ClusterRun
 ) -> tuple[str, ...]:
     """Return the nodes that a proposal held by an unresponsive member could still add.
 
     A proposal applies to one epoch, so it expires as soon as a later topology is decided.
     """
-    newest = newest_of(answers)
-    if newest is None or newest.members.keys() - newest.lost <= answers.keys():
+    newest = newest_response(responses)
+    if newest is None or newest.members.keys() - newest.lost <= responses.keys():
         return ()
     return tuple(
         name
@@ -98,51 +98,51 @@ def undecided_joiners(
     )
 
 
-def dispensable(
-    names: tuple[str, ...], answers: Mapping[str, ChangesAnswer], run: ClusterRun | None = None
+def removable_nodes(
+    names: tuple[str, ...], responses: Mapping[str, ChangesAnswer], run: ClusterRun | None = None
 ) -> Iterator[str]:
     """Yield the nodes that are not members, cannot become members, and are safe to stop.
 
     `run` records which nodes were proposed as members.
     """
-    newest = newest_of(answers)
+    newest = newest_response(responses)
     if newest is None or not newest.epoch:
         return
     remaining = newest.members.keys() - newest.lost
     up_to_date = [
-        name for name in remaining if name in answers and answers[name].epoch == newest.epoch
+        name for name in remaining if name in responses and responses[name].epoch == newest.epoch
     ]
-    is_final = 2 * len(up_to_date) > len(remaining) and not are_voting(answers)
-    undecided = undecided_joiners(names, answers, run) if run else ()
+    is_final = 2 * len(up_to_date) > len(remaining) and not are_voting(responses)
+    undecided = undecided_joiners(names, responses, run) if run else ()
     for name in names:
-        may_stop = name in answers and answers[name].may_stop
+        may_stop = name in responses and responses[name].may_stop
         if name not in newest.members and name not in undecided and (is_final or may_stop):
             yield name
 
 
-def discard_node(held: HeldState, name: str, *, is_empty: bool) -> None:
+def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
     """Stop a non-member and remove its directory, so that its name can be reused.
 
     If `is_empty` is true, the directory holds nothing of value and is deleted. Otherwise it is
     moved aside. The node's encryption key is kept, because clients associate it with the name.
     """
-    stop_nodes(held, (name,))
-    specs = tuple(spec for spec in held.config.nodes if spec.name != name)
-    held.save(msgspec.structs.replace(held.config, nodes=specs))
-    path = held.directory.node(name)
+    stop_nodes(state, (name,))
+    specs = tuple(spec for spec in state.config.nodes if spec.name != name)
+    state.save(msgspec.structs.replace(state.config, nodes=specs))
+    path = state.directory.node(name)
     try:
         if path.exists():
-            aside = _free_place(held.directory.path / REMOVED_FOLDER, name)
+            aside = _unused_path(state.directory.path / REMOVED_FOLDER, name)
             path.rename(aside)
             if is_empty:
                 shutil.rmtree(aside)
     except OSError as error:
         raise HomeError(f"cannot remove node directory {path}: {error.strerror}") from error
-    held.remember_of((name,), given_up=False, proposed_epoch=0, ring_epoch=0)
-    forget_added(held.directory, name)
+    state.update_nodes((name,), given_up=False, proposed_epoch=0, ring_epoch=0)
+    untrack_added_node(state.directory, name)
 
 
-def _free_place(folder: Path, name: str) -> Path:
+def _unused_path(folder: Path, name: str) -> Path:
     make_private_directory(folder)
     number = 1
     while (path := folder / f"{name}.{number}").exists():

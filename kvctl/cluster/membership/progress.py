@@ -14,32 +14,34 @@ from collections.abc import Iterator, Mapping, Sequence
 from kvctl.schemas.cluster import BlockedBy, ChangesDocument, MovingDocument
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 
-ARRIVED_MIN = 0.05
+ETA_PROGRESS_MIN = 0.05
 """The fraction of its data that a node must have received before an ETA is computed.
 
 Key counts are estimates, so the rate is unreliable before that.
 """
 
 
-def newest_of(answers: Mapping[str, ChangesAnswer]) -> ChangesAnswer | None:
+def newest_response(responses: Mapping[str, ChangesAnswer]) -> ChangesAnswer | None:
     """Return the response with the highest topology epoch, or None if there are no responses."""
-    return max(answers.values(), key=lambda response: response.epoch, default=None)
+    return max(responses.values(), key=lambda response: response.epoch, default=None)
 
 
-def are_voting(answers: Mapping[str, ChangesAnswer]) -> bool:
+def are_voting(responses: Mapping[str, ChangesAnswer]) -> bool:
     """Return True if a vote on the topology after the newest one is still undecided."""
-    epoch = max((response.epoch for response in answers.values()), default=0)
-    return any(response.voting and response.epoch == epoch for response in answers.values())
+    epoch = max((response.epoch for response in responses.values()), default=0)
+    return any(response.voting and response.epoch == epoch for response in responses.values())
 
 
-def changes_document(answers: Mapping[str, ChangesAnswer], names: Sequence[str]) -> ChangesDocument:
+def changes_document(
+    responses: Mapping[str, ChangesAnswer], names: Sequence[str]
+) -> ChangesDocument:
     """Build the output of `kvctl node changes` from at least one response and all node names."""
-    newest = newest_of(answers)
+    newest = newest_response(responses)
     assert newest is not None
     # One step is complete, and the next step of the same change is about to begin.
     is_between = newest.pending and newest.phase == "stable"
-    moving = tuple(_moving(answers, newest))
-    unknown = _unknown(names, answers, newest) if newest.pending else ()
+    moving = tuple(_streaming_progress(responses, newest))
+    unknown = _unreported_nodes(names, responses, newest) if newest.pending else ()
     is_joiner_unknown = any(newest.standing.get(name) == "joining" for name in unknown)
     return ChangesDocument(
         epoch=newest.epoch,
@@ -51,27 +53,27 @@ def changes_document(answers: Mapping[str, ChangesAnswer], names: Sequence[str])
         blocked_by=tuple(
             BlockedBy(node=name, why=why)
             for name in names
-            for why in dict.fromkeys(_reasons(name, answers, newest))
+            for why in dict.fromkeys(_blocking_reasons(name, responses, newest))
         ),
-        eta_ms=None if is_joiner_unknown else _longest([eta_ms for _, eta_ms in moving]),
+        eta_ms=None if is_joiner_unknown else _overall_eta([eta_ms for _, eta_ms in moving]),
     )
 
 
-def _moving(
-    answers: Mapping[str, ChangesAnswer], newest: ChangesAnswer
+def _streaming_progress(
+    responses: Mapping[str, ChangesAnswer], newest: ChangesAnswer
 ) -> Iterator[tuple[MovingDocument, int | None]]:
     """Yield what each pending replica has left to stream, and its ETA in milliseconds.
 
     The ETA assumes that the rate so far continues, and is None until enough data has arrived.
     """
     reference = [
-        response for response in answers.values() if response.owned and not response.gained
+        response for response in responses.values() if response.owned and not response.gained
     ]
-    reference = reference or [response for response in answers.values() if response.owned]
+    reference = reference or [response for response in responses.values() if response.owned]
     partitions = sum(response.owned for response in reference) or 1
     keys_per_range = sum(response.keys for response in reference) / partitions
     bytes_per_range = sum(response.bytes for response in reference) / partitions
-    for name, response in answers.items():
+    for name, response in responses.items():
         if response.gaining and response.epoch == newest.epoch:
             keys_left = max(0, round(response.gaining * keys_per_range - response.arrived))
             bytes_left = (
@@ -79,30 +81,30 @@ def _moving(
             )
             expected = response.gained * keys_per_range
             arrived = expected - keys_left
-            is_known = arrived > expected * ARRIVED_MIN or not keys_left
+            is_known = arrived > expected * ETA_PROGRESS_MIN or not keys_left
             eta_ms = round(response.since_ms * keys_left / max(1.0, arrived)) if is_known else None
             yield MovingDocument(name, keys_left, bytes_left), eta_ms
 
 
-def _unknown(
-    names: Sequence[str], answers: Mapping[str, ChangesAnswer], newest: ChangesAnswer
+def _unreported_nodes(
+    names: Sequence[str], responses: Mapping[str, ChangesAnswer], newest: ChangesAnswer
 ) -> tuple[str, ...]:
     """Return the nodes that have not reported their progress for the newest epoch."""
-    known = {name for name, response in answers.items() if response.epoch == newest.epoch}
+    known = {name for name, response in responses.items() if response.epoch == newest.epoch}
     return tuple(name for name in names if name not in known)
 
 
-def _longest(etas_ms: Sequence[int | None]) -> int | None:
+def _overall_eta(etas_ms: Sequence[int | None]) -> int | None:
     """Return the longest ETA, or None if nothing is streaming or any ETA is unknown."""
     known = [eta_ms for eta_ms in etas_ms if eta_ms is not None]
     return max(known) if known and len(known) == len(etas_ms) else None
 
 
-def _reasons(
-    name: str, answers: Mapping[str, ChangesAnswer], newest: ChangesAnswer
+def _blocking_reasons(
+    name: str, responses: Mapping[str, ChangesAnswer], newest: ChangesAnswer
 ) -> Iterator[str]:
     """Yield the reasons that a node is behind the newest topology or is blocking other nodes."""
-    response = answers.get(name)
+    response = responses.get(name)
     if response is None:
         if newest.pending:
             yield "not responding"
@@ -112,12 +114,12 @@ def _reasons(
         yield f"has not received topology epoch {newest.epoch} yet"
     elif response.voting:
         yield "waiting for a majority of the members to vote on a topology change"
-    for other in answers.values():
+    for other in responses.values():
         if other.epoch == newest.epoch:
-            yield from (why for why in other.waits if _concerned(why, newest) == name)
+            yield from (why for why in other.waits if _blamed_member(why, newest) == name)
 
 
-def _concerned(why: str, newest: ChangesAnswer) -> str:
+def _blamed_member(reason: str, newest: ChangesAnswer) -> str:
     """Return the first member that a reason names, or the first member by name if it names none."""
-    words = why.replace(",", " ").split()
+    words = reason.replace(",", " ").split()
     return next((word for word in words if word in newest.members), min(newest.members))

@@ -20,17 +20,17 @@ import msgspec
 from kvctl.cluster.config.diff import with_capacities
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle.nodes import start_nodes, stop_nodes
-from kvctl.cluster.membership.change_request import WantedChange
+from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.cluster.membership.finalize import discard_node
-from kvctl.cluster.membership.progress import newest_of
+from kvctl.cluster.membership.progress import newest_response
 from kvctl.cluster.membership.readmit import new_disks
-from kvctl.cluster.monitoring.admin_client import NodeCommands
-from kvctl.cluster.monitoring.admin_connections import looks
-from kvctl.cluster.processes.discovery import ProcessState, state_of
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.monitoring.admin_connections import poll
+from kvctl.cluster.processes.discovery import ProcessState, process_state
 from kvctl.cluster.processes.readiness import start_failure
 from kvctl.cluster.state.create import find_ports
 from kvctl.cluster.state.lock import Caller
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import (
     ClusterUnreachableError,
     ContradictionError,
@@ -41,10 +41,10 @@ from kvctl.text.node_names import natural_order
 from kvctl_node.config import NodeSpec
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
-    ASK_AGAIN,
     CHANGE,
     CHANGES,
     LOST,
+    RETRY_HINT,
     ChangeRequest,
     ChangesAnswer,
     LostRequest,
@@ -52,34 +52,36 @@ from kvctl_node.protocol.admin_messages import (
 )
 from kvctl_node.runtime.curve_keys import create_keys
 
-IN_DOUBT = (WaitTimeoutError, ClusterUnreachableError, KeyboardInterrupt)
+INDETERMINATE_ERRORS = (WaitTimeoutError, ClusterUnreachableError, KeyboardInterrupt)
 """The exceptions that end a command while the nodes may still accept its proposal."""
-_ASK_PAUSE_S = 0.05
+_POLL_INTERVAL_S = 0.05
 _GRACE_S = 1.0
-_MEET_S = 5.0
+_CONNECT_TIMEOUT_S = 5.0
 
 
-def plan_change(nodes: NodeCommands, request: ChangeRequest) -> PlanAnswer:
+def plan_change(nodes: AdminClient, request: ChangeRequest) -> PlanAnswer:
     """Return the plan for a change, and begin the change if `request.commit` has a plan version.
 
     Raises the nodes' error if they reject the change, and `ClusterUnreachableError`.
     """
     added = {member.name for member in request.add}
     staying = [name for name in nodes.names if name not in added and name not in request.remove]
-    dcs = concerned_centers(nodes, request)
+    dcs = affected_dcs(nodes, request)
     # Ask the affected data centers first, because they decide during a network partition.
-    staying.sort(key=lambda name: nodes.centers[name] not in dcs)
-    for _ in looks(_MEET_S, every_s=_ASK_PAUSE_S):
+    staying.sort(key=lambda name: nodes.dcs[name] not in dcs)
+    for _ in poll(_CONNECT_TIMEOUT_S, every_s=_POLL_INTERVAL_S):
         try:
-            return _ask_in_turn(nodes, staying, request)
+            return _query_first_responsive(nodes, staying, request)
         except UnavailableError as error:
             rejection = error
-            if error.hint != ASK_AGAIN:
+            if error.hint != RETRY_HINT:
                 break
     raise rejection
 
 
-def _ask_in_turn(nodes: NodeCommands, names: Sequence[str], request: ChangeRequest) -> PlanAnswer:
+def _query_first_responsive(
+    nodes: AdminClient, names: Sequence[str], request: ChangeRequest
+) -> PlanAnswer:
     """Return the plan from the first node that responds.
 
     A node that did not respond to a commit may have proposed the change anyway. A rejection from
@@ -92,7 +94,7 @@ def _ask_in_turn(nodes: NodeCommands, names: Sequence[str], request: ChangeReque
         )
     for index, name in enumerate(names):
         try:
-            responses = nodes.ask({name: request}, CHANGE)
+            responses = nodes.query({name: request}, CHANGE)
         except (InvalidRequestError, UnavailableError) as rejection:
             if request.commit is None or not index:
                 raise
@@ -110,23 +112,23 @@ def _ask_in_turn(nodes: NodeCommands, names: Sequence[str], request: ChangeReque
     )
 
 
-def concerned_centers(nodes: NodeCommands, request: ChangeRequest) -> set[str]:
+def affected_dcs(nodes: AdminClient, request: ChangeRequest) -> set[str]:
     """Return the data centers in which the request adds, removes or reweights nodes."""
-    named = {nodes.centers.get(name, "") for name in (*request.remove, *request.capacities)}
+    named = {nodes.dcs.get(name, "") for name in (*request.remove, *request.capacities)}
     return named.union(member.center for member in request.add)
 
 
 def begin_change(
-    held: HeldState, wanted: WantedChange, version: str | None, *, timeout_s: float
+    state: LockedState, change: MembershipChange, version: str | None, *, timeout_s: float
 ) -> PlanAnswer:
     """Begin a change with the plan of the given version, or the current plan if that is None.
 
     Raises `ContradictionError` if the version does not match or another change started first,
     `WaitTimeoutError`, and the same errors as `plan_change` and `start_nodes`.
     """
-    with NodeCommands(held.directory, held.config) as nodes:
-        plan = plan_change(nodes, wanted.request())  # validate before changing anything
-        if version is not None and version != wanted.plan_version(plan.version):
+    with AdminClient(state.directory, state.config) as nodes:
+        plan = plan_change(nodes, change.request())  # validate before changing anything
+        if version is not None and version != change.plan_version(plan.version):
             is_same_topology = version.startswith(f"{plan.version}-")
             problem = (
                 "is for a different change"
@@ -137,38 +139,38 @@ def begin_change(
                 f"plan {version} {problem}",
                 hint="rerun with --plan to get a new plan and its version",
             )
-        if wanted.lost:
-            if wanted.by_force:
-                force_lost(held, nodes, wanted.lost)
-            declare_lost(held, nodes, wanted.lost, timeout_s=timeout_s)
-            plan = plan_change(nodes, wanted.request())
-        before = held.config
-        names = [spec.name for spec in wanted.joining]
+        if change.lost:
+            if change.by_force:
+                force_lost(state, nodes, change.lost)
+            declare_lost(state, nodes, change.lost, timeout_s=timeout_s)
+            plan = plan_change(nodes, change.request())
+        before = state.config
+        names = [spec.name for spec in change.joining]
         is_proposed = False
         try:
-            disks = start_new_servers(held, wanted.joining, timeout_s=timeout_s) if names else {}
-            reweighted = with_capacities(held.config, wanted.capacities)
-            held.save(msgspec.structs.replace(reweighted, members_changed=True))
-            listed = [held.config.node(name) for name in names]
-            request = wanted.request(listed, disks)
+            disks = start_new_nodes(state, change.joining, timeout_s=timeout_s) if names else {}
+            reweighted = with_capacities(state.config, change.capacities)
+            state.save(msgspec.structs.replace(reweighted, members_changed=True))
+            listed = [state.config.node(name) for name in names]
+            request = change.request(listed, disks)
             if names:
-                _introduce(held, nodes, request)
-                held.remember_of(names, proposed_epoch=plan.epoch + 1)
+                _connect_new_nodes(state, nodes, request)
+                state.update_nodes(names, proposed_epoch=plan.epoch + 1)
             request = msgspec.structs.replace(request, commit=plan.version)
             is_proposed = True
             begun = plan_change(nodes, request)
             if begun.alters:
-                _wait_for_decision(nodes, wanted, after=begun.epoch, timeout_s=timeout_s)
+                _wait_for_decision(nodes, change, after=begun.epoch, timeout_s=timeout_s)
         except BaseException as error:
-            if not (is_proposed and isinstance(error, IN_DOUBT)):
-                for name in set(names).intersection(held.config.names):
-                    discard_node(held, name, is_empty=True)
-                held.save(msgspec.structs.replace(before, members_changed=True))
+            if not (is_proposed and isinstance(error, INDETERMINATE_ERRORS)):
+                for name in set(names).intersection(state.config.names):
+                    discard_node(state, name, is_empty=True)
+                state.save(msgspec.structs.replace(before, members_changed=True))
             raise
         return begun
 
 
-def _introduce(held: HeldState, nodes: NodeCommands, request: ChangeRequest) -> None:
+def _connect_new_nodes(state: LockedState, nodes: AdminClient, request: ChangeRequest) -> None:
     """Have members connect to the new nodes and exchange topologies before any write needs them.
 
     This is best effort. Nodes that do not finish in time connect later, as do nodes in a
@@ -176,12 +178,12 @@ def _introduce(held: HeldState, nodes: NodeCommands, request: ChangeRequest) -> 
     """
     names = [item.name for item in request.add]
     staying = [name for name in nodes.names if name not in request.remove]
-    connecting = nodes.ask(dict.fromkeys(staying, request), CHANGE, may_refuse=True)
-    with NodeCommands(held.directory, held.config) as all_nodes:
-        for _ in looks(_MEET_S, every_s=_ASK_PAUSE_S):
-            snapshots = nodes.connections.ask_status(connecting, timeout_s=_GRACE_S)
+    connecting = nodes.query(dict.fromkeys(staying, request), CHANGE, may_refuse=True)
+    with AdminClient(state.directory, state.config) as all_nodes:
+        for _ in poll(_CONNECT_TIMEOUT_S, every_s=_POLL_INTERVAL_S):
+            snapshots = nodes.connections.query_status(connecting, timeout_s=_GRACE_S)
             links = [item.transport.links for item in snapshots.values()]
-            responses = all_nodes.told(CHANGES, names)
+            responses = all_nodes.broadcast(CHANGES, names)
             are_linked = all(
                 name in node_links and node_links[name].connected
                 for node_links in links
@@ -191,25 +193,25 @@ def _introduce(held: HeldState, nodes: NodeCommands, request: ChangeRequest) -> 
                 return
 
 
-def _end_for_good(held: HeldState, names: Sequence[str]) -> None:
-    held.remember_of(names, given_up=True)
-    stop_nodes(held, names, grace_s=_GRACE_S)
+def _stop_permanently(state: LockedState, names: Sequence[str]) -> None:
+    state.update_nodes(names, given_up=True)
+    stop_nodes(state, names, grace_s=_GRACE_S)
 
 
 def declare_lost(
-    held: HeldState, nodes: NodeCommands, names: Sequence[str], *, timeout_s: float
+    state: LockedState, nodes: AdminClient, names: Sequence[str], *, timeout_s: float
 ) -> None:
     """Stop nodes permanently, and wait for consensus that their disks are lost."""
-    _end_for_good(held, names)
+    _stop_permanently(state, names)
     requested_at: ChangesAnswer | None = None
-    for _ in looks(timeout_s, every_s=_ASK_PAUSE_S):
-        newest = newest_of(nodes.told(CHANGES))
+    for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
+        newest = newest_response(nodes.broadcast(CHANGES))
         if newest is not None and set(names) <= set(newest.lost):
             return
         if newest is not None and (requested_at is None or requested_at.epoch < newest.epoch):
             staying = [name for name in nodes.names if name not in names]
             for name in staying:
-                if nodes.ask({name: LostRequest(names=tuple(names))}, LOST):
+                if nodes.query({name: LostRequest(names=tuple(names))}, LOST):
                     requested_at = newest
                     break
     raise WaitTimeoutError(
@@ -220,15 +222,15 @@ def declare_lost(
     )
 
 
-def force_lost(held: HeldState, nodes: NodeCommands, names: Sequence[str]) -> None:
+def force_lost(state: LockedState, nodes: AdminClient, names: Sequence[str]) -> None:
     """Stop nodes permanently, and have all remaining members mark them as lost without a vote.
 
     Raises `ContradictionError` if a remaining member does not respond, because that member could
     continue with the old topology.
     """
-    _end_for_good(held, names)
+    _stop_permanently(state, names)
     staying = [name for name in nodes.names if name not in names]
-    responses = nodes.told(CHANGES, staying)
+    responses = nodes.broadcast(CHANGES, staying)
     unresponsive = [name for name in staying if name not in responses]
     if unresponsive or not staying:
         problem = (
@@ -243,20 +245,20 @@ def force_lost(held: HeldState, nodes: NodeCommands, names: Sequence[str]) -> No
     newest = max(responses.values(), key=lambda response: response.epoch)
     disks = new_disks(responses, newest)
     request = LostRequest(names=tuple(names), force_from=newest.epoch, new_disks=disks)
-    nodes.ask(dict.fromkeys(staying, request), LOST)
+    nodes.query(dict.fromkeys(staying, request), LOST)
 
 
 def _wait_for_decision(
-    nodes: NodeCommands, wanted: WantedChange, *, after: int, timeout_s: float
+    nodes: AdminClient, change: MembershipChange, *, after: int, timeout_s: float
 ) -> None:
     """Wait until a topology newer than the epoch `after` has begun the change.
 
     Raises `ContradictionError` if that topology is for another change, and `WaitTimeoutError`.
     """
-    for _ in looks(timeout_s, every_s=_ASK_PAUSE_S):
-        newest = newest_of(nodes.told(CHANGES))
+    for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
+        newest = newest_response(nodes.broadcast(CHANGES))
         if newest is not None and newest.epoch > after:
-            has_joiners = newest.members.keys() >= {spec.name for spec in wanted.joining}
+            has_joiners = newest.members.keys() >= {spec.name for spec in change.joining}
             if has_joiners and (newest.pending or newest.epoch > after + 1):
                 return
             raise ContradictionError(
@@ -269,31 +271,33 @@ def _wait_for_decision(
     )
 
 
-def start_new_servers(
-    held: HeldState, specs: Sequence[NodeSpec], *, timeout_s: float
+def start_new_nodes(
+    state: LockedState, specs: Sequence[NodeSpec], *, timeout_s: float
 ) -> dict[str, str]:
     """Configure and start new nodes, and return their disk UUIDs. Raises as `start_nodes` does."""
     names = [new_spec.name for new_spec in specs]
-    nodes = find_ports(held.directory, held.config.nodes + tuple(specs))
-    create_keys(held.directory.keys, names)
+    nodes = find_ports(state.directory, state.config.nodes + tuple(specs))
+    create_keys(state.directory.keys, names)
     nodes = tuple(sorted(nodes, key=lambda spec: natural_order(spec.name)))
-    held.save(msgspec.structs.replace(held.config, nodes=nodes, members_changed=True))
-    Network(held.directory, Caller(lock_wait_s=timeout_s)).cover(names)
-    start_nodes(held, names)
-    return _wait_for_disks(held, names, timeout_s=timeout_s)
+    state.save(msgspec.structs.replace(state.config, nodes=nodes, members_changed=True))
+    Network(state.directory, Caller(lock_wait_s=timeout_s)).extend_faults(names)
+    start_nodes(state, names)
+    return _wait_for_disks(state, names, timeout_s=timeout_s)
 
 
-def _wait_for_disks(held: HeldState, names: Sequence[str], *, timeout_s: float) -> dict[str, str]:
+def _wait_for_disks(
+    state: LockedState, names: Sequence[str], *, timeout_s: float
+) -> dict[str, str]:
     """Wait until the new nodes respond, and return their disk UUIDs by node name."""
-    processes = held.processes(names)
-    with NodeCommands(held.directory, held.config) as nodes:
-        for _ in looks(timeout_s, every_s=_ASK_PAUSE_S):
-            responses = nodes.told(CHANGES, names)
+    processes = state.processes(names)
+    with AdminClient(state.directory, state.config) as nodes:
+        for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
+            responses = nodes.broadcast(CHANGES, names)
             if len(responses) == len(names):
                 return {name: response.uuid for name, response in responses.items()}
             for name in names:
-                if state_of(processes.get(name)) is ProcessState.GONE:
-                    raise start_failure(held.directory, name, held.run.node(name).nonce)
+                if process_state(processes.get(name)) is ProcessState.GONE:
+                    raise start_failure(state.directory, name, state.run.node(name).nonce)
     late = ", ".join(name for name in names if name not in responses)
     raise NodeStartError(
         f"{late} did not respond within {timeout_s:g} s of starting",

@@ -13,31 +13,31 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvctl.cluster.monitoring.admin_client import NodeCommands
-from kvctl.cluster.monitoring.admin_connections import looks
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.state.lock import Caller
-from kvctl.cluster.state.locked_state import hold
+from kvctl.cluster.state.locked_state import lock_cluster
 from kvctl.paths import ClusterDirectory
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
 from kvctl_node.topology.cluster_map import can_decide
 
-_ADMISSION_S = 10.0
-_ASK_PAUSE_S = 0.05
+_ADMISSION_TIMEOUT_S = 10.0
+_POLL_INTERVAL_S = 0.05
 
-Answers = Mapping[str, ChangesAnswer]
+Responses = Mapping[str, ChangesAnswer]
 
 
 def admit_new_disks(directory: ClusterDirectory, caller: Caller) -> None:
     """Wait until all nodes know about every new disk, forcing admission if no vote can succeed."""
-    with NodeCommands(directory, directory.load()) as nodes:
+    with AdminClient(directory, directory.load()) as nodes:
         if not _wait_for_vote(nodes):
-            with hold(directory, caller):
-                _force(nodes, caller)
+            with lock_cluster(directory, caller):
+                _force_admission(nodes, caller)
             _wait_for_vote(nodes)  # until the other nodes have learned of the admission
 
 
-def await_new_disks(nodes: NodeCommands) -> None:
+def await_new_disks(nodes: AdminClient) -> None:
     """Wait as `admit_new_disks` does, but raise `UnavailableError` instead of forcing admission."""
     if not _wait_for_vote(nodes):
         raise UnavailableError(
@@ -48,66 +48,66 @@ def await_new_disks(nodes: NodeCommands) -> None:
         )
 
 
-def _wait_for_vote(nodes: NodeCommands) -> bool:
+def _wait_for_vote(nodes: AdminClient) -> bool:
     """Wait until all nodes know about every new disk. Return False if no vote can admit them.
 
     Returns immediately if a node does not respond. If a problem remains, the nodes reject the
     change later.
     """
-    for _ in looks(_ADMISSION_S, every_s=_ASK_PAUSE_S):
-        responses = nodes.told(CHANGES)
-        if nodes.silent(responses) or are_disks_known(responses):
+    for _ in poll(_ADMISSION_TIMEOUT_S, every_s=_POLL_INTERVAL_S):
+        responses = nodes.broadcast(CHANGES)
+        if nodes.unresponsive(responses) or are_disks_known(responses):
             break
-        if who_can_force(responses):
+        if admission_coordinator(responses):
             return False
     return True
 
 
-def _force(nodes: NodeCommands, caller: Caller) -> None:
+def _force_admission(nodes: AdminClient, caller: Caller) -> None:
     """Have one node admit the new disks and inform the others, unless that already happened."""
-    if forced := forced_admission(nodes):
+    if forced := forced_admission_request(nodes):
         name, request = forced
-        if nodes.ask_one(name, LOST, request).epoch != request.force_from:  # 0.2.0 ignores it
+        if nodes.query_one(name, LOST, request).epoch != request.force_from:  # 0.2.0 ignores it
             caller.notify(
                 "readmitted the nodes with replaced disks without a vote, because too few voting "
                 "nodes remained"
             )
 
 
-def forced_admission(nodes: NodeCommands) -> tuple[str, LostRequest] | None:
+def forced_admission_request(nodes: AdminClient) -> tuple[str, LostRequest] | None:
     """Return a node and the request that forces admission on it, or None if that does not apply.
 
     It applies only if all nodes respond and no vote can admit the new disks.
     """
-    responses = nodes.told(CHANGES)
-    if nodes.silent(responses) or not (name := who_can_force(responses)):
+    responses = nodes.broadcast(CHANGES)
+    if nodes.unresponsive(responses) or not (name := admission_coordinator(responses)):
         return None
     disks = new_disks(responses, responses[name])
     return name, LostRequest(names=(), force_from=responses[name].epoch, new_disks=disks)
 
 
-def are_disks_known(answers: Answers) -> bool:
+def are_disks_known(responses: Responses) -> bool:
     """Return True if every responding node knows the current disks of all responding nodes."""
-    return not any(new_disks(answers, response) for response in answers.values())
+    return not any(new_disks(responses, response) for response in responses.values())
 
 
-def who_can_force(answers: Answers) -> str:
+def admission_coordinator(responses: Responses) -> str:
     """Return a node with the newest topology if too few voters have their disks, otherwise ""."""
-    name = max(answers, key=lambda node: (answers[node].epoch, not answers[node].in_doubt))
-    newest = answers[name]
+    name = max(responses, key=lambda node: (responses[node].epoch, not responses[node].in_doubt))
+    newest = responses[name]
     voters = [
         node
         for node in sorted(newest.members)
         if newest.standing[node] != "joining" and node not in newest.lost
     ]
-    can_vote = set(voters) - new_disks(answers, newest).keys()
+    can_vote = set(voters) - new_disks(responses, newest).keys()
     return "" if newest.in_doubt or can_decide(voters, can_vote) else name
 
 
-def new_disks(answers: Answers, known: ChangesAnswer) -> dict[str, str]:
+def new_disks(responses: Responses, known: ChangesAnswer) -> dict[str, str]:
     """Return the disk UUID of each member whose disk differs from the one listed in `known`."""
     return {
         name: response.uuid
-        for name, response in answers.items()
+        for name, response in responses.items()
         if known.members.get(name, response.uuid) != response.uuid and not response.removed
     }

@@ -20,14 +20,14 @@ from kvctl_node.errors import ERROR_BY_FAILURE, InvalidRequestError, ProtocolErr
 from kvctl_node.protocol.admin_messages import AdminCommand, NoArguments
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed
 
-ANSWER_TIMEOUT_S = 1.0
+RESPONSE_TIMEOUT_S = 1.0
 """The timeout for an admin command. It is short because commands only start work or read state."""
 
 Arguments = TypeVar("Arguments")
-Answer = TypeVar("Answer")
+Response = TypeVar("Response")
 
 
-class NodeCommands:
+class AdminClient:
     """An admin client for all nodes of a cluster, used as a context manager.
 
     The constructor raises `ConfigError` if the client key is unusable.
@@ -38,24 +38,24 @@ class NodeCommands:
         directory: ClusterDirectory,
         config: ClusterConfig,
         *,
-        timeout_s: float = ANSWER_TIMEOUT_S,
+        timeout_s: float = RESPONSE_TIMEOUT_S,
     ) -> None:
         self.names = config.names
-        self.centers = {spec.name: spec.dc for spec in config.nodes}
+        self.dcs = {spec.name: spec.dc for spec in config.nodes}
         self.connections = AdminConnections(config, directory.keys)
         self._timeout_s = timeout_s
 
-    def __enter__(self) -> NodeCommands:
+    def __enter__(self) -> AdminClient:
         return self
 
     def __exit__(self, *exception: object) -> None:
         self.connections.close()
 
-    def ask_all(
-        self, command: AdminCommand[Arguments, Answer], arguments: Arguments
-    ) -> dict[str, Answer]:
+    def query_all(
+        self, command: AdminCommand[Arguments, Response], arguments: Arguments
+    ) -> dict[str, Response]:
         """Send a command to every node. Raises `ClusterUnreachableError` if none responds."""
-        responses = self.ask(dict.fromkeys(self.names, arguments), command)
+        responses = self.query(dict.fromkeys(self.names, arguments), command)
         if not responses:
             raise ClusterUnreachableError(
                 "no nodes are responding",
@@ -63,31 +63,31 @@ class NodeCommands:
             )
         return responses
 
-    def ask_one(
-        self, node: str, command: AdminCommand[Arguments, Answer], arguments: Arguments
-    ) -> Answer:
+    def query_one(
+        self, node: str, command: AdminCommand[Arguments, Response], arguments: Arguments
+    ) -> Response:
         """Send a command to one node. Raises `ClusterUnreachableError` if it does not respond."""
-        responses = self.ask({node: arguments}, command)
+        responses = self.query({node: arguments}, command)
         if node not in responses:
             raise ClusterUnreachableError(
                 f"{node} is not responding", hint="run `kvctl status` to see why"
             )
         return responses[node]
 
-    def told(
-        self, command: AdminCommand[NoArguments, Answer], names: Iterable[str] | None = None
-    ) -> dict[str, Answer]:
+    def broadcast(
+        self, command: AdminCommand[NoArguments, Response], names: Iterable[str] | None = None
+    ) -> dict[str, Response]:
         """Send a command without arguments to nodes (default: all), and return the responses."""
         targets = self.names if names is None else names
-        return self.ask(dict.fromkeys(targets, NoArguments()), command)
+        return self.query(dict.fromkeys(targets, NoArguments()), command)
 
-    def ask(
+    def query(
         self,
         arguments: Mapping[str, Arguments],
-        command: AdminCommand[Arguments, Answer],
+        command: AdminCommand[Arguments, Response],
         *,
         may_refuse: bool = False,
-    ) -> dict[str, Answer]:
+    ) -> dict[str, Response]:
         """Send a command to each node with its own arguments, and return the responses received.
 
         A rejection is raised, unless `may_refuse` is set, in which case that node is omitted.
@@ -98,8 +98,8 @@ class NodeCommands:
             )
             for name, node_arguments in arguments.items()
         }
-        replies = self.connections.ask(requests, timeout_s=self._timeout_s, waits_for_start=False)
-        responses: dict[str, Answer] = {}
+        replies = self.connections.query(requests, timeout_s=self._timeout_s, waits_for_start=False)
+        responses: dict[str, Response] = {}
         for name, reply in replies.items():
             if isinstance(reply, AdminDone):
                 try:
@@ -111,15 +111,22 @@ class NodeCommands:
                         f"run `kvctl restart {name}` to restart it with this version",
                     ) from error
             elif isinstance(reply, Failed) and not may_refuse:
-                raise _error(name, reply)
+                raise _rejection_error(name, reply)
         return responses
 
-    def silent(self, answers: Iterable[str]) -> tuple[str, ...]:
+    def unresponsive(self, answers: Iterable[str]) -> tuple[str, ...]:
         """Return the nodes that are missing from the given responses."""
         responded = set(answers)
         return tuple(name for name in self.names if name not in responded)
 
+    # Names from earlier releases
+    ask_all = query_all
+    ask_one = query_one
+    told = broadcast
+    ask = query
+    silent = unresponsive
 
-def _error(node: str, failed: Failed) -> Exception:
+
+def _rejection_error(node: str, failed: Failed) -> Exception:
     kind = ERROR_BY_FAILURE.get(failed.kind, InvalidRequestError)
     return kind(f"{node} rejected the request: {failed.message}", hint=failed.hint)

@@ -29,16 +29,16 @@ from kvctl_node.protocol.client_messages import (
     StatusDone,
 )
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.runtime.fd_limits import allow_open_files, client_files
+from kvctl_node.runtime.fd_limits import client_fd_budget, ensure_fd_limit
 
-_LOOK_S = 0.05
+_RETRY_INTERVAL_S = 0.05
 """The interval between attempts to reach a node that is not listening yet."""
 
 Snapshots = dict[str, NodeSnapshot]
 """Status snapshots by node name. Nodes that did not respond are omitted."""
 
 
-def looks(timeout_s: float, *, every_s: float) -> Iterator[None]:
+def poll(timeout_s: float, *, every_s: float) -> Iterator[None]:
     """Yield every `every_s` seconds to drive a polling loop, ending with a yield at the timeout."""
     deadline_s = time.monotonic() + timeout_s
     while True:
@@ -48,7 +48,7 @@ def looks(timeout_s: float, *, every_s: float) -> Iterator[None]:
         time.sleep(every_s)
 
 
-class Question(Pending):
+class PendingAdminRequest(Pending):
     """A request to one specific node. A rejection counts as a normal response."""
 
     answer = (AdminDone, Description, Failed, QuorumSet, StatusDone)
@@ -62,7 +62,7 @@ class AdminConnections:
 
         Raises `ConfigError` if the client key is unusable, and `OpenFilesError`.
         """
-        allow_open_files(client_files(len(config.nodes)), "this command")
+        ensure_fd_limit(client_fd_budget(len(config.nodes)), "this command")
         self._loop = RequestLoop(config, NodeSockets(keys))
 
     def __enter__(self) -> AdminConnections:
@@ -75,7 +75,7 @@ class AdminConnections:
         """Close the connections, abandoning any requests in flight."""
         self._loop.close()
 
-    def ask(
+    def query(
         self,
         requests: Mapping[str, ClientRequest],
         *,
@@ -89,10 +89,10 @@ class AdminConnections:
         """
         ends_at = monotonic() + timeout_s
         replies: dict[str, ClientReply | None] = dict.fromkeys(requests)
-        for _ in looks(timeout_s if waits_for_start else 0.0, every_s=_LOOK_S):
-            self._loop.catch_up(waits=True)
+        for _ in poll(timeout_s if waits_for_start else 0.0, every_s=_RETRY_INTERVAL_S):
+            self._loop.catch_up(will_wait=True)
             missing = [name for name, reply in replies.items() if reply is None]
-            in_flight = {name: self._begin(name, requests[name], ends_at) for name in missing}
+            in_flight = {name: self._submit(name, requests[name], ends_at) for name in missing}
             for name, pending in in_flight.items():
                 pending.wait()
                 replies[name] = pending.reply
@@ -100,15 +100,17 @@ class AdminConnections:
                 break
         return replies
 
-    def _begin(self, name: str, request: ClientRequest, ends_at: float) -> Question:
+    def _submit(self, name: str, request: ClientRequest, ends_at: float) -> PendingAdminRequest:
         request = msgspec.structs.replace(request, id=self._loop.next_id())
-        pending = Question(self._loop, request, b"", monotonic(), ends_at, ends_at, via=name)
+        pending = PendingAdminRequest(
+            self._loop, request, b"", monotonic(), ends_at, ends_at, via=name
+        )
         self._loop.submit(pending)
         return pending
 
-    def ask_status(self, names: Iterable[str], *, timeout_s: float) -> Snapshots:
+    def query_status(self, names: Iterable[str], *, timeout_s: float) -> Snapshots:
         """Return the status snapshots of the nodes that respond in time."""
-        replies = self.ask({name: ClientStatus(0) for name in names}, timeout_s=timeout_s)
+        replies = self.query({name: ClientStatus(0) for name in names}, timeout_s=timeout_s)
         return {
             name: reply.snapshot for name, reply in replies.items() if isinstance(reply, StatusDone)
         }

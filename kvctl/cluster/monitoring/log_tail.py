@@ -20,16 +20,16 @@ from typing import BinaryIO
 ROTATIONS_MAX = 99
 
 
-def lines_in(path: Path) -> Iterator[bytes]:
+def read_lines(path: Path) -> Iterator[bytes]:
     """Yield the lines currently in a file and its rotations, oldest first."""
-    lines = RotatedLines(path)
+    lines = LogTail(path)
     try:
         yield from lines.new_lines()
     finally:
         lines.close()
 
 
-class RotatedLines:
+class LogTail:
     """A reader that yields each complete line of a rotated file once, oldest first."""
 
     def __init__(self, path: Path) -> None:
@@ -71,7 +71,7 @@ class RotatedLines:
         current = None if self._file is None else os.fstat(self._file.fileno()).st_ino
         newer: list[BinaryIO] = []
         seen: set[int] = set()
-        for path in self._names():
+        for path in self._paths():
             try:
                 file = path.open("rb")
             except OSError:
@@ -87,7 +87,7 @@ class RotatedLines:
             newer.append(file)
         return newer[::-1]
 
-    def _names(self) -> Iterator[Path]:
+    def _paths(self) -> Iterator[Path]:
         """Yield the current path, then the paths of the existing rotations, newest first."""
         yield self._path
         for number in range(1, ROTATIONS_MAX + 1):

@@ -11,31 +11,31 @@ from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
 from operator import attrgetter
 
-from kvctl.cluster.monitoring.log_tail import RotatedLines, lines_in
-from kvctl.cluster.node_selectors import chosen_nodes
+from kvctl.cluster.monitoring.log_tail import LogTail, read_lines
+from kvctl.cluster.node_selectors import select_nodes
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.protocol.events import NodeEvent, read_event
 
 STAMP_LENGTH = len("2026-01-01T00:00:00.000Z")
-LOOK_EVERY_S = 1.0
+MEMBERSHIP_POLL_INTERVAL_S = 1.0
 """How often a follower checks for nodes that have joined or left."""
 
 
-def events_told(
-    directory: ClusterDirectory, names: Iterable[str], *, about: bytes = b""
+def read_events(
+    directory: ClusterDirectory, names: Iterable[str], *, containing: bytes = b""
 ) -> Iterator[NodeEvent]:
     """Return the nodes' events in time order, only from lines that include `containing`."""
 
     def node_events(name: str) -> Iterator[NodeEvent]:
-        for line in lines_in(directory.node(name) / EVENT_FILE):
-            if about in line and (event := read_event(line)) is not None:
+        for line in read_lines(directory.node(name) / EVENT_FILE):
+            if containing in line and (event := read_event(line)) is not None:
                 yield event
 
     return merge(*map(node_events, names), key=attrgetter("at_ms"))
 
 
-def stamped(lines: Iterable[bytes], at: str = "") -> Iterator[tuple[str, bytes]]:
+def with_timestamps(lines: Iterable[bytes], at: str = "") -> Iterator[tuple[str, bytes]]:
     """Yield each log line with its timestamp text.
 
     A line without a timestamp inherits that of the previous line. `at` is the timestamp to use
@@ -48,36 +48,38 @@ def stamped(lines: Iterable[bytes], at: str = "") -> Iterator[tuple[str, bytes]]
         yield at, line
 
 
-class NodeFiles:
+class NodeLogTails:
     """Tails of the same log file on each selected node, including nodes that join later."""
 
-    def __init__(self, directory: ClusterDirectory, file: str, meant: Sequence[str] = ()) -> None:
+    def __init__(
+        self, directory: ClusterDirectory, file: str, selectors: Sequence[str] = ()
+    ) -> None:
         """Tail `file` on the nodes that match `selectors`.
 
         Raises `ClusterNotFoundError`, and the same errors as `select_nodes`.
         """
-        self._directory, self._file, self._meant = directory, file, meant
-        self._looks_s = 0.0
-        self.by_name: dict[str, RotatedLines] = {}
-        self.left: set[str] = set()
+        self._directory, self._file, self._selectors = directory, file, selectors
+        self._next_refresh_s = 0.0
+        self.by_name: dict[str, LogTail] = {}
+        self.departed: set[str] = set()
         """Nodes that have left the cluster. Their last lines may still be unread."""
-        self.look_for_nodes()
+        self.refresh_nodes()
 
-    def look_for_nodes(self) -> None:
+    def refresh_nodes(self) -> None:
         """Update the set of nodes, at most once per interval. Raises as the constructor does."""
-        if time.monotonic() < self._looks_s:
+        if time.monotonic() < self._next_refresh_s:
             return
-        self._looks_s = time.monotonic() + LOOK_EVERY_S
-        names = chosen_nodes(self._directory.load(), self._meant)
+        self._next_refresh_s = time.monotonic() + MEMBERSHIP_POLL_INTERVAL_S
+        names = select_nodes(self._directory.load(), self._selectors)
         for name in names:
             if name not in self.by_name:
-                self.by_name[name] = RotatedLines(self._directory.node(name) / self._file)
-        self.left = self.by_name.keys() - set(names)
+                self.by_name[name] = LogTail(self._directory.node(name) / self._file)
+        self.departed = self.by_name.keys() - set(names)
 
-    def forget(self, name: str) -> None:
+    def close_node(self, name: str) -> None:
         """Stop tailing a departed node, once its remaining lines have been read."""
         self.by_name.pop(name).close()
-        self.left.remove(name)
+        self.departed.remove(name)
 
     def close(self) -> None:
         """Close all files."""

@@ -40,7 +40,9 @@ class ClusterStatus(StatusDocument, kw_only=True):
     in_force: tuple[LinkFault, ...] = ()
     """The active faults, read from the nodes' files. Their hit counts may be stale."""
 
-    def among(self, faults: tuple[LinkFault, ...], missing: tuple[str, ...]) -> ClusterStatus:
+    def with_details(
+        self, faults: tuple[LinkFault, ...], missing: tuple[str, ...]
+    ) -> ClusterStatus:
         """Return a copy that includes the active faults and the missing sidecars."""
         ids = tuple(fault.id for fault in faults)
         return msgspec.structs.replace(self, faults=ids, in_force=faults, missing=missing)
@@ -61,6 +63,9 @@ class ClusterStatus(StatusDocument, kw_only=True):
             if node.id == name:
                 return node
         raise KeyError(name)
+
+    # Names from earlier releases
+    among = with_details
 
 
 class ClusterSummary(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -10,8 +10,8 @@ from kvctl.schemas.cluster import OwnerDocument, PlaceDocument, RingDocument, Sl
 from kvctl_node.config import ClusterConfig
 from kvctl_node.ring.ownership import ownership
 from kvctl_node.ring.partition_map import PartitionMap
-from kvctl_node.ring.preference_list import walk
-from kvctl_node.topology.initial import servers_of
+from kvctl_node.ring.preference_list import assign_slots
+from kvctl_node.topology.initial import configured_members
 
 
 def ring_document(config: ClusterConfig, ring: PartitionMap) -> RingDocument:
@@ -19,16 +19,16 @@ def ring_document(config: ClusterConfig, ring: PartitionMap) -> RingDocument:
     dcs = config.centers
     owners = [
         OwnerDocument(*share, dc=dcs.get(share.node, UNSET))
-        for share in ownership(ring, servers_of(config))
+        for share in ownership(ring, configured_members(config))
     ]
     owners.sort(key=lambda owner: dcs.get(owner.node, ""))
     return RingDocument(ring.epoch, ring.hash.hex(), ring.partitions, owners)
 
 
-def place_document(
+def placement_document(
     partition_map: PartitionMap,
     key: bytes,
-    centers: Mapping[str, str],
+    dcs: Mapping[str, str],
     unreachable: Collection[str] = (),
 ) -> PlaceDocument:
     """Return a key's token range, primary replicas and fallback nodes.
@@ -42,12 +42,12 @@ def place_document(
     document = PlaceDocument(
         key=key.decode(), partition=partition, primaries=[*primaries], fallbacks=[*fallbacks]
     )
-    if centers:
+    if dcs:
         document.dcs = {}
         for primary in primaries:
-            document.dcs.setdefault(centers[primary], []).append(primary)
+            document.dcs.setdefault(dcs[primary], []).append(primary)
     if unreachable:
         document.without = [*unreachable]
-        slots = walk(preference, unreachable, centers)
+        slots = assign_slots(preference, unreachable, dcs)
         document.slots = [SlotDocument(slot.primary, slot.node) for slot in slots]
     return document

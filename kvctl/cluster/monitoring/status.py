@@ -29,22 +29,22 @@ from kvctl.cluster.monitoring.models import (
     NodeStatus,
 )
 from kvctl.cluster.processes.discovery import (
-    FoundNode,
+    NodeProcess,
     ProcessIdentity,
     ProcessState,
     find_nodes,
-    state_of,
+    process_state,
 )
-from kvctl.cluster.processes.spawn import last_words
+from kvctl.cluster.processes.spawn import read_exit_reason
 from kvctl.cluster.processes.version_skew import other_releases
 from kvctl.cluster.state.registry import RUNNING, ClusterRun
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.ring.ownership import shares_of
-from kvctl_node.topology.initial import founding_map
+from kvctl_node.ring.ownership import replica_shares
+from kvctl_node.topology.initial import initial_topology
 
-_TROUBLES = {
+_HEALTH_WARNINGS = {
     "corrupt": "some records are corrupt and cannot be served",
     "rebuilding": "some ranges are being rebuilt from peers and do not count toward read quorums",
 }
@@ -52,12 +52,12 @@ _TROUBLES = {
 _NO_WRITES = "rejecting writes because its disk is full or it cannot flush"
 
 
-def locate(
+def locate_processes(
     directory: ClusterDirectory,
     run: ClusterRun,
     names: Iterable[str],
     *,
-    search: Callable[[], list[FoundNode]] = find_nodes,
+    search: Callable[[], list[NodeProcess]] = find_nodes,
 ) -> dict[str, ProcessIdentity]:
     """Return the process of each named node that has one.
 
@@ -69,7 +69,7 @@ def locate(
     unverified: set[str] = set()
     for name in names:
         identity = run.node(name).identity
-        if identity is not None and state_of(identity) is not ProcessState.GONE:
+        if identity is not None and process_state(identity) is not ProcessState.GONE:
             found[name] = identity
         else:
             unverified.add(name)
@@ -81,20 +81,20 @@ def locate(
     return found
 
 
-def observe(
+def run_health_check(
     directory: ClusterDirectory, config: ClusterConfig, run: ClusterRun, *, timeout_s: float
 ) -> ClusterStatus:
     """Check all nodes in parallel, waiting up to `timeout_s` for their responses."""
-    processes = locate(directory, run, config.names)
-    states = {name: state_of(processes.get(name)) for name in config.names}
+    processes = locate_processes(directory, run, config.names)
+    states = {name: process_state(processes.get(name)) for name in config.names}
     running = [name for name, state in states.items() if state is ProcessState.RUNNING]
     snapshots: Snapshots = {}
     if running:
         with AdminConnections(config, directory.keys) as connections:
-            snapshots = connections.ask_status(running, timeout_s=timeout_s)
+            snapshots = connections.query_status(running, timeout_s=timeout_s)
     outdated = other_releases({name: processes[name] for name in running})
-    initial = founding_map(config)
-    shares = shares_of(initial.old.rows)
+    initial = initial_topology(config)
+    shares = replica_shares(initial.old.rows)
     epochs = [snapshot.ring_epoch for snapshot in snapshots.values()]
     epochs = epochs or [run.node(name).ring_epoch for name in config.names]
 
@@ -103,7 +103,7 @@ def observe(
         process, snapshot = processes.get(name), snapshots.get(name)
         if process is not None and snapshot is not None and snapshot.nonce != process.nonce:
             snapshot = None  # a different process responded
-        health, reason = _state_word(directory, name, run, state, snapshot)
+        health, reason = _node_health(directory, name, run, state, snapshot)
         if name in outdated:
             version = outdated[name].version
             version_note = (
@@ -135,7 +135,7 @@ def observe(
     )
 
 
-def without_writes(snapshots: Snapshots) -> dict[str, str]:
+def write_rejection_warnings(snapshots: Snapshots) -> dict[str, str]:
     """Return a warning for each node that rejects writes, by node name."""
     return {
         name: f"{name} is {_NO_WRITES}"
@@ -144,7 +144,7 @@ def without_writes(snapshots: Snapshots) -> dict[str, str]:
     }
 
 
-def _state_word(
+def _node_health(
     directory: ClusterDirectory,
     name: str,
     run: ClusterRun,
@@ -157,7 +157,7 @@ def _state_word(
             return STOPPED, ""
         if not directory.node(name).is_dir():
             return DEAD, f"data directory is missing; run `kvctl start {name}` to create a new one"
-        exit_record = last_words(directory, name, run.node(name).nonce)
+        exit_record = read_exit_reason(directory, name, run.node(name).nonce)
         reason = (
             f"{exit_record.message.rstrip('.')}; {exit_record.hint}"
             if exit_record.hint
@@ -170,13 +170,16 @@ def _state_word(
         return UNRESPONSIVE, "the process is running but not responding"
     if snapshot.state in (JOINING, LEAVING):
         return snapshot.state, ""
-    problems = [_TROUBLES.get(snapshot.state, ""), "" if snapshot.accepts_writes else _NO_WRITES]
+    problems = [
+        _HEALTH_WARNINGS.get(snapshot.state, ""),
+        "" if snapshot.accepts_writes else _NO_WRITES,
+    ]
     if any(problems):
-        problems += _details(snapshot)
-    return UP, "; ".join(filter(None, (*problems, _clock_trouble(snapshot))))
+        problems += _problem_details(snapshot)
+    return UP, "; ".join(filter(None, (*problems, _clock_warning(snapshot))))
 
 
-def _details(snapshot: NodeSnapshot) -> tuple[str, ...]:
+def _problem_details(snapshot: NodeSnapshot) -> tuple[str, ...]:
     """Return the details of a node's problems, with "" for those that do not apply."""
     quarantine_reason = snapshot.quarantine_kept
     return (
@@ -189,7 +192,7 @@ def _details(snapshot: NodeSnapshot) -> tuple[str, ...]:
     )
 
 
-def _clock_trouble(snapshot: NodeSnapshot) -> str:
+def _clock_warning(snapshot: NodeSnapshot) -> str:
     """Describe the node's clock skew, or return "" if there is none."""
     behind_ms = snapshot.clock_correction_ms
     if not behind_ms:

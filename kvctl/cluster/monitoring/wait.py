@@ -17,12 +17,12 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from itertools import combinations
 
-from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.node_selectors import check_names
-from kvctl.cluster.processes.readiness import sees
+from kvctl.cluster.processes.readiness import can_reach
 from kvctl.errors import WaitTimeoutError
 from kvctl.paths import ClusterDirectory
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (
@@ -37,15 +37,15 @@ from kvctl_node.protocol.admin_messages import (
 from kvctl_node.protocol.status import MemberBelief
 
 _LEFT = "left the cluster without being stopped"
-BELIEFS = ("up", "suspect", "down", "left")
-_ASK_S = 0.5
-_PAUSE_S = 0.05
+LIVENESS_STATES = ("up", "suspect", "down", "left")
+_REQUEST_TIMEOUT_S = 0.5
+_POLL_INTERVAL_S = 0.05
 _FORMS = "ready, converged, hints=0, noticed or 'seen n3=down'"
 _HINTS = re.compile(r"hints\s*=\s*(\S+)\Z")
 _SEEN = re.compile(r"seen\s+(\S+?)\s*=\s*(\S+)\Z")
 
-BeliefRow = dict[str, MemberBelief]
-Condition = Callable[[NodeCommands], str]
+LivenessView = dict[str, MemberBelief]
+Condition = Callable[[AdminClient], str]
 """A function that returns the reason a condition is unmet, or "" if it holds."""
 
 
@@ -60,14 +60,14 @@ def wait_for(
     started_s = time.monotonic()
     while True:
         condition = parse_condition(text, config.names)
-        with NodeCommands(directory, config, timeout_s=min(_ASK_S, timeout_s)) as nodes:
+        with AdminClient(directory, config, timeout_s=min(_REQUEST_TIMEOUT_S, timeout_s)) as nodes:
             while missing := condition(nodes):
                 if time.monotonic() - started_s >= timeout_s:
                     raise WaitTimeoutError(
                         f"timed out after {timeout_s:g}s waiting for {text.strip()!r}: {missing}",
-                        hint=hint_after(text, missing),
+                        hint=timeout_hint(text, missing),
                     )
-                time.sleep(_PAUSE_S)
+                time.sleep(_POLL_INTERVAL_S)
                 newest = directory.load()
                 if newest.nodes != config.nodes:
                     config = newest
@@ -76,7 +76,7 @@ def wait_for(
                 return time.monotonic() - started_s
 
 
-def hint_after(text: str, missing: str) -> str:
+def timeout_hint(text: str, missing: str) -> str:
     """Return the hint for a timeout. It suggests more time only if waiting longer could help."""
     matched = _SEEN.match(text.strip())
     if matched and matched.group(2) == "suspect" and " as down" in missing:
@@ -94,76 +94,77 @@ def parse_condition(text: str, names: tuple[str, ...]) -> Condition:
     """Return the condition that `text` describes. Raises `InvalidRequestError`."""
     stripped = text.strip()
     if stripped == "ready":
-        return missing_for_ready
+        return check_ready
     if stripped == "converged":
-        return missing_for_converged
+        return check_converged
     if stripped == "noticed":
-        return missing_for_noticed
+        return check_noticed
     if matched := _HINTS.match(stripped):
         if matched.group(1) != "0":
             raise InvalidRequestError(
                 f"unsupported hint count {matched.group(1)!r}: only 0 is allowed",
                 hint="use `kvctl wait hints=0`, or run `kvctl hints` to count the pending hints",
             )
-        return missing_for_hints
+        return check_no_hints
     if matched := _SEEN.match(stripped):
         member, liveness = matched.groups()
         if liveness != "left":  # a node that has left is not in `names`
             check_names(names, [member])
-        if liveness not in BELIEFS:
+        if liveness not in LIVENESS_STATES:
             raise InvalidRequestError(
-                f"unknown gossip state {liveness!r}", hint=f"use one of: {', '.join(BELIEFS)}"
+                f"unknown gossip state {liveness!r}",
+                hint=f"use one of: {', '.join(LIVENESS_STATES)}",
             )
-        return lambda nodes: missing_for_seen(nodes, member, liveness)
+        return lambda nodes: check_seen(nodes, member, liveness)
     raise InvalidRequestError(f"unknown condition {text!r}", hint=f"use {_FORMS}")
 
 
-def missing_for_ready(nodes: NodeCommands) -> str:
+def check_ready(nodes: AdminClient) -> str:
     """Check that every node responds and can reach every other node."""
-    snapshots = nodes.connections.ask_status(nodes.names, timeout_s=_ASK_S)
-    if missing := _silent(nodes, snapshots):
+    snapshots = nodes.connections.query_status(nodes.names, timeout_s=_REQUEST_TIMEOUT_S)
+    if missing := _describe_unresponsive(nodes, snapshots):
         return missing
     for node in nodes.names:
         for peer in nodes.names:
-            if node != peer and not sees(snapshots[node], peer):
+            if node != peer and not can_reach(snapshots[node], peer):
                 return f"{node} cannot reach {peer}"
     return ""
 
 
-def missing_for_hints(nodes: NodeCommands) -> str:
+def check_no_hints(nodes: AdminClient) -> str:
     """Check that no node has pending hints."""
-    responses = nodes.told(HINTS)
-    if missing := _silent(nodes, responses):
+    responses = nodes.broadcast(HINTS)
+    if missing := _describe_unresponsive(nodes, responses):
         return missing
     return "; ".join(
-        f"{holder} has {counted(queue.count, 'hint')} for {queue.target}"
+        f"{holder} has {pluralize(queue.count, 'hint')} for {queue.target}"
         for holder, response in responses.items()
         for queue in response.queues
         if queue.count
     )
 
 
-def missing_for_seen(nodes: NodeCommands, member: str, belief: str) -> str:
+def check_seen(nodes: AdminClient, member: str, liveness: str) -> str:
     """Check that every other responding node has the given liveness state for `member`.
 
     Raises `InvalidRequestError` if neither the configuration nor any of those nodes knows the name.
     """
-    rows = nodes.told(GOSSIP, [name for name in nodes.names if name != member])
+    rows = nodes.broadcast(GOSSIP, [name for name in nodes.names if name != member])
     if not rows:
         return "no other nodes are responding"
     if not any(member in row for row in rows.values()):
         check_names(nodes.names, [member])
-    others = {name: _state_in(row, member) for name, row in rows.items()}
+    others = {name: _liveness_state(row, member) for name, row in rows.items()}
     wrong = [
-        f"{name} sees {member} as {state}" for name, state in others.items() if state != belief
+        f"{name} sees {member} as {state}" for name, state in others.items() if state != liveness
     ]
     return ", ".join(wrong)
 
 
-def missing_for_noticed(nodes: NodeCommands) -> str:
+def check_noticed(nodes: AdminClient) -> str:
     """Check that responding nodes have detected all unreachable peers, so no request waits."""
-    faults = nodes.told(FAULTS)
-    snapshots = nodes.connections.ask_status(tuple(faults), timeout_s=_ASK_S)
+    faults = nodes.broadcast(FAULTS)
+    snapshots = nodes.connections.query_status(tuple(faults), timeout_s=_REQUEST_TIMEOUT_S)
     if not snapshots:
         return "no nodes are responding"
     cut = {
@@ -176,39 +177,39 @@ def missing_for_noticed(nodes: NodeCommands) -> str:
     for name, snapshot in snapshots.items():
         for other in nodes.names:
             is_unreachable = other not in snapshots or (name, other) in cut or (other, name) in cut
-            if is_unreachable and other != name and sees(snapshot, other):
+            if is_unreachable and other != name and can_reach(snapshot, other):
                 return f"{name} has not detected that {other} is unreachable"
     return ""
 
 
-def missing_for_converged(nodes: NodeCommands) -> str:
+def check_converged(nodes: AdminClient) -> str:
     """Check membership, hints, liveness views and Merkle roots, from cheapest to most costly."""
     return (
-        missing_for_rest(nodes.told(CHANGES), nodes)
-        or missing_for_hints(nodes)
-        or missing_for_agreement(nodes.told(GOSSIP), nodes)
-        or missing_for_equal_roots(nodes.told(MERKLE_ROOTS), nodes)
+        check_membership_stable(nodes.broadcast(CHANGES), nodes)
+        or check_no_hints(nodes)
+        or check_views_agree(nodes.broadcast(GOSSIP), nodes)
+        or check_roots_equal(nodes.broadcast(MERKLE_ROOTS), nodes)
     )
 
 
-def missing_for_rest(answers: Mapping[str, ChangesAnswer], nodes: NodeCommands) -> str:
+def check_membership_stable(responses: Mapping[str, ChangesAnswer], nodes: AdminClient) -> str:
     """Check that no membership change is in progress and no node holds data it does not own."""
-    if missing := _silent(nodes, answers):
+    if missing := _describe_unresponsive(nodes, responses):
         return missing
-    if any(response.pending for response in answers.values()):
+    if any(response.pending for response in responses.values()):
         return "a membership change is in progress"
-    if gone := [name for name, response in answers.items() if response.removed]:
+    if gone := [name for name, response in responses.items() if response.removed]:
         return f"{', '.join(gone)} {_LEFT}"
-    unclean = [name for name, response in answers.items() if not response.clean]
+    unclean = [name for name, response in responses.items() if not response.clean]
     return f"{', '.join(unclean)} may still hold data for other nodes" if unclean else ""
 
 
-def missing_for_agreement(rows: Mapping[str, BeliefRow], nodes: NodeCommands) -> str:
+def check_views_agree(rows: Mapping[str, LivenessView], nodes: AdminClient) -> str:
     """Check that all nodes respond and agree on the liveness of every member."""
-    if missing := _silent(nodes, rows):
+    if missing := _describe_unresponsive(nodes, rows):
         return missing
     for member in nodes.names:
-        views = {name: _state_in(rows[name], member) for name in nodes.names}
+        views = {name: _liveness_state(rows[name], member) for name in nodes.names}
         for node, other in combinations(nodes.names, 2):
             if views[node] != views[other]:
                 return (
@@ -217,15 +218,15 @@ def missing_for_agreement(rows: Mapping[str, BeliefRow], nodes: NodeCommands) ->
     return ""
 
 
-def missing_for_equal_roots(answers: Mapping[str, RootsAnswer], nodes: NodeCommands) -> str:
+def check_roots_equal(responses: Mapping[str, RootsAnswer], nodes: AdminClient) -> str:
     """Check that no node is rebuilding, and that each pair of nodes has equal Merkle roots."""
-    if missing := _silent(nodes, answers):
+    if missing := _describe_unresponsive(nodes, responses):
         return missing
-    for name, response in answers.items():
+    for name, response in responses.items():
         if response.rebuilding:
             return f"{name} is rebuilding: {response.rebuilding}"
     for node, peer in combinations(nodes.names, 2):
-        roots = (answers[node].roots.get(peer), answers[peer].roots.get(node))
+        roots = (responses[node].roots.get(peer), responses[peer].roots.get(node))
         for name, root in zip((node, peer), roots, strict=True):
             if root is None:
                 return f"{name} is still building its Merkle tree"
@@ -234,12 +235,12 @@ def missing_for_equal_roots(answers: Mapping[str, RootsAnswer], nodes: NodeComma
     return ""
 
 
-def _state_in(row: BeliefRow, member: str) -> str:
-    return row[member].state if member in row else "unknown"
+def _liveness_state(view: LivenessView, member: str) -> str:
+    return view[member].state if member in view else "unknown"
 
 
-def _silent(nodes: NodeCommands, answers: Iterable[str]) -> str:
-    unresponsive = nodes.silent(answers)
+def _describe_unresponsive(nodes: AdminClient, responses: Iterable[str]) -> str:
+    unresponsive = nodes.unresponsive(responses)
     if not unresponsive:
         return ""
     return f"{', '.join(unresponsive)} {'is' if len(unresponsive) == 1 else 'are'} not responding"

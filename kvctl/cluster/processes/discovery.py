@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 import psutil
 
-from kvctl.cluster.monitoring.admin_connections import looks
+from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.errors import KvctlError
 
 NODE_MODULE = "kvctl_node"
@@ -52,7 +52,7 @@ class ProcessState(Enum):
     GONE = "gone"
 
 
-class FoundNode(NamedTuple):
+class NodeProcess(NamedTuple):
     """A node process found by its command line."""
 
     directory: Path
@@ -65,7 +65,7 @@ class FoundNode(NamedTuple):
     """The current path of the cluster directory. A deleted directory keeps its last path."""
 
 
-def adopt(child: subprocess.Popen[bytes]) -> None:
+def track_child(child: subprocess.Popen[bytes]) -> None:
     """Register a spawned child, so that it is reaped when it exits."""
     _children.add(child.pid)
 
@@ -97,7 +97,7 @@ def start_time_s(pid: int) -> float:
         return 0.0
 
 
-def arguments_of(process: psutil.Process) -> list[str]:
+def process_arguments(process: psutil.Process) -> list[str]:
     """Return a process's command line, or [] if it is unavailable. Raises `psutil.NoSuchProcess`.
 
     macOS occasionally denies access, even to the user's own processes. Depending on its version,
@@ -109,7 +109,7 @@ def arguments_of(process: psutil.Process) -> list[str]:
         return []
 
 
-def state_of(identity: ProcessIdentity | None) -> ProcessState:
+def process_state(identity: ProcessIdentity | None) -> ProcessState:
     """Return the state of a process, which is GONE if its pid has been reused."""
     if identity is None or identity.pid <= 0:
         return ProcessState.GONE
@@ -121,13 +121,13 @@ def state_of(identity: ProcessIdentity | None) -> ProcessState:
         process = psutil.Process(identity.pid)
         with process.oneshot():
             status = process.status()
-            arguments = [] if status in _ENDED else arguments_of(process)
+            arguments = [] if status in _ENDED else process_arguments(process)
     except psutil.ZombieProcess:
         status, arguments = psutil.STATUS_ZOMBIE, []  # it exited between the two calls
     except psutil.Error:
         return ProcessState.GONE
     if status in _ENDED:
-        return ProcessState.RUNNING if _is_still_ending(process) else ProcessState.GONE
+        return ProcessState.RUNNING if _is_still_exiting(process) else ProcessState.GONE
     # A process briefly has no arguments during exec, so the start time alone identifies it.
     if identity.nonce not in arguments and (arguments or not start_matches):
         return ProcessState.GONE
@@ -136,14 +136,16 @@ def state_of(identity: ProcessIdentity | None) -> ProcessState:
     return ProcessState.RUNNING
 
 
-def running_among(processes: Mapping[str, ProcessIdentity]) -> list[str]:
+def running_nodes(processes: Mapping[str, ProcessIdentity]) -> list[str]:
     """Return the nodes whose processes are neither gone nor paused."""
     return [
-        name for name, process in processes.items() if state_of(process) is ProcessState.RUNNING
+        name
+        for name, process in processes.items()
+        if process_state(process) is ProcessState.RUNNING
     ]
 
 
-def _is_still_ending(process: psutil.Process) -> bool:
+def _is_still_exiting(process: psutil.Process) -> bool:
     """Return True if a zombie still has threads, which briefly keep its sockets and locks open."""
     if process.pid in _children:
         return True  # `reap` just found that this child has not fully exited
@@ -155,7 +157,7 @@ def _is_still_ending(process: psutil.Process) -> bool:
 
 def send_signal(identity: ProcessIdentity, number: signal.Signals) -> bool:
     """Signal a process, or return False if it is gone. Raises `KvctlError` if not permitted."""
-    if state_of(identity) is ProcessState.GONE:
+    if process_state(identity) is ProcessState.GONE:
         return False
     try:
         os.kill(identity.pid, number)
@@ -168,19 +170,19 @@ def send_signal(identity: ProcessIdentity, number: signal.Signals) -> bool:
     return True
 
 
-def wait_state(
-    identities: Iterable[ProcessIdentity], wanted: ProcessState, *, timeout_s: float
+def wait_for_state(
+    identities: Iterable[ProcessIdentity], target: ProcessState, *, timeout_s: float
 ) -> list[ProcessIdentity]:
     """Wait until the processes reach a state, and return those that have not by the timeout."""
     late = list(identities)
-    for _ in looks(timeout_s, every_s=_POLL_S):
-        late = [identity for identity in late if state_of(identity) is not wanted]
+    for _ in poll(timeout_s, every_s=_POLL_S):
+        late = [identity for identity in late if process_state(identity) is not target]
         if not late:
             break
     return late
 
 
-def end_processes(
+def terminate_processes(
     identities: Sequence[ProcessIdentity], *, grace_s: float = GRACE_S
 ) -> list[ProcessIdentity]:
     """Send SIGTERM to all processes, then SIGKILL after the grace period, and wait for their exit.
@@ -192,7 +194,7 @@ def end_processes(
     for identity in identities:
         send_signal(identity, signal.SIGTERM)
         send_signal(identity, signal.SIGCONT)
-    survivors = wait_state(identities, ProcessState.GONE, timeout_s=grace_s)
+    survivors = wait_for_state(identities, ProcessState.GONE, timeout_s=grace_s)
     kill_processes(survivors)
     return survivors
 
@@ -201,14 +203,14 @@ def kill_processes(identities: Sequence[ProcessIdentity]) -> None:
     """Send SIGKILL to the processes and wait for them. Raises `KvctlError` if one survives."""
     for identity in identities:
         send_signal(identity, signal.SIGKILL)
-    survivors = wait_state(identities, ProcessState.GONE, timeout_s=10.0)
+    survivors = wait_for_state(identities, ProcessState.GONE, timeout_s=10.0)
     if survivors:
         pids = ", ".join(str(identity.pid) for identity in survivors)
         noun = "process" if len(survivors) == 1 else "processes"
         raise KvctlError(f"{noun} {pids} did not exit after SIGKILL")
 
 
-def find_nodes() -> list[FoundNode]:
+def find_nodes() -> list[NodeProcess]:
     """Return all node processes on this host that the user can inspect, from any cluster."""
     found = []
     for pid, arguments in _command_lines():
@@ -216,7 +218,7 @@ def find_nodes() -> list[FoundNode]:
         if {"--directory", "--name", "--nonce"} <= options.keys():
             identity = ProcessIdentity(pid, start_time_s(pid), options["--nonce"])
             found.append(
-                FoundNode(
+                NodeProcess(
                     Path(options["--directory"]),
                     options["--name"],
                     identity,
@@ -234,24 +236,24 @@ def _working_directory(pid: int) -> Path | None:
         return None  # the process has exited, or belongs to another user
 
 
-def words_for(process: psutil.Process) -> str:
+def describe_process(process: psutil.Process) -> str:
     """Describe a process for a message: a node by name and directory, or else by program name."""
-    options = module_options(arguments_of(process), NODE_MODULE)
+    options = module_options(process_arguments(process), NODE_MODULE)
     if {"--directory", "--name"} <= options.keys():
         return f"node {options['--name']} of {options['--directory']} (process {process.pid})"
     return f"{process.name()} (process {process.pid})"
 
 
-def find_deferred(directory: Path, flag: str = "--nonce") -> list[ProcessIdentity]:
+def find_background_processes(directory: Path, flag: str = "--nonce") -> list[ProcessIdentity]:
     """Return a cluster's background processes, or only those with a flag such as `--gateway`."""
     return [
         identity
-        for identity, arguments in deferred_arguments(directory).items()
+        for identity, arguments in background_arguments(directory).items()
         if flag in arguments
     ]
 
 
-def deferred_arguments(directory: Path) -> dict[ProcessIdentity, list[str]]:
+def background_arguments(directory: Path) -> dict[ProcessIdentity, list[str]]:
     """Return the command-line arguments of each of a cluster's background processes."""
     found = {}
     for pid, arguments in _command_lines():
@@ -267,7 +269,7 @@ def _command_lines() -> Iterable[tuple[int, list[str]]]:
     """Yield the pid and arguments of every process. Zombies have no arguments."""
     for process in psutil.process_iter():
         try:
-            yield process.pid, arguments_of(process)
+            yield process.pid, process_arguments(process)
         except psutil.Error:
             continue  # the process has exited, or belongs to another user
 

@@ -16,7 +16,7 @@ from types import FrameType
 from kvctl.errors import ClusterNotFoundError
 from kvctl_node.errors import StoreError
 
-_LOOK_S = 0.5
+_POLL_INTERVAL_S = 0.5
 
 
 def run_in_foreground(
@@ -27,26 +27,26 @@ def run_in_foreground(
     Returns only if another command stops the cluster. Raises `KeyboardInterrupt` when interrupted
     (exit code 130), and any error from `up`.
     """
-    before, is_unchanged = _state(is_up), False
-    with ended_like_interrupts():
+    before, is_unchanged = _running_state(is_up), False
+    with interrupt_on_termination():
         try:
             up()
             while is_up():
-                time.sleep(_LOOK_S)
+                time.sleep(_POLL_INTERVAL_S)
         except ClusterNotFoundError:
             return  # another command purged the cluster
         except StoreError:
-            is_unchanged = _state(is_up) == before
+            is_unchanged = _running_state(is_up) == before
             raise
         finally:
             # Ignore signals, so that a second Ctrl-C cannot leave some nodes running.
             numbers = signal.SIGINT, signal.SIGTERM, signal.SIGHUP
-            with _signals(signal.SIG_IGN, *numbers), suppress(ClusterNotFoundError):
+            with _handle_signals(signal.SIG_IGN, *numbers), suppress(ClusterNotFoundError):
                 if not is_unchanged:
                     down()
 
 
-def _state(is_up: Callable[[], bool]) -> bool | None:
+def _running_state(is_up: Callable[[], bool]) -> bool | None:
     """Return whether the cluster is running, or None if it does not exist."""
     try:
         return is_up()
@@ -54,9 +54,9 @@ def _state(is_up: Callable[[], bool]) -> bool | None:
         return None
 
 
-def ended_like_interrupts() -> AbstractContextManager[None]:
+def interrupt_on_termination() -> AbstractContextManager[None]:
     """Return a context manager in which SIGTERM and SIGHUP raise `KeyboardInterrupt`."""
-    return _signals(_interrupt, signal.SIGTERM, signal.SIGHUP)
+    return _handle_signals(_interrupt, signal.SIGTERM, signal.SIGHUP)
 
 
 def _interrupt(number: int, frame: FrameType | None) -> None:
@@ -64,7 +64,7 @@ def _interrupt(number: int, frame: FrameType | None) -> None:
 
 
 @contextmanager
-def _signals(
+def _handle_signals(
     handler: Callable[[int, FrameType | None], None] | signal.Handlers, *numbers: int
 ) -> Iterator[None]:
     before = {number: signal.signal(number, handler) for number in numbers}

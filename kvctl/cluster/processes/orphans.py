@@ -19,29 +19,29 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from kvctl.cluster.processes.discovery import (
-    FoundNode,
+    NodeProcess,
     ProcessState,
-    end_processes,
-    find_deferred,
+    find_background_processes,
     find_nodes,
-    wait_state,
+    terminate_processes,
+    wait_for_state,
 )
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import AlreadyRunningError
 from kvctl.paths import ClusterDirectory
-from kvctl.text.escaping import command, quoted
+from kvctl.text.escaping import shell_join, shell_quote
 from kvctl_node.errors import StoreError
 
-_NOTICE_S = 5.0
+_EXIT_TIMEOUT_S = 5.0
 """How long to wait for a node to exit after its directory moves, which it detects in a second."""
 
 
-def is_stray(node: FoundNode) -> bool:
+def is_orphan(node: NodeProcess) -> bool:
     """Return True if the process belongs to no cluster on disk."""
-    return home_of(node) is None
+    return owning_directory(node) is None
 
 
-def home_of(node: FoundNode) -> ClusterDirectory | None:
+def owning_directory(node: NodeProcess) -> ClusterDirectory | None:
     """Return the directory of the process's cluster, or None if that cluster is gone.
 
     An unreadable directory, such as another user's, is assumed to own the process.
@@ -56,85 +56,91 @@ def home_of(node: FoundNode) -> ClusterDirectory | None:
     return None
 
 
-def is_in(node: FoundNode, directory: Path) -> bool:
+def was_started_in(node: NodeProcess, directory: Path) -> bool:
     """Return True if the process was started for this directory, under any equivalent path."""
     return node.directory == directory or node.directory.resolve() == directory.resolve()
 
 
-def started_for(directory: ClusterDirectory) -> Iterator[tuple[FoundNode, ClusterDirectory | None]]:
+def nodes_started_in(
+    directory: ClusterDirectory,
+) -> Iterator[tuple[NodeProcess, ClusterDirectory | None]]:
     """Yield each process that was started for this directory, and its cluster's current directory.
 
     The second item is `directory` itself if the cluster is still there, or None for an orphan.
     """
     for node in find_nodes():
-        if is_in(node, directory.path):
-            owner = home_of(node)
+        if was_started_in(node, directory.path):
+            owner = owning_directory(node)
             is_here = owner is not None and owner.path.resolve() == directory.path.resolve()
             yield node, directory if is_here else owner
 
 
-def clear_place(directory: ClusterDirectory) -> str:
+def stop_orphans(directory: ClusterDirectory) -> str:
     """Stop the orphans that were started for this directory. The caller must hold the lock.
 
     Returns a message that names them, or "" if there were none. Raises `AlreadyRunningError` if the
     nodes of a cluster that moved away do not exit, and `KvctlError` if an orphan cannot be stopped.
     """
     orphans, moved = [], []
-    for node, owner in started_for(directory):
+    for node, owner in nodes_started_in(directory):
         if owner is None:
             orphans.append(node)
         elif owner is not directory:
             moved.append((node, owner))
-    still_running = wait_state(
-        [node.identity for node, _ in moved], ProcessState.GONE, timeout_s=_NOTICE_S
+    still_running = wait_for_state(
+        [node.identity for node, _ in moved], ProcessState.GONE, timeout_s=_EXIT_TIMEOUT_S
     )
     for node, owner in moved:
         if node.identity in still_running:
             raise AlreadyRunningError(
                 f"{node.name} (process {node.identity.pid}) could still write to "
                 f"{directory.path}, although its cluster was moved to {owner.path}",
-                hint=f"run `KVCTL_HOME={quoted(str(owner.path.parent.parent))} "
-                f"{command('kvctl', '-c', owner.name, 'down')}` to stop it",
+                hint=f"run `KVCTL_HOME={shell_quote(str(owner.path.parent.parent))} "
+                f"{shell_join('kvctl', '-c', owner.name, 'down')}` to stop it",
             )
-    end_processes([node.identity for node in orphans])
+    terminate_processes([node.identity for node in orphans])
     if not orphans:
         return ""
     named = ", ".join(f"{node.name} (process {node.identity.pid})" for node in orphans)
     return f"stopped {named}, left over from a deleted cluster in this directory"
 
 
-def end_unclaimed(directory: ClusterDirectory, *, grace_s: float) -> tuple[list[str], list[str]]:
+def stop_leftover_processes(
+    directory: ClusterDirectory, *, grace_s: float
+) -> tuple[list[str], list[str]]:
     """Stop this directory's nodes and background processes, except nodes of a moved cluster.
 
     Returns the nodes that were stopped, and those that needed SIGKILL.
     """
-    nodes = [node for node, owner in started_for(directory) if owner in (None, directory)]
+    nodes = [node for node, owner in nodes_started_in(directory) if owner in (None, directory)]
     background = [
-        process for process in find_deferred(directory.path) if process.pid != os.getpid()
+        process
+        for process in find_background_processes(directory.path)
+        if process.pid != os.getpid()
     ]
-    forced = end_processes([node.identity for node in nodes] + background, grace_s=grace_s)
+    forced = terminate_processes([node.identity for node in nodes] + background, grace_s=grace_s)
     return [process.name for process in nodes], [
         process.name for process in nodes if process.identity in forced
     ]
 
 
-def end_displaced(held: HeldState, names: Iterable[str]) -> None:
+def stop_displaced(state: LockedState, names: Iterable[str]) -> None:
     """Stop the named nodes that use an old path, or whose data directory is gone.
 
     These nodes are about to exit, but would otherwise be mistaken for running ones.
     """
     selected = set(names)
-    here = held.directory.path
+    here = state.directory.path
     displaced = {
         node.identity
-        for node in held.found
+        for node in state.host_nodes
         if node.name in selected
-        and node.cluster_id == held.config.cluster_id
+        and node.cluster_id == state.config.cluster_id
         and node.working_directory is not None
         and node.working_directory == here.resolve()
-        and not is_in(node, here)
+        and not was_started_in(node, here)
     }
-    for name, identity in held.processes(selected).items():
-        if not held.directory.node(name).is_dir():
+    for name, identity in state.processes(selected).items():
+        if not state.directory.node(name).is_dir():
             displaced.add(identity)
-    end_processes(list(displaced))
+    terminate_processes(list(displaced))

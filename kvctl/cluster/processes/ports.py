@@ -17,7 +17,7 @@ import msgspec
 import psutil
 
 from kvctl.cluster.config.up_options import PORTS_PER_NODE, number_ports
-from kvctl.cluster.processes.discovery import words_for
+from kvctl.cluster.processes.discovery import describe_process
 from kvctl.errors import PortTakenError
 from kvctl_node.config import NodeSpec
 
@@ -61,7 +61,7 @@ def choose_ports(
     missing = tuple(spec for spec in nodes if 0 in spec.ports)
     if not missing:
         return nodes
-    avoid = set(reserved) | ports_of(nodes)
+    avoid = set(reserved) | assigned_ports(nodes)
     width = PORTS_PER_NODE * len(missing)
     rng = rng or random.Random()
     for _ in range(_ATTEMPTS):
@@ -70,14 +70,14 @@ def choose_ports(
         host = missing[0].host
         if avoid.isdisjoint(block) and all(is_free(host, port) for port in block):
             numbered = {spec.name: spec for spec in number_ports(missing, base)}
-            return tuple(_filled(spec, numbered.get(spec.name, spec)) for spec in nodes)
+            return tuple(_fill_ports(spec, numbered.get(spec.name, spec)) for spec in nodes)
     raise PortTakenError(
         f"cannot find {width} consecutive free ports between {_FIRST_PORT} and {_LAST_PORT}",
         hint="choose a free port range with --base-port",
     )
 
 
-def _filled(spec: NodeSpec, numbered: NodeSpec) -> NodeSpec:
+def _fill_ports(spec: NodeSpec, numbered: NodeSpec) -> NodeSpec:
     """Return the spec with its unset ports taken from `numbered`."""
     return msgspec.structs.replace(
         spec,
@@ -94,16 +94,16 @@ def check_ports(nodes: Iterable[NodeSpec]) -> None:
             check_port(spec.host, port, f"{role} port of {spec.name}")
 
 
-def check_port(host: str, port: int, what: str) -> None:
+def check_port(host: str, port: int, purpose: str) -> None:
     """Raise `PortTakenError`, naming the purpose and the holder, if the port is in use."""
     if not is_free(host, port):
         raise PortTakenError(
-            f"port {port} ({what}) is already in use{_holder_words(port)}",
+            f"port {port} ({purpose}) is already in use{_describe_holder(port)}",
             hint="stop the process that is using the port, then try again",
         )
 
 
-def ports_of(nodes: Iterable[NodeSpec]) -> set[int]:
+def assigned_ports(nodes: Iterable[NodeSpec]) -> set[int]:
     """Return all ports that are assigned to the nodes."""
     return {port for spec in nodes for port in spec.ports if port}
 
@@ -114,23 +114,23 @@ def without_ports(nodes: Iterable[NodeSpec]) -> tuple[NodeSpec, ...]:
     return tuple(msgspec.structs.replace(spec, **blank) for spec in nodes)
 
 
-def process_at(port: int) -> psutil.Process | None:
+def process_using_port(port: int) -> psutil.Process | None:
     """Return the local process that uses a port, or None if this user cannot see one."""
-    return _first(
+    return _first_live_process(
         pid
         for pid, connection in _connections()
         if connection.laddr and connection.laddr.port == port
     )
 
 
-def server_at(host: str, port: int) -> psutil.Process | None:
+def process_listening_at(host: str, port: int) -> psutil.Process | None:
     """Return the process that listens at this host and port, ignoring other addresses."""
     try:
         resolved = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
     except OSError:
         return None
     addresses = {str(address[0]) for *_, address in resolved} | {"0.0.0.0", "::"}
-    return _first(
+    return _first_live_process(
         pid
         for pid, connection in _connections()
         if connection.status == psutil.CONN_LISTEN
@@ -139,7 +139,7 @@ def server_at(host: str, port: int) -> psutil.Process | None:
     )
 
 
-def _first(pids: Iterable[int | None]) -> psutil.Process | None:
+def _first_live_process(pids: Iterable[int | None]) -> psutil.Process | None:
     for pid in filter(None, pids):
         with suppress(psutil.NoSuchProcess):  # the process has exited
             return psutil.Process(pid)
@@ -163,10 +163,10 @@ def _connections() -> Iterator[tuple[int | None, Any]]:
                 ]
 
 
-def _holder_words(port: int) -> str:
+def _describe_holder(port: int) -> str:
     """Return ` by NAME (process 7)` for the port's holder, or "" if it cannot be identified."""
     try:
-        process = process_at(port)
-        return f" by {words_for(process)}" if process else ""
+        process = process_using_port(port)
+        return f" by {describe_process(process)}" if process else ""
     except (psutil.Error, OSError):
         return ""  # the holder's name is optional

@@ -10,20 +10,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots, looks
+from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots, poll
 from kvctl.cluster.monitoring.models import JOINING, LEAVING
-from kvctl.cluster.processes.discovery import ProcessIdentity, ProcessState, state_of
-from kvctl.cluster.processes.spawn import last_words
+from kvctl.cluster.processes.discovery import ProcessIdentity, ProcessState, process_state
+from kvctl.cluster.processes.spawn import read_exit_reason
 from kvctl.errors import NodeStartError, PortTakenError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import EXIT_PORT_TAKEN
 from kvctl_node.protocol.status import NodeSnapshot
 
-_ASK_S = 0.25
+_REQUEST_TIMEOUT_S = 0.25
 """The timeout for one round of status queries. A node that is starting is retried in the next."""
-_PAUSE_S = 0.02
-_UNSURE = ("rebuilding", JOINING)
+_POLL_INTERVAL_S = 0.02
+_UNSYNCED_STATES = ("rebuilding", JOINING)
 """The states in which a node may not know the current membership."""
 
 
@@ -45,13 +45,13 @@ def wait_until_ready(
     """
     awaited_names = list(awaited)
     # Do not shorten the last round, because busy nodes would then appear unresponsive.
-    round_s = min(_ASK_S, max(0.01, timeout_s))
+    round_s = min(_REQUEST_TIMEOUT_S, max(0.01, timeout_s))
     with AdminConnections(config, directory.keys) as connections:
-        for _ in looks(timeout_s, every_s=_PAUSE_S):
+        for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
             running = _running(directory, processes, awaited_names)
-            snapshots = connections.ask_status(running, timeout_s=round_s)
-            missing = missing_for_readiness(awaited_names, processes, snapshots)
-            missing = missing or missing_for_reads(config, snapshots)
+            snapshots = connections.query_status(running, timeout_s=round_s)
+            missing = check_readiness(awaited_names, processes, snapshots)
+            missing = missing or check_read_quorums(config, snapshots)
             if not missing:
                 return snapshots
     raise WaitTimeoutError(
@@ -65,7 +65,7 @@ def _running(
     directory: ClusterDirectory, processes: Mapping[str, ProcessIdentity], awaited: Iterable[str]
 ) -> list[str]:
     """Return the nodes that can respond. Raises `NodeStartError` if an awaited one has exited."""
-    states = {name: state_of(identity) for name, identity in processes.items()}
+    states = {name: process_state(identity) for name, identity in processes.items()}
     for name in awaited:
         if states[name] is ProcessState.GONE:
             raise start_failure(directory, name, processes[name].nonce)
@@ -74,7 +74,7 @@ def _running(
 
 def start_failure(directory: ClusterDirectory, name: str, nonce: str = "") -> NodeStartError:
     """Return the error for a node that exited during startup, with the node's own message."""
-    exit_record = last_words(directory, name, nonce)
+    exit_record = read_exit_reason(directory, name, nonce)
     reason = exit_record.message.rstrip(".") or "no error was logged"
     kind = PortTakenError if exit_record.code == EXIT_PORT_TAKEN else NodeStartError
     return kind(
@@ -83,7 +83,7 @@ def start_failure(directory: ClusterDirectory, name: str, nonce: str = "") -> No
     )
 
 
-def missing_for_readiness(
+def check_readiness(
     awaited: Iterable[str], processes: Mapping[str, ProcessIdentity], snapshots: Snapshots
 ) -> str:
     """Return the reason that the awaited nodes are not ready, or "" if they are.
@@ -102,12 +102,12 @@ def missing_for_readiness(
         for peer in members:
             if node == peer or (node not in awaited_names and peer not in awaited_names):
                 continue
-            if not sees(snapshots[node], peer) and not _is_cut(snapshots, node, peer):
+            if not can_reach(snapshots[node], peer) and not _is_cut(snapshots, node, peer):
                 return f"{node} cannot reach {peer}"
     return ""
 
 
-def missing_for_reads(config: ClusterConfig, snapshots: Snapshots) -> str:
+def check_read_quorums(config: ClusterConfig, snapshots: Snapshots) -> str:
     """Return a message if too many nodes are rebuilding for reads to succeed, otherwise "".
 
     This applies only if all nodes are running and no link is cut. Otherwise the rebuild cannot
@@ -126,7 +126,9 @@ def missing_for_reads(config: ClusterConfig, snapshots: Snapshots) -> str:
 def _members(snapshots: Snapshots) -> list[str]:
     """Return the nodes that are members, according to the nodes that know the membership."""
     synced = {
-        name: snapshot for name, snapshot in snapshots.items() if snapshot.state not in _UNSURE
+        name: snapshot
+        for name, snapshot in snapshots.items()
+        if snapshot.state not in _UNSYNCED_STATES
     }
     known = {*synced, *(peer for snapshot in synced.values() for peer in snapshot.peers)} or {
         *snapshots
@@ -136,13 +138,13 @@ def _members(snapshots: Snapshots) -> list[str]:
     ]
 
 
-def _is_cut(snapshots: Snapshots, one: str, other: str) -> bool:
+def _is_cut(snapshots: Snapshots, node: str, peer: str) -> bool:
     """Return True if an injected fault separates two nodes, so their link is not waited for."""
     return (
-        other in snapshots[one].transport.cut_peers or one in snapshots[other].transport.cut_peers
+        peer in snapshots[node].transport.cut_peers or node in snapshots[peer].transport.cut_peers
     )
 
 
-def sees(snapshot: NodeSnapshot, peer: str) -> bool:
+def can_reach(snapshot: NodeSnapshot, peer: str) -> bool:
     """Return True if the node reports the peer as reachable."""
     return peer in snapshot.peers and snapshot.peers[peer].reachable

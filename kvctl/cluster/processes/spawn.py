@@ -19,55 +19,55 @@ from kvctl.cluster.processes.discovery import (
     DEFERRED_MODULE,
     NODE_MODULE,
     ProcessIdentity,
-    adopt,
-    deferred_arguments,
-    end_processes,
+    background_arguments,
     start_time_s,
+    terminate_processes,
+    track_child,
 )
-from kvctl.cluster.processes.version_skew import THIS
+from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
 from kvctl.cluster.state.registry import NodeRun
 from kvctl.errors import NodeStartError
 from kvctl.paths import ClusterDirectory, make_private_directory
-from kvctl_node.config.node_layout import EXIT_FILE, EXIT_ROOM_FILE, ExitRecord, read_exit_record
+from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE, ExitRecord, read_exit_record
 
-_LAST_WORDS_CHARS = 400
-_HINT = "hint: "
+_EXIT_MESSAGE_CHARS_MAX = 400
+_HINT_PREFIX = "hint: "
 
 
 def spawn_node(
-    directory: ClusterDirectory, name: str, cluster_id: str, known: NodeRun
+    directory: ClusterDirectory, name: str, cluster_id: str, node_run: NodeRun
 ) -> ProcessIdentity:
     """Start a node's process, and pass it the generation and actor epoch from `node_run`.
 
     Raises `NodeStartError` if the process cannot be started.
     """
     make_private_directory(directory.node(name))
-    _put_note_aside(directory, name)
+    _recycle_exit_record(directory, name)
     nonce = secrets.token_hex(16)
     arguments = [
         *("--directory", str(directory.path)),
         *("--name", name),
         *("--nonce", nonce),
         *("--cluster-id", cluster_id),
-        *THIS.arguments,
-        *("--known-generation", str(known.generation)),
-        *("--known-actor-epoch", str(known.actor_epoch)),
+        *CURRENT_RELEASE.arguments,
+        *("--known-generation", str(node_run.generation)),
+        *("--known-actor-epoch", str(node_run.actor_epoch)),
     ]
     pid = spawn_detached(
         NODE_MODULE,
         arguments,
         working_directory=directory.path,
         stderr_path=directory.stderr_path(name),
-        what=name,
+        description=name,
     )
     return ProcessIdentity(pid, start_time_s(pid), nonce)
 
 
-def _put_note_aside(directory: ClusterDirectory, name: str) -> None:
+def _recycle_exit_record(directory: ClusterDirectory, name: str) -> None:
     """Rename the last exit record to reserve its space for the next one, in case the disk fills."""
     record_path = directory.node(name) / EXIT_FILE
     try:
-        record_path.replace(record_path.with_name(EXIT_ROOM_FILE))
+        record_path.replace(record_path.with_name(EXIT_RESERVE_FILE))
     except FileNotFoundError:
         return
     except OSError as error:
@@ -77,53 +77,62 @@ def _put_note_aside(directory: ClusterDirectory, name: str) -> None:
         ) from error
 
 
-def spawn_deferred(directory: ClusterDirectory, what: str, *options: str, due_ms: int = 0) -> str:
+def spawn_background(
+    directory: ClusterDirectory, log_name: str, *options: str, due_ms: int = 0
+) -> str:
     """Start a background process (`kvctl.deferred`) for the cluster, and return its nonce."""
     nonce = secrets.token_hex(16)
     arguments = ["--directory", str(directory.path), "--nonce", nonce, "--due-ms", str(due_ms)]
-    _start_deferred(directory, what, [*arguments, *options])
+    _start_background(directory, log_name, [*arguments, *options])
     return nonce
 
 
-def _start_deferred(directory: ClusterDirectory, what: str, arguments: list[str]) -> None:
+def _start_background(directory: ClusterDirectory, log_name: str, arguments: list[str]) -> None:
     spawn_detached(
         DEFERRED_MODULE,
         arguments,
         working_directory=Path("/"),  # so that it does not keep a deleted directory open
-        stderr_path=directory.path / f"deferred-{what}.log",
-        what="a background process",
+        stderr_path=directory.path / f"deferred-{log_name}.log",
+        description="a background process",
     )
 
 
-def replace_deferred(directory: ClusterDirectory) -> None:
+def restart_background_processes(directory: ClusterDirectory) -> None:
     """Restart an earlier release's background processes with the same arguments.
 
     That release is about to be locked out of the cluster. Raises `NodeStartError`.
     """
-    earlier = deferred_arguments(directory.path)
+    earlier = background_arguments(directory.path)
     others = {
         identity: arguments
         for identity, arguments in earlier.items()
         if identity.pid != os.getpid()
     }
-    end_processes(list(others))
+    terminate_processes(list(others))
     for arguments in others.values():
         if "worker" not in arguments:  # the autoscaler's watcher starts its own worker
-            _start_deferred(directory, "gateway" if "--gateway" in arguments else "anew", arguments)
+            _start_background(
+                directory, "gateway" if "--gateway" in arguments else "anew", arguments
+            )
 
 
-def see_members_through(directory: ClusterDirectory) -> None:
+def spawn_membership_finalizer(directory: ClusterDirectory) -> None:
     """Start a process that waits for a membership change and stops the decommissioned nodes."""
-    spawn_deferred(directory, "members", "--see-members-through")
+    spawn_background(directory, "members", "--see-members-through")
 
 
 def start_autoscaling(directory: ClusterDirectory) -> None:
     """Start the processes of `kvctl.autoscaler`. Raises `NodeStartError`."""
-    spawn_deferred(directory, "autoscale", "--autoscale", "watcher")
+    spawn_background(directory, "autoscale", "--autoscale", "watcher")
 
 
 def spawn_detached(
-    module: str, arguments: list[str], *, working_directory: Path, stderr_path: Path, what: str
+    module: str,
+    arguments: list[str],
+    *,
+    working_directory: Path,
+    stderr_path: Path,
+    description: str,
 ) -> int:
     """Run a Python module in its own session, and return the pid. Raises `NodeStartError`."""
     try:
@@ -139,13 +148,13 @@ def spawn_detached(
                 start_new_session=True,
             )
     except OSError as error:
-        raise NodeStartError(f"cannot start {what}: {error.strerror}") from error
-    adopt(child)
+        raise NodeStartError(f"cannot start {description}: {error.strerror}") from error
+    track_child(child)
     child.returncode = 0  # `reap` waits for it; this suppresses Popen's ResourceWarning
     return child.pid
 
 
-def last_words(directory: ClusterDirectory, name: str, nonce: str = "") -> ExitRecord:
+def read_exit_reason(directory: ClusterDirectory, name: str, nonce: str = "") -> ExitRecord:
     """Return a node's own account of why it exited, with an empty message if it left none.
 
     This uses `exit.json`, which must match `nonce` if one is given. It falls back to the last
@@ -159,6 +168,6 @@ def last_words(directory: ClusterDirectory, name: str, nonce: str = "") -> ExitR
         lines = directory.stderr_path(name).read_text(errors="replace").strip().splitlines()
     except OSError:
         lines = []
-    has_hint = len(lines) > 1 and lines[-1].startswith(_HINT)
-    hint = lines.pop().removeprefix(_HINT) if has_hint else ""
-    return ExitRecord(code=0, message="".join(lines[-1:])[:_LAST_WORDS_CHARS], hint=hint)
+    has_hint = len(lines) > 1 and lines[-1].startswith(_HINT_PREFIX)
+    hint = lines.pop().removeprefix(_HINT_PREFIX) if has_hint else ""
+    return ExitRecord(code=0, message="".join(lines[-1:])[:_EXIT_MESSAGE_CHARS_MAX], hint=hint)

@@ -15,7 +15,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from kvctl.client.fork_safety import tell_of_fork
+from kvctl.client.fork_safety import register_for_fork
 
 _WATCHDOG = """
 while read -r _; do :; done
@@ -35,10 +35,10 @@ class TemporaryHome:
         self.path = Path(tempfile.mkdtemp(prefix="kvctl-")).resolve()
         self._owner = os.getpid()
         self._watchdog: subprocess.Popen[bytes] | None = _start_watchdog(self.path)
-        tell_of_fork(self)
+        register_for_fork(self)
 
     @property
-    def is_ours(self) -> bool:
+    def is_owned(self) -> bool:
         """Whether this process created the directory, and may therefore remove it."""
         return self._owner == os.getpid()
 

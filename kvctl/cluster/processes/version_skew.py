@@ -15,8 +15,8 @@ import psutil
 from kvctl.cluster.processes.discovery import (
     NODE_MODULE,
     ProcessIdentity,
-    arguments_of,
     module_options,
+    process_arguments,
 )
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text import node_names
@@ -37,42 +37,51 @@ class Release(NamedTuple):
         return "--version", self.version, "--protocol", self.protocol
 
 
-THIS = Release(VERSION, str(PROTOCOL_VERSION))
-_FIRST, _SECOND = Release("0.1.0", "4"), Release("0.2.0", "5")
+CURRENT_RELEASE = Release(VERSION, str(PROTOCOL_VERSION))
+_RELEASE_0_1, _RELEASE_0_2 = Release("0.1.0", "4"), Release("0.2.0", "5")
 """The releases that have no `--version` argument. Only 0.2.0 has `--cluster-id`."""
 
 
 def other_releases(processes: Mapping[str, ProcessIdentity]) -> dict[str, Release]:
     """Return the release of each node that runs a different kvctl version."""
-    releases = {name: _release_of(identity.pid) for name, identity in processes.items()}
-    return {name: release for name, release in releases.items() if release.version != THIS.version}
+    releases = {name: _detect_release(identity.pid) for name, identity in processes.items()}
+    return {
+        name: release
+        for name, release in releases.items()
+        if release.version != CURRENT_RELEASE.version
+    }
 
 
-def _release_of(pid: int) -> Release:
+def _detect_release(pid: int) -> Release:
     try:
-        options = module_options(arguments_of(psutil.Process(pid)), NODE_MODULE)
+        options = module_options(process_arguments(psutil.Process(pid)), NODE_MODULE)
     except psutil.Error:
-        return THIS  # the process has just exited
+        return CURRENT_RELEASE  # the process has just exited
     if "--version" in options:
         return Release(options["--version"], options.get("--protocol", ""))
     if not options:
-        return THIS  # the process is still starting
-    return _SECOND if "--cluster-id" in options else _FIRST
+        return CURRENT_RELEASE  # the process is still starting
+    return _RELEASE_0_2 if "--cluster-id" in options else _RELEASE_0_1
 
 
-def refuse_strangers(processes: Mapping[str, ProcessIdentity]) -> None:
+def reject_incompatible_nodes(processes: Mapping[str, ProcessIdentity]) -> None:
     """Raise `ClusterUnreachableError` if any of the nodes uses a different protocol version."""
     others = other_releases(processes)
-    incompatible = [name for name, release in others.items() if release.protocol != THIS.protocol]
+    incompatible = [
+        name for name, release in others.items() if release.protocol != CURRENT_RELEASE.protocol
+    ]
     if incompatible:
         raise ClusterUnreachableError(
-            f"{still_run({name: others[name] for name in incompatible})}, whose protocol is "
+            f"{describe_releases({name: others[name] for name in incompatible})}, whose "
+            "protocol is "
             f"incompatible with {VERSION}",
             hint=f"run `kvctl restart --all` to upgrade all nodes to {VERSION} at the same time; "
             "no data is lost",
         )
 
 
-def still_run(others: Mapping[str, Release]) -> str:
+def describe_releases(others: Mapping[str, Release]) -> str:
     """Return a clause such as `n1,n2 still run kvctl 0.1.0`."""
-    return node_names.still_run({name: release.version for name, release in others.items()})
+    return node_names.describe_outdated_nodes(
+        {name: release.version for name, release in others.items()}
+    )

@@ -8,7 +8,7 @@ import msgspec
 
 from kvctl.paths import ClusterDirectory, write_private_file
 from kvctl_node.config import AutoscaleConfig
-from kvctl_node.config.parsing import UNREADABLE
+from kvctl_node.config.parsing import DECODE_ERRORS
 
 STATE_FILE: Final = "autoscale.json"
 
@@ -46,11 +46,11 @@ def read_state(directory: ClusterDirectory) -> AutoscaleState:
     """Return the saved state, or an empty state if the file is missing or unreadable."""
     try:
         return msgspec.json.decode((directory.path / STATE_FILE).read_bytes(), type=AutoscaleState)
-    except (OSError, *UNREADABLE):
+    except (OSError, *DECODE_ERRORS):
         return AutoscaleState()
 
 
-def forget_added(directory: ClusterDirectory, name: str) -> None:
+def untrack_added_node(directory: ClusterDirectory, name: str) -> None:
     """Drop a removed node from `added`, because a user may reuse its name. Raises `HomeError`."""
     state = read_state(directory)
     if name in state.added:

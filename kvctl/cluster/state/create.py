@@ -13,10 +13,10 @@ import msgspec
 from kvctl.cluster.config.diff import apply_at_start
 from kvctl.cluster.config.up_options import UpOptions, check_contradictions, new_config, overlay
 from kvctl.cluster.lifecycle.nodes import check_open_files, start_nodes, stop_nodes
-from kvctl.cluster.lifecycle.upgrade import check_room, with_place
-from kvctl.cluster.processes.ports import check_ports, choose_ports, ports_of, without_ports
+from kvctl.cluster.lifecycle.upgrade import check_disk_space, with_origin
+from kvctl.cluster.processes.ports import assigned_ports, check_ports, choose_ports, without_ports
 from kvctl.cluster.state.lock import Caller
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import AlreadyRunningError, HomeError, PortTakenError
 from kvctl.paths import ClusterDirectory, MadeAt, cluster_directories, make_private_directory
 from kvctl_node.config import ClusterConfig, NodeSpec
@@ -42,14 +42,14 @@ from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
 # to connect to remote nodes.
 
 
-def adopt_copy(held: HeldState) -> str:
+def adopt_copy(state: LockedState) -> str:
     """Make a copied directory an independent cluster, and return a message for the user.
 
     After a crash partway through, the directory is still a copy, and the next `up` completes the
     adoption. Raises `AlreadyRunningError`, `HomeError` or `PortTakenError`.
     """
-    directory, config = held.directory, held.config
-    running = [node.name for node in held.found if node.directory == directory.path]
+    directory, config = state.directory, state.config
+    running = [node.name for node in state.host_nodes if node.directory == directory.path]
     if running:
         raise AlreadyRunningError(
             f"{directory.path} is a copy of another cluster directory and has running nodes: "
@@ -58,7 +58,7 @@ def adopt_copy(held: HeldState) -> str:
         )
     source = MadeAt.parse(config.made_at).path
     original_exists = source != directory.path and ClusterDirectory(source).exists()
-    nodes = find_ports(directory, config.nodes, anew=original_exists)
+    nodes = find_ports(directory, config.nodes, reassign=original_exists)
     try:
         for name in (*config.names, CLIENT_KEY_NAME):
             key_path(directory.keys, name).unlink(missing_ok=True)
@@ -71,11 +71,11 @@ def adopt_copy(held: HeldState) -> str:
         nodes=nodes,
         cluster_id=uuid.uuid4().hex,
         former_clusters=(*config.former_clusters, config.cluster_id),
-        made_at=str(directory.place()),
+        made_at=str(directory.current_origin()),
         ports_chosen=config.ports_chosen or original_exists,
     )
-    held.save(adopted)
-    held.remember_cluster(held.run.of_a_copy(adopted.cluster_id))
+    state.save(adopted)
+    state.record_cluster(state.run.for_copy(adopted.cluster_id))
     ports = "new encryption keys and ports" if original_exists else "new encryption keys"
     return (
         f"this directory was copied from {source} and is now an independent cluster with {ports}; "
@@ -100,7 +100,7 @@ def create_cluster(
         config,
         cluster_id=uuid.uuid4().hex,
         nodes=find_ports(directory, config.nodes),
-        ports_chosen=not ports_of(config.nodes),
+        ports_chosen=not assigned_ports(config.nodes),
     )
     if not config.ports_chosen:
         check_ports(config.nodes)  # fail early, because explicit ports are never reassigned
@@ -108,14 +108,14 @@ def create_cluster(
     for name in config.names:
         make_private_directory(directory.node(name))
     directory.write_format()
-    config = msgspec.structs.replace(config, made_at=str(directory.place()))
+    config = msgspec.structs.replace(config, made_at=str(directory.current_origin()))
     directory.save(config)
     return config, announcements
 
 
 def open_existing(
     directory: ClusterDirectory, options: UpOptions, caller: Caller
-) -> tuple[HeldState, tuple[str, ...]]:
+) -> tuple[LockedState, tuple[str, ...]]:
     """Open an existing cluster for `up`, and return its state and messages for the user.
 
     This adopts the directory if it is a copy, and applies the changes in a configuration file. The
@@ -123,8 +123,8 @@ def open_existing(
     and the same errors as `ClusterDirectory.load` and `adopt_copy`.
     """
     config = directory.load_copy()
-    check_room(directory, config.names)
-    state = HeldState(directory, with_place(directory, config), caller)
+    check_disk_space(directory, config.names)
+    state = LockedState(directory, with_origin(directory, config), caller)
     announcements = (adopt_copy(state),) if directory.is_copy(state.config) else ()
     check_contradictions(state.config, options, ephemeral=state.run.ephemeral)
     if options.config is None:
@@ -137,42 +137,42 @@ def open_existing(
     return state, announcements + changes
 
 
-def start_all(held: HeldState, *, timeout_s: float | None) -> tuple[tuple[str, ...], str]:
+def start_all(state: LockedState, *, timeout_s: float | None) -> tuple[tuple[str, ...], str]:
     """Start all nodes that are down. Return their names and the port conflict message, if any.
 
     While a cluster is down, another program or a cluster in another home can take its ports. New
     ports are then chosen, unless the user set the ports or some nodes are still running on them.
     Raises the same errors as `start_nodes`.
     """
-    can_reassign = held.config.ports_chosen and not held.processes()
+    can_reassign = state.config.ports_chosen and not state.processes()
     conflict = ""
     for attempt in range(1, _PORT_ATTEMPTS + 1):
         try:
-            return start_nodes(held, (), timeout_s=timeout_s), conflict
+            return start_nodes(state, (), timeout_s=timeout_s), conflict
         except PortTakenError as error:
             if not can_reassign or attempt == _PORT_ATTEMPTS:
                 raise
             conflict = error.message
-            stop_nodes(held)
-            nodes = find_ports(held.directory, held.config.nodes, anew=True)
-            held.save(msgspec.structs.replace(held.config, nodes=nodes))
+            stop_nodes(state)
+            nodes = find_ports(state.directory, state.config.nodes, reassign=True)
+            state.save(msgspec.structs.replace(state.config, nodes=nodes))
     raise AssertionError("the last attempt returns or raises")
 
 
 def find_ports(
-    directory: ClusterDirectory, nodes: tuple[NodeSpec, ...], *, anew: bool = False
+    directory: ClusterDirectory, nodes: tuple[NodeSpec, ...], *, reassign: bool = False
 ) -> tuple[NodeSpec, ...]:
     """Assign free ports to the nodes that have none, or new ports to all nodes if `reassign`.
 
     The ports of other clusters in this home are avoided, even if those clusters are down. Raises
     `PortTakenError`.
     """
-    reserved = ports_of(nodes)
+    reserved = assigned_ports(nodes)
     for other in cluster_directories(directory.home):
         if other.path == directory.path:
             continue
         try:
-            reserved |= ports_of(other.load_copy().nodes)
+            reserved |= assigned_ports(other.load_copy().nodes)
         except StoreError:
             continue  # incomplete or unreadable, which `doctor` reports
-    return choose_ports(without_ports(nodes) if anew else nodes, reserved=reserved)
+    return choose_ports(without_ports(nodes) if reassign else nodes, reserved=reserved)

@@ -24,8 +24,8 @@ from typing import NamedTuple
 import msgspec
 
 from kvctl.errors import ClusterNotFoundError, HomeError, LockedError
-from kvctl.text.escaping import command as quoted_command
-from kvctl_node.config.parsing import UNREADABLE
+from kvctl.text.escaping import shell_join as quoted_command
+from kvctl_node.config.parsing import DECODE_ERRORS
 
 _POLL_S = 0.02
 _COMMAND_CHARS_MAX = 200
@@ -42,7 +42,7 @@ class LockHolder(msgspec.Struct, frozen=True):
         return f"process {self.pid} ({self.command})"
 
 
-def tell_nobody(sentence: str) -> None:
+def ignore_message(message: str) -> None:
     """Discard a message. This is the default for `notify` and `warn`."""
 
 
@@ -52,9 +52,9 @@ class Caller(NamedTuple):
     command: str = ""
     """The name shown to commands that wait for this caller's lock. Defaults to the command line."""
     lock_wait_s: float = 30.0
-    notify: Callable[[str], None] = tell_nobody
+    notify: Callable[[str], None] = ignore_message
     """The callback for progress messages, such as what the operation is waiting for."""
-    warn: Callable[[str], None] = tell_nobody
+    warn: Callable[[str], None] = ignore_message
     """The callback for the warning that an upgrade locks out earlier kvctl releases."""
 
     def lock(self, path: Path) -> AbstractContextManager[None]:
@@ -71,7 +71,7 @@ def command_line() -> str:
 
 @contextmanager
 def hold_lock(
-    path: Path, *, wait_s: float, command: str = "", notify: Callable[[str], None] = tell_nobody
+    path: Path, *, wait_s: float, command: str = "", notify: Callable[[str], None] = ignore_message
 ) -> Iterator[None]:
     """Hold the lock at `path`, waiting up to `wait_s` seconds for the current holder.
 
@@ -88,14 +88,14 @@ def hold_lock(
         os.close(descriptor)
 
 
-def lock_file(descriptor: int, path: Path, *, waits: bool = False) -> None:
+def lock_file(descriptor: int, path: Path, *, blocking: bool = False) -> None:
     """Lock an open file until it is closed.
 
     Raises `BlockingIOError` if another process holds the lock and `blocking` is false, and
     `HomeError` if the file cannot be locked at all.
     """
     try:
-        fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if waits else fcntl.LOCK_NB))
+        fcntl.flock(descriptor, fcntl.LOCK_EX | (0 if blocking else fcntl.LOCK_NB))
     except BlockingIOError:
         raise
     except OSError as error:
@@ -112,7 +112,7 @@ def _acquire(path: Path, deadline_s: float, notify: Callable[[str], None]) -> in
         descriptor = _open(path)
         try:
             lock_file(descriptor, path)
-            if _is_still_at(descriptor, path):
+            if _is_same_file(descriptor, path):
                 return descriptor
             os.close(descriptor)
             continue
@@ -147,7 +147,7 @@ def _open(path: Path) -> int:
         raise HomeError(f"cannot open lock file {path}: {error.strerror}") from error
 
 
-def _is_still_at(descriptor: int, path: Path) -> bool:
+def _is_same_file(descriptor: int, path: Path) -> bool:
     try:
         return os.path.samestat(os.fstat(descriptor), path.stat())
     except FileNotFoundError:
@@ -165,7 +165,7 @@ def read_holder(path: Path) -> LockHolder | None:
     """Return the holder named in the lock file, or None if it is empty, unreadable or missing."""
     try:
         return msgspec.json.decode(path.read_bytes(), type=LockHolder)
-    except (OSError, *UNREADABLE):
+    except (OSError, *DECODE_ERRORS):
         return None
 
 

@@ -15,17 +15,17 @@ from typing import Any
 from msgspec.structs import replace
 
 from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots
-from kvctl.cluster.monitoring.status import locate
-from kvctl.cluster.node_selectors import chosen_nodes
+from kvctl.cluster.monitoring.status import locate_processes
+from kvctl.cluster.node_selectors import select_nodes
 from kvctl.cluster.processes.discovery import (
-    FoundNode,
+    NodeProcess,
     ProcessIdentity,
     ProcessState,
     find_nodes,
-    running_among,
-    state_of,
+    process_state,
+    running_nodes,
 )
-from kvctl.cluster.processes.spawn import replace_deferred
+from kvctl.cluster.processes.spawn import restart_background_processes
 from kvctl.cluster.state.lock import Caller
 from kvctl.cluster.state.registry import ClusterRun, NodeRun, Registry
 from kvctl.paths import ClusterDirectory
@@ -33,10 +33,10 @@ from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError, OpenFilesError
 
-_ASK_S = 0.5
+_REQUEST_TIMEOUT_S = 0.5
 
 
-class HeldState:
+class LockedState:
     """Exclusive access to the configuration and run state of one cluster."""
 
     def __init__(
@@ -49,7 +49,7 @@ class HeldState:
         self.config = config
         self.caller = caller
         self._registry = Registry(directory.home)
-        self.run = self._registry.read(directory.name).of(config.cluster_id)
+        self.run = self._registry.read(directory.name).for_cluster(config.cluster_id)
         self.snapshots: Snapshots = {}
         """The status snapshots from the most recent query."""
 
@@ -59,25 +59,25 @@ class HeldState:
         Raises `ConfigError` for an invalid configuration, which no command would be able to load.
         """
         config.validate()
-        if self.directory.is_of_earlier_layout():
+        if self.directory.has_older_layout():
             self.caller.warn(
                 f"upgrading cluster {config.name!r}: kvctl releases before {VERSION} will no "
                 "longer be able to open it; see `kvctl help upgrade`"
             )
-            replace_deferred(self.directory)
+            restart_background_processes(self.directory)
         self.config = self.directory.save(config)
 
-    def chosen(self, wanted: Sequence[str]) -> tuple[str, ...]:
+    def select_nodes(self, selectors: Sequence[str]) -> tuple[str, ...]:
         """Return the nodes that the selectors match. See `node_selectors.select_nodes`."""
-        return chosen_nodes(self.config, wanted)
+        return select_nodes(self.config, selectors)
 
     def processes(self, names: Iterable[str] | None = None) -> dict[str, ProcessIdentity]:
         """Return the live processes of the named nodes (default: all)."""
         named = self.config.names if names is None else names
-        return locate(self.directory, self.run, named, search=self._found_here)
+        return locate_processes(self.directory, self.run, named, search=self._live_cluster_nodes)
 
     @cached_property
-    def found(self) -> list[FoundNode]:
+    def host_nodes(self) -> list[NodeProcess]:
         """All node processes on this host.
 
         One scan is enough, because no other command can start this cluster's nodes until the lock
@@ -85,15 +85,17 @@ class HeldState:
         """
         return find_nodes()
 
-    def _found_here(self) -> list[FoundNode]:
-        in_directory = (node for node in self.found if node.directory == self.directory.path)
-        return [node for node in in_directory if state_of(node.identity) is not ProcessState.GONE]
+    def _live_cluster_nodes(self) -> list[NodeProcess]:
+        in_directory = (node for node in self.host_nodes if node.directory == self.directory.path)
+        return [
+            node for node in in_directory if process_state(node.identity) is not ProcessState.GONE
+        ]
 
-    def remember(self, changed: Mapping[str, NodeRun]) -> None:
+    def record_nodes(self, changed: Mapping[str, NodeRun]) -> None:
         """Durably replace the run state of the given nodes."""
-        self.remember_cluster(self.run.with_nodes(changed))
+        self.record_cluster(self.run.with_nodes(changed))
 
-    def remember_cluster(self, run: ClusterRun) -> None:
+    def record_cluster(self, run: ClusterRun) -> None:
         """Durably replace the cluster's run state, except for its faults.
 
         Faults have their own lock, so that `heal` does not block on a command that is waiting for
@@ -107,19 +109,19 @@ class HeldState:
 
         self.run = self._registry.update(self.directory.name, keep_faults)
 
-    def remember_of(self, names: Iterable[str], **changes: Any) -> None:
+    def update_nodes(self, names: Iterable[str], **changes: Any) -> None:
         """Update some fields in the run state of the given nodes."""
-        self.remember({name: replace(self.run.node(name), **changes) for name in names})
+        self.record_nodes({name: replace(self.run.node(name), **changes) for name in names})
 
-    def remember_wanted(self, names: Iterable[str], wanted: str) -> None:
+    def record_desired_state(self, names: Iterable[str], desired: str) -> None:
         """Record whether the nodes should be running, and cancel their scheduled actions."""
-        self.remember_of(names, wanted=wanted, deferred=None)
+        self.update_nodes(names, wanted=desired, deferred=None)
 
-    def remember_gone(self, names: Iterable[str]) -> None:
+    def record_exited(self, names: Iterable[str]) -> None:
         """Clear the recorded processes of the given nodes."""
-        self.remember_of(names, pid=0, started_s=0.0, nonce="")
+        self.update_nodes(names, pid=0, started_s=0.0, nonce="")
 
-    def remember_snapshots(self, snapshots: Snapshots) -> None:
+    def record_snapshots(self, snapshots: Snapshots) -> None:
         """Record each node's ring epoch, and its generation and actor epoch if they are higher."""
         self.snapshots = snapshots
         changed = {}
@@ -131,26 +133,26 @@ class HeldState:
                 actor_epoch=max(node_run.actor_epoch, snapshot.actor_epoch),
                 ring_epoch=snapshot.ring_epoch,
             )
-        self.remember(changed)
+        self.record_nodes(changed)
 
-    def ask_running(self, names: Iterable[str] | None = None) -> Snapshots:
+    def query_running(self, names: Iterable[str] | None = None) -> Snapshots:
         """Return the snapshots of the named nodes that respond, or none if connecting fails."""
-        running = running_among(self.processes(names))
+        running = running_nodes(self.processes(names))
         if not running:
             return {}
         try:
             with AdminConnections(self.config, self.directory.keys) as connections:
-                return connections.ask_status(running, timeout_s=_ASK_S)
+                return connections.query_status(running, timeout_s=_REQUEST_TIMEOUT_S)
         except (ConfigError, OpenFilesError):
             return {}  # stopping and killing use signals, so they work without a connection
 
 
 @contextmanager
-def hold(directory: ClusterDirectory, caller: Caller) -> Iterator[HeldState]:
+def lock_cluster(directory: ClusterDirectory, caller: Caller) -> Iterator[LockedState]:
     """Lock an existing cluster and yield its state.
 
     Raises `ClusterNotFoundError` or `LockedError`.
     """
     directory.load()  # fail first, so that a missing cluster gets no lock file
     with caller.lock(directory.lock_path):
-        yield HeldState(directory, directory.load(), caller)
+        yield LockedState(directory, directory.load(), caller)

@@ -32,13 +32,13 @@ from pathlib import Path
 import msgspec
 from sqlitedict import SqliteDict
 
-from kvctl.cluster.faults.links import LinksMeant
+from kvctl.cluster.faults.links import LinkSelector
 from kvctl.cluster.processes.discovery import ProcessIdentity
 from kvctl.cluster.state.lock import lock_file
 from kvctl.errors import HomeError
 from kvctl.paths import make_private_directory
 from kvctl_node import VERSION
-from kvctl_node.config.parsing import UNREADABLE
+from kvctl_node.config.parsing import DECODE_ERRORS
 
 REGISTRY_NAME = "registry.sqlite"
 _TABLE = "run_state"
@@ -54,7 +54,7 @@ class RegistryError(HomeError):
     """The registry cannot be read or written."""
 
 
-class DeferredAction(msgspec.Struct, frozen=True):
+class ScheduledAction(msgspec.Struct, frozen=True):
     """An action that a detached process will run later, unless another command cancels it."""
 
     id: str
@@ -76,7 +76,7 @@ class NodeRun(msgspec.Struct, frozen=True):
     """The highest generation seen. A node that starts with a lower one has a stale disk."""
     actor_epoch: int = 0
     """The highest actor epoch seen. See `kvctl_node.membership.identity`."""
-    deferred: DeferredAction | None = None
+    deferred: ScheduledAction | None = None
     given_up: bool = False
     """Whether force-removal was requested. If so, no change waits for the node's data.
 
@@ -98,9 +98,9 @@ class ClusterRun(msgspec.Struct, frozen=True):
 
     cluster_id: str = ""
     ephemeral: bool = False
-    expiry: DeferredAction | None = None
+    expiry: ScheduledAction | None = None
     nodes: Mapping[str, NodeRun] = {}
-    faults: Mapping[str, LinksMeant] = {}
+    faults: Mapping[str, LinkSelector] = {}
     """The selectors of injected faults, by ID. Only the nodes know which are still active."""
     faults_made: int = 0
     """The number of faults ever injected, which keeps IDs unique."""
@@ -109,7 +109,7 @@ class ClusterRun(msgspec.Struct, frozen=True):
         """Return a node's run state, or an empty one if none is recorded."""
         return self.nodes.get(name, NodeRun())
 
-    def of(self, cluster_id: str) -> ClusterRun:
+    def for_cluster(self, cluster_id: str) -> ClusterRun:
         """Return this state, or an empty one if `cluster_id` differs (the name was reused)."""
         return self if self.cluster_id == cluster_id else ClusterRun(cluster_id=cluster_id)
 
@@ -117,7 +117,7 @@ class ClusterRun(msgspec.Struct, frozen=True):
         """Return a copy in which the given nodes are replaced or added."""
         return msgspec.structs.replace(self, nodes={**self.nodes, **changed})
 
-    def of_a_copy(self, cluster_id: str) -> ClusterRun:
+    def for_copy(self, cluster_id: str) -> ClusterRun:
         """Return the run state for an adopted copy of this cluster with a new ID.
 
         The copy keeps the nodes' generations and epochs and the faults, but not the processes,
@@ -150,12 +150,12 @@ class Registry:
         """Return the run state of every cluster by name. Raises `RegistryError`."""
         if not self.path.exists():
             return {}
-        with self._opened() as table:
+        with self._open() as table:
             return {str(name): run for name, run in table.items()}
 
     def update(self, cluster: str, change: Callable[[ClusterRun], ClusterRun]) -> ClusterRun:
         """Apply `change` to a cluster's run state atomically. Raises `RegistryError`."""
-        with self._opened() as table:
+        with self._open() as table:
             changed = change(table.get(cluster, ClusterRun()))
             table[cluster] = changed
             if table[cluster] != changed:  # also makes the worker thread report a failed write
@@ -165,11 +165,11 @@ class Registry:
                 )
         return changed
 
-    def forget(self, cluster: str) -> None:
+    def delete(self, cluster: str) -> None:
         """Delete a cluster's run state. Raises `RegistryError`."""
         if not self.path.exists():
             return
-        with self._opened() as table:
+        with self._open() as table:
             table.pop(cluster, None)
 
     def set_aside(self) -> None:
@@ -177,9 +177,9 @@ class Registry:
         self.path.replace(self.path.with_suffix(".unreadable"))
 
     @contextmanager
-    def _opened(self) -> Iterator[SqliteDict]:
+    def _open(self) -> Iterator[SqliteDict]:
         make_private_directory(self._home)
-        with _exclusively(self.path.with_suffix(".lock")):
+        with _exclusive_lock(self.path.with_suffix(".lock")):
             try:
                 _check_database(self.path)
                 with SqliteDict(
@@ -192,10 +192,10 @@ class Registry:
                     outer_stack=False,
                 ) as table:
                     yield table
-            except (sqlite3.Error, OSError, *UNREADABLE) as error:
-                raise self._unusable(error) from error
+            except (sqlite3.Error, OSError, *DECODE_ERRORS) as error:
+                raise self._unusable_error(error) from error
 
-    def _unusable(self, error: Exception) -> RegistryError:
+    def _unusable_error(self, error: Exception) -> RegistryError:
         hint = "run `kvctl doctor --fix` to rebuild the registry from the cluster directories"
         if isinstance(error, msgspec.ValidationError):
             return RegistryError(
@@ -219,7 +219,7 @@ def _check_database(path: Path) -> None:
 
 
 @contextmanager
-def _exclusively(path: Path) -> Iterator[None]:
+def _exclusive_lock(path: Path) -> Iterator[None]:
     """Hold a lock on `path`. Raises `RegistryError` or `HomeError` if it cannot be locked."""
     try:
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
@@ -229,7 +229,7 @@ def _exclusively(path: Path) -> Iterator[None]:
             hint="make the directory writable, or set KVCTL_HOME to another directory",
         ) from error
     try:
-        lock_file(descriptor, path, waits=True)
+        lock_file(descriptor, path, blocking=True)
         yield
     finally:
         os.close(descriptor)

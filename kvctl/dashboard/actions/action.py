@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
-from kvctl.analysis.availability import describe_side, outlook_of
-from kvctl.analysis.model.observation import ProcessWord
+from kvctl.analysis.availability import describe_side, predict_availability
+from kvctl.analysis.model.observation import ProcessStatus
 from kvctl.analysis.model.state import ClusterView
 from kvctl.schemas.faults import ClusterOutlook
-from kvctl.text.width import cut_middle, steady
+from kvctl.text.width import stabilize_width, truncate_middle
 from kvctl_node.config import QuorumConfig
 
 if TYPE_CHECKING:
@@ -26,14 +26,14 @@ BRIEF_WIDTH = 40
 class ActionResult(NamedTuple):
     """The outcome of a completed action."""
 
-    sentence: str
+    message: str
     undo: Action | None = None
     """The action that reverses this one, if there is one."""
-    final: str = ""
+    irreversible_reason: str = ""
     """Why the change cannot be undone, or "" if it can be or if nothing changed."""
-    then: Action | None = None
+    follow_up: Action | None = None
     """The action to confirm next, if this action only produced a plan."""
-    processes: Mapping[str, ProcessWord] = {}
+    processes: Mapping[str, ProcessStatus] = {}
     """The new process state of each affected node."""
 
 
@@ -44,31 +44,33 @@ class Action(NamedTuple):
     """The equivalent `kvctl` arguments, or an empty tuple if no command is equivalent."""
     perform: Callable[[Cluster], ActionResult]
     """The function that performs the action. It blocks and may raise `StoreError`."""
-    takes_nodes: frozenset[str] = frozenset()
-    takes_links: frozenset[tuple[str, str]] = frozenset()
+    downed_nodes: frozenset[str] = frozenset()
+    cut_links: frozenset[tuple[str, str]] = frozenset()
     quorum: QuorumConfig | None = None
     """The new quorum settings, if the action changes them."""
     preview: tuple[str, ...] = ()
     """Lines that describe the effects. If there are any, the user must confirm the action."""
-    typed: str = ""
+    confirmation_text: str = ""
     """The text that the user must type to confirm, or ""."""
-    only_reads: bool = False
+    is_read_only: bool = False
     """Whether the action is allowed in a read-only dashboard."""
 
 
-def brief_text(text: str) -> str:
+def abbreviate(text: str) -> str:
     """Escape a key or value for a message, and shorten it in the middle if it is too long."""
-    return cut_middle(steady(text[:BRIEF_WIDTH] + text[BRIEF_WIDTH:][-BRIEF_WIDTH:]), BRIEF_WIDTH)
+    return truncate_middle(
+        stabilize_width(text[:BRIEF_WIDTH] + text[BRIEF_WIDTH:][-BRIEF_WIDTH:]), BRIEF_WIDTH
+    )
 
 
 # ---------------------------------------------------------------- effect on availability
 
 
-def worsened(view: ClusterView, action: Action) -> ClusterOutlook | None:
+def predict_quorum_loss(view: ClusterView, action: Action) -> ClusterOutlook | None:
     """Return the availability after `action` if more ranges would lose a quorum, or else None."""
-    before = outlook_of(view)
-    after = outlook_of(
-        view, without=action.takes_nodes, cut=action.takes_links, quorum=action.quorum
+    before = predict_availability(view)
+    after = predict_availability(
+        view, without=action.downed_nodes, cut=action.cut_links, quorum=action.quorum
     )
     if before is None or after is None:
         return None
@@ -76,7 +78,7 @@ def worsened(view: ClusterView, action: Action) -> ClusterOutlook | None:
     return after if is_worse else None
 
 
-def consequences(after: ClusterOutlook) -> list[str]:
+def describe_consequences(after: ClusterOutlook) -> list[str]:
     """Describe the lost quorums, and what each side could still read and write."""
     total, lines = after.partitions, []
     if after.no_write:

@@ -18,11 +18,11 @@ if TYPE_CHECKING:
 REQUEST_TIMEOUT_S = 3.0
 
 Dot = tuple[str, int]
-Choice = Callable[[Mapping[Dot, bytes | None]], bytes | None]
+MergeFunction = Callable[[Mapping[Dot, bytes | None]], bytes | None]
 """A function that merges sibling values, keyed by dot, into one. None means a delete."""
 
 
-class Settled(NamedTuple):
+class Resolution(NamedTuple):
     """The write that resolved a key, and the values that it replaced."""
 
     result: PutResult
@@ -41,35 +41,37 @@ def write(client: Client, key: str, value: bytes | None, **options: Any) -> PutR
     return client.delete(key, **options) if value is None else client.put(key, value, **options)
 
 
-def settle_versions(cluster: Cluster, key: str, shown: Sequence[Dot], choose: Choice) -> Settled:
+def resolve_siblings(
+    cluster: Cluster, key: str, expected: Sequence[Dot], merge: MergeFunction
+) -> Resolution:
     """Read the key again and replace its siblings with the result of `merge`.
 
     Raise `ChangedMeanwhileError` without writing if the siblings' dots differ from `expected`.
     """
     with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
         current = client.get(key)
-        if sorted(version.dot for version in current.siblings) != sorted(shown):
+        if sorted(version.dot for version in current.siblings) != sorted(expected):
             raise ChangedMeanwhileError(
                 f"key {key!r} has changed since it was displayed; nothing was written",
                 hint="review the current siblings and try again",
             )
         values = {version.dot: version.value for version in current.siblings}
-        result = write(client, key, choose(values), context=current.context)
-    return Settled(result, tuple(values.values()))
+        result = write(client, key, merge(values), context=current.context)
+    return Resolution(result, tuple(values.values()))
 
 
-def unsettle_versions(cluster: Cluster, key: str, settled: Settled) -> None:
+def restore_siblings(cluster: Cluster, key: str, resolution: Resolution) -> None:
     """Undo a resolution by writing the replaced values back as concurrent versions.
 
     Only the last write replaces the resolved value, so the key always has a value. Raise
     `ChangedMeanwhileError` without writing if the key has been modified since it was resolved.
     """
-    *others, last = settled.replaced
+    *others, last = resolution.replaced
     with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
-        if client.get(key).context != settled.result.context:
+        if client.get(key).context != resolution.result.context:
             raise ChangedMeanwhileError(
                 f"key {key!r} has changed since it was resolved; nothing was undone"
             )
         for value in others:
             write(client, key, value, blind=True)
-        write(client, key, last, context=settled.result.context)
+        write(client, key, last, context=resolution.result.context)

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING
 
 from kvctl.cluster.membership import change_request as wanted
 from kvctl.dashboard.actions.action import Action, ActionResult
-from kvctl.text.command_hints import command_words
-from kvctl.text.node_names import listed_names
-from kvctl.text.plural import counted
+from kvctl.text.command_hints import command_arguments
+from kvctl.text.node_names import format_names
+from kvctl.text.plural import pluralize
 from kvctl_node.protocol.admin_messages import PlanAnswer
 
 if TYPE_CHECKING:
     from kvctl.api import Cluster
-    from kvctl.cluster.membership.change_request import WantedChange
+    from kvctl.cluster.membership.change_request import MembershipChange
 
 
 def change_members(leaving: str = "", *, dc: str = "") -> Action:
@@ -29,9 +29,13 @@ def change_members(leaving: str = "", *, dc: str = "") -> Action:
     command, names = ("node rm", [leaving]) if leaving else ("node add", [])
     options = ["--dc", dc] if dc else []
 
-    def change(cluster: Cluster) -> WantedChange:
+    def change(cluster: Cluster) -> MembershipChange:
         config = cluster.config
-        return wanted.leaving(config, names) if leaving else wanted.joining(config, dc=dc)
+        return (
+            wanted.decommission_request(config, names)
+            if leaving
+            else wanted.bootstrap_request(config, dc=dc)
+        )
 
     def plan(cluster: Cluster) -> ActionResult:
         plan = cluster.members.plan(change(cluster))
@@ -39,20 +43,22 @@ def change_members(leaving: str = "", *, dc: str = "") -> Action:
         def commit(cluster: Cluster) -> ActionResult:
             request = change(cluster)
             cluster.members.begin(request, version=plan.version)
-            cluster.members.leave_going(request)
+            cluster.members.detach(request)
             summary = f"decommissioning {leaving}" if leaving else "adding a node"
             alternative = (
                 "press A to add a node instead"
                 if leaving
                 else "press D to decommission the node instead"
             )
-            return ActionResult(f"{summary}; streaming data in the background", final=alternative)
+            return ActionResult(
+                f"{summary}; streaming data in the background", irreversible_reason=alternative
+            )
 
-        words = command_words(command, names, [*options, "--commit", plan.version])
-        follow_up = Action(words, commit, preview=_plan_lines(plan), typed=leaving)
-        return ActionResult("rebalance plan is ready", then=follow_up)
+        words = command_arguments(command, names, [*options, "--commit", plan.version])
+        follow_up = Action(words, commit, preview=_describe_plan(plan), confirmation_text=leaving)
+        return ActionResult("rebalance plan is ready", follow_up=follow_up)
 
-    return Action(command_words(command, names, [*options, "--plan"]), plan)
+    return Action(command_arguments(command, names, [*options, "--plan"]), plan)
 
 
 def wipe(node: str) -> Action:
@@ -60,24 +66,28 @@ def wipe(node: str) -> Action:
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.wipe(node, wait=False)
-        return ActionResult(f"wiped {node}", final="wiped data is permanently deleted")
+        return ActionResult(
+            f"wiped {node}", irreversible_reason="wiped data is permanently deleted"
+        )
 
     return Action(
-        command_words("wipe", [node]),
+        command_arguments("wipe", [node]),
         perform,
         frozenset({node}),
         preview=(f"All data on {node} will be deleted, then rebuilt from the other replicas.",),
-        typed=node,
+        confirmation_text=node,
     )
 
 
-def _plan_lines(plan: PlanAnswer) -> tuple[str, ...]:
+def _describe_plan(plan: PlanAnswer) -> tuple[str, ...]:
     """Describe the data to move and the ownership changes, grouping nodes with equal shares."""
     by_share: dict[str, list[str]] = {}
     for name, share in plan.shares.items():
         by_share.setdefault(f"{share.before:6.1%} -> {share.after:6.1%}", []).append(name)
-    labels = {text: listed_names(names) for text, names in by_share.items()}
+    labels = {text: format_names(names) for text, names in by_share.items()}
     width = max(map(len, labels.values()), default=0)
     shares = [f"{names:<{width}} {text}" for text, names in labels.items()]
-    moves = f"{counted(plan.moves, 'range replica')} will move (about {counted(plan.keys, 'key')})."
+    moves = (
+        f"{pluralize(plan.moves, 'range replica')} will move (about {pluralize(plan.keys, 'key')})."
+    )
     return (moves, "Ring ownership before and after:", *shares)

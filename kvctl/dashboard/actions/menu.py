@@ -10,27 +10,27 @@ from typing import NamedTuple
 
 from rich.text import Text
 
-from kvctl.analysis.model.observation import OperationSeen, ProcessWord
+from kvctl.analysis.model.observation import OperationObservation, ProcessStatus
 from kvctl.analysis.model.state import Condition
-from kvctl.dashboard.render_context import Scene
-from kvctl.dashboard.widgets.glyphs import state_text, style_of
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.glyphs import condition_label, condition_style
 from kvctl.text.durations import format_duration
-from kvctl.text.node_names import listed_names
+from kvctl.text.node_names import format_names
 
 
-class Choice(NamedTuple):
+class MenuItem(NamedTuple):
     """A selectable entry in a menu."""
 
     key: str
     """The shortcut key. Capital letters match the key bindings on the page itself."""
-    what: str
-    does: str | tuple[str, ...]
+    label: str
+    command: str | tuple[str, ...]
     """A Textual action string for the page or application, or a command as a tuple."""
 
     @property
-    def acts(self) -> bool:
+    def modifies_cluster(self) -> bool:
         """Whether the item changes the cluster."""
-        return not isinstance(self.does, str) and self.does[0] != "get"
+        return not isinstance(self.command, str) and self.command[0] != "get"
 
 
 class Menu(NamedTuple):
@@ -38,69 +38,69 @@ class Menu(NamedTuple):
 
     title: str
     lines: Sequence[str | Text] = ()
-    choices: Sequence[Choice] = ()
+    choices: Sequence[MenuItem] = ()
 
 
-def node_menu(scene: Scene, name: str) -> Menu | None:
+def node_menu(context: RenderContext, name: str) -> Menu | None:
     """Return the menu for a node, or None if the node does not exist."""
-    if name not in scene.view.nodes:
+    if name not in context.view.nodes:
         return None
-    condition = scene.conditions[name]
-    state = Text(state_text(condition), style_of(condition))
-    return Menu(name, [state], node_choices(scene, name))
+    condition = context.conditions[name]
+    state = Text(condition_label(condition), condition_style(condition))
+    return Menu(name, [state], node_menu_items(context, name))
 
 
-def node_choices(scene: Scene, name: str) -> list[Choice]:
+def node_menu_items(context: RenderContext, name: str) -> list[MenuItem]:
     """Return a node's menu items, with read-only ones first and irreversible ones last."""
-    node = scene.view.nodes[name]
+    node = context.view.nodes[name]
     choices = [
-        Choice("d", f"show details of {name}", f"app.show_node('nodes', {name!r})"),
-        Choice("l", f"show the log of {name}", f"app.show_node('logs', {name!r})"),
+        MenuItem("d", f"show details of {name}", f"app.show_node('nodes', {name!r})"),
+        MenuItem("l", f"show the log of {name}", f"app.show_node('logs', {name!r})"),
     ]
-    if scene.conditions[name] is not Condition.UP:
-        choices.append(Choice("?", f"explain the state of {name}", "app.help"))
-    if node.process in (ProcessWord.DEAD, ProcessWord.STOPPED):
-        choices.append(Choice("R", f"start {name}", ("start", name)))
-    elif node.process is ProcessWord.PAUSED:
-        choices.append(Choice("P", f"resume {name}", ("resume", name)))
-        choices.append(Choice("K", f"kill {name}", ("kill", name)))
+    if context.conditions[name] is not Condition.UP:
+        choices.append(MenuItem("?", f"explain the state of {name}", "app.help"))
+    if node.process in (ProcessStatus.DEAD, ProcessStatus.STOPPED):
+        choices.append(MenuItem("R", f"start {name}", ("start", name)))
+    elif node.process is ProcessStatus.PAUSED:
+        choices.append(MenuItem("P", f"resume {name}", ("resume", name)))
+        choices.append(MenuItem("K", f"kill {name}", ("kill", name)))
     else:
         choices += [
-            Choice("K", f"kill {name}", ("kill", name)),
-            Choice("P", f"pause {name}", ("pause", name)),
-            Choice("S", f"stop {name} gracefully", ("stop", name)),
-            Choice("R", f"restart {name}", ("restart", name)),
+            MenuItem("K", f"kill {name}", ("kill", name)),
+            MenuItem("P", f"pause {name}", ("pause", name)),
+            MenuItem("S", f"stop {name} gracefully", ("stop", name)),
+            MenuItem("R", f"restart {name}", ("restart", name)),
         ]
     return [
         *choices,
-        Choice("X", "partition the network", "app.partition"),
-        Choice("D", f"decommission {name}", ("node", "rm", name)),
-        Choice("W", f"wipe the disk of {name}", ("wipe", name)),
+        MenuItem("X", "partition the network", "app.partition"),
+        MenuItem("D", f"decommission {name}", ("node", "rm", name)),
+        MenuItem("W", f"wipe the disk of {name}", ("wipe", name)),
     ]
 
 
-def operation_menu(operation: OperationSeen, scene: Scene) -> Menu:
+def operation_menu(operation: OperationObservation, context: RenderContext) -> Menu:
     """Return a menu with a request's details and the actions for its key."""
-    ago = format_duration(max(1000, scene.now_ms - operation.at_ms) / 1000)
+    ago = format_duration(max(1000, context.now_ms - operation.at_ms) / 1000)
     lines = [
         f"{operation.coordinator} coordinated this request {ago} ago.",
         f"Outcome: {operation.outcome}.",
         f"Latency: {format_duration(operation.took_ms / 1000)}.",
-        f"Counted toward the quorum: {listed_names(operation.answered) or 'none'}.",
+        f"Counted toward the quorum: {format_names(operation.answered) or 'none'}.",
     ]
     if others := set(operation.asked).difference(operation.answered):
-        lines.append(f"Contacted, but not counted toward the quorum: {listed_names(others)}.")
+        lines.append(f"Contacted, but not counted toward the quorum: {format_names(others)}.")
     lines += [
         f"{node} was the fallback node for {primary}." for node, primary in operation.hinted.items()
     ]
     if operation.missing:
-        lines.append(f"Unreachable, with no fallback node: {listed_names(operation.missing)}.")
-    return Menu(f"{operation.op} {operation.key}", lines, key_choices(operation.key))
+        lines.append(f"Unreachable, with no fallback node: {format_names(operation.missing)}.")
+    return Menu(f"{operation.op} {operation.key}", lines, key_menu_items(operation.key))
 
 
-def key_choices(key: str) -> list[Choice]:
+def key_menu_items(key: str) -> list[MenuItem]:
     """Return the menu items that locate and read a key."""
     return [
-        Choice("w", "locate the key on the ring", f"app.walk_key({key!r})"),
-        Choice("r", "read the key", ("get", key)),
+        MenuItem("w", "locate the key on the ring", f"app.walk_key({key!r})"),
+        MenuItem("r", "read the key", ("get", key)),
     ]

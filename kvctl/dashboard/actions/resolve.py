@@ -11,41 +11,41 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from kvctl.analysis.model.observation import KeyConflict, VersionSeen
-from kvctl.analysis.sibling_clocks import joined_lines, newest_of
-from kvctl.dashboard.actions.action import Action, ActionResult, brief_text
+from kvctl.analysis.model.observation import KeyConflict, SiblingVersion
+from kvctl.analysis.sibling_clocks import merge_lines, newest_sibling
+from kvctl.dashboard.actions.action import Action, ActionResult, abbreviate
 from kvctl.dashboard.actions.key_requests import (
     ChangedMeanwhileError,
-    Choice,
     Dot,
-    settle_versions,
-    unsettle_versions,
+    MergeFunction,
+    resolve_siblings,
+    restore_siblings,
 )
-from kvctl.text.command_hints import command_words
-from kvctl.text.plural import counted
+from kvctl.text.command_hints import command_arguments
+from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
     from kvctl.api import Cluster
 
 PREVIEW_LINES_MAX = 12
-DROPS = "drop"
-MERGED = "Merged value:"
+DROP_LABEL = "drop"
+MERGED_HEADING = "Merged value:"
 
 
-def take(conflict: KeyConflict, dot: Dot) -> Action:
+def keep_sibling(conflict: KeyConflict, dot: Dot) -> Action:
     """Build an action that keeps one sibling. Keeping a tombstone deletes the key."""
-    words = _resolve(conflict, "--pick", f"{dot[0]}:{dot[1]}")
-    preview = [_verdict(version, kept=version.dot == dot) for version in conflict.versions]
-    return _settled(conflict, words, lambda values: values[dot], preview)
+    words = _resolve_command(conflict, "--pick", f"{dot[0]}:{dot[1]}")
+    preview = [_preview_line(version, kept=version.dot == dot) for version in conflict.versions]
+    return _resolution_action(conflict, words, lambda values: values[dot], preview)
 
 
-def _verdict(version: VersionSeen, *, kept: bool) -> str:
-    value = "(deleted)" if version.value is None else brief_text(version.value)
-    return f"{'keep' if kept else DROPS}  {version.dot[0]}:{version.dot[1]}  {value}"
+def _preview_line(version: SiblingVersion, *, kept: bool) -> str:
+    value = "(deleted)" if version.value is None else abbreviate(version.value)
+    return f"{'keep' if kept else DROP_LABEL}  {version.dot[0]}:{version.dot[1]}  {value}"
 
 
-def merge(conflict: KeyConflict) -> Action:
+def merge_siblings(conflict: KeyConflict) -> Action:
     """Build an action that merges the lines of all siblings, ignoring tombstones.
 
     If a value is truncated or binary, the action has no equivalent command, because the command
@@ -53,53 +53,57 @@ def merge(conflict: KeyConflict) -> Action:
     """
 
     def choose(values: Mapping[Dot, bytes | None]) -> bytes:
-        return joined_lines([value for _, value in sorted(values.items()) if value is not None])
+        return merge_lines([value for _, value in sorted(values.items()) if value is not None])
 
     words: tuple[str, ...] = ()
     preview = ["The lines of all siblings will be merged into one value."]
-    if all(version.is_whole_text for version in conflict.versions):
-        text = joined_text(conflict)
-        words = _resolve(conflict, "--value", text)
+    if all(version.is_complete_text for version in conflict.versions):
+        text = merged_text(conflict)
+        words = _resolve_command(conflict, "--value", text)
         lines = text.splitlines()
-        preview = [MERGED, *(f"  {brief_text(line)}" for line in lines[:PREVIEW_LINES_MAX])]
+        preview = [MERGED_HEADING, *(f"  {abbreviate(line)}" for line in lines[:PREVIEW_LINES_MAX])]
         if len(lines) > PREVIEW_LINES_MAX:
-            preview.append(f"and {counted(len(lines) - PREVIEW_LINES_MAX, 'more line')}")
-    return _settled(conflict, words, choose, preview)
+            preview.append(f"and {pluralize(len(lines) - PREVIEW_LINES_MAX, 'more line')}")
+    return _resolution_action(conflict, words, choose, preview)
 
 
-def joined_text(conflict: KeyConflict) -> str:
+def merged_text(conflict: KeyConflict) -> str:
     """Return the merged lines of the displayed siblings, in the order they will be written."""
     versions = sorted(conflict.versions, key=lambda version: version.dot)
     values = [version.value.encode("utf-8") for version in versions if version.value is not None]
-    return joined_lines(values).decode("utf-8")
+    return merge_lines(values).decode("utf-8")
 
 
-def settle(conflict: KeyConflict, value: str) -> Action:
+def replace_siblings(conflict: KeyConflict, value: str) -> Action:
     """Build an action that replaces all siblings with `value`."""
-    words = _resolve(conflict, "--value", value)
-    return _settled(conflict, words, lambda _: value.encode("utf-8"))
+    words = _resolve_command(conflict, "--value", value)
+    return _resolution_action(conflict, words, lambda _: value.encode("utf-8"))
 
 
-def take_newest(conflict: KeyConflict) -> Action | None:
+def keep_newest(conflict: KeyConflict) -> Action | None:
     """Build an action that keeps the newest sibling, or return None if the order is unknown."""
-    newest = newest_of(conflict)
-    return None if newest is None else take(conflict, newest.dot)
+    newest = newest_sibling(conflict)
+    return None if newest is None else keep_sibling(conflict, newest.dot)
 
 
-def settle_each(parts: Mapping[str, Action]) -> Action:
+def resolve_all(actions: Mapping[str, Action]) -> Action:
     """Combine per-key actions, given by key, into a single action with one preview."""
-    if len(parts) == 1:
-        return next(iter(parts.values()))
-    preview = [f"{len(parts)} keys will be resolved:"]
-    for key, action in list(parts.items())[:PREVIEW_LINES_MAX]:
-        writes = [line.strip() for line in action.preview if not line.startswith((DROPS, MERGED))]
-        preview.append(f"{brief_text(key)}  {brief_text(', '.join(writes))}")
-    if len(parts) > PREVIEW_LINES_MAX:
-        preview.append(f"and {counted(len(parts) - PREVIEW_LINES_MAX, 'more key')}")
-    return _each(list(parts.values()), "resolved", preview)
+    if len(actions) == 1:
+        return next(iter(actions.values()))
+    preview = [f"{len(actions)} keys will be resolved:"]
+    for key, action in list(actions.items())[:PREVIEW_LINES_MAX]:
+        writes = [
+            line.strip()
+            for line in action.preview
+            if not line.startswith((DROP_LABEL, MERGED_HEADING))
+        ]
+        preview.append(f"{abbreviate(key)}  {abbreviate(', '.join(writes))}")
+    if len(actions) > PREVIEW_LINES_MAX:
+        preview.append(f"and {pluralize(len(actions) - PREVIEW_LINES_MAX, 'more key')}")
+    return _batch(list(actions.values()), "resolved", preview)
 
 
-def _each(parts: Sequence[Action], verb: str, preview: Sequence[str] = ()) -> Action:
+def _batch(actions: Sequence[Action], verb: str, preview: Sequence[str] = ()) -> Action:
     """Build an action that runs `actions` in order, skipping keys that have changed.
 
     A failure stops the batch, and the actions that already completed can still be undone.
@@ -108,7 +112,7 @@ def _each(parts: Sequence[Action], verb: str, preview: Sequence[str] = ()) -> Ac
     def perform(cluster: Cluster) -> ActionResult:
         results: list[ActionResult] = []
         problem, changed = "", 0
-        for action in parts:
+        for action in actions:
             try:
                 results.append(action.perform(cluster))
             except ChangedMeanwhileError:
@@ -118,31 +122,34 @@ def _each(parts: Sequence[Action], verb: str, preview: Sequence[str] = ()) -> Ac
                     raise
                 problem = f"; {error.message}"
                 break
-        message = f"{verb} {len(results)} of {counted(len(parts), 'key')}"
+        message = f"{verb} {len(results)} of {pluralize(len(actions), 'key')}"
         if changed:
             message += f"; skipped {changed} that changed in the meantime"
         undos = [result.undo for result in results if result.undo is not None]
-        undo = _each(undos, "restored the siblings of") if undos else None
+        undo = _batch(undos, "restored the siblings of") if undos else None
         return ActionResult(message + problem, undo)
 
     return Action((), perform, preview=tuple(preview))
 
 
-def _resolve(conflict: KeyConflict, rule: str, value: str) -> tuple[str, ...]:
-    return command_words("resolve", [conflict.key], [rule, value])
+def _resolve_command(conflict: KeyConflict, rule: str, value: str) -> tuple[str, ...]:
+    return command_arguments("resolve", [conflict.key], [rule, value])
 
 
-def _settled(
-    conflict: KeyConflict, words: tuple[str, ...], choose: Choice, preview: Sequence[str] = ()
+def _resolution_action(
+    conflict: KeyConflict,
+    words: tuple[str, ...],
+    choose: MergeFunction,
+    preview: Sequence[str] = (),
 ) -> Action:
     dots = [version.dot for version in conflict.versions]
-    key = brief_text(conflict.key)
+    key = abbreviate(conflict.key)
 
     def perform(cluster: Cluster) -> ActionResult:
-        resolution = settle_versions(cluster, conflict.key, dots, choose)
+        resolution = resolve_siblings(cluster, conflict.key, dots, choose)
 
         def undo(cluster: Cluster) -> ActionResult:
-            unsettle_versions(cluster, conflict.key, resolution)
+            restore_siblings(cluster, conflict.key, resolution)
             return ActionResult(f"restored {len(resolution.replaced)} siblings of {key}")
 
         # The undo action has no equivalent command.

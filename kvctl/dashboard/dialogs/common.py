@@ -12,15 +12,15 @@ from textual.containers import Horizontal, Vertical, VerticalScroll
 from textual.events import Key
 from textual.widgets import Button, Input, OptionList, Static
 
-from kvctl.dashboard.actions.menu import Choice, Menu
+from kvctl.dashboard.actions.menu import Menu, MenuItem
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
-from kvctl.dashboard.widgets.key_names import linked
-from kvctl.dashboard.widgets.prompt import Field
+from kvctl.dashboard.widgets.key_names import key_hints
+from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.text.command_hints import command_line, command_words
-from kvctl.text.width import steady, width_of
-from kvctl.text.wrap import command_rows
+from kvctl.text.command_hints import command_arguments, command_line
+from kvctl.text.width import cell_width, stabilize_width
+from kvctl.text.wrap import wrap_command
 
 COMMAND_WIDTH = 68
 """The width of a dialog's text in cells, on a 72-column screen."""
@@ -55,7 +55,7 @@ class ConfirmDialog(Dialog[bool]):
         lines: Sequence[str],
         *,
         is_harmless: bool = False,
-        typed: str = "",
+        confirmation_text: str = "",
         cluster: str = "",
     ) -> None:
         """Create the dialog for `command`, given as `kvctl` arguments.
@@ -63,10 +63,10 @@ class ConfirmDialog(Dialog[bool]):
         If `confirmation_text` is set, the user must type it to confirm.
         """
         super().__init__()
-        self._command = command_rows(command, cluster, width=COMMAND_WIDTH)
+        self._command = wrap_command(command, cluster, width=COMMAND_WIDTH)
         self._lines = lines
         self._is_harmless = is_harmless
-        self._typed = typed
+        self._confirmation_text = confirmation_text
 
     def compose(self) -> ComposeResult:
         # The focused widget is scrolled into view, so the buttons are visible on a short screen.
@@ -74,32 +74,39 @@ class ConfirmDialog(Dialog[bool]):
             if self._command:
                 yield WrappedText(*self._command, id="question")
             yield WrappedText(*self._lines, id="consequences")
-            if self._typed:
-                yield Field(placeholder=f"type {steady(self._typed)} to confirm", id="typed")
+            if self._confirmation_text:
+                yield TextField(
+                    placeholder=f"type {stabilize_width(self._confirmation_text)} to confirm",
+                    id="typed",
+                )
             else:
-                keys = linked(("y", "confirm"), ("n", "cancel"))
+                keys = key_hints(("y", "confirm"), ("n", "cancel"))
                 yield WrappedText(keys, id="question-keys")
             with Horizontal():
                 yield Button("Cancel", id="cancel")
-                yield Button("Confirm", id="yes", variant="warning", disabled=bool(self._typed))
+                yield Button(
+                    "Confirm", id="yes", variant="warning", disabled=bool(self._confirmation_text)
+                )
 
     def on_mount(self) -> None:
         """Focus Cancel if the action is harmful, so that Enter is safe."""
-        focused = "#typed" if self._typed else "#yes" if self._is_harmless else "#cancel"
+        focused = (
+            "#typed" if self._confirmation_text else "#yes" if self._is_harmless else "#cancel"
+        )
         self.query_one(focused).focus()
 
     def on_input_changed(self, event: Input.Changed) -> None:
         """Enable the Confirm button when the typed text matches."""
-        self.query_one("#yes", Button).disabled = event.value != self._typed
+        self.query_one("#yes", Button).disabled = event.value != self._confirmation_text
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
         """Confirm on Enter if the typed text matches."""
-        if event.value == self._typed:
+        if event.value == self._confirmation_text:
             self.dismiss(True)
 
     def action_agree(self) -> None:
         """Confirm on `y`, unless the user is required to type a name."""
-        if not self._typed:
+        if not self._confirmation_text:
             self.dismiss(True)
 
     def on_button_pressed(self, event: Button.Pressed) -> None:
@@ -139,7 +146,7 @@ class Choices(OptionList):
     ]
 
 
-class MenuDialog(Dialog[Choice | None]):
+class MenuDialog(Dialog[MenuItem | None]):
     """A context menu. Its result is the selected item, or None if it was canceled."""
 
     DEFAULT_CSS = """
@@ -161,21 +168,21 @@ class MenuDialog(Dialog[Choice | None]):
     def compose(self) -> ComposeResult:
         choices = self._menu.choices
         with Vertical() as frame:
-            frame.border_title = steady(self._menu.title)
+            frame.border_title = stabilize_width(self._menu.title)
             with VerticalScroll(id="whole", can_focus=not choices):
                 yield WrappedText(*self._menu.lines)
             if choices:
                 yield WrappedText(Text(f"{'KEY':<5}{'ACTION':<32}COMMAND", "bold"))
-                yield Choices(*map(self._line, choices), compact=True)
+                yield Choices(*map(self._format_item, choices), compact=True)
 
-    def _line(self, choice: Choice) -> Text:
-        target = choice.does
-        words = () if isinstance(target, str) else command_words(target[0], target[1:])
+    def _format_item(self, choice: MenuItem) -> Text:
+        target = choice.command
+        words = () if isinstance(target, str) else command_arguments(target[0], target[1:])
         command = command_line(words, self._cluster)
-        if width_of(command) > CHOICE_COMMAND_WIDTH:
+        if cell_width(command) > CHOICE_COMMAND_WIDTH:
             command = ""  # a truncated command could be a different valid command
-        label = (f"{steady(choice.what):<31} ", WARN if choice.acts else "")
-        return Text.assemble((f"{choice.key:<5}", "bold"), label, (steady(command), DIM))
+        label = (f"{stabilize_width(choice.label):<31} ", WARN if choice.modifies_cluster else "")
+        return Text.assemble((f"{choice.key:<5}", "bold"), label, (stabilize_width(command), DIM))
 
     def on_option_list_option_selected(self, event: OptionList.OptionSelected) -> None:
         """Select an item on Enter or a click."""

@@ -26,13 +26,13 @@ from textual.widgets.text_area import Edit, EditResult
 
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets.glyphs import WARN
-from kvctl.dashboard.widgets.key_names import linked
+from kvctl.dashboard.widgets.key_names import key_hints
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.text.width import cut_middle, steady
+from kvctl.text.width import stabilize_width, truncate_middle
 
 KEY_WIDTH_MAX = 48
-WAYS_OUT = linked(("ctrl+s", "save"), ("escape", "cancel"))
-IN_CODES = r"Special characters are escaped, as in \r or \x1b. Type \\ for a backslash."
+KEY_HINTS = key_hints(("ctrl+s", "save"), ("escape", "cancel"))
+ESCAPING_NOTE = r"Special characters are escaped, as in \r or \x1b. Type \\ for a backslash."
 
 
 _ESCAPE = re.compile(
@@ -45,23 +45,23 @@ class WrittenFormError(Exception):
     """A backslash does not start a valid escape sequence."""
 
 
-def needs_written_form(text: str) -> bool:
+def needs_escaping(text: str) -> bool:
     """Return True if the editor cannot hold `text` unescaped. Tabs do not need escaping."""
     lines = text.replace("\t", " ").split("\n")
-    return any(steady(line) != line for line in lines)
+    return any(stabilize_width(line) != line for line in lines)
 
 
-def written(text: str) -> str:
+def escape_text(text: str) -> str:
     """Return the escaped form of `text`, keeping newlines as line breaks."""
-    return "\n".join(steady(line.replace("\\", "\\\\")) for line in text.split("\n"))
+    return "\n".join(stabilize_width(line.replace("\\", "\\\\")) for line in text.split("\n"))
 
 
-def meant(form: str) -> str:
+def unescape_text(escaped: str) -> str:
     """Decode escaped text. Raise `WrittenFormError` for an invalid escape sequence."""
-    return _ESCAPE.sub(_character, form)
+    return _ESCAPE.sub(_decode_escape, escaped)
 
 
-def _character(match: re.Match[str]) -> str:
+def _decode_escape(match: re.Match[str]) -> str:
     byte_escapes, name, *codes = match.groups()
     if name:
         return _NAMED[name]
@@ -86,24 +86,26 @@ class SteadyTextArea(TextArea):
         """A message posted when typed or pasted text is rejected."""
 
     def __init__(self, text: str) -> None:
-        self.in_codes = needs_written_form(text)
+        self.is_escaped = needs_escaping(text)
         """Whether the text is shown in escaped form."""
-        super().__init__(written(text) if self.in_codes else text, id="edited", soft_wrap=True)
+        super().__init__(
+            escape_text(text) if self.is_escaped else text, id="edited", soft_wrap=True
+        )
 
     @property
-    def meant(self) -> str:
+    def unescaped_text(self) -> str:
         """The edited value. Reading it raises `WrittenFormError` if an escape is invalid."""
-        return meant(self.text) if self.in_codes else self.text
+        return unescape_text(self.text) if self.is_escaped else self.text
 
     def edit(self, edit: Edit) -> EditResult:
         """Apply an edit, escaping or rejecting special characters in the inserted text."""
         # Terminals paste line endings as carriage returns.
         text = edit.text.replace("\r\n", "\n").replace("\r", "\n")
-        if needs_written_form(text):
-            if not self.in_codes:
+        if needs_escaping(text):
+            if not self.is_escaped:
                 self.post_message(self.Refused())
                 return EditResult(self.selection.end, "")
-            text = "\n".join(map(steady, text.split("\n")))
+            text = "\n".join(map(stabilize_width, text.split("\n")))
         return super().edit(replace(edit, text=text))
 
 
@@ -121,30 +123,30 @@ class EditDialog(Dialog[str | None]):
 
     def __init__(self, key: str, text: str) -> None:
         super().__init__()
-        self._title = f"Edit the value of {cut_middle(steady(key), KEY_WIDTH_MAX)}"
+        self._title = f"Edit the value of {truncate_middle(stabilize_width(key), KEY_WIDTH_MAX)}"
         self._area = SteadyTextArea(text)
 
     def compose(self) -> ComposeResult:
         with Vertical():
-            yield WrappedText(self._title, *([IN_CODES] if self._area.in_codes else []))
+            yield WrappedText(self._title, *([ESCAPING_NOTE] if self._area.is_escaped else []))
             yield self._area
-            yield WrappedText(WAYS_OUT, id="ways-out")
+            yield WrappedText(KEY_HINTS, id="ways-out")
 
     def on_mount(self) -> None:
         self._area.focus()
 
     def on_steady_text_area_refused(self) -> None:
         """Explain why the input was rejected."""
-        self._tell("cannot insert text that contains control or other special characters")
+        self._show_warning("cannot insert text that contains control or other special characters")
 
-    def _tell(self, sentence: str) -> None:
-        self.query_one("#ways-out", WrappedText).show(Text(sentence, WARN), WAYS_OUT)
+    def _show_warning(self, message: str) -> None:
+        self.query_one("#ways-out", WrappedText).show(Text(message, WARN), KEY_HINTS)
 
     def action_write(self) -> None:
         """Close the dialog with the edited text, or show an error if an escape is invalid."""
         try:
-            text = self._area.meant
+            text = self._area.unescaped_text
         except WrittenFormError as error:
-            self._tell(str(error))
+            self._show_warning(str(error))
         else:
             self.dismiss(text)

@@ -13,9 +13,16 @@ from kvctl.analysis.model.state import Condition
 from kvctl.dashboard.actions.commands import USAGES
 from kvctl.dashboard.keymap import GLOBAL_KEYS
 from kvctl.dashboard.pages.base import Page
-from kvctl.dashboard.render_context import Scene
-from kvctl.dashboard.widgets.glyphs import ANSWERED, AWAY, DIM, OK, UNANSWERED, state_text
-from kvctl.dashboard.widgets.key_names import Key, linked
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.glyphs import (
+    COUNTED,
+    DIM,
+    NOT_COUNTED,
+    OK,
+    UNREACHABLE,
+    condition_label,
+)
+from kvctl.dashboard.widgets.key_names import Key, key_hints
 
 OTHER_KEYS = (
     Key("ctrl+p", "open the command palette"),
@@ -30,15 +37,15 @@ EXPLAINED_MAX = 3
 _SENTENCES = re.compile(r"(?<=\.) (?=[A-Z])")
 
 
-def explanations_of(page: Page, scene: Scene) -> Sequence[Explanation]:
+def collect_explanations(page: Page, context: RenderContext) -> Sequence[Explanation]:
     """Return the first few explanations that apply to what `page` currently shows."""
-    explanations = (item for item in page.explanations(scene) if item is not None)
+    explanations = (item for item in page.explanations(context) if item is not None)
     return list(islice(explanations, EXPLAINED_MAX))
 
 
 def help_text(
     page: Page,
-    explained: Iterable[Explanation] = (),
+    explanations: Iterable[Explanation] = (),
     *,
     can_act: bool = True,
     pages: Iterable[Key] = (),
@@ -51,8 +58,8 @@ def help_text(
     """
     text = Text()
     text.append(page.NAME, "bold").append(f": {page.SUMMARY}\n\n")
-    _add_keys(text, [key for key in page.KEYS if can_act or not key.acts])
-    for question, sentences in explained:
+    _add_keys(text, [key for key in page.KEYS if can_act or not key.modifies_cluster])
+    for question, sentences in explanations:
         _add_heading(text, question)
         text.append("\n".join(sentences) + "\n")
     _add_heading(text, "About this page")
@@ -60,14 +67,14 @@ def help_text(
     page_help.highlight_regex(r"\b[A-Z]{3,}\b", "bold")
     text.append_text(page_help)
     _add_heading(text, "Legend")
-    text.append("  " + "  ".join(map(state_text, Condition)) + "\n")
-    text.append(f"  {ANSWERED} counted toward quorum  {UNANSWERED} contacted, not counted")
-    text.append(f"  {AWAY} unreachable\n")
+    text.append("  " + "  ".join(map(condition_label, Condition)) + "\n")
+    text.append(f"  {COUNTED} counted toward quorum  {NOT_COUNTED} contacted, not counted")
+    text.append(f"  {UNREACHABLE} unreachable\n")
     text.append("  replay bar (click to seek):  + topology change  ! new conflict\n")
     _add_heading(text, "Global keys")
     page_keys = {key.name for key in page.KEYS}
     global_keys = [key for key in GLOBAL_KEYS if key.name not in page_keys]
-    _add_keys(text, [key for key in global_keys if can_act or not key.acts])
+    _add_keys(text, [key for key in global_keys if can_act or not key.modifies_cluster])
     _add_keys(text, [*pages, *OTHER_KEYS])
     _add_heading(text, "Commands (press : to enter one)")
     for usage, summary in commands:
@@ -79,7 +86,7 @@ def help_text(
 def _add_keys(text: Text, keys: Iterable[Key]) -> None:
     for key, label, *_ in keys:
         text.append("  ")
-        text.append_text(linked((key, " " * (10 - len(key)) + label), action="screen.dismiss"))
+        text.append_text(key_hints((key, " " * (10 - len(key)) + label), action="screen.dismiss"))
         text.append("\n")
 
 

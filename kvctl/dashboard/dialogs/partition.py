@@ -26,25 +26,25 @@ from textual.geometry import Region
 from textual.reactive import reactive
 from textual.widget import Widget
 
-from kvctl.analysis.availability import describe_side, outlook_of
+from kvctl.analysis.availability import describe_side, predict_availability
 from kvctl.analysis.model.state import ClusterView, Condition
-from kvctl.analysis.partition_plan import GROUPS_MAX, PRESETS, whole
+from kvctl.analysis.partition_plan import GROUPS_MAX, PRESETS, connected_plan
 from kvctl.dashboard.dialogs.common import COMMAND_WIDTH
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets import glyphs
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
-from kvctl.dashboard.widgets.key_names import linked
+from kvctl.dashboard.widgets.key_names import key_hints
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.schemas.faults import SideOutlook
-from kvctl.text.plural import counted
-from kvctl.text.width import fitted, steady
-from kvctl.text.wrap import command_rows
+from kvctl.text.plural import pluralize
+from kvctl.text.width import fit_to_width, stabilize_width
+from kvctl.text.wrap import wrap_command
 
 SIDES_SHOWN_MAX = 8
-CUT = glyphs.sign_of(Condition.CUT)[0]
-HEAD_HEIGHT = 2
+CUT = glyphs.condition_symbol(Condition.CUT)[0]
+HEADER_HEIGHT = 2
 NAME_WIDTH, GROUP_WIDTH, LINK_WIDTH_MAX = 8, 3, 5
-IN_GROUPS = -1
+GROUP_COLUMN = -1
 """The cursor's column when it is on a node's group rather than on a link."""
 
 
@@ -61,8 +61,8 @@ class PlanPane(Widget, can_focus=True):
         Binding("space", "cut", "cut or restore a link", show=False),
         *(Binding(str(n), f"group({n})", f"group {n}", show=False) for n in range(GROUPS_MAX + 1)),
     ]
-    plan = reactive(whole(()), layout=True)
-    row, column = reactive(0), reactive(IN_GROUPS)
+    plan = reactive(connected_plan(()), layout=True)
+    row, column = reactive(0), reactive(GROUP_COLUMN)
 
     @property
     def node(self) -> str:
@@ -75,38 +75,38 @@ class PlanPane(Widget, can_focus=True):
         return range(min(GROUPS_MAX, max([2, *self.plan.groups.values()])) + 1)
 
     @property
-    def _links_at(self) -> int:
+    def _links_x(self) -> int:
         """The x offset of the first link column."""
         return NAME_WIDTH + GROUP_WIDTH * len(self._groups) + 1
 
     @property
     def _link_width(self) -> int:
-        room = (self.size.width - self._links_at) // max(1, len(self.plan.groups))
+        room = (self.size.width - self._links_x) // max(1, len(self.plan.groups))
         return min(LINK_WIDTH_MAX, max(1, room))
 
     def render(self) -> Text:
         """Draw the grid, underlining the links that were toggled individually."""
         names, width = self.plan.names, self._link_width
         text = Text(
-            f"{'GROUP (0: bridge)':<{self._links_at}}LINKS (row to column; space toggles)", DIM
+            f"{'GROUP (0: bridge)':<{self._links_x}}LINKS (row to column; space toggles)", DIM
         )
-        text.append("\n" + " " * self._links_at)
-        for heading in glyphs.column_heads(names, max(1, width - 1)):
-            text.append(fitted(steady(heading), max(1, width - 1)).ljust(width))
+        text.append("\n" + " " * self._links_x)
+        for heading in glyphs.column_headings(names, max(1, width - 1)):
+            text.append(fit_to_width(stabilize_width(heading), max(1, width - 1)).ljust(width))
         for row, (sender, group) in enumerate(self.plan.groups.items()):
             cursor = self.column if row == self.row and self.has_focus else None
-            name = fitted(steady(sender), NAME_WIDTH)
-            text.append("\n").append(name, Style(reverse=cursor == IN_GROUPS))
+            name = fit_to_width(stabilize_width(sender), NAME_WIDTH)
+            text.append("\n").append(name, Style(reverse=cursor == GROUP_COLUMN))
             for candidate in self._groups:
                 is_member = candidate == group
-                color = f"bold {glyphs.color_of_node(candidate)}" if is_member else DIM
+                color = f"bold {glyphs.node_color(candidate)}" if is_member else DIM
                 text.append(f" {candidate if is_member else '.'} ", color)
             text.append(" ")
             for column, receiver in enumerate(names):
                 link = (sender, receiver)
                 is_cut = row != column and self.plan.cuts(link)
                 style = Style.parse(f"bold {BAD}" if is_cut else DIM)
-                style += Style(underline=link in self.plan.turned, reverse=column == cursor)
+                style += Style(underline=link in self.plan.toggled, reverse=column == cursor)
                 text.append("-" if row == column else CUT if is_cut else ".", style)
                 text.append(" " * (width - 1))
         return text
@@ -115,35 +115,35 @@ class PlanPane(Widget, can_focus=True):
         """Move the cursor vertically, and scroll its row into view."""
         self.row = (self.row + by) % len(self.plan.groups)
         pane = next(ancestor for ancestor in self.ancestors if isinstance(ancestor, VerticalScroll))
-        region = Region(0, self.row + HEAD_HEIGHT, 1, 1).translate(self.virtual_region.offset)
+        region = Region(0, self.row + HEADER_HEIGHT, 1, 1).translate(self.virtual_region.offset)
         pane.scroll_to_region(region, animate=False, x_axis=False)
 
     def action_across(self, by: int) -> None:
         """Move the node to an adjacent group, or the cursor to an adjacent link."""
-        if self.column == IN_GROUPS:
-            self.plan = self.plan.moved(self.node, by)
+        if self.column == GROUP_COLUMN:
+            self.plan = self.plan.with_group_shifted(self.node, by)
         else:
             self.column = (self.column + by) % len(self.plan.groups)
 
     def action_turn_to_others(self) -> None:
         """Switch the cursor between the groups and the links."""
-        self.column = 1 % len(self.plan.groups) if self.column == IN_GROUPS else IN_GROUPS
+        self.column = 1 % len(self.plan.groups) if self.column == GROUP_COLUMN else GROUP_COLUMN
 
     def action_group(self, group: int) -> None:
         self.plan = self.plan.with_group(self.node, group)
 
     def action_cut(self) -> None:
         """Toggle the link under the cursor."""
-        if self.column not in (IN_GROUPS, self.row):
-            self.plan = self.plan.with_turned((self.node, self.plan.names[self.column]))
+        if self.column not in (GROUP_COLUMN, self.row):
+            self.plan = self.plan.with_link_toggled((self.node, self.plan.names[self.column]))
 
     def on_click(self, event: Click) -> None:
         """Move the node to the clicked group, or toggle the clicked link."""
-        row, group = event.y - HEAD_HEIGHT, (event.x - NAME_WIDTH) // GROUP_WIDTH
-        column = (event.x - self._links_at) // self._link_width
+        row, group = event.y - HEADER_HEIGHT, (event.x - NAME_WIDTH) // GROUP_WIDTH
+        column = (event.x - self._links_x) // self._link_width
         if not (0 <= row < len(self.plan.groups) and column < len(self.plan.groups)):
             return
-        self.row, self.column = row, max(IN_GROUPS, column)
+        self.row, self.column = row, max(GROUP_COLUMN, column)
         if column >= 0:
             self.action_cut()
         elif group in self._groups:
@@ -183,7 +183,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
         self._cluster = cluster
         names = tuple(view().nodes)
         self.pane = PlanPane()
-        self.pane.set_reactive(PlanPane.plan, whole(names))
+        self.pane.set_reactive(PlanPane.plan, connected_plan(names))
         self.pane.set_reactive(PlanPane.row, names.index(node) if node in names else 0)
 
     def compose(self) -> ComposeResult:
@@ -196,18 +196,18 @@ class PartitionDialog(Dialog[Sequence[str]]):
                 yield self.pane
             yield WrappedText(id="preview")
             yield WrappedText(
-                linked(
+                key_hints(
                     ("enter", "apply"),
                     ("escape", "cancel"),
                     ("tab", "groups/links"),
                 ),
-                linked(*((name[0], name) for name in PRESETS)),
+                key_hints(*((name[0], name) for name in PRESETS)),
                 id="dialog-keys",
             )
 
     def on_mount(self) -> None:
         self.pane.focus()
-        self.watch(self.pane, "plan", self.renew)
+        self.watch(self.pane, "plan", self.update_content)
 
     def action_preset(self, name: str) -> None:
         """Apply a preset, using the node under the cursor if the preset needs one."""
@@ -216,21 +216,21 @@ class PartitionDialog(Dialog[Sequence[str]]):
     def action_cut(self) -> None:
         """Close the dialog with the plan's command, unless the plan cuts no links."""
         if self.pane.plan.links():
-            self.dismiss(self.pane.plan.words())
+            self.dismiss(self.pane.plan.command())
         else:
             self.notify("nothing to apply; split the nodes into groups or select links to cut")
 
     # ------------------------------------------------------------ preview
 
-    def renew(self) -> None:
+    def update_content(self) -> None:
         """Recompute the preview from the plan and the cluster's current state."""
         self.query_one("#preview", WrappedText).show(*self._preview_lines(self._view()))
 
     def _preview_lines(self, view: ClusterView) -> list[Text]:
-        outlook = outlook_of(view, cut=self.pane.plan.links())
+        outlook = predict_availability(view, cut=self.pane.plan.links())
         if outlook is None:
             return [Text("waiting for the ring topology", DIM)]
-        command = command_rows(self.pane.plan.words(), self._cluster, width=COMMAND_WIDTH)
+        command = wrap_command(self.pane.plan.command(), self._cluster, width=COMMAND_WIDTH)
         quorum = view.quorum
         text = Text(f"N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}: ", DIM)
         text.append(f"{outlook.full} ranges ok, ", OK if outlook.full else DIM)
@@ -240,17 +240,17 @@ class PartitionDialog(Dialog[Sequence[str]]):
         lines = [Text(row, "bold") for row in command or [placeholder]]
         lines.append(text)
         for side in outlook.sides[:SIDES_SHOWN_MAX]:
-            lines.append(Text(describe_side(side), _style_of(side)))
+            lines.append(Text(describe_side(side), _side_style(side)))
         if len(outlook.sides) > SIDES_SHOWN_MAX:
             lines.append(
-                Text(f"and {counted(len(outlook.sides) - SIDES_SHOWN_MAX, 'more group')}", DIM)
+                Text(f"and {pluralize(len(outlook.sides) - SIDES_SHOWN_MAX, 'more group')}", DIM)
             )
         if not outlook.sides:
             lines.append(Text("no nodes are responding", BAD))
         return lines
 
 
-def _style_of(side: SideOutlook) -> str:
+def _side_style(side: SideOutlook) -> str:
     if side.no_writes or side.no_reads:
         return BAD
     return WARN if side.writes_degraded or side.reads_stand_ins else OK

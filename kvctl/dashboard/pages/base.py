@@ -17,13 +17,13 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar, cast
 from textual.containers import Container
 from textual.widget import Widget
 
-from kvctl.analysis.explain import explain_absence, explain_versions
+from kvctl.analysis.explain import explain_outage, explain_versions
 from kvctl.analysis.model.state import ClusterView
 from kvctl.dashboard.actions.menu import node_menu
-from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import BAD, DIM
-from kvctl.dashboard.widgets.key_names import Key, bindings_of
+from kvctl.dashboard.widgets.key_names import Key, to_bindings
 from kvctl.manual.pages import section
 
 if TYPE_CHECKING:
@@ -44,23 +44,23 @@ def panel(title: str, widget: _Panel) -> _Panel:
     return widget.add_class("panel")
 
 
-class Host(Protocol):
+class PageHost(Protocol):
     """The application interface that pages depend on."""
 
     view: ClusterView
     page: Page
 
-    def act(self, *words: str) -> None:
+    def submit_command(self, *words: str) -> None:
         """Resolve a command such as `kill n2` and submit its action."""
 
-    def do(self, action: Action) -> None:
+    def submit_action(self, action: Action) -> None:
         """Run an action, asking for confirmation first if needed."""
 
-    def look_now(self) -> None:
+    def request_lookup(self) -> None:
         """Run the current page's lookup as soon as possible."""
 
-    def notify_line(
-        self, sentence: str, style: str = "", hint: str = "", command: Sequence[str] = ()
+    def show_status(
+        self, message: str, style: str = "", hint: str = "", command: Sequence[str] = ()
     ) -> None:
         """Show a message in the status bar."""
 
@@ -81,7 +81,7 @@ class Page(Container):
     """The key bindings that are active only on this page."""
 
     def __init_subclass__(cls, **options: Any) -> None:
-        cls.BINDINGS = bindings_of(cls.KEYS)
+        cls.BINDINGS = to_bindings(cls.KEYS)
         super().__init_subclass__(**options)
 
     def __init__(self) -> None:
@@ -92,51 +92,51 @@ class Page(Container):
         The application increments it after every action, and the page does so for other changes,
         such as a lookup result.
         """
-        self._looked: tuple[object, int] = (None, 0)
+        self._last_lookup: tuple[object, int] = (None, 0)
         """The fingerprint and time of the last lookup."""
 
     @property
-    def host(self) -> Host:
+    def host(self) -> PageHost:
         """The application that hosts the page."""
-        return cast("Host", self.app)
+        return cast("PageHost", self.app)
 
-    def say(self, sentence: str, hint: str = "", command: Sequence[str] = ()) -> None:
+    def show_message(self, message: str, hint: str = "", command: Sequence[str] = ()) -> None:
         """Show a dimmed message in the status bar, with an optional hint and command."""
-        self.host.notify_line(sentence, DIM, hint, command)
+        self.host.show_status(message, DIM, hint, command)
 
     def lookup(self, view: ClusterView) -> Lookup | None:
         """Return the query to run next, or None. Called about once per second while visible."""
         return None
 
-    def is_due(self, signs: object, at_ms: int, again_after_ms: int) -> bool:
+    def claim_lookup(self, fingerprint: object, at_ms: int, interval_ms: int) -> bool:
         """Return True if an expensive lookup is due, and record it as done.
 
         A lookup is due if `fingerprint` has changed or `interval_ms` has passed since the last one.
         """
-        previous, previous_ms = self._looked
-        if signs == previous and at_ms < previous_ms + again_after_ms:
+        previous, previous_ms = self._last_lookup
+        if fingerprint == previous and at_ms < previous_ms + interval_ms:
             return False
-        self._looked = (signs, at_ms)
+        self._last_lookup = (fingerprint, at_ms)
         return True
 
-    def look_again(self) -> None:
+    def invalidate_lookup(self) -> None:
         """Make the next lookup due even if its fingerprint has not changed."""
-        self._looked = (None, 0)
+        self._last_lookup = (None, 0)
 
-    def take(self, answer: object) -> None:
+    def receive_lookup(self, result: object) -> None:
         """Handle the result of `lookup`. If it is an observation, the view already includes it."""
 
     def on_lookup_failed(self, error: StoreError) -> None:
         """Report that the last `lookup` failed, unless the user has moved to another page."""
         if self.host.page is self:
-            self.host.notify_line(error.message, BAD, error.hint)
+            self.host.show_status(error.message, BAD, error.hint)
 
     @property
     def awaits_recovery(self) -> bool:
         """Whether a fault left the last lookup incomplete, so that it should be retried soon."""
         return False
 
-    def forget(self) -> None:
+    def reset_lookups(self) -> None:
         """Discard cached lookup results, because the dashboard shows a different cluster."""
 
     def on_refused(self, action: Action) -> None:
@@ -147,7 +147,7 @@ class Page(Container):
         self.revision += 1
         self.host.paint()
 
-    def paint(self, scene: Scene) -> None:
+    def paint(self, context: RenderContext) -> None:
         """Update the page's widgets from `context`."""
         raise NotImplementedError
 
@@ -162,7 +162,7 @@ class Page(Container):
         return self.query_one(FixedTable)
 
     @property
-    def choosing_table(self) -> FixedTable | None:
+    def selection_table(self) -> FixedTable | None:
         """The table whose cursor selects the node, or None if the node is selected another way."""
         return self.table
 
@@ -171,29 +171,29 @@ class Page(Container):
         """The node that K, P and R act on, or "" if no node is selected."""
         return self.table.cursor_key
 
-    def menu(self, scene: Scene) -> Menu | None:
+    def menu(self, context: RenderContext) -> Menu | None:
         """Return the context menu for the item under the cursor, or None if there is no item."""
-        return node_menu(scene, self.selected_node)
+        return node_menu(context, self.selected_node)
 
     def show_node(self, name: str) -> None:
         """Select a node, or restrict the page to that node."""
 
-    def show_pair(self, one: str, other: str) -> None:
+    def show_pair(self, first: str, second: str) -> None:
         """Select a pair of nodes, if the page lists pairs."""
 
-    def explanations(self, scene: Scene) -> Iterable[Explanation | None]:
+    def explanations(self, context: RenderContext) -> Iterable[Explanation | None]:
         """Yield the explanations that the help shows for the page's current contents.
 
         By default, these cover version skew and node outages, starting with the selected node.
         """
-        yield explain_versions(scene.view)
-        names = sorted(scene.conditions, key=lambda name: name != self.selected_node)
+        yield explain_versions(context.view)
+        names = sorted(context.conditions, key=lambda name: name != self.selected_node)
         for name in names:
-            condition, can_act = scene.conditions[name], not scene.read_only
-            yield explain_absence(scene.view, name, condition, scene.now_ms, can_act=can_act)
+            condition, can_act = context.conditions[name], not context.read_only
+            yield explain_outage(context.view, name, condition, context.now_ms, can_act=can_act)
 
     @property
-    def trail(self) -> str:
+    def breadcrumb(self) -> str:
         """The name of the selected item for the header, or ""."""
         return self.selected_node
 
@@ -201,6 +201,6 @@ class Page(Container):
         """Go back one step within the page. Return False if there is nowhere to go back to."""
         return False
 
-    def focus_first(self) -> None:
+    def focus_main_widget(self) -> None:
         """Focus the main widget immediately, because already queued keys are meant for it."""
         self.screen.set_focus(self.table)

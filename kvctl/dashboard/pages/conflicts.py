@@ -8,27 +8,27 @@ from rich.text import Text
 from textual.app import ComposeResult
 
 from kvctl.analysis.explain import Explanation, explain_siblings
-from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict
+from kvctl.analysis.model.observation import ConflictScan, KeyConflict
 from kvctl.analysis.model.state import ClusterView
-from kvctl.analysis.sibling_clocks import newest_of
+from kvctl.analysis.sibling_clocks import newest_sibling
 from kvctl.dashboard.actions import resolve as settling
-from kvctl.dashboard.actions.action import Action, brief_text
-from kvctl.dashboard.actions.menu import Choice, Menu, key_choices
+from kvctl.dashboard.actions.action import Action, abbreviate
+from kvctl.dashboard.actions.menu import Menu, MenuItem, key_menu_items
 from kvctl.dashboard.dialogs.edit import EditDialog
 from kvctl.dashboard.pages.base import Lookup, Page, panel
-from kvctl.dashboard.render_context import Scene
-from kvctl.dashboard.widgets.fixed_table import REST, Cell, Column, Row
-from kvctl.dashboard.widgets.glyphs import ANSWERED, BAD, DIM, OK, WARN
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, Row
+from kvctl.dashboard.widgets.glyphs import BAD, COUNTED, DIM, OK, WARN
 from kvctl.dashboard.widgets.key_names import Key
-from kvctl.dashboard.widgets.node_rows import age_text
-from kvctl.dashboard.widgets.sibling_panes import brief, sibling_lines
+from kvctl.dashboard.widgets.node_rows import format_age
+from kvctl.dashboard.widgets.sibling_panes import sibling_lines, summarize_value
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
-from kvctl.text.command_hints import command_words
-from kvctl.text.plural import counted
+from kvctl.text.command_hints import command_arguments
+from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 
-AGAIN_AFTER_MS = 15_000
+RESCAN_INTERVAL_MS = 15_000
 """The interval between scans while no node reports a change in its conflict count."""
 RETRY_AFTER_MS = 2000
 """The interval between scans after a failed or partial scan."""
@@ -38,14 +38,14 @@ COLUMNS = (
     Column("KEY", 24),
     Column("SIBLINGS", 8, right=True),
     Column("NEWEST", 6, right=True),
-    Column("DOTS AND VALUES", 20, most=REST),
+    Column("DOTS AND VALUES", 20, max_width=FILL_WIDTH),
 )
 
-_SETTLING = (
-    Choice("t", "keep the selected sibling", "take"),
-    Choice("m", "merge siblings line by line", "merge"),
-    Choice("e", "edit the value", "edit"),
-    Choice("v", "mark for bulk resolution", "mark"),
+_RESOLVE_ITEMS = (
+    MenuItem("t", "keep the selected sibling", "take"),
+    MenuItem("m", "merge siblings line by line", "merge"),
+    MenuItem("e", "edit the value", "edit"),
+    MenuItem("v", "mark for bulk resolution", "mark"),
 )
 
 
@@ -56,11 +56,11 @@ class ConflictsPage(Page):
     SUMMARY = "inspect and resolve siblings"
     KEYS = (
         Key("left/right", "sibling", "choose({})"),
-        Key("t", "keep", "take", acts=True),
-        Key("m", "merge lines", "merge", acts=True),
-        Key("e", "edit", "edit", acts=True),
-        Key("v", "mark", "mark", acts=True),
-        Key("V", "mark all", "mark_all", acts=True),
+        Key("t", "keep", "take", modifies_cluster=True),
+        Key("m", "merge lines", "merge", modifies_cluster=True),
+        Key("e", "edit", "edit", modifies_cluster=True),
+        Key("v", "mark", "mark", modifies_cluster=True),
+        Key("V", "mark all", "mark_all", modifies_cluster=True),
         Key("l", "rescan", "look"),
     )
     DEFAULT_CSS = """
@@ -71,15 +71,15 @@ class ConflictsPage(Page):
 
     def __init__(self) -> None:
         super().__init__()
-        self._chosen = 0
-        self._chosen_key = ""
+        self._sibling_index = 0
+        self._sibling_key = ""
         self._keys: dict[str, KeyConflict] = {}
         self._marked: frozenset[str] = frozenset()
         self._drafts: dict[str, str] = {}
         """Edited text whose write failed, by key. It is kept as long as the key has siblings."""
         self._edited: tuple[Action, str, str] | None = None
         """The action, key and text of the last edit."""
-        self._shows: tuple[object, ...] = ()
+        self._row_inputs: tuple[object, ...] = ()
         """The inputs of the current rows, kept to avoid rebuilding thousands of rows per paint."""
         self._failure = ""
         """Why the last scan failed, or "" if it returned a result."""
@@ -93,9 +93,9 @@ class ConflictsPage(Page):
 
     def lookup(self, view: ClusterView) -> Lookup | None:
         """Scan when a node's conflict count changes, and periodically otherwise."""
-        counts = tuple(node.said.conflicts for node in view.nodes.values())
-        interval_ms = RETRY_AFTER_MS if self.awaits_recovery else AGAIN_AFTER_MS
-        if not self.is_due(counts, view.at_ms, interval_ms):
+        counts = tuple(node.snapshot.conflicts for node in view.nodes.values())
+        interval_ms = RETRY_AFTER_MS if self.awaits_recovery else RESCAN_INTERVAL_MS
+        if not self.claim_lookup(counts, view.at_ms, interval_ms):
             return None
         return lambda reader: reader.conflicts()
 
@@ -104,7 +104,7 @@ class ConflictsPage(Page):
         scan = self.host.view.siblings
         return bool(self._failure or (scan and scan.gaps))
 
-    def take(self, answer: object) -> None:
+    def receive_lookup(self, result: object) -> None:
         """Clear the failure of an earlier scan."""
         self._failure = ""
         self.revision += 1
@@ -114,16 +114,16 @@ class ConflictsPage(Page):
         self._failure = error.message
         self.revision += 1
 
-    def forget(self) -> None:
+    def reset_lookups(self) -> None:
         """Discard drafts and errors, and make a new scan due."""
-        self.look_again()
+        self.invalidate_lookup()
         self._drafts.clear()
         self._failure = ""
 
     def action_look(self) -> None:
         """Scan as soon as possible."""
-        self.look_again()
-        self.host.look_now()
+        self.invalidate_lookup()
+        self.host.request_lookup()
 
     @property
     def conflict(self) -> KeyConflict | None:
@@ -134,18 +134,18 @@ class ConflictsPage(Page):
     def selected_node(self) -> str:
         """The node that coordinated the selected sibling."""
         conflict = self.conflict
-        return "" if conflict is None else conflict.versions[self._place(conflict)].dot[0]
+        return "" if conflict is None else conflict.versions[self._selected_index(conflict)].dot[0]
 
     @property
-    def trail(self) -> str:
+    def breadcrumb(self) -> str:
         return "" if self.conflict is None else self.conflict.key
 
-    def paint(self, scene: Scene) -> None:
-        scan = scene.view.siblings
+    def paint(self, context: RenderContext) -> None:
+        scan = context.view.siblings
         self._paint_problem(scan)
-        inputs = (scan, scene.filter, self._marked, self._failure)
-        if inputs != self._shows:
-            self._shows = inputs
+        inputs = (scan, context.filter, self._marked, self._failure)
+        if inputs != self._row_inputs:
+            self._row_inputs = inputs
             self._keys = {} if scan is None else {conflict.key: conflict for conflict in scan.keys}
             self._marked &= self._keys.keys()
             for resolved in self._drafts.keys() - self._keys.keys():
@@ -154,68 +154,70 @@ class ConflictsPage(Page):
             rows = [
                 _row(conflict, at_ms, is_marked=conflict.key in self._marked)
                 for conflict in self._keys.values()
-                if scene.matches(conflict.key)
+                if context.matches(conflict.key)
             ]
             reachable = "reachable " if scan and scan.gaps else ""
-            empty_message = scene.why_empty(f"no {reachable}keys have siblings")
+            empty_message = context.empty_message(f"no {reachable}keys have siblings")
             if scan is None:
                 status = "no results yet" if self._failure else "scanning for keys with siblings..."
-                empty_message = scene.why_empty(status, "no sibling data recorded up to this point")
+                empty_message = context.empty_message(
+                    status, "no sibling data recorded up to this point"
+                )
             self.table.show(COLUMNS, rows, empty_message)
-        self.query_one("#siblings", TextPane).show(*self._sibling_lines(scene, scan))
+        self.query_one("#siblings", TextPane).show(*self._sibling_lines(context, scan))
 
-    def _paint_problem(self, seen: ConflictsSeen | None) -> None:
+    def _paint_problem(self, scan: ConflictScan | None) -> None:
         """Show a banner above the list if it may be incomplete or out of date."""
         problem = Text()
         if self._failure:
             problem = Text(f"scan failed, retrying: {self._failure}", BAD)
-        elif seen and seen.gaps:
-            problem = Text(f"partial list: {seen.gaps}; keys may be missing or stale", WARN)
+        elif scan and scan.gaps:
+            problem = Text(f"partial list: {scan.gaps}; keys may be missing or stale", WARN)
         banner = self.query_one("#scan-problem", WrappedText)
         banner.display = bool(problem)
         banner.show(problem)
 
-    def _sibling_lines(self, scene: Scene, seen: ConflictsSeen | None) -> list[Text]:
+    def _sibling_lines(self, context: RenderContext, scan: ConflictScan | None) -> list[Text]:
         conflict = self.conflict
-        if conflict is None or seen is None:
+        if conflict is None or scan is None:
             return []
         width, height = self.query_one("#siblings").size
         lines = sibling_lines(
-            conflict, self._place(conflict), max(20, width), max(3, height - 1), seen.at_ms
+            conflict, self._selected_index(conflict), max(20, width), max(3, height - 1), scan.at_ms
         )
-        footer = Text(f"scanned {age_text(max(0, scene.now_ms - seen.at_ms))} ago", DIM)
-        if seen.has_more:
-            footer.append(f"; only the first {len(seen.keys)} keys are listed", WARN)
+        footer = Text(f"scanned {format_age(max(0, context.now_ms - scan.at_ms))} ago", DIM)
+        if scan.has_more:
+            footer.append(f"; only the first {len(scan.keys)} keys are listed", WARN)
         return [*lines, footer]
 
-    def menu(self, scene: Scene) -> Menu | None:
+    def menu(self, context: RenderContext) -> Menu | None:
         """Return a menu with the ways to resolve the selected key."""
         conflict = self.conflict
         if conflict is None:
             return None
-        node, count = conflict.versions[self._place(conflict)].dot
-        resolve_items = [] if scene.read_only else _SETTLING
+        node, count = conflict.versions[self._selected_index(conflict)].dot
+        resolve_items = [] if context.read_only else _RESOLVE_ITEMS
         summary = f"This key has {len(conflict.versions)} siblings; {node}:{count} is selected."
-        return Menu(conflict.key, [summary], [*resolve_items, *key_choices(conflict.key)])
+        return Menu(conflict.key, [summary], [*resolve_items, *key_menu_items(conflict.key)])
 
-    def explanations(self, scene: Scene) -> Iterator[Explanation | None]:
+    def explanations(self, context: RenderContext) -> Iterator[Explanation | None]:
         """Explain the selected key's vector clocks first."""
         if self.conflict is not None:
             yield explain_siblings(self.conflict)
-        yield from super().explanations(scene)
+        yield from super().explanations(context)
 
-    def _place(self, conflict: KeyConflict) -> int:
+    def _selected_index(self, conflict: KeyConflict) -> int:
         """Return the index of the selected sibling, resetting it to 0 when the key changes."""
-        if conflict.key != self._chosen_key:
-            self._chosen_key, self._chosen = conflict.key, 0
-        return min(self._chosen, len(conflict.versions) - 1)
+        if conflict.key != self._sibling_key:
+            self._sibling_key, self._sibling_index = conflict.key, 0
+        return min(self._sibling_index, len(conflict.versions) - 1)
 
     def action_choose(self, by: int) -> None:
         """Select the previous or next sibling."""
         conflict = self.conflict
         if conflict is not None:
             last = len(conflict.versions) - 1
-            self._chosen = min(max(0, self._place(conflict) + by), last)
+            self._sibling_index = min(max(0, self._selected_index(conflict) + by), last)
 
     # ------------------------------------------------------------ marking
 
@@ -236,33 +238,37 @@ class ConflictsPage(Page):
         self._marked = frozenset()
         return had_marks
 
-    def _settle(self, make: Callable[[KeyConflict], Action | None], why_not: str) -> None:
+    def _resolve_selection(
+        self, build: Callable[[KeyConflict], Action | None], skip_reason: str
+    ) -> None:
         """Resolve the marked keys, or the key under the cursor if none are marked.
 
         `build` returns each key's action, or None to skip the key with `skip_reason`.
         """
         conflicts = [conflict for key, conflict in self._keys.items() if key in self._marked]
         conflicts = conflicts or [
-            conflict for conflict in [self._to_settle()] if conflict is not None
+            conflict for conflict in [self._conflict_to_resolve()] if conflict is not None
         ]
         actions = {
-            conflict.key: action for conflict in conflicts if (action := make(conflict)) is not None
+            conflict.key: action
+            for conflict in conflicts
+            if (action := build(conflict)) is not None
         }
         if skipped := len(conflicts) - len(actions):
-            self.say(f"skipped {counted(skipped, 'key')}: {why_not}")
+            self.show_message(f"skipped {pluralize(skipped, 'key')}: {skip_reason}")
         if actions:
-            self.look_again()
-            self.host.do(settling.settle_each(actions))
+            self.invalidate_lookup()
+            self.host.submit_action(settling.resolve_all(actions))
 
     # ------------------------------------------------------------ resolution
 
-    def _to_settle(self) -> KeyConflict | None:
+    def _conflict_to_resolve(self) -> KeyConflict | None:
         """Return the key under the cursor and schedule a rescan, or report that there is none."""
         conflict = self.conflict
         if conflict is None:
-            self.say("no key selected")
+            self.show_message("no key selected")
             return None
-        self.look_again()
+        self.invalidate_lookup()
         return conflict
 
     def action_take(self) -> None:
@@ -270,39 +276,41 @@ class ConflictsPage(Page):
 
         def take(conflict: KeyConflict) -> Action | None:
             if self._marked:
-                return settling.take_newest(conflict)
-            return settling.take(conflict, conflict.versions[self._place(conflict)].dot)
+                return settling.keep_newest(conflict)
+            return settling.keep_sibling(
+                conflict, conflict.versions[self._selected_index(conflict)].dot
+            )
 
-        self._settle(take, "cannot determine the newest sibling")
+        self._resolve_selection(take, "cannot determine the newest sibling")
 
     def action_merge(self) -> None:
         """Merge the siblings line by line, for the marked keys or the key under the cursor."""
-        self._settle(
-            lambda conflict: settling.merge(conflict) if _is_text(conflict) else None,
+        self._resolve_selection(
+            lambda conflict: settling.merge_siblings(conflict) if _is_text(conflict) else None,
             "binary values cannot be merged line by line",
         )
 
     def action_edit(self) -> None:
         """Open the editor on the siblings' merged lines, or on an unsaved draft."""
-        conflict = self._to_settle()
+        conflict = self._conflict_to_resolve()
         if conflict is None:
             return
-        if not all(version.is_whole_text for version in conflict.versions):
-            words = command_words("resolve", [conflict.key], ["--merge", "CMD"])
+        if not all(version.is_complete_text for version in conflict.versions):
+            words = command_arguments("resolve", [conflict.key], ["--merge", "CMD"])
             hint = "run this command in a shell"
-            self.say("a sibling is binary or too long to edit", hint, words)
+            self.show_message("a sibling is binary or too long to edit", hint, words)
             return
 
         def on_text(edited: str | None) -> None:
             if edited is None:
-                self.say(f"edit canceled; {brief_text(conflict.key)} is unchanged")
+                self.show_message(f"edit canceled; {abbreviate(conflict.key)} is unchanged")
             else:
                 self._drafts.pop(conflict.key, None)
-                action = settling.settle(conflict, edited)
+                action = settling.replace_siblings(conflict, edited)
                 self._edited = (action, conflict.key, edited)
-                self.host.do(action)
+                self.host.submit_action(action)
 
-        text = self._drafts.get(conflict.key, settling.joined_text(conflict))
+        text = self._drafts.get(conflict.key, settling.merged_text(conflict))
         self.app.push_screen(EditDialog(conflict.key, text), on_text)
 
     def on_refused(self, action: Action) -> None:
@@ -317,18 +325,19 @@ def _is_text(conflict: KeyConflict) -> bool:
 
 
 def _row(conflict: KeyConflict, at_ms: int, *, is_marked: bool) -> Row:
-    newest = newest_of(conflict)
+    newest = newest_sibling(conflict)
     newest_ms = 0 if newest is None else newest.written_ms
     dots = "  ".join(
-        f"{version.dot[0]}:{version.dot[1]}={brief(version)}" for version in conflict.versions
+        f"{version.dot[0]}:{version.dot[1]}={summarize_value(version)}"
+        for version in conflict.versions
     )
     return Row(
         conflict.key,
         (
-            Cell(ANSWERED if is_marked else "", OK),
+            Cell(COUNTED if is_marked else "", OK),
             Cell(conflict.key, "bold"),
             Cell(str(len(conflict.versions)), WARN),
-            Cell(age_text(max(0, at_ms - newest_ms)) if newest_ms else "-", DIM),
+            Cell(format_age(max(0, at_ms - newest_ms)) if newest_ms else "-", DIM),
             Cell(dots),
         ),
     )

@@ -5,11 +5,11 @@ from __future__ import annotations
 from textual.app import ComposeResult
 
 from kvctl.analysis.diagrams.sparkline import sparkline
-from kvctl.analysis.load_history import Step, recent_figures, steps_of
+from kvctl.analysis.load_history import LoadBucket, bucket_load, summarize_recent_load
 from kvctl.analysis.model.state import LoadSample
 from kvctl.dashboard.pages.base import Page, panel
-from kvctl.dashboard.render_context import Scene
-from kvctl.dashboard.widgets.fixed_table import Cell, Column, FixedTable, Row, widths_of
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.fixed_table import Cell, Column, FixedTable, Row, column_widths
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     DIM,
@@ -18,73 +18,77 @@ from kvctl.dashboard.widgets.glyphs import (
     OK,
     PLAIN,
     WARN,
-    color_of_node,
-    sign_of_node,
+    node_color,
+    node_symbol,
 )
-from kvctl.dashboard.widgets.load_chart import chart_lines, span_text
-from kvctl.dashboard.widgets.node_rows import milliseconds_text
+from kvctl.dashboard.widgets.load_chart import chart_lines, format_span
+from kvctl.dashboard.widgets.node_rows import format_latency
 from kvctl.dashboard.widgets.wrapped_text import TextPane
 
 COLUMNS = (
     Column("", 1),
     Column("NODE", 7),
     Column("OPS/S", 7, right=True),
-    Column("TREND", 11, most=90),
+    Column("TREND", 11, max_width=90),
     Column("P50", 7, right=True),
     Column("P99", 7, right=True),
     Column("FAILED", 6, right=True),
-    Column("MAX LATENCY", 11, most=90),
+    Column("MAX LATENCY", 11, max_width=90),
 )
 TOTAL, FAULTS = "total", "faults"
 
 
-def load_rows(scene: Scene, trend: int) -> list[Row]:
+def load_rows(context: RenderContext, trend_width: int) -> list[Row]:
     """Return the fault indicator row, the cluster total and a row for each node."""
-    history = {name: node.load for name, node in scene.view.nodes.items()}
-    all_buckets = steps_of(list(history.values()), scene.now_ms, trend)
-    rows = [_band(all_buckets)]
-    rows.append(_row(scene, TOTAL, Cell(""), list(history.values()), all_buckets))
-    for name, index in scene.places.items():
-        if scene.matches(name):
+    history = {name: node.load for name, node in context.view.nodes.items()}
+    all_buckets = bucket_load(list(history.values()), context.now_ms, trend_width)
+    rows = [_fault_row(all_buckets)]
+    rows.append(_row(context, TOTAL, Cell(""), list(history.values()), all_buckets))
+    for name, index in context.node_indexes.items():
+        if context.matches(name):
             samples = [history[name]]
-            buckets = steps_of(samples, scene.now_ms, trend)
-            symbol = Cell(sign_of_node(index), color_of_node(index))
-            rows.append(_row(scene, name, symbol, samples, buckets))
+            buckets = bucket_load(samples, context.now_ms, trend_width)
+            symbol = Cell(node_symbol(index), node_color(index))
+            rows.append(_row(context, name, symbol, samples, buckets))
     return rows
 
 
-def _band(steps: list[Step]) -> Row:
+def _fault_row(buckets: list[LoadBucket]) -> Row:
     """Return a row that marks the buckets in which a fault was active or a node was down."""
     marks = "".join(
-        FULL if bucket.is_disturbed else " " if bucket.rate is None else EMPTY for bucket in steps
+        FULL if bucket.is_disturbed else " " if bucket.rate is None else EMPTY for bucket in buckets
     )
     blank = Cell("")
-    band = Cell(marks, WARN if any(bucket.is_disturbed for bucket in steps) else DIM)
+    band = Cell(marks, WARN if any(bucket.is_disturbed for bucket in buckets) else DIM)
     return Row(FAULTS, (blank, Cell(FAULTS, DIM), blank, band, blank, blank, blank, band))
 
 
 def _row(
-    scene: Scene, name: str, sign: Cell, nodes: list[tuple[LoadSample, ...]], steps: list[Step]
+    context: RenderContext,
+    name: str,
+    symbol: Cell,
+    nodes: list[tuple[LoadSample, ...]],
+    buckets: list[LoadBucket],
 ) -> Row:
-    summary = recent_figures(nodes, scene.now_ms)
-    width = len(steps)
+    summary = summarize_recent_load(nodes, context.now_ms)
+    width = len(buckets)
     return Row(
         name,
         (
-            sign,
+            symbol,
             Cell(name, "bold"),
             Cell(f"{summary.operations_per_s:.0f}"),
-            Cell(sparkline([bucket.rate for bucket in steps], width), OK),
-            Cell(_latency_text(summary.p50_ms)),
-            Cell(_latency_text(summary.p99_ms)),
+            Cell(sparkline([bucket.rate for bucket in buckets], width), OK),
+            Cell(_format_latency(summary.p50_ms)),
+            Cell(_format_latency(summary.p99_ms)),
             Cell(str(summary.failed), BAD if summary.failed else PLAIN),
-            Cell(sparkline([bucket.slowest_ms for bucket in steps], width), color_of_node(0)),
+            Cell(sparkline([bucket.slowest_ms for bucket in buckets], width), node_color(0)),
         ),
     )
 
 
-def _latency_text(milliseconds: float | None) -> str:
-    return "-" if milliseconds is None else milliseconds_text(milliseconds)
+def _format_latency(milliseconds: float | None) -> str:
+    return "-" if milliseconds is None else format_latency(milliseconds)
 
 
 class LoadPage(Page):
@@ -106,11 +110,11 @@ class LoadPage(Page):
         key = self.table.cursor_key
         return "" if key in (TOTAL, FAULTS) else key
 
-    def paint(self, scene: Scene) -> None:
-        trend_width = widths_of(COLUMNS, self.table.size.width)[-1]
-        rows = load_rows(scene, trend_width) if scene.view.nodes else []
+    def paint(self, context: RenderContext) -> None:
+        trend_width = column_widths(COLUMNS, self.table.size.width)[-1]
+        rows = load_rows(context, trend_width) if context.view.nodes else []
         self.table.show(COLUMNS, rows, "no nodes have responded yet")
-        self.table.border_title = f"load by node (trends cover the last {span_text(trend_width)})"
+        self.table.border_title = f"load by node (trends cover the last {format_span(trend_width)})"
         chart = self.query_one("#load-chart", TextPane)
-        history = [node.load for node in scene.view.nodes.values()]
-        chart.show(*chart_lines(scene, history, *chart.size))
+        history = [node.load for node in context.view.nodes.values()]
+        chart.show(*chart_lines(context, history, *chart.size))

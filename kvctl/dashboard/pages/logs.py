@@ -9,24 +9,24 @@ from datetime import datetime
 from rich.text import Text
 from textual.app import ComposeResult
 
-from kvctl.analysis.diagrams.space_time import clock_time
+from kvctl.analysis.diagrams.space_time import format_local_time
 from kvctl.analysis.model.state import ClusterView
 from kvctl.cluster.monitoring.logs import STAMP_LENGTH
 from kvctl.dashboard.actions.menu import Menu
 from kvctl.dashboard.lookups import LOG_LINES_MAX, LogLine
 from kvctl.dashboard.pages.base import Lookup, Page, panel
-from kvctl.dashboard.render_context import Scene
-from kvctl.dashboard.widgets.fixed_table import REST, Cell, Column, FixedTable, Row
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, WARN, color_of_node
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, WARN, node_color
 from kvctl.dashboard.widgets.key_names import Key
 from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 
-COLUMNS = (Column("TIME", 12), Column("NODE", 7), Column("MESSAGE", 20, most=REST))
+COLUMNS = (Column("TIME", 12), Column("NODE", 7), Column("MESSAGE", 20, max_width=FILL_WIDTH))
 _SEVERITIES = {"DEBUG": 0, "INFO": 0, "WARNING": 1, "ERROR": 2, "CRITICAL": 2}
 _STYLES = (PLAIN, WARN, BAD)
 """The style of each severity."""
-_AT_LEAST = ("", "warnings and errors", "errors")
+_SEVERITY_LABELS = ("", "warnings and errors", "errors")
 """The filter's label for each minimum severity."""
 
 
@@ -52,11 +52,11 @@ class LogsPage(Page):
     def __init__(self) -> None:
         super().__init__()
         self._lines: deque[LogLine] = deque(maxlen=LOG_LINES_MAX)
-        self._chosen = ""
-        self._at_least = 0
+        self._node_filter = ""
+        self._min_severity = 0
         """The lowest severity that is displayed."""
         self._names: tuple[str, ...] = ()
-        self._shown: tuple[object, ...] = ()
+        self._row_inputs: tuple[object, ...] = ()
         self._texts: dict[str, str] = {}
 
     def compose(self) -> ComposeResult:
@@ -69,30 +69,30 @@ class LogsPage(Page):
     def lookup(self, view: ClusterView) -> Lookup | None:
         return lambda reader: reader.new_log_lines()
 
-    def take(self, answer: object) -> None:
-        assert isinstance(answer, list)
-        if answer:
-            self._lines.extend(answer)
+    def receive_lookup(self, result: object) -> None:
+        assert isinstance(result, list)
+        if result:
+            self._lines.extend(result)
             self.revision += 1
 
-    def forget(self) -> None:
+    def reset_lookups(self) -> None:
         self._lines.clear()
         self.revision += 1
 
     @property
-    def choosing_table(self) -> FixedTable | None:
+    def selection_table(self) -> FixedTable | None:
         """The log table, or None if the page is restricted to one node."""
-        return None if self._chosen else self.table
+        return None if self._node_filter else self.table
 
     @property
     def selected_node(self) -> str:
         """The node that the page is restricted to, or else the node of the selected line."""
-        return self._chosen or self.table.cursor_key.partition(" ")[0]
+        return self._node_filter or self.table.cursor_key.partition(" ")[0]
 
     def show_node(self, name: str) -> None:
-        self._chosen = name
+        self._node_filter = name
 
-    def menu(self, scene: Scene) -> Menu | None:
+    def menu(self, context: RenderContext) -> Menu | None:
         """Return a menu that shows the selected line in full."""
         key = self.table.cursor_key
         if key not in self._texts:
@@ -102,53 +102,56 @@ class LogsPage(Page):
     def action_choose(self, by: int) -> None:
         """Cycle between all logs and each node's log."""
         choices = ("", *self._names)
-        index = choices.index(self._chosen) if self._chosen in choices else 0
-        self._chosen = choices[(index + by) % len(choices)]
+        index = choices.index(self._node_filter) if self._node_filter in choices else 0
+        self._node_filter = choices[(index + by) % len(choices)]
 
     def action_choose_severity(self) -> None:
         """Raise the minimum severity, wrapping around to show everything."""
-        self._at_least = (self._at_least + 1) % len(_AT_LEAST)
+        self._min_severity = (self._min_severity + 1) % len(_SEVERITY_LABELS)
 
     # ------------------------------------------------------------ display
 
-    def paint(self, scene: Scene) -> None:
-        self._names = tuple(scene.view.nodes)
+    def paint(self, context: RenderContext) -> None:
+        self._names = tuple(context.view.nodes)
         newest = self._lines[-1] if self._lines else None
-        inputs = (self._names, self._chosen, self._at_least, scene.filter, newest)
-        if inputs != self._shown:
-            self._shown = inputs
-            lines = list(self._passing(scene))
+        inputs = (self._names, self._node_filter, self._min_severity, context.filter, newest)
+        if inputs != self._row_inputs:
+            self._row_inputs = inputs
+            lines = list(self._matching_lines(context))
             self._texts = {_key(line): line.text for line, _ in lines}
             self.table.show(
                 COLUMNS,
-                [_row(scene, line, severity) for line, severity in lines],
-                scene.why_empty(
+                [_row(context, line, severity) for line, severity in lines],
+                context.empty_message(
                     "no matching log entries" if self._lines else "loading...",
                     "logs are not recorded; see the timeline page for events",
                 ),
             )
-            self.query_one("#log-nodes", TextPane).show(self._choices())
+            self.query_one("#log-nodes", TextPane).show(self._filter_bar())
         self.query_one("#log-line", WrappedText).show(self._texts.get(self.table.cursor_key, ""))
 
-    def _passing(self, scene: Scene) -> Iterator[tuple[LogLine, int]]:
+    def _matching_lines(self, context: RenderContext) -> Iterator[tuple[LogLine, int]]:
         """Yield the lines that pass the filters, with their severity.
 
         A continuation line inherits the severity of the same node's previous line.
         """
         latest: dict[str, int] = {}
         for line in self._lines:
-            level = _said(line).partition(" ")[0]
+            level = _strip_timestamp(line).partition(" ")[0]
             severity = latest[line.node] = _SEVERITIES.get(level, latest.get(line.node, 0))
-            is_selected = not self._chosen or line.node == self._chosen
-            if is_selected and severity >= self._at_least and scene.matches(line.text):
+            is_selected = not self._node_filter or line.node == self._node_filter
+            if is_selected and severity >= self._min_severity and context.matches(line.text):
                 yield line, severity
 
-    def _choices(self) -> Text:
+    def _filter_bar(self) -> Text:
         text = Text()
         for name in ("", *self._names):
-            text.append(f" {name or 'all'} ", "reverse" if name == self._chosen else DIM)
-        if self._at_least:
-            text.append(f"  {_AT_LEAST[self._at_least]} only", f"bold {_STYLES[self._at_least]}")
+            text.append(f" {name or 'all'} ", "reverse" if name == self._node_filter else DIM)
+        if self._min_severity:
+            text.append(
+                f"  {_SEVERITY_LABELS[self._min_severity]} only",
+                f"bold {_STYLES[self._min_severity]}",
+            )
         return text
 
 
@@ -156,26 +159,26 @@ def _key(line: LogLine) -> str:
     return f"{line.node} {line.number}"
 
 
-def _said(line: LogLine) -> str:
+def _strip_timestamp(line: LogLine) -> str:
     """Return the line's text without its leading timestamp."""
     is_stamped = line.text.startswith(line.at) and bool(line.at)
     return line.text[STAMP_LENGTH + 1 :] if is_stamped else line.text
 
 
-def _time_of(line: LogLine) -> str:
+def _format_time(line: LogLine) -> str:
     """Convert the line's UTC timestamp to local time, as in the timeline, or return ""."""
     try:
-        return clock_time(round(datetime.fromisoformat(line.at).timestamp() * 1000))
+        return format_local_time(round(datetime.fromisoformat(line.at).timestamp() * 1000))
     except ValueError:
         return ""
 
 
-def _row(scene: Scene, line: LogLine, severity: int) -> Row:
+def _row(context: RenderContext, line: LogLine, severity: int) -> Row:
     return Row(
         _key(line),
         (
-            Cell(_time_of(line), DIM),
-            Cell(line.node, color_of_node(scene.places.get(line.node, 0))),
-            Cell(_said(line), _STYLES[severity]),
+            Cell(_format_time(line), DIM),
+            Cell(line.node, node_color(context.node_indexes.get(line.node, 0))),
+            Cell(_strip_timestamp(line), _STYLES[severity]),
         ),
     )

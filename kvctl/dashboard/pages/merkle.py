@@ -13,22 +13,22 @@ from textual.app import ComposeResult
 from kvctl.analysis.explain import Explanation, explain_comparison
 from kvctl.analysis.feeds.base import FeedKind
 from kvctl.analysis.merkle_diff import (
-    Child,
-    KeySeen,
-    Level,
-    LevelSeen,
+    KeyDiff,
+    LevelDiff,
     Pair,
+    SubtreeDiff,
+    TreeLevel,
     TreePosition,
     child_name,
-    with_leaf,
+    with_differing_leaf,
 )
 from kvctl.analysis.model.state import ClusterView
 from kvctl.dashboard.pages.base import Lookup, Page, panel
-from kvctl.dashboard.render_context import Scene
-from kvctl.dashboard.widgets.fixed_table import REST, Cell, Column, FixedTable, Row
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import ARROW, BAD, DIM, EMPTY, FULL, OK, PLAIN, WARN
 from kvctl.dashboard.widgets.key_names import Key
-from kvctl.dashboard.widgets.node_rows import age_text, bytes_text, count_text
+from kvctl.dashboard.widgets.node_rows import format_age, format_compact_bytes, format_count
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 from kvctl.dashboard.widgets.wrapped_text import TextPane
 from kvctl_node.protocol.admin_messages import ComparisonRow
@@ -45,8 +45,8 @@ PAIR_COLUMNS = (
     Column("REPAIRED", 8, right=True),
     Column("BYTES", 6, right=True),
     Column("SAVED", 6, right=True),
-    Column("LAST OK", 7, right=True, spare=True),
-    Column("LAST REPAIR", 15, spare=True),
+    Column("LAST OK", 7, right=True, optional=True),
+    Column("LAST REPAIR", 15, optional=True),
 )
 LEVELS = {"root": "root", "group": "group", "partition": "range", "leaf": "leaf", "keys": "keys"}
 """The levels of an exchange from the top down, with labels of at most five characters."""
@@ -61,7 +61,7 @@ _STYLES = {
 _COARSE_MS = 10_000
 
 
-def latest_comparison(view: ClusterView, pair: Pair) -> ComparisonRow | None:
+def latest_exchange(view: ClusterView, pair: Pair) -> ComparisonRow | None:
     """Return the pair's running or most recent exchange, whichever node started it."""
     exchanges = [view.merkle[key] for key in (pair, pair[::-1]) if key in view.merkle]
     return max(
@@ -71,10 +71,11 @@ def latest_comparison(view: ClusterView, pair: Pair) -> ComparisonRow | None:
     )
 
 
-def differs(seen: ComparisonRow | None) -> bool:
+def has_unrepaired_keys(exchange: ComparisonRow | None) -> bool:
     """Return True if the exchange was interrupted or left differences unrepaired."""
-    return seen is not None and (
-        seen.state in ("different", "interrupted") or seen.keys_differing > seen.keys_repaired
+    return exchange is not None and (
+        exchange.state in ("different", "interrupted")
+        or exchange.keys_differing > exchange.keys_repaired
     )
 
 
@@ -88,21 +89,24 @@ def last_repairs(events: Iterable[NodeEvent]) -> dict[Pair, NodeEvent]:
     return repairs
 
 
-def _progress(seen: ComparisonRow) -> Cell:
+def _progress_cell(exchange: ComparisonRow) -> Cell:
     """Return a progress bar and the current level. The second half of the bar is the repair."""
-    if seen.finished or not seen.level:
-        return Cell(seen.level, DIM)
-    fraction, label = 0.5 + seen.keys_repaired / max(1, seen.keys_differing) / 2, "sync"
-    if seen.level in LEVELS:
-        fraction, label = (list(LEVELS).index(seen.level) + 1) / len(LEVELS) / 2, LEVELS[seen.level]
+    if exchange.finished or not exchange.level:
+        return Cell(exchange.level, DIM)
+    fraction, label = 0.5 + exchange.keys_repaired / max(1, exchange.keys_differing) / 2, "sync"
+    if exchange.level in LEVELS:
+        fraction, label = (
+            (list(LEVELS).index(exchange.level) + 1) / len(LEVELS) / 2,
+            LEVELS[exchange.level],
+        )
     done = min(5, round(5 * fraction))
     return Cell(FULL * done + EMPTY * (5 - done) + f" {label}", WARN)
 
 
-def pair_row(scene: Scene, pair: Pair, shared: int, repair: NodeEvent | None) -> Row:
+def pair_row(context: RenderContext, pair: Pair, shared: int, repair: NodeEvent | None) -> Row:
     """Build the row for a pair from its latest exchange and its last `repair` event."""
     key, name = " ".join(pair), Cell("-".join(pair), "bold")
-    exchange = latest_comparison(scene.view, pair)
+    exchange = latest_exchange(context.view, pair)
     if exchange is None:
         blank = (Cell("-", DIM),) * 7
         return Row(key, (name, Cell("not run", DIM), Cell(""), Cell(str(shared), DIM), *blank))
@@ -110,23 +114,23 @@ def pair_row(scene: Scene, pair: Pair, shared: int, repair: NodeEvent | None) ->
     last_success = (
         "-"
         if exchange.last_success_ms is None
-        else _coarse_age(exchange.last_success_ms, scene.now_ms)
+        else _format_coarse_age(exchange.last_success_ms, context.now_ms)
     )
     last_repair = "-"
     if repair is not None:
-        age = _coarse_age(repair.at_ms, scene.now_ms)
+        age = _format_coarse_age(repair.at_ms, context.now_ms)
         count = repair.fields.get("count")
         last_repair = f"{count} key{'' if count == 1 else 's'}, {age}"
     cells = (
         name,
         Cell(exchange.state, _STYLES.get(exchange.state, PLAIN)),
-        _progress(exchange),
+        _progress_cell(exchange),
         Cell(str(exchange.partitions)),
-        Cell(count_text(exchange.leaves_differing), diff_style),
-        Cell(count_text(exchange.keys_differing), diff_style),
-        Cell(count_text(exchange.keys_repaired), OK if exchange.keys_repaired else PLAIN),
-        Cell(bytes_text(exchange.bytes)),
-        Cell(bytes_text(max(0, exchange.full_copy_bytes - exchange.bytes)), OK),
+        Cell(format_count(exchange.leaves_differing), diff_style),
+        Cell(format_count(exchange.keys_differing), diff_style),
+        Cell(format_count(exchange.keys_repaired), OK if exchange.keys_repaired else PLAIN),
+        Cell(format_compact_bytes(exchange.bytes)),
+        Cell(format_compact_bytes(max(0, exchange.full_copy_bytes - exchange.bytes)), OK),
         Cell(last_success, DIM),
         Cell(last_repair, DIM if repair is None else OK),
     )
@@ -134,12 +138,12 @@ def pair_row(scene: Scene, pair: Pair, shared: int, repair: NodeEvent | None) ->
 
 
 @lru_cache(maxsize=1)
-def shared_partitions(ring: PartitionMap) -> Mapping[Pair, int]:
+def count_shared_ranges(ring: PartitionMap) -> Mapping[Pair, int]:
     """Count the ranges that each pair of nodes shares, keyed by the pair in both orders."""
     return Counter(pair for owners in ring.owners for pair in permutations(owners, 2))
 
 
-def _coarse_age(since_ms: int, now_ms: int) -> str:
+def _format_coarse_age(since_ms: int, now_ms: int) -> str:
     """Format an age in ten-second steps that are aligned with the wall clock.
 
     The ages of all pairs then change together, instead of forcing a repaint every second.
@@ -147,11 +151,11 @@ def _coarse_age(since_ms: int, now_ms: int) -> str:
     if now_ms - since_ms < _COARSE_MS:
         return f"<{_COARSE_MS // 1000}s"
     age_ms = now_ms - now_ms % _COARSE_MS - since_ms
-    return age_text(-(-age_ms // _COARSE_MS) * _COARSE_MS)
+    return format_age(-(-age_ms // _COARSE_MS) * _COARSE_MS)
 
 
 _DIGITS_SHOWN = 10
-AGAIN_AFTER_MS = 5_000
+REFRESH_INTERVAL_MS = 5_000
 """The interval between lookups while there is no sign that the tree has changed."""
 
 
@@ -163,8 +167,8 @@ class MerklePage(Page):
     KEYS = (
         Key("enter", "drill down", "descend"),
         Key("backspace", "go up", "ascend"),
-        Key("m", "compare", "compare", acts=True),
-        Key("R", "repair", "repair", acts=True),
+        Key("m", "compare", "compare", modifies_cluster=True),
+        Key("R", "repair", "repair", modifies_cluster=True),
     )
     DEFAULT_CSS = """
     MerklePage #pairs { height: auto; max-height: 50%; }
@@ -174,8 +178,8 @@ class MerklePage(Page):
 
     def __init__(self) -> None:
         super().__init__()
-        self._place: TreePosition | None = None
-        self._seen: LevelSeen | None = None
+        self._position: TreePosition | None = None
+        self._diff: LevelDiff | None = None
 
     def compose(self) -> ComposeResult:
         yield panel("anti-entropy by node pair", SortedTable(id="pairs"))
@@ -193,88 +197,94 @@ class MerklePage(Page):
         """The first node of the pair."""
         return "" if self.pair is None else self.pair[0]
 
-    def show_pair(self, one: str, other: str) -> None:
-        self.table.has_strayed = False
-        self.table.move_to(" ".join(name for name in self.host.view.nodes if name in (one, other)))
+    def show_pair(self, first: str, second: str) -> None:
+        self.table.cursor_drifted = False
+        self.table.move_to(
+            " ".join(name for name in self.host.view.nodes if name in (first, second))
+        )
 
     # ------------------------------------------------------------ tree navigation
 
     @property
-    def place(self) -> TreePosition | None:
+    def position(self) -> TreePosition | None:
         """The current position in the tree, which resets to the root when the pair changes."""
         if self.pair is None:
             return None
-        if self._place is None or self._place.pair != self.pair:
-            self._go(TreePosition(self.pair))
-        return self._place
+        if self._position is None or self._position.pair != self.pair:
+            self._navigate_to(TreePosition(self.pair))
+        return self._position
 
     @property
-    def seen(self) -> LevelSeen | None:
+    def diff(self) -> LevelDiff | None:
         """Both nodes' hashes or keys at the current position, or None until they are fetched."""
-        position = self.place
-        return self._seen if self._seen is not None and self._seen.place == position else None
+        position = self.position
+        return self._diff if self._diff is not None and self._diff.position == position else None
 
-    def _go(self, place: TreePosition) -> None:
-        self._place = place
-        self.host.look_now()
+    def _navigate_to(self, position: TreePosition) -> None:
+        self._position = position
+        self.host.request_lookup()
 
     def lookup(self, view: ClusterView) -> Lookup | None:
         """Fetch the current position periodically, or right away if it may have changed."""
-        position = self.place
+        position = self.position
         if position is None:
             return None
-        key_counts = [view.nodes[name].said.keys for name in position.pair if name in view.nodes]
-        fingerprint = (position, *key_counts, latest_comparison(view, position.pair))
-        if not self.is_due(fingerprint, view.at_ms, AGAIN_AFTER_MS):
+        key_counts = [
+            view.nodes[name].snapshot.keys for name in position.pair if name in view.nodes
+        ]
+        fingerprint = (position, *key_counts, latest_exchange(view, position.pair))
+        if not self.claim_lookup(fingerprint, view.at_ms, REFRESH_INTERVAL_MS):
             return None
-        return lambda reader: with_leaf(reader.merkle_level(position), reader.merkle_level)
+        return lambda reader: with_differing_leaf(
+            reader.merkle_level(position), reader.merkle_level
+        )
 
-    def take(self, answer: object) -> None:
+    def receive_lookup(self, result: object) -> None:
         """Display the result, unless the user has moved to another position."""
-        assert isinstance(answer, LevelSeen)
-        if answer.place == self._place and answer != self._seen:
-            self._seen = answer
+        assert isinstance(result, LevelDiff)
+        if result.position == self._position and result != self._diff:
+            self._diff = result
             self.revision += 1
 
-    def forget(self) -> None:
-        self._place = self._seen = None
-        self.look_again()
+    def reset_lookups(self) -> None:
+        self._position = self._diff = None
+        self.invalidate_lookup()
 
-    def explanations(self, scene: Scene) -> Iterator[Explanation | None]:
+    def explanations(self, context: RenderContext) -> Iterator[Explanation | None]:
         """Explain first how the selected pair finds differing keys."""
-        if self.pair is not None and scene.view.ring is not None:
-            repair = last_repairs(scene.view.events).get(self.pair)
-            yield explain_comparison(self.pair, scene.view.ring, self.seen, repair)
-        yield from super().explanations(scene)
+        if self.pair is not None and context.view.ring is not None:
+            repair = last_repairs(context.view.events).get(self.pair)
+            yield explain_comparison(self.pair, context.view.ring, self.diff, repair)
+        yield from super().explanations(context)
 
     def action_descend(self) -> None:
         """Focus the tree, or descend into the child under the cursor."""
         tree = self.query_one("#tree", FixedTable)
-        position = self.place
+        position = self.position
         if position is None:
             return
         if not tree.has_focus:
             tree.focus()
             return
-        below = position.entered(int(tree.cursor_key)) if tree.cursor_key.isdecimal() else None
+        below = position.descend(int(tree.cursor_key)) if tree.cursor_key.isdecimal() else None
         if below is not None:
-            self._go(below)
+            self._navigate_to(below)
 
     def action_ascend(self) -> None:
         """Go up one level, or return to the list of pairs from the root."""
-        position = self.place
-        above = None if position is None else position.left()
+        position = self.position
+        above = None if position is None else position.ascend()
         if position is None or above is None:
             self.table.focus()
             return
-        self._go(above)
+        self._navigate_to(above)
         self.query_one("#tree", FixedTable).move_to(
             str(position.parent)
         )  # select the previous subtree
 
     def step_back(self) -> bool:
         """Go up one level, unless the root is shown."""
-        is_below = self.place is not None and self.place.left() is not None
+        is_below = self.position is not None and self.position.ascend() is not None
         if is_below:
             self.action_ascend()
         return is_below
@@ -284,92 +294,95 @@ class MerklePage(Page):
     def action_compare(self) -> None:
         """Compare the pair's Merkle trees without repairing them."""
         if self.pair is not None:
-            self.host.act("merkle", *self.pair)
+            self.host.submit_command("merkle", *self.pair)
 
     def action_repair(self) -> None:
         """Repair the pair's first node against all of its peers."""
         if self.pair is not None:
-            self.host.act("repair", self.pair[0])
+            self.host.submit_command("repair", self.pair[0])
 
     # ------------------------------------------------------------ display
 
-    def paint(self, scene: Scene) -> None:
-        shared = {} if scene.view.ring is None else shared_partitions(scene.view.ring)
-        repairs = last_repairs(scene.view.events)
+    def paint(self, context: RenderContext) -> None:
+        shared = {} if context.view.ring is None else count_shared_ranges(context.view.ring)
+        repairs = last_repairs(context.view.events)
         rows = [
-            pair_row(scene, pair, shared.get(pair, 0), repairs.get(pair))
-            for pair in self._pairs(scene, shared)
-            if scene.matches(*pair)
+            pair_row(context, pair, shared.get(pair, 0), repairs.get(pair))
+            for pair in self._pairs(context, shared)
+            if context.matches(*pair)
         ]
-        self.table.show(PAIR_COLUMNS, rows, scene.why_empty("no node pairs to compare"))
-        diff = self.seen
-        self.query_one("#tree-path", TextPane).show(*self._path_lines(scene, diff))
+        self.table.show(PAIR_COLUMNS, rows, context.empty_message("no node pairs to compare"))
+        diff = self.diff
+        self.query_one("#tree-path", TextPane).show(*self._path_lines(context, diff))
         tree = self.query_one("#tree", FixedTable)
-        tree.show(_tree_columns(self.place), [] if diff is None else _tree_rows(diff))
+        tree.show(_tree_columns(self.position), [] if diff is None else _tree_rows(diff))
 
-    def _pairs(self, scene: Scene, shared: Mapping[Pair, int]) -> list[Pair]:
+    def _pairs(self, context: RenderContext, shared: Mapping[Pair, int]) -> list[Pair]:
         """Return the pairs that share ranges, listing those with differences first."""
         pairs = [
             pair
-            for pair in combinations(scene.view.nodes, 2)
-            if shared.get(pair) or latest_comparison(scene.view, pair) is not None
+            for pair in combinations(context.view.nodes, 2)
+            if shared.get(pair) or latest_exchange(context.view, pair) is not None
         ]
-        return sorted(pairs, key=lambda pair: not differs(latest_comparison(scene.view, pair)))
+        return sorted(
+            pairs, key=lambda pair: not has_unrepaired_keys(latest_exchange(context.view, pair))
+        )
 
-    def _path_lines(self, scene: Scene, seen: LevelSeen | None) -> list[Text]:
+    def _path_lines(self, context: RenderContext, diff: LevelDiff | None) -> list[Text]:
         """Return the path from the root, and a strip that marks the children that differ."""
-        position = self.place
+        position = self.position
         if position is None:
             return []
         arrow = f" {ARROW} "
         text, below = Text(), Text()
         text.append(f"{position.pair[0]} and {position.pair[1]}: ", DIM)
         text.append(arrow.join(position.path), "bold")
-        if seen is None:
-            is_replay = scene.kind is FeedKind.REPLAY
+        if diff is None:
+            is_replay = context.kind is FeedKind.REPLAY
             below.append("Merkle trees are not recorded" if is_replay else "loading...", DIM)
-        elif seen.problem:
-            below.append(seen.problem, WARN)
+        elif diff.problem:
+            below.append(diff.problem, WARN)
         else:
-            listed = len(seen.children) + len(seen.keys)
-            style = WARN if seen.differing else OK
-            text.append(f"  {seen.differing} of {listed} differ", style)
-            for child in seen.children[: self.app.size.width]:
+            listed = len(diff.children) + len(diff.keys)
+            style = WARN if diff.differing else OK
+            text.append(f"  {diff.differing} of {listed} differ", style)
+            for child in diff.children[: self.app.size.width]:
                 below.append(EMPTY if child.is_equal else FULL, DIM if child.is_equal else BAD)
         return [text, below]
 
 
-def _tree_columns(place: TreePosition | None) -> tuple[Column, ...]:
+def _tree_columns(position: TreePosition | None) -> tuple[Column, ...]:
     name_title, value_title, max_width = "SUBTREE", "HASH", 0
-    if place is not None and place.level is Level.KEYS:
-        name_title, value_title, max_width = "KEY", "CLOCK", REST
-    nodes = ("", "") if place is None else place.pair
-    node_columns = (Column(f"{value_title} ON {node}", 16, most=max_width) for node in nodes)
+    if position is not None and position.level is TreeLevel.KEYS:
+        name_title, value_title, max_width = "KEY", "CLOCK", FILL_WIDTH
+    nodes = ("", "") if position is None else position.pair
+    node_columns = (Column(f"{value_title} ON {node}", 16, max_width=max_width) for node in nodes)
     return (Column(name_title, 24), Column("STATE", 8), *node_columns)
 
 
-def _tree_rows(seen: LevelSeen) -> list[Row]:
-    if seen.place.level is Level.KEYS:
-        return [_key_row(key) for key in seen.keys]
-    return [_child_row(seen.place.level, child) for child in seen.children]
+def _tree_rows(diff: LevelDiff) -> list[Row]:
+    if diff.position.level is TreeLevel.KEYS:
+        return [_key_row(key) for key in diff.keys]
+    return [_child_row(diff.position.level, child) for child in diff.children]
 
 
-def _child_row(level: Level, child: Child) -> Row:
+def _child_row(level: TreeLevel, child: SubtreeDiff) -> Row:
     first, second = (digits[:_DIGITS_SHOWN] for digits in child.hashes)
     equal = "" if not child.is_equal else "empty" if child.is_empty else "equal"
     name = child_name(level, child.number)
     return _row(str(child.number), name, equal, Cell(first), Cell(second, BAD))
 
 
-def _key_row(seen: KeySeen) -> Row:
-    clocks = (Cell("missing", BAD) if clock is None else Cell(clock) for clock in seen.clocks)
-    return _row(f"key {seen.key}", seen.key, "equal" if seen.is_equal else "", *clocks)
+def _key_row(diff: KeyDiff) -> Row:
+    clocks = (Cell("missing", BAD) if clock is None else Cell(clock) for clock in diff.clocks)
+    return _row(f"key {diff.key}", diff.key, "equal" if diff.is_equal else "", *clocks)
 
 
-def _row(key: str, name: str, equal: str, *cells: Cell) -> Row:
+def _row(key: str, name: str, equal_label: str, *cells: Cell) -> Row:
     """Build a row with a cell per node. A non-empty `equal_label` dims the row and is its state."""
-    if equal:
+    if equal_label:
         return Row(
-            key, tuple(Cell(text, DIM) for text in (name, equal, *(cell.text for cell in cells)))
+            key,
+            tuple(Cell(text, DIM) for text in (name, equal_label, *(cell.text for cell in cells))),
         )
     return Row(key, (Cell(name, "bold"), Cell("differs", WARN), *cells))

@@ -6,7 +6,7 @@ from textual.app import ComposeResult
 from textual.containers import Container
 
 from kvctl.dashboard.pages.base import Page, panel
-from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.node_detail import NodeDetail
 from kvctl.dashboard.widgets.node_rows import LOAD_COLUMNS, NODE_COLUMNS, node_rows
 from kvctl.dashboard.widgets.sorted_table import SortedTable
@@ -34,7 +34,7 @@ class NodesPage(Page):
     def show_node(self, name: str) -> None:
         self.table.move_to(name)
 
-    def paint(self, scene: Scene) -> None:
+    def paint(self, context: RenderContext) -> None:
         columns = (*NODE_COLUMNS, *LOAD_COLUMNS)
-        self.table.show(columns, node_rows(scene), scene.why_empty("no nodes yet"))
-        self.query_one(NodeDetail).paint(scene, self.selected_node)
+        self.table.show(columns, node_rows(context), context.empty_message("no nodes yet"))
+        self.query_one(NodeDetail).paint(context, self.selected_node)

@@ -6,44 +6,50 @@ from rich.text import Text
 from textual.app import ComposeResult
 
 from kvctl.analysis.diagrams.space_time import (
-    clock_time,
-    diagram_head,
+    column_nodes,
+    diagram_header,
     diagram_row,
+    format_local_time,
     timeline_svg,
     timeline_text,
-    with_column,
 )
-from kvctl.analysis.event_format import details_of, incidents, member_of, plain_words, told_by
+from kvctl.analysis.event_format import (
+    describe_events,
+    format_event,
+    format_fields,
+    group_events,
+    liveness_subject,
+)
 from kvctl.analysis.feeds.refresh_rate import is_routine
 from kvctl.analysis.happened_before import (
     SHIVIZ_PATTERN,
-    Histories,
-    clock_text,
-    in_causal_order,
-    key_of,
+    CausalIndex,
+    event_key,
+    format_trace_clock,
     own_count,
     shiviz_log,
+    sort_causally,
 )
-from kvctl.dashboard.actions.menu import Menu, node_choices
+from kvctl.dashboard.actions.menu import Menu, node_menu_items
 from kvctl.dashboard.export import write_new_file
 from kvctl.dashboard.pages.base import Page, panel
-from kvctl.dashboard.render_context import Scene
-from kvctl.dashboard.widgets.fixed_table import REST, SCROLLBAR_WIDTH, Cell, Column, Row
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, WARN, color_of_node, column_heads
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, SCROLLBAR_WIDTH, Cell, Column, Row
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, WARN, column_headings, node_color
 from kvctl.dashboard.widgets.key_names import Key
 from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.errors import HomeError
-from kvctl.text.plural import counted
-from kvctl.text.width import steady, width_of
+from kvctl.text.plural import pluralize
+from kvctl.text.width import cell_width, stabilize_width
 from kvctl_node.protocol.events import NodeEvent
 
 EVENTS_SHOWN_MAX = 500
 """Maximum number of rows."""
 TIME_WIDTH = 12
-WORDS_WIDTH_MIN = 40
+DESCRIPTION_WIDTH_MIN = 40
 
-_KINDS = {
+_KINDS_BY_STYLE = {
     BAD: ("member_down", "hint_dropped", "fault_set", "copy_lost"),
     WARN: ("member_suspected", "peer_unreachable", "hint_stored", "sibling_created"),
     OK: ("member_alive", "peer_reachable", "member_refuted", "hint_delivered", "fault_lifted"),
@@ -69,7 +75,7 @@ class TimelinePage(Page):
 
     def __init__(self) -> None:
         super().__init__()
-        self._scene: Scene | None = None
+        self._last_context: RenderContext | None = None
         self._events: dict[str, list[NodeEvent]] = {}
         """The events in each row, by row key. A folded row has several."""
         self._rows: dict[tuple[str, int], Row] = {}
@@ -77,9 +83,9 @@ class TimelinePage(Page):
         self._is_folded = True
         self._columns: tuple[str, ...] = ()
         """The nodes that have a column: current members, then former members."""
-        self._shows: tuple[object, ...] = ()
+        self._row_inputs: tuple[object, ...] = ()
         """The inputs from which the current rows were built."""
-        self._histories = Histories(())
+        self._causal_index = CausalIndex(())
 
     def compose(self) -> ComposeResult:
         yield panel("events", TailTable(id="events"))
@@ -90,45 +96,48 @@ class TimelinePage(Page):
         return self.query_one(TailTable)
 
     @property
-    def run(self) -> list[NodeEvent]:
+    def selected_events(self) -> list[NodeEvent]:
         """The events in the row under the cursor."""
         return self._events.get(self.table.cursor_key, [])
 
     @property
     def event(self) -> NodeEvent | None:
         """The last event in the row under the cursor."""
-        return self.run[-1] if self.run else None
+        return self.selected_events[-1] if self.selected_events else None
 
     @property
     def selected_node(self) -> str:
         """The subject of the selected liveness event, or else the node that reported the event."""
-        return "" if self.event is None else member_of(self.event) or self.event.node
+        return "" if self.event is None else liveness_subject(self.event) or self.event.node
 
-    def menu(self, scene: Scene) -> Menu | None:
+    def menu(self, context: RenderContext) -> Menu | None:
         """Return a menu that shows every event of the selected row in full."""
-        if not self.run:
+        if not self.selected_events:
             return None
-        lines = [f"{clock_time(event.at_ms)} {event.node} {told_by(event)}" for event in self.run]
+        lines = [
+            f"{format_local_time(event.at_ms)} {event.node} {format_event(event)}"
+            for event in self.selected_events
+        ]
         node = self.selected_node
-        choices = node_choices(scene, node) if node in scene.view.nodes else ()
-        return Menu(plain_words(self.run), lines, choices)
+        choices = node_menu_items(context, node) if node in context.view.nodes else ()
+        return Menu(describe_events(self.selected_events), lines, choices)
 
-    def paint(self, scene: Scene) -> None:
-        self._scene = scene
+    def paint(self, context: RenderContext) -> None:
+        self._last_context = context
         width = self.table.size.width
-        inputs = (scene.view.events, scene.filter, width, self._is_folded)
-        if inputs != self._shows:
-            self._shows = inputs
-            self._show_events(scene)
-        self.query_one("#event", WrappedText).show(*self._detail_lines(scene), layout=False)
+        inputs = (context.view.events, context.filter, width, self._is_folded)
+        if inputs != self._row_inputs:
+            self._row_inputs = inputs
+            self._show_events(context)
+        self.query_one("#event", WrappedText).show(*self._detail_lines(context), layout=False)
 
-    def _show_events(self, scene: Scene) -> None:
-        events, table = in_causal_order(scene.view.events), self.table
-        self._columns = with_column(scene.view.nodes, events)
-        self._histories = Histories(events)
-        matching = [event for event in events if _passes(scene, event)]
+    def _show_events(self, context: RenderContext) -> None:
+        events, table = sort_causally(context.view.events), self.table
+        self._columns = column_nodes(context.view.nodes, events)
+        self._causal_index = CausalIndex(events)
+        matching = [event for event in events if _matches_filter(context, event)]
         visible = [event for event in matching if not (self._is_folded and is_routine(event))]
-        groups = incidents(visible) if self._is_folded else [[event] for event in visible]
+        groups = group_events(visible) if self._is_folded else [[event] for event in visible]
         hidden = len(matching) - len(visible)
         table.border_title = (
             f"events ({hidden} hidden; press f to show all)" if hidden else "events"
@@ -139,30 +148,30 @@ class TimelinePage(Page):
         cached = self._rows if columns == table.columns else {}
         groups_by_row = {(key, len(group)): group for key, group in self._events.items()}
         self._rows = {
-            row: cached.get(row) or _row(scene, row[0], group, self._columns, width)
+            row: cached.get(row) or _row(context, row[0], group, self._columns, width)
             for row, group in groups_by_row.items()
         }
         rows = tuple(self._rows.values())
-        table.show(columns, rows, scene.why_empty("no events yet"))
+        table.show(columns, rows, context.empty_message("no events yet"))
 
-    def _detail_lines(self, scene: Scene) -> list[Text]:
+    def _detail_lines(self, context: RenderContext) -> list[Text]:
         event = self.event
         if event is None:
             return []
-        heading = Text(f"{clock_time(event.at_ms)} {event.node} {event.kind}", "bold")
+        heading = Text(f"{format_local_time(event.at_ms)} {event.node} {event.kind}", "bold")
         heading = Text.assemble(
             heading, (f"  generation {event.generation}, event {event.seq}", DIM)
         )
         if not self.table.follows:
             heading.append("  paused (End to follow)", WARN)
-        text = Text.assemble(("CLOCK ", DIM), clock_text(event.clock) or "unknown")
-        causes = self._histories.causes_of(event) if own_count(event) else []
+        text = Text.assemble(("CLOCK ", DIM), format_trace_clock(event.clock) or "unknown")
+        causes = self._causal_index.direct_causes(event) if own_count(event) else []
         if causes:
             labels = (f"{cause.node} {cause.kind} (event {cause.seq})" for cause in causes)
             text.append("  AFTER ", DIM).append(", ".join(labels))
-        if scene.view.events_missed:
-            text.append(f"  {counted(scene.view.events_missed, 'event')} not recorded", WARN)
-        return [heading, text, Text(details_of(event.fields))]
+        if context.view.events_missed:
+            text.append(f"  {pluralize(context.view.events_missed, 'event')} not recorded", WARN)
+        return [heading, text, Text(format_fields(event.fields))]
 
     def action_fold(self) -> None:
         """Toggle folding, which groups related events and hides routine ones."""
@@ -170,40 +179,40 @@ class TimelinePage(Page):
 
     def action_export(self) -> None:
         """Export the displayed events to the working directory as text, SVG and a ShiViz log."""
-        if self._scene is None or not self._events:
-            self.say("no events to export")
+        if self._last_context is None or not self._events:
+            self.show_message("no events to export")
             return
         if self.app.is_web:
-            self.say("the web dashboard cannot save files")
+            self.show_message("the web dashboard cannot save files")
             return
         nodes = self._columns
         events = [event for group in self._events.values() for event in group]
-        colors = [_color_of(self._scene, name) for name in nodes]
-        details = {key_of(event): details_of(event.fields) for event in events}
+        colors = [_column_color(self._last_context, name) for name in nodes]
+        details = {event_key(event): format_fields(event.fields) for event in events}
         texts = {
             "txt": timeline_text(events, nodes),
             "svg": timeline_svg(events, nodes, colors),
             "shiviz.log": shiviz_log(events, details),
         }
-        stem = f"kvctl-timeline-{self._scene.view.cluster}"
+        stem = f"kvctl-timeline-{self._last_context.view.cluster}"
         try:
             text, svg, log = (
                 write_new_file(stem, suffix, content) for suffix, content in texts.items()
             )
         except HomeError as error:
-            self.say(error.message, error.hint)
+            self.show_message(error.message, error.hint)
         else:
-            message = f"exported {counted(len(events), 'event')} to {text}, {svg} and {log}"
-            self.say(message, f"in ShiViz, parse the log with {SHIVIZ_PATTERN}")
+            message = f"exported {pluralize(len(events), 'event')} to {text}, {svg} and {log}"
+            self.show_message(message, f"in ShiViz, parse the log with {SHIVIZ_PATTERN}")
 
 
 def _key(event: NodeEvent) -> str:
     return f"{event.node} {event.generation} {event.seq}"
 
 
-def _passes(scene: Scene, event: NodeEvent) -> bool:
-    return not scene.filter or scene.matches(
-        event.kind, event.node, details_of(event.fields), plain_words([event])
+def _matches_filter(context: RenderContext, event: NodeEvent) -> bool:
+    return not context.filter or context.matches(
+        event.kind, event.node, format_fields(event.fields), describe_events([event])
     )
 
 
@@ -212,46 +221,52 @@ def _column_width(nodes: tuple[str, ...], width: int) -> int:
 
     Columns shrink if they would take more than half the table and crowd out the descriptions.
     """
-    widest = max([3, *(width_of(steady(name)) + 1 for name in nodes)])
-    room = max(width // 2, width - TIME_WIDTH - 3 - SCROLLBAR_WIDTH - WORDS_WIDTH_MIN)
+    widest = max([3, *(cell_width(stabilize_width(name)) + 1 for name in nodes)])
+    room = max(width // 2, width - TIME_WIDTH - 3 - SCROLLBAR_WIDTH - DESCRIPTION_WIDTH_MIN)
     return max(1, min(widest + 1, room // max(1, len(nodes))))
 
 
 def _columns(nodes: tuple[str, ...], column_width: int) -> tuple[Column, ...]:
-    header = diagram_head(column_heads(nodes, max(1, column_width - 1)), column_width)
+    header = diagram_header(column_headings(nodes, max(1, column_width - 1)), column_width)
     diagram = Column(header, max(4, column_width * len(nodes)))
-    return (Column("TIME", TIME_WIDTH), diagram, Column("EVENT", 10, most=REST))
+    return (Column("TIME", TIME_WIDTH), diagram, Column("EVENT", 10, max_width=FILL_WIDTH))
 
 
-def _style_of(run: list[NodeEvent]) -> str:
+def _group_style(group: list[NodeEvent]) -> str:
     """Return the color of the group's most severe event, or the dim style for routine events."""
-    if is_routine(run[-1]):
+    if is_routine(group[-1]):
         return DIM
-    present = {event.kind for event in run}
-    return next((style for style, kinds in _KINDS.items() if present.intersection(kinds)), PLAIN)
+    present = {event.kind for event in group}
+    return next(
+        (style for style, kinds in _KINDS_BY_STYLE.items() if present.intersection(kinds)), PLAIN
+    )
 
 
-def _color_of(scene: Scene, name: str) -> str:
+def _column_color(context: RenderContext, name: str) -> str:
     """Return a node's color, or the dim style for a former member."""
-    index = scene.places.get(name)
-    return DIM if index is None else color_of_node(index)
+    index = context.node_indexes.get(name)
+    return DIM if index is None else node_color(index)
 
 
 def _row(
-    scene: Scene, key: str, run: list[NodeEvent], nodes: tuple[str, ...], column_width: int
+    context: RenderContext,
+    key: str,
+    group: list[NodeEvent],
+    nodes: tuple[str, ...],
+    column_width: int,
 ) -> Row:
-    first = run[0]
-    link_color = _color_of(scene, first.node)
+    first = group[0]
+    link_color = _column_color(context, first.node)
     parts = [
         part
         for name in nodes
-        for part in ((1, _color_of(scene, name)), (column_width - 1, link_color))
+        for part in ((1, _column_color(context, name)), (column_width - 1, link_color))
     ]
     return Row(
         key,
         (
-            Cell(clock_time(first.at_ms), DIM),
-            Cell(diagram_row(run, nodes, column_width), parts=tuple(parts)),
-            Cell(plain_words(run), _style_of(run)),
+            Cell(format_local_time(first.at_ms), DIM),
+            Cell(diagram_row(group, nodes, column_width), parts=tuple(parts)),
+            Cell(describe_events(group), _group_style(group)),
         ),
     )

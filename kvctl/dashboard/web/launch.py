@@ -43,7 +43,7 @@ def dashboard_command(*, cluster: str, replay: str | None, writable: bool, ascii
     return shlex.join(argv)
 
 
-def serve(command: str, *, port: int, title: str, tell: Callable[[str], None]) -> None:
+def serve(command: str, *, port: int, title: str, announce: Callable[[str], None]) -> None:
     """Serve until interrupted, passing `announce` a message with the URL once listening.
 
     Raise `WebServerError` if `textual-serve` is not installed or the port is in use.
@@ -56,7 +56,7 @@ def serve(command: str, *, port: int, title: str, tell: Callable[[str], None]) -
     from kvctl.dashboard.web.server import run_server  # noqa: PLC0415 - may not be installed
 
     try:
-        run_server(command, port=port, title=title, tell=tell)
+        run_server(command, port=port, title=title, announce=announce)
     except OSError as error:
         raise WebServerError(
             f"cannot listen on {HOST}:{port}: {os.strerror(error.errno or 0).lower()}",
@@ -64,7 +64,7 @@ def serve(command: str, *, port: int, title: str, tell: Callable[[str], None]) -
         ) from error
 
 
-def end_without_server() -> None:
+def exit_with_server() -> None:
     """Make this browser tab's process exit as soon as the web server does.
 
     A killed server cannot stop its child processes. A separate thread watches for its exit, because
@@ -72,10 +72,10 @@ def end_without_server() -> None:
     There is nothing to clean up, so SIGTERM is also set to end the process immediately.
     """
     signal.signal(signal.SIGTERM, signal.SIG_DFL)
-    threading.Thread(target=_exit_without_server, name="server", daemon=True).start()
+    threading.Thread(target=_exit_when_stdin_closes, name="server", daemon=True).start()
 
 
-def _exit_without_server() -> None:
+def _exit_when_stdin_closes() -> None:
     pipe = select.poll()
     pipe.register(STANDARD_INPUT, 0)  # wait only for a hangup
     pipe.poll()

@@ -15,35 +15,35 @@ import re
 from html import escape
 
 HOST = "127.0.0.1"
-_OUTSIDE_STYLES = re.compile(r'<link\s[^>]*href="https?://(?!127\.0\.0\.1)[^>]*>', re.DOTALL)
+_EXTERNAL_STYLES = re.compile(r'<link\s[^>]*href="https?://(?!127\.0\.0\.1)[^>]*>', re.DOTALL)
 _HEAD = """
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <link rel="icon" href="data:image/svg+xml,<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 8 8'>
 <circle cx='4' cy='4' r='3' fill='none' stroke='%234e9bff' stroke-width='2'/>
 <path d='M4 1a3 3 0 0 1 3 3' fill='none' stroke='%23f5b82e' stroke-width='2'/></svg>">"""
-_FIT = """<script>
+_FIT_FONT_SCRIPT = """<script>
 const shown = document.getElementById("terminal").dataset;
 shown.fontSize = Math.min(shown.fontSize, Math.floor(innerWidth / 48));  // 80 letters of 0.6 em
 </script>"""
 
 
-def is_own_request(host: str, origin: str | None, port: int) -> bool:
+def is_same_origin(host: str, origin: str | None, port: int) -> bool:
     """Return True if a request comes from this server's own page or from the address bar."""
     hosts = {f"{HOST}:{port}", f"localhost:{port}"}
     return host in hosts and (origin is None or origin in {f"http://{name}" for name in hosts})
 
 
-def own_page(page: str, title: str) -> str:
+def rewrite_page(page: str, title: str) -> str:
     """Add a title and an icon to the HTML page, and remove its external stylesheets.
 
     An added script shrinks the font so that 80 columns fit on a narrow screen, such as a phone's.
     """
     head = f"<head><title>{escape(title)}</title>{_HEAD}"
-    page = _OUTSIDE_STYLES.sub("", page).replace("<head>", head, 1)
-    return page.replace("</body>", f"{_FIT}</body>", 1)
+    page = _EXTERNAL_STYLES.sub("", page).replace("<head>", head, 1)
+    return page.replace("</body>", f"{_FIT_FONT_SCRIPT}</body>", 1)
 
 
-def headers_for(port: int) -> dict[str, str]:
+def security_headers(port: int) -> dict[str, str]:
     """Return the HTTP headers that restrict what the page can load and where it can be embedded."""
     origins = f"http://{HOST}:{port} http://localhost:{port}"
     policy = (

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from aiohttp import web
 from textual_serve.server import Server
 
-from kvctl.dashboard.web.origin_policy import HOST, headers_for, is_own_request, own_page
+from kvctl.dashboard.web.origin_policy import HOST, is_same_origin, rewrite_page, security_headers
 
 SHUTDOWN_S = 1.0
 
@@ -23,7 +23,7 @@ class GuardedServer(Server):
     def __init__(self, command: str, *, port: int, title: str) -> None:
         # `exec` replaces the shell, so that the dashboard is a direct child of the server.
         super().__init__(f"exec {command}", host=HOST, port=port, title=title)
-        self._headers = headers_for(port)
+        self._headers = security_headers(port)
 
     async def on_startup(self, app: web.Application) -> None:
         """Suppress the base class's startup banner."""
@@ -36,7 +36,7 @@ class GuardedServer(Server):
 
     @web.middleware
     async def _guard(self, request: web.Request, handler: Handler) -> web.StreamResponse:
-        if not is_own_request(request.host, request.headers.get("Origin"), self.port):
+        if not is_same_origin(request.host, request.headers.get("Origin"), self.port):
             return web.Response(
                 status=403,
                 text="forbidden: Host and Origin must match the dashboard's local address\n",
@@ -45,18 +45,20 @@ class GuardedServer(Server):
         if not response.prepared:
             response.headers.update(self._headers)
             if isinstance(response, web.Response) and response.content_type == "text/html":
-                response.text = own_page(response.text or "", self.title)
+                response.text = rewrite_page(response.text or "", self.title)
         return response
 
 
-def run_server(command: str, *, port: int, title: str, tell: Callable[[str], None]) -> None:
+def run_server(command: str, *, port: int, title: str, announce: Callable[[str], None]) -> None:
     """Serve until interrupted."""
     web.run_app(
         GuardedServer(command, port=port, title=title).make_app(),
         host=HOST,
         port=port,
         # aiohttp calls this once the server is listening.
-        print=lambda *_: tell(f"serving {title} at http://{HOST}:{port} (press Ctrl+C to stop)"),
+        print=lambda *_: announce(
+            f"serving {title} at http://{HOST}:{port} (press Ctrl+C to stop)"
+        ),
         # Open tabs never disconnect on their own, so do not wait long for them.
         shutdown_timeout=SHUTDOWN_S,
     )

@@ -24,11 +24,11 @@ from textual.message import Message
 from textual.scroll_view import ScrollView
 from textual.strip import Strip
 
-from kvctl.text.width import MARKS_MAX, fitted, steady
+from kvctl.text.width import MARKS_MAX, fit_to_width, stabilize_width
 
 SCROLLBAR_WIDTH = 2
 """The width of the scroll bar, in cells."""
-_HEAD = Style(bold=True)
+_HEADER_STYLE = Style(bold=True)
 _CURSOR = {
     (True, True): Style(bgcolor="#2c4f7c", bold=True),
     (True, False): Style(bgcolor="#1d2733"),
@@ -38,7 +38,7 @@ _CURSOR = {
 """The cursor style, keyed by (terminal has colors, table has the focus)."""
 
 
-REST = 1000
+FILL_WIDTH = 1000
 """The `max_width` of a column that takes all remaining space."""
 
 
@@ -48,26 +48,26 @@ class Column(NamedTuple):
     title: str
     width: int
     right: bool = False
-    most: int = 0
+    max_width: int = 0
     """The width that the column may grow to if there is space."""
-    spare: bool = False
+    optional: bool = False
     """Whether the column is hidden if there is not enough space."""
 
 
 @lru_cache(maxsize=64)
-def widths_of(columns: tuple[Column, ...], room: int) -> tuple[int, ...]:
+def column_widths(columns: tuple[Column, ...], table_width: int) -> tuple[int, ...]:
     """Return each column's width in a table `table_width` cells wide, with 0 for hidden columns.
 
     Columns that can grow share the remaining space.
     """
     widths = [column.width for column in columns]
-    remaining = room - SCROLLBAR_WIDTH - sum(widths) - len(widths)
+    remaining = table_width - SCROLLBAR_WIDTH - sum(widths) - len(widths)
     for index in reversed(range(len(columns))):
-        if remaining < 0 and columns[index].spare:
+        if remaining < 0 and columns[index].optional:
             remaining += widths[index] + 1
             widths[index] = 0
     while remaining > 0 and (
-        growing := [index for index, col in enumerate(columns) if widths[index] < col.most]
+        growing := [index for index, col in enumerate(columns) if widths[index] < col.max_width]
     ):
         for index in growing[:remaining]:
             widths[index] += 1
@@ -85,7 +85,7 @@ class Cell(NamedTuple):
 
     If this is set, the text must already be safe to draw and exactly as wide as its column.
     """
-    after: str = " "
+    separator: str = " "
     """The single character drawn between this cell and the next."""
 
 
@@ -117,30 +117,30 @@ class FixedTable(ScrollView, can_focus=True):
         self.columns: tuple[Column, ...] = ()
         self.rows: tuple[Row, ...] = ()
         self.cursor_key = ""
-        self.has_strayed = False
+        self.cursor_drifted = False
         """Whether the cursor has moved without user input since the user last moved it."""
-        self._wanted = ""
+        self._pending_key = ""
         """The key of a row to select as soon as it appears."""
-        self._empty = ""
+        self._empty_message = ""
 
     # ------------------------------------------------------------ content
 
     def show(self, columns: Sequence[Column], rows: Sequence[Row], empty: str = "") -> None:
         """Display `rows`, or the text `empty` if there are none."""
         content = (tuple(columns), tuple(rows), empty)
-        if content == (self.columns, self.rows, self._empty):
+        if content == (self.columns, self.rows, self._empty_message):
             return
-        before, cursor = (self.columns, self.rows, self._empty), self.cursor_key
-        follows = len(rows) != len(self.rows) and self._sees_cursor()
-        index = max(0, self.cursor_place)
-        self.columns, self.rows, self._empty = content
+        before, cursor = (self.columns, self.rows, self._empty_message), self.cursor_key
+        follows = len(rows) != len(self.rows) and self._is_cursor_visible()
+        index = max(0, self.cursor_index)
+        self.columns, self.rows, self._empty_message = content
         keys = {row.key for row in self.rows}
-        if self._wanted in keys:
-            self._set_cursor(self._wanted)
-            self._wanted, follows = "", True
+        if self._pending_key in keys:
+            self._set_cursor(self._pending_key)
+            self._pending_key, follows = "", True
         elif self.cursor_key not in keys and (keys or self.cursor_key):
-            self._wanted = "" if keys else self._wanted or self.cursor_key
-            self._stray_to(self.rows[min(index, len(self.rows) - 1)].key if self.rows else "")
+            self._pending_key = "" if keys else self._pending_key or self.cursor_key
+            self._drift_to(self.rows[min(index, len(self.rows) - 1)].key if self.rows else "")
         if (len(before[1]), before[::2], cursor) == (len(rows), content[::2], self.cursor_key):
             top = self.scroll_offset.y
             for y, row in enumerate(self.rows[top : top + self.size.height - 1], 1):
@@ -164,15 +164,15 @@ class FixedTable(ScrollView, can_focus=True):
     @property
     def widths(self) -> tuple[int, ...]:
         """The width of each column."""
-        return widths_of(self.columns, self.size.width)
+        return column_widths(self.columns, self.size.width)
 
     @property
-    def heads(self) -> tuple[Cell, ...]:
+    def header_cells(self) -> tuple[Cell, ...]:
         """The cells of the header row."""
         return tuple(Cell(column.title) for column in self.columns)
 
     @property
-    def cursor_place(self) -> int:
+    def cursor_index(self) -> int:
         """The index of the row under the cursor, or -1 if there are no rows."""
         matches = (index for index, row in enumerate(self.rows) if row.key == self.cursor_key)
         return next(matches, -1)
@@ -190,41 +190,41 @@ class FixedTable(ScrollView, can_focus=True):
     # ------------------------------------------------------------ cursor
 
     def action_move(self, by: int) -> None:
-        self.has_strayed = False
+        self.cursor_drifted = False
         if self.rows:
-            index = min(max(self.cursor_place + by, 0), len(self.rows) - 1)
+            index = min(max(self.cursor_index + by, 0), len(self.rows) - 1)
             self.move_to(self.rows[index].key)
 
     def action_page(self, by: int) -> None:
         """Move the cursor by `by` screenfuls."""
-        self.action_move(by * self._rows_in_sight)
+        self.action_move(by * self._visible_row_count)
 
     def move_to(self, key: str) -> None:
         """Select the row with `key` and scroll to it, now or as soon as the row appears."""
         exists = any(row.key == key for row in self.rows)
-        self._wanted = "" if exists else key
+        self._pending_key = "" if exists else key
         if exists:
             self._set_cursor(key)
             self._scroll_to_cursor()
 
     def _scroll_to_cursor(self) -> None:
-        index = self.cursor_place
-        if index >= 0 and not self._sees_cursor():
-            top, height = self.scroll_offset.y, self._rows_in_sight
+        index = self.cursor_index
+        if index >= 0 and not self._is_cursor_visible():
+            top, height = self.scroll_offset.y, self._visible_row_count
             self.scroll_to(y=index if index < top else index - height + 1, animate=False)
 
-    def _sees_cursor(self) -> bool:
+    def _is_cursor_visible(self) -> bool:
         top = self.scroll_offset.y
-        return top <= self.cursor_place < top + self._rows_in_sight
+        return top <= self.cursor_index < top + self._visible_row_count
 
     @property
-    def _rows_in_sight(self) -> int:
+    def _visible_row_count(self) -> int:
         """The number of rows that fit between the header and the horizontal scroll bar."""
         return max(1, self.scrollable_content_region.height - 1)
 
-    def _stray_to(self, key: str) -> None:
+    def _drift_to(self, key: str) -> None:
         """Move the cursor without user input. The initial selection does not count as drift."""
-        self.has_strayed = self.has_strayed or bool(self.cursor_key)
+        self.cursor_drifted = self.cursor_drifted or bool(self.cursor_key)
         self._set_cursor(key)
 
     def _set_cursor(self, key: str) -> None:
@@ -238,7 +238,7 @@ class FixedTable(ScrollView, can_focus=True):
         y = event.get_content_offset_capture(self).y
         index = y - 1 + self.scroll_offset.y
         if y > 0 and 0 <= index < len(self.rows):
-            self.has_strayed = False
+            self.cursor_drifted = False
             self.move_to(self.rows[index].key)
 
     # ------------------------------------------------------------ drawing
@@ -249,20 +249,20 @@ class FixedTable(ScrollView, can_focus=True):
         offset_x, offset_y = self.scroll_offset
         index = y - 1 + offset_y
         if y == 0:
-            strip = self._strip(self.heads, _HEAD)
+            strip = self._draw_row(self.header_cells, _HEADER_STYLE)
         elif self.rows[index : index + 1]:
             row, overlay = self.rows[index], Style.null()
             if row.key == self.cursor_key:
                 has_colors = not self.app.no_color and self.app.console.color_system != "standard"
                 overlay = _CURSOR[has_colors, self.has_focus]
                 fill = base + overlay
-            strip = self._strip(row.cells, overlay)
+            strip = self._draw_row(row.cells, overlay)
         else:
-            message = steady(self._empty) if y == 1 and not self.rows else ""
+            message = stabilize_width(self._empty_message) if y == 1 and not self.rows else ""
             strip = Strip([Segment(message, Style(dim=True))])
         return strip.crop_extend(offset_x, offset_x + self.size.width, fill).apply_style(base)
 
-    def _strip(self, cells: Sequence[Cell], over: Style) -> Strip:
+    def _draw_row(self, cells: Sequence[Cell], overlay: Style) -> Strip:
         segments = []
         for column, width, cell in zip(self.columns, self.widths, cells, strict=False):
             if not width:
@@ -270,19 +270,19 @@ class FixedTable(ScrollView, can_focus=True):
             offset = 0
             for length, part_style in cell.parts:
                 part = cell.text[offset : offset + length]
-                segments.append(Segment(part, Style.parse(part_style) + over))
+                segments.append(Segment(part, Style.parse(part_style) + overlay))
                 offset += length
             if cell.parts:
-                segments.append(Segment(" ", over))
+                segments.append(Segment(" ", overlay))
                 continue
-            style = Style.parse(cell.style) + over if cell.style else over
+            style = Style.parse(cell.style) + overlay if cell.style else overlay
             # Truncate long text before the expensive escaping, leaving room for combining marks.
             prefix = cell.text[: (width + 1) * (1 + MARKS_MAX)]
-            segments.append(Segment(_fit(prefix, width, column.right, cell.after), style))
+            segments.append(Segment(_fit(prefix, width, column.right, cell.separator), style))
         return Strip(segments)
 
 
 @lru_cache(maxsize=4096)
-def _fit(text: str, width: int, right: bool, after: str) -> str:
+def _fit(text: str, width: int, right: bool, separator: str) -> str:
     """Fit text to its column and append the separator. Cached because cells rarely change."""
-    return fitted(steady(text), width, right=right) + after
+    return fit_to_width(stabilize_width(text), width, right=right) + separator

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvctl.analysis.model.state import Condition
-from kvctl.text.width import steady, width_of
+from kvctl.text.width import cell_width, stabilize_width
 
 NODE_COLORS = (
     "#4e9bff",
@@ -27,12 +27,12 @@ NODE_COLORS = (
 
 Green, amber and red are excluded because they indicate state.
 """
-NODE_SIGNS = "123456789abcdefghijklmnopqrstuvwxyz"
+NODE_SYMBOLS = "123456789abcdefghijklmnopqrstuvwxyz"
 
 OK, WARN, BAD, DIM, PLAIN = "#2ecc71", "#f1c40f", "#ff6b6b", "#8a8f98", ""
 MARK = "#ffffff"
 
-_LOOKS = {
+_CONDITION_STYLES = {
     Condition.UP: ("●U", OK),
     Condition.SUSPECT: ("◐S", WARN),
     Condition.DOWN: ("○D", BAD),
@@ -43,9 +43,9 @@ _LOOKS = {
 """Each state's glyph and letter, and its color."""
 ARROW = "→"
 """The separator between a coordinator and its replicas."""
-STEP = "›"
+BREADCRUMB_SEPARATOR = "›"
 """The separator between the parts of the header's breadcrumb."""
-ANSWERED, UNANSWERED, AWAY = "✓·✗"
+COUNTED, NOT_COUNTED, UNREACHABLE = "✓·✗"
 """Replica marks: counted toward the quorum, contacted but not counted, and unreachable."""
 ELLIPSIS = "…"
 SEPARATOR = "│"
@@ -55,38 +55,38 @@ FULL, EMPTY = "█░"
 """The filled and empty segments of a bar."""
 
 
-def sign_of(condition: Condition) -> str:
+def condition_symbol(condition: Condition) -> str:
     """Return the glyph and letter for a condition."""
-    return _LOOKS[condition][0]
+    return _CONDITION_STYLES[condition][0]
 
 
-def state_text(condition: Condition) -> str:
+def condition_label(condition: Condition) -> str:
     """Return the glyph, letter and name of a condition."""
-    return f"{sign_of(condition)} {condition.value}"
+    return f"{condition_symbol(condition)} {condition.value}"
 
 
-def style_of(condition: Condition) -> str:
+def condition_style(condition: Condition) -> str:
     """Return the color for a condition."""
-    return _LOOKS[condition][1]
+    return _CONDITION_STYLES[condition][1]
 
 
-def condition_of_belief(state: str) -> Condition:
+def liveness_condition(state: str) -> Condition:
     """Convert a gossip state to a condition. A node that has left is `UNKNOWN`."""
     return Condition(state) if state in ("up", "suspect", "down") else Condition.UNKNOWN
 
 
-def color_of_node(place: int) -> str:
+def node_color(index: int) -> str:
     """Return the color of the node at `index` in the configuration."""
-    return NODE_COLORS[place % len(NODE_COLORS)]
+    return NODE_COLORS[index % len(NODE_COLORS)]
 
 
-def column_heads(names: Sequence[str], width: int) -> list[str]:
+def column_headings(names: Sequence[str], width: int) -> list[str]:
     """Return the node names as headings, or every node's symbol if any name is too wide."""
-    if all(width_of(steady(name)) <= width for name in names):
+    if all(cell_width(stabilize_width(name)) <= width for name in names):
         return list(names)
-    return [sign_of_node(index) for index in range(len(names))]
+    return [node_symbol(index) for index in range(len(names))]
 
 
-def sign_of_node(place: int) -> str:
+def node_symbol(index: int) -> str:
     """Return the one-character symbol of the node at `index` in the configuration."""
-    return NODE_SIGNS[place % len(NODE_SIGNS)]
+    return NODE_SYMBOLS[index % len(NODE_SYMBOLS)]

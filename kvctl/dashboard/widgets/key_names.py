@@ -10,7 +10,7 @@ from rich.style import Style
 from rich.text import Text
 from textual.binding import Binding, BindingType
 
-_NAMES = {
+_TEXTUAL_NAMES = {
     "?": "question_mark",
     ":": "colon",
     "/": "slash",
@@ -26,36 +26,36 @@ class Key(NamedTuple):
     """A key, or a pair of keys such as `left/right`, with its label and action."""
 
     name: str
-    what: str
+    label: str
     action: str = ""
     """The Textual action string, or "" if a widget handles the key itself.
 
     For a pair of keys, `{}` is replaced by -1 for the first key and 1 for the second.
     """
-    acts: bool = False
+    modifies_cluster: bool = False
     """Whether the key changes the cluster. A read-only dashboard does not list such keys."""
     priority: bool = False
     """Whether the key is handled before the next key press is dispatched."""
 
 
-def bindings_of(keys: Iterable[Key]) -> list[BindingType]:
+def to_bindings(keys: Iterable[Key]) -> list[BindingType]:
     """Return Textual bindings for the keys that have an action."""
     return [
-        Binding(name, key.action.format(by), key.what, show=False, priority=key.priority)
+        Binding(name, key.action.format(by), key.label, show=False, priority=key.priority)
         for key in keys
         if key.action
-        for by, (_, name) in zip((-1, 1), _parts_of(key.name), strict=False)
+        for by, (_, name) in zip((-1, 1), _split_key(key.name), strict=False)
     ]
 
 
-def _parts_of(key: str) -> list[tuple[str, str]]:
+def _split_key(key: str) -> list[tuple[str, str]]:
     """Return (displayed name, Textual name) for a key, or for each key of a pair like `< >`."""
     parts = _PARTS.findall(key)
     names = [part if len(part) == 1 else part.strip("/ ") for part in parts]
-    return [(part, _NAMES.get(name, name)) for part, name in zip(parts, names, strict=True)]
+    return [(part, _TEXTUAL_NAMES.get(name, name)) for part, name in zip(parts, names, strict=True)]
 
 
-def linked(*keys: tuple[str, str], action: str = "app.simulate_key", style: str = "") -> Text:
+def key_hints(*keys: tuple[str, str], action: str = "app.simulate_key", style: str = "") -> Text:
     """Render (key, label) pairs as one line of clickable hints.
 
     Clicking a key or its label runs `action` with the key's name. The label is drawn in `style`,
@@ -65,7 +65,7 @@ def linked(*keys: tuple[str, str], action: str = "app.simulate_key", style: str 
     for key, label in keys:
         line.append("  " if line else "")
         click: dict[str, Any] = {}
-        for part, name in _parts_of(key):
+        for part, name in _split_key(key):
             click = {"@click": f"{action}('{name}')"}
             line.append(part, Style(bold=True, meta=click))
         line.append(f" {label}", Style.parse(style) + Style(meta=click))

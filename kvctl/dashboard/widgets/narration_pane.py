@@ -15,14 +15,14 @@ from textual.containers import VerticalScroll
 from kvctl.dashboard.widgets.glyphs import OK
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 
-LOOKS_PER_S = 8
-GO_ON = "press n to continue"
-UNDER_WAY = "running..."
+POLLS_PER_S = 8
+CONTINUE_HINT = "press n to continue"
+RUNNING_HINT = "running..."
 PROMPT = "$ "
 HEIGHT_SHARE_MAX = 0.45
 
 
-class Story:
+class Narration:
     """The state shared by a narrator thread and the pane.
 
     `next_step` and `pause` raise `KeyboardInterrupt` once the user has quit.
@@ -33,84 +33,84 @@ class Story:
         self.lines: tuple[Text, ...] = ()
         self.page = ""
         """The dashboard page to show with the narration, or "" for any page."""
-        self.hint = UNDER_WAY
+        self.hint = RUNNING_HINT
         """The hint shown next to the title."""
-        self.is_broken_off = False
+        self.has_failed = False
         """Whether the narrator has failed and will add nothing more."""
-        self._read = threading.Event()
-        self._left = threading.Event()
+        self._continued = threading.Event()
+        self._closed = threading.Event()
 
     @property
-    def is_left(self) -> bool:
+    def is_closed(self) -> bool:
         """Whether the user has quit."""
-        return self._left.is_set()
+        return self._closed.is_set()
 
-    def tell(self, *lines: Text) -> None:
+    def add_lines(self, *lines: Text) -> None:
         """Append lines to the current step."""
         self.lines = (*self.lines, *lines)
 
-    def turn(self, title: str) -> None:
+    def next_step(self, title: str) -> None:
         """Wait for the user to finish reading, then start a new step called `title`."""
         if self.lines:
-            self.hint = GO_ON
-            self._read.wait()
-            self.hint = UNDER_WAY
+            self.hint = CONTINUE_HINT
+            self._continued.wait()
+            self.hint = RUNNING_HINT
         self.pause(0)
-        self._read.clear()
+        self._continued.clear()
         self.title, self.lines = title, ()
 
     def pause(self, seconds: float) -> None:
         """Sleep for `seconds`, or raise `KeyboardInterrupt` as soon as the user quits."""
-        if self._left.wait(seconds):
+        if self._closed.wait(seconds):
             raise KeyboardInterrupt
 
-    def go_on(self) -> None:
+    def proceed(self) -> None:
         """Let the narrator continue to the next step, if it is waiting."""
-        if self.hint == GO_ON:
-            self._read.set()
+        if self.hint == CONTINUE_HINT:
+            self._continued.set()
 
-    def leave(self) -> None:
+    def close(self) -> None:
         """Signal that the user has quit, and wake the narrator."""
-        self._left.set()
-        self._read.set()
+        self._closed.set()
+        self._continued.set()
 
 
-class StoryPane(VerticalScroll, can_focus=False):
+class NarrationPane(VerticalScroll, can_focus=False):
     """A pane that shows a narration and switches the dashboard to the matching page.
 
     The text before a step's first command stays at the top while the output scrolls below it.
     """
 
     DEFAULT_CSS = """
-    StoryPane { height: auto; }
-    StoryPane #narration { dock: top; background: $background; }
+    NarrationPane { height: auto; }
+    NarrationPane #narration { dock: top; background: $background; }
     """
 
-    def __init__(self, story: Story) -> None:
+    def __init__(self, narration: Narration) -> None:
         super().__init__(id="story", classes="panel")
-        self._narration = WrappedText(id="narration")
-        self._narration.display = False
+        self._pinned = WrappedText(id="narration")
+        self._pinned.display = False
         self._text = WrappedText()
-        self._story = story
-        self._shown: tuple[object, ...] = ()
+        self._source = narration
+        self._displayed: tuple[object, ...] = ()
         self._page = ""
 
     def compose(self) -> ComposeResult:
-        yield self._narration
+        yield self._pinned
         yield self._text
 
     def on_mount(self) -> None:
-        self.set_interval(1 / LOOKS_PER_S, self.renew)
+        self.set_interval(1 / POLLS_PER_S, self.update_content)
 
-    def renew(self) -> None:
+    def update_content(self) -> None:
         """Display any new text, and switch pages if the narrator has requested it."""
-        narration = self._story
-        if narration.is_broken_off:
+        narration = self._source
+        if narration.has_failed:
             self.app.exit()
         lines = narration.lines
         content = (narration.title, lines, narration.hint, self.app.size)
-        if content != self._shown:
-            self._shown = content
+        if content != self._displayed:
+            self._displayed = content
             # Textual ignores a limit in `vh` when it measures a parent with `height: auto`.
             self.styles.max_height = int(self.app.size.height * HEIGHT_SHARE_MAX)
             self.border_title = Text.assemble(
@@ -119,8 +119,8 @@ class StoryPane(VerticalScroll, can_focus=False):
             pinned = next(
                 (index for index, line in enumerate(lines) if line.plain.startswith(PROMPT)), 0
             )
-            self._narration.display = pinned > 0
-            self._narration.show(*lines[:pinned])
+            self._pinned.display = pinned > 0
+            self._pinned.show(*lines[:pinned])
             self._text.show(*lines[pinned:])
             self.scroll_end(animate=False)
         if narration.page != self._page:
@@ -128,4 +128,4 @@ class StoryPane(VerticalScroll, can_focus=False):
             self.call_later(self.run_action, f"app.show_page('{narration.page}')")
 
     def on_click(self) -> None:
-        self._story.go_on()
+        self._source.proceed()

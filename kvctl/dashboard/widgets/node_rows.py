@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from kvctl.analysis.diagrams.sparkline import sparkline
 from kvctl.analysis.model.state import ClusterView, Condition
-from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import SCROLLBAR_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     DIM,
     WARN,
-    color_of_node,
-    column_heads,
-    condition_of_belief,
-    sign_of,
-    sign_of_node,
-    style_of,
+    column_headings,
+    condition_style,
+    condition_symbol,
+    liveness_condition,
+    node_color,
+    node_symbol,
 )
 
 HEARTBEAT_WIDTH = 12
@@ -37,23 +37,25 @@ NODE_COLUMNS = (
     Column("RTT", 7, right=True),
 )
 """The basic columns, chosen to fit an 80-column terminal."""
-VIEWER_WIDTH = 8
-BELIEF_WIDTHS = (9, 3, 1)
+OBSERVER_WIDTH = 8
+LIVENESS_WIDTHS = (9, 3, 1)
 """Gossip matrix column widths for glyph, letter and age; glyph and letter; or glyph only."""
 LOAD_COLUMNS = (
-    Column("CPU", 5, right=True, spare=True),
-    Column("RSS", 7, right=True, spare=True),
-    Column("MSG/S", 7, right=True, spare=True),
-    Column("IN FLIGHT", 9, right=True, spare=True),
+    Column("CPU", 5, right=True, optional=True),
+    Column("RSS", 7, right=True, optional=True),
+    Column("MSG/S", 7, right=True, optional=True),
+    Column("IN FLIGHT", 9, right=True, optional=True),
 )
 
 
-def node_rows(scene: Scene) -> list[Row]:
+def node_rows(context: RenderContext) -> list[Row]:
     """Return a row of `NODE_COLUMNS` and `LOAD_COLUMNS` for each node that matches the filter."""
     return [
-        Row(name, _node_cells(scene, name, index) + _load_cells(scene, name))
-        for name, index in scene.places.items()
-        if scene.matches(name, scene.conditions[name].value, scene.view.nodes[name].declared.zone)
+        Row(name, _node_cells(context, name, index) + _load_cells(context, name))
+        for name, index in context.node_indexes.items()
+        if context.matches(
+            name, context.conditions[name].value, context.view.nodes[name].declared.zone
+        )
     ]
 
 
@@ -63,15 +65,15 @@ def full_name(view: ClusterView, name: str) -> str:
     return f"{name}@{node.declared.dc}" if node is not None and node.declared.dc else name
 
 
-def _node_cells(scene: Scene, name: str, place: int) -> tuple[Cell, ...]:
-    node, condition = scene.view.nodes[name], scene.conditions[name]
-    snapshot, phi = node.said, scene.phis.get(name)
-    has_responded = node.answered_ms > 0
+def _node_cells(context: RenderContext, name: str, index: int) -> tuple[Cell, ...]:
+    node, condition = context.view.nodes[name], context.conditions[name]
+    snapshot, phi = node.snapshot, context.phis.get(name)
+    has_responded = node.responded_ms > 0
     faded = "" if node.answers else DIM
     return (
-        Cell(sign_of_node(place), color_of_node(place)),
-        Cell(full_name(scene.view, name), "bold"),
-        _state_cell(scene, name),
+        Cell(node_symbol(index), node_color(index)),
+        Cell(full_name(context.view, name), "bold"),
+        _state_cell(context, name),
         Cell(f"{node.share:.1%}"),
         _phi_cell(phi),
         Cell(
@@ -80,29 +82,30 @@ def _node_cells(scene: Scene, name: str, place: int) -> tuple[Cell, ...]:
                 HEARTBEAT_WIDTH,
                 top=HEARTBEAT_TOP_MS,
             ),
-            style_of(condition),
+            condition_style(condition),
         ),
-        Cell(count_text(snapshot.keys) if has_responded else "-", faded),
+        Cell(format_count(snapshot.keys) if has_responded else "-", faded),
         Cell(
-            count_text(snapshot.hints) if has_responded else "-", WARN if snapshot.hints else faded
+            format_count(snapshot.hints) if has_responded else "-",
+            WARN if snapshot.hints else faded,
         ),
-        Cell(milliseconds_text(node.answer.rtt_ms) if node.answers else "-", faded),
+        Cell(format_latency(node.answer.rtt_ms) if node.answers else "-", faded),
     )
 
 
-def _state_cell(scene: Scene, name: str) -> Cell:
+def _state_cell(context: RenderContext, name: str) -> Cell:
     """Return the cell that shows a node's condition.
 
     For a running node, a problem that the node reports takes precedence, followed by a version
     mismatch.
     """
-    condition, node = scene.conditions[name], scene.view.nodes[name]
-    symbol = sign_of(condition)
-    if condition is Condition.UP and node.said.state != "ok":
-        return Cell(f"{symbol} {node.said.state}", WARN)
+    condition, node = context.conditions[name], context.view.nodes[name]
+    symbol = condition_symbol(condition)
+    if condition is Condition.UP and node.snapshot.state != "ok":
+        return Cell(f"{symbol} {node.snapshot.state}", WARN)
     if node.version and condition in (Condition.UP, Condition.SUSPECT):
         return Cell(f"{symbol} v{node.version}", WARN)
-    return Cell(f"{symbol} {condition.value}", style_of(condition))
+    return Cell(f"{symbol} {condition.value}", condition_style(condition))
 
 
 def _phi_cell(phi: float | None) -> Cell:
@@ -111,69 +114,69 @@ def _phi_cell(phi: float | None) -> Cell:
     return Cell(f"{min(phi, 99):.1f}", BAD if phi > PHI_BAD else WARN if phi > PHI_WARN else "")
 
 
-def _load_cells(scene: Scene, name: str) -> tuple[Cell, ...]:
-    node = scene.view.nodes[name]
+def _load_cells(context: RenderContext, name: str) -> tuple[Cell, ...]:
+    node = context.view.nodes[name]
     if not node.answers:
         return (Cell("-", DIM),) * len(LOAD_COLUMNS)
-    snapshot, rates = node.said, node.rates
+    snapshot, rates = node.snapshot, node.rates
     return (
         Cell(f"{rates.cpu_share:.0%}"),
-        Cell(bytes_text(snapshot.rss_bytes)),
-        Cell(count_text(round(rates.messages))),
+        Cell(format_compact_bytes(snapshot.rss_bytes)),
+        Cell(format_count(round(rates.messages))),
         Cell(str(snapshot.in_flight)),
     )
 
 
-def gossip_columns(scene: Scene, width: int) -> tuple[Column, ...]:
+def gossip_columns(context: RenderContext, width: int) -> tuple[Column, ...]:
     """Return the observer column and one column per node, wide enough for ages if they fit."""
-    names = tuple(scene.view.nodes)
-    room = (width - VIEWER_WIDTH - 1 - SCROLLBAR_WIDTH) // max(1, len(names)) - 1
+    names = tuple(context.view.nodes)
+    room = (width - OBSERVER_WIDTH - 1 - SCROLLBAR_WIDTH) // max(1, len(names)) - 1
     column_width = next(
-        (candidate for candidate in BELIEF_WIDTHS if candidate <= room), BELIEF_WIDTHS[-1]
+        (candidate for candidate in LIVENESS_WIDTHS if candidate <= room), LIVENESS_WIDTHS[-1]
     )
-    headings = column_heads(names, column_width)
+    headings = column_headings(names, column_width)
     return (
-        Column("OBSERVER", VIEWER_WIDTH),
+        Column("OBSERVER", OBSERVER_WIDTH),
         *(Column(heading, column_width) for heading in headings),
     )
 
 
-def gossip_rows(scene: Scene, belief_width: int) -> list[Row]:
+def gossip_rows(context: RenderContext, column_width: int) -> list[Row]:
     """Return each node's liveness view: every peer's state and latest heartbeat age.
 
     The row of a node that is not responding is dimmed, and its ages keep increasing.
     """
     rows = []
-    for observer in scene.view.nodes:
-        if not scene.matches(observer):
+    for observer in context.view.nodes:
+        if not context.matches(observer):
             continue
-        liveness, node = scene.view.beliefs.get(observer, {}), scene.view.nodes[observer]
+        liveness, node = context.view.liveness.get(observer, {}), context.view.nodes[observer]
         is_responding = node.answers
-        since_ms = 0 if is_responding else max(0, scene.now_ms - node.answered_ms)
+        since_ms = 0 if is_responding else max(0, context.now_ms - node.responded_ms)
         cells = [Cell(observer, "bold" if is_responding else DIM)]
-        for member in scene.view.nodes:
+        for member in context.view.nodes:
             entry = liveness.get(member)
             if observer == member:
                 cells.append(
-                    Cell(("self" if belief_width > 4 else "-") if is_responding else "", DIM)
+                    Cell(("self" if column_width > 4 else "-") if is_responding else "", DIM)
                 )
             elif entry is None:
                 cells.append(Cell("?" if is_responding else "", DIM))
             else:
-                condition = condition_of_belief(entry.state)
-                age = _belief_age(entry.age_ms + since_ms)
-                text = f"{sign_of(condition)} {age}"[:belief_width]
-                cells.append(Cell(text, style_of(condition) if is_responding else DIM))
+                condition = liveness_condition(entry.state)
+                age = _format_heartbeat_age(entry.age_ms + since_ms)
+                text = f"{condition_symbol(condition)} {age}"[:column_width]
+                cells.append(Cell(text, condition_style(condition) if is_responding else DIM))
         rows.append(Row(observer, tuple(cells)))
     return rows
 
 
-def _belief_age(age_ms: int) -> str:
+def _format_heartbeat_age(age_ms: int) -> str:
     """Format a heartbeat age, using a constant below one second to avoid repaints."""
-    return "<1s" if age_ms < 1000 else age_text(age_ms)
+    return "<1s" if age_ms < 1000 else format_age(age_ms)
 
 
-def age_text(age_ms: int) -> str:
+def format_age(age_ms: int) -> str:
     """Format a duration in at most five characters."""
     seconds = age_ms / 1000
     if seconds < 10:
@@ -184,14 +187,14 @@ def age_text(age_ms: int) -> str:
     return f"{minutes:.0f}m" if minutes < 100 else f"{minutes / 60:.0f}h"
 
 
-def milliseconds_text(milliseconds: float) -> str:
+def format_latency(milliseconds: float) -> str:
     """Format a latency in at most seven characters."""
     if milliseconds < 1000:
         return f"{milliseconds:.1f}ms"
     return f"{milliseconds / 1000:.1f}s"
 
 
-def count_text(count: int) -> str:
+def format_count(count: int) -> str:
     """Format a count in at most six characters."""
     if count < 100_000:
         return str(count)
@@ -200,7 +203,7 @@ def count_text(count: int) -> str:
     return f"{count / 1_000_000:.0f}M"
 
 
-def bytes_text(count: float) -> str:
+def format_compact_bytes(count: float) -> str:
     """Format a size in binary units, in at most six characters."""
     for unit in ("B", "K", "M", "G"):
         if count < 1024 or unit == "G":

@@ -18,19 +18,19 @@ from textual.suggester import Suggester
 from textual.widget import Widget
 from textual.widgets import Input, Static
 
-from kvctl.text.width import MARKS_MAX, steady, width_of
+from kvctl.text.width import MARKS_MAX, cell_width, stabilize_width
 
-SIGN = "?"
+PLACEHOLDER = "?"
 
-Complete = Callable[[str], str]
+Completer = Callable[[str], str]
 """A function that returns its input with the last word completed, or "" if nothing matches."""
 
 
-def _nothing(text: str) -> str:
+def _no_completion(text: str) -> str:
     return ""
 
 
-class Field(Input):
+class TextField(Input):
     """A single-line input with tab completion.
 
     Characters that cannot be drawn are displayed as one-cell placeholders, but `value` holds the
@@ -44,9 +44,9 @@ class Field(Input):
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        self._complete: Complete = _nothing
+        self._complete: Completer = _no_completion
 
-    def complete_by(self, complete: Complete) -> None:
+    def set_completer(self, complete: Completer) -> None:
         """Use `complete` for inline suggestions and tab completion."""
         self._complete = complete
         self.suggester = _Completions(complete)
@@ -66,17 +66,17 @@ class Field(Input):
     @property
     def _value(self) -> Text:
         """The text to draw."""
-        return Text(in_signs(self.value), no_wrap=True, overflow="ignore", end="")
+        return Text(mask_undrawable(self.value), no_wrap=True, overflow="ignore", end="")
 
     def _position_to_cell(self, position: int) -> int:
         """Return the cell offset of the character at `position`."""
-        return width_of(in_signs(self.value[:position]))
+        return cell_width(mask_undrawable(self.value[:position]))
 
 
 class _Completions(Suggester):
     """A Textual suggester that shows the completion after the cursor."""
 
-    def __init__(self, complete: Complete) -> None:
+    def __init__(self, complete: Completer) -> None:
         # Completions are not cached, because the cluster's nodes can change.
         super().__init__(use_cache=False, case_sensitive=True)
         self._complete = complete
@@ -85,7 +85,7 @@ class _Completions(Suggester):
         return self._complete(value).rstrip() or None
 
 
-def in_signs(text: str) -> str:
+def mask_undrawable(text: str) -> str:
     """Replace each character of unknown width, such as a lone accent, with a placeholder.
 
     The result has the same number of characters as `text`.
@@ -93,11 +93,11 @@ def in_signs(text: str) -> str:
     masked = ""
     for char in text:
         before = masked[-MARKS_MAX - 1 :]
-        masked += char if steady(before + char).endswith(char) else SIGN
+        masked += char if stabilize_width(before + char).endswith(char) else PLACEHOLDER
     return masked
 
 
-LINES_KEPT_MAX = 100
+HISTORY_LINES_MAX = 100
 
 
 class PromptLine(Horizontal):
@@ -122,29 +122,29 @@ class PromptLine(Horizontal):
 
     def __init__(self) -> None:
         super().__init__(id="prompt")
-        self._done: Callable[[str], object] = str
-        self._text_before: str | None = None
+        self._callback: Callable[[str], object] = str
+        self._restore_text: str | None = None
         """For a live prompt such as the filter, the text to restore on Escape."""
-        self._focused_before: Widget | None = None
+        self._previous_focus: Widget | None = None
         self._label = ""
-        self._entered: dict[str, list[str]] = {}
+        self._history: dict[str, list[str]] = {}
         """The lines entered under each label, newest last."""
         self._lines: list[str] = []
         """The current label's history, followed by the line being typed."""
-        self._place = 0
+        self._history_index = 0
 
     def compose(self) -> ComposeResult:
         yield Static("", markup=False, id="prompt-label")
-        yield Field(id="prompt-input", compact=True, select_on_focus=False)
+        yield TextField(id="prompt-input", compact=True, select_on_focus=False)
 
-    def ask(
+    def open(
         self,
         label: str,
-        done: Callable[[str], None],
+        callback: Callable[[str], None],
         *,
         value: str = "",
-        complete: Complete = _nothing,
-        before: str | None = None,
+        complete: Completer = _no_completion,
+        restore: str | None = None,
     ) -> None:
         """Prompt for a line, and call `callback` with it.
 
@@ -152,46 +152,46 @@ class PromptLine(Horizontal):
         prompt is canceled.
         """
         self._label = label
-        entered = self._entered.setdefault(label, [])
-        self._lines, self._place = [*entered, value], len(entered)
-        self._done, self._text_before = done, before
-        self._focused_before = self.screen.focused
+        entered = self._history.setdefault(label, [])
+        self._lines, self._history_index = [*entered, value], len(entered)
+        self._callback, self._restore_text = callback, restore
+        self._previous_focus = self.screen.focused
         self.query_one("#prompt-label", Static).update(label)
-        field = self.query_one(Field)
-        field.complete_by(complete)
-        self._fill(value)
-        self._show(True)
+        field = self.query_one(TextField)
+        field.set_completer(complete)
+        self._set_text(value)
+        self._set_open(True)
         self.screen.set_focus(field)
 
-    def _fill(self, text: str) -> None:
-        field = self.query_one(Field)
+    def _set_text(self, text: str) -> None:
+        field = self.query_one(TextField)
         field.value = text
         field.cursor_position = len(text)
 
-    def _show(self, asking: bool) -> None:
+    def _set_open(self, is_open: bool) -> None:
         """Show or hide the prompt. The `-asking` class tells the parent to make room for it."""
         # Set this directly rather than through a CSS class, so that keys typed right afterward are
         # not treated as bindings.
-        self.display = asking
+        self.display = is_open
         if self.parent is not None:
             assert isinstance(self.parent, Widget)
-            self.parent.set_class(asking, "-asking")
+            self.parent.set_class(is_open, "-asking")
 
     def on_input_changed(self, event: Input.Changed) -> None:
         """Pass the partial input to the callback of a live prompt."""
         event.stop()
-        if self.display and self._text_before is not None:
-            self._done(event.value.strip())
+        if self.display and self._restore_text is not None:
+            self._callback(event.value.strip())
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
         """Add the line to the history, close the prompt and call the callback."""
         event.stop()
         text = event.value.strip()
         if text:
-            others = [line for line in self._entered[self._label] if line != text]
-            self._entered[self._label] = [*others, text][-LINES_KEPT_MAX:]
+            others = [line for line in self._history[self._label] if line != text]
+            self._history[self._label] = [*others, text][-HISTORY_LINES_MAX:]
         self._close()
-        self._done(text)
+        self._callback(text)
 
     def on_descendant_blur(self) -> None:
         """Cancel when the user clicks elsewhere, because typed keys no longer reach the prompt.
@@ -199,27 +199,27 @@ class PromptLine(Horizontal):
         Switching to another window leaves the prompt open.
         """
         focused = self.screen.focused
-        if self.display and focused is not None and focused is not self.query_one(Field):
-            self._focused_before = None
+        if self.display and focused is not None and focused is not self.query_one(TextField):
+            self._previous_focus = None
             self.action_give_up()
 
     def action_give_up(self) -> None:
         """Close the prompt without submitting, and restore a live prompt's original text."""
         self._close()
-        if self._text_before is not None:
-            self._done(self._text_before)
+        if self._restore_text is not None:
+            self._callback(self._restore_text)
 
     def _close(self) -> None:
         """Hide the prompt and restore the previous focus."""
-        self._show(False)
-        if self._focused_before is not None and self._focused_before.is_attached:
-            self.screen.set_focus(self._focused_before)
+        self._set_open(False)
+        if self._previous_focus is not None and self._previous_focus.is_attached:
+            self.screen.set_focus(self._previous_focus)
 
     def action_recall(self, by: int) -> None:
         """Move through the history, preserving the line being typed."""
-        self._lines[self._place] = self.query_one(Field).value
-        self._place = min(max(0, self._place + by), len(self._lines) - 1)
-        self._fill(self._lines[self._place])
+        self._lines[self._history_index] = self.query_one(TextField).value
+        self._history_index = min(max(0, self._history_index + by), len(self._lines) - 1)
+        self._set_text(self._lines[self._history_index])
 
     def action_stay(self) -> None:
         """Keep the focus."""

@@ -6,9 +6,9 @@ from rich.text import Text
 from textual.events import Click
 from textual.message import Message
 
-from kvctl.analysis.feeds.replay import Moment, ReplayFeed
+from kvctl.analysis.feeds.replay import Highlight, ReplayFeed
 from kvctl.analysis.model.state import Condition
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, LINE, OK, WARN, sign_of
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, LINE, OK, WARN, condition_symbol
 from kvctl.dashboard.widgets.wrapped_text import TextPane
 
 SPEED_MIN, SPEED_MAX = 0.25, 64.0
@@ -22,24 +22,24 @@ def change_speed(feed: ReplayFeed, steps: int) -> None:
 def progress_text(feed: ReplayFeed) -> str:
     """Format the position and speed, such as `0:35/2:10 x2`, adding "paused" or "ended"."""
     recording = feed.recording
-    position = _minutes(feed.position_ms - recording.began_ms)
-    text = f"{position}/{_minutes(recording.ended_ms - recording.began_ms)} x{feed.speed:g}"
+    position = _format_minutes(feed.position_ms - recording.began_ms)
+    text = f"{position}/{_format_minutes(recording.ended_ms - recording.began_ms)} x{feed.speed:g}"
     if feed.paused:
         return f"{text} paused"
     return f"{text} ended" if feed.ended else text
 
 
-def _minutes(duration_ms: int) -> str:
+def _format_minutes(duration_ms: int) -> str:
     seconds = max(0, duration_ms) // 1000
     return f"{seconds // 60}:{seconds % 60:02d}"
 
 
 MARKS = {
-    Moment.BETTER: (sign_of(Condition.UP)[0], OK),
-    Moment.MEMBERS: ("+", "bold"),
-    Moment.CONFLICT: ("!", WARN),
-    Moment.FAULT: (sign_of(Condition.CUT)[0], BAD),
-    Moment.AWAY: (sign_of(Condition.DOWN)[0], BAD),
+    Highlight.RECOVERY: (condition_symbol(Condition.UP)[0], OK),
+    Highlight.TOPOLOGY: ("+", "bold"),
+    Highlight.CONFLICT: ("!", WARN),
+    Highlight.FAULT: (condition_symbol(Condition.CUT)[0], BAD),
+    Highlight.OUTAGE: (condition_symbol(Condition.DOWN)[0], BAD),
 }
 """The symbol and style of each kind of highlight, as listed in the help's legend."""
 
@@ -62,8 +62,8 @@ class ReplayBar(TextPane):
         def cell_at(at_ms: int) -> int:
             return (at_ms - recording.began_ms) * (width - 1) // length_ms
 
-        marks: dict[int, Moment] = {}
-        for at_ms, highlight in recording.moments:
+        marks: dict[int, Highlight] = {}
+        for at_ms, highlight in recording.highlights:
             cell = cell_at(at_ms)
             marks[cell] = max(highlight, marks.get(cell, highlight))
         current = cell_at(self._feed.position_ms)

@@ -11,8 +11,14 @@ from itertools import zip_longest
 
 from rich.text import Text
 
-from kvctl.analysis.model.observation import KeyConflict, VersionSeen
-from kvctl.analysis.sibling_clocks import SharedParts, bar, clock_of, common_past, shared_parts
+from kvctl.analysis.model.observation import KeyConflict, SiblingVersion
+from kvctl.analysis.sibling_clocks import (
+    SharedParts,
+    common_past,
+    draw_clock_bar,
+    find_shared_parts,
+    sibling_clock,
+)
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     DIM,
@@ -24,13 +30,20 @@ from kvctl.dashboard.widgets.glyphs import (
     SEPARATOR,
     WARN,
 )
-from kvctl.dashboard.widgets.node_rows import age_text, bytes_text
-from kvctl.text.width import cut, cut_middle, fitted, steady, width_of, wrapped
+from kvctl.dashboard.widgets.node_rows import format_age, format_compact_bytes
+from kvctl.text.width import (
+    cell_width,
+    fit_to_width,
+    split_by_width,
+    stabilize_width,
+    truncate,
+    truncate_middle,
+)
 
 COLUMN_WIDTH_MIN = 24
 BRIEF_WIDTH = 24
 DIFFERENT = f"bold {WARN}"
-ONLY_HERE = " own write"
+OWN_WRITE_LABEL = " own write"
 """The label after the clock entry whose write no other sibling has seen."""
 _NAME_WIDTH = 7
 
@@ -39,65 +52,65 @@ Pieces = list[tuple[str, str]]
 
 
 def sibling_lines(
-    conflict: KeyConflict, chosen: int, width: int, height: int, at_ms: int = 0
+    conflict: KeyConflict, selected: int, width: int, height: int, at_ms: int = 0
 ) -> list[Text]:
     """Render a key's siblings in at most `height` lines of `width` cells.
 
     `selected` is the index of the selected sibling. Ages are relative to `at_ms`.
     """
     visible = max(1, min(len(conflict.versions), width // (COLUMN_WIDTH_MIN + 1)))
-    first = min(max(0, chosen - visible + 1), len(conflict.versions) - visible)
+    first = min(max(0, selected - visible + 1), len(conflict.versions) - visible)
     indexes = range(first, first + visible)
     column_width = (width - visible + 1) // visible
     past = " ".join(
         f"{node}:{count}" for node, count in sorted(common_past(conflict).items()) if count
     )
     heading = Text(end="")
-    heading.append(cut_middle(steady(conflict.key), width // 2, ELLIPSIS), "bold")
+    heading.append(truncate_middle(stabilize_width(conflict.key), width // 2, ELLIPSIS), "bold")
     heading.append(f"  {len(conflict.versions)} siblings, common history ", DIM)
     heading.append(past or "none")
     if visible < len(conflict.versions):
         heading.append(f"  showing {first + 1}-{first + visible}", WARN)
     rows = max(1, height - 1)
-    shared = shared_parts(conflict)
+    shared = find_shared_parts(conflict)
     columns = []
     for index in indexes:
         version = conflict.versions[index]
-        lines = _clock_lines(conflict, index, index == chosen, column_width)
+        lines = _clock_lines(conflict, index, index == selected, column_width)
         lines.append([(_origin_text(version, at_ms), DIM)])
         lines.append([(LINE * column_width, DIM)])
         lines += _value_lines(version, column_width, shared)
-        columns.append(_fitted(lines, rows, version))
+        columns.append(_limit_lines(lines, rows, version))
     return [heading, *(_row(lines, column_width) for lines in zip_longest(*columns, fillvalue=[]))]
 
 
-def brief(version: VersionSeen) -> str:
+def summarize_value(version: SiblingVersion) -> str:
     """Return a sibling's value for a table cell, or its beginning and size if it is long."""
     if version.value is None:
         return "(deleted)"
     # Take one more character than fits, to detect truncation.
-    text = steady(version.value[: BRIEF_WIDTH + 1])
-    if width_of(text) <= BRIEF_WIDTH and len(version.value) <= BRIEF_WIDTH:
+    text = stabilize_width(version.value[: BRIEF_WIDTH + 1])
+    if cell_width(text) <= BRIEF_WIDTH and len(version.value) <= BRIEF_WIDTH:
         return text
-    return f"{cut(text + ' ', BRIEF_WIDTH, ELLIPSIS)}{_size_text(version)}"
+    return f"{truncate(text + ' ', BRIEF_WIDTH, ELLIPSIS)}{_size_text(version)}"
 
 
-def _row(lines: tuple[Pieces, ...], column: int) -> Text:
+def _row(lines: tuple[Pieces, ...], column_width: int) -> Text:
     """Join one line from each column, truncating or padding each to the column width."""
     row = Text(end="")
     for index, line in enumerate(lines):
         if index:
             row.append(SEPARATOR, DIM)
-        remaining = column
+        remaining = column_width
         for piece, style in line:
-            visible = cut(piece, remaining)
+            visible = truncate(piece, remaining)
             row.append(visible, style)
-            remaining -= width_of(visible)
+            remaining -= cell_width(visible)
         row.append(" " * remaining)
     return row
 
 
-def _fitted(lines: list[Pieces], rows: int, version: VersionSeen) -> list[Pieces]:
+def _limit_lines(lines: list[Pieces], rows: int, version: SiblingVersion) -> list[Pieces]:
     """Truncate to `rows` lines, using the last line to say how many were omitted."""
     if len(lines) <= rows:
         return lines
@@ -105,39 +118,41 @@ def _fitted(lines: list[Pieces], rows: int, version: VersionSeen) -> list[Pieces
     return [*lines[: rows - 1], [(note, WARN)]]
 
 
-def _origin_text(version: VersionSeen, at_ms: int) -> str:
+def _origin_text(version: SiblingVersion, at_ms: int) -> str:
     """Describe a sibling's coordinator, age and size."""
-    age = f", {age_text(max(0, at_ms - version.written_ms))} ago" if version.written_ms else ""
-    return steady(f"via {version.dot[0]}{age}, {_size_text(version)}")
+    age = f", {format_age(max(0, at_ms - version.written_ms))} ago" if version.written_ms else ""
+    return stabilize_width(f"via {version.dot[0]}{age}, {_size_text(version)}")
 
 
-def _clock_lines(conflict: KeyConflict, place: int, is_chosen: bool, width: int) -> list[Pieces]:
-    version = conflict.versions[place]
-    heading = steady(f" {version.dot[0]}:{version.dot[1]} ")
-    style = "bold reverse" if is_chosen else "bold"
-    lines: list[Pieces] = [[((">" if is_chosen else " "), "bold"), (heading, style)]]
+def _clock_lines(conflict: KeyConflict, index: int, is_selected: bool, width: int) -> list[Pieces]:
+    version = conflict.versions[index]
+    heading = stabilize_width(f" {version.dot[0]}:{version.dot[1]} ")
+    style = "bold reverse" if is_selected else "bold"
+    lines: list[Pieces] = [[((">" if is_selected else " "), "bold"), (heading, style)]]
     glyphs = (FULL, "◆", EMPTY)
-    for entry in clock_of(conflict, place):
+    for entry in sibling_clock(conflict, index):
         count = f"{entry.counter:>5} "
-        bar_width = max(3, width - _NAME_WIDTH - len(count) - len(ONLY_HERE) - 1)
-        line: Pieces = [(fitted(steady(entry.node), _NAME_WIDTH), ""), (count, "")]
-        line.append((bar(entry, bar_width, glyphs), BAD if entry.breaks_dominance else OK))
+        bar_width = max(3, width - _NAME_WIDTH - len(count) - len(OWN_WRITE_LABEL) - 1)
+        line: Pieces = [(fit_to_width(stabilize_width(entry.node), _NAME_WIDTH), ""), (count, "")]
+        line.append(
+            (draw_clock_bar(entry, bar_width, glyphs), BAD if entry.breaks_dominance else OK)
+        )
         if entry.breaks_dominance:
-            line.append((ONLY_HERE, f"bold {BAD}"))
+            line.append((OWN_WRITE_LABEL, f"bold {BAD}"))
         lines.append(line)
     return lines
 
 
-def _value_lines(version: VersionSeen, width: int, shared: SharedParts) -> list[Pieces]:
+def _value_lines(version: SiblingVersion, width: int, shared: SharedParts) -> list[Pieces]:
     if version.value is None:
         return [[("deleted", f"bold {WARN}")]]
     lines: list[Pieces] = []
     if version.enc != "utf-8":
         lines.append([("binary value (base64):", DIM)])
     for line in version.value.split("\n"):
-        begin, end = (len(steady(line[:index])) for index in shared.difference(line))
+        begin, end = (len(stabilize_width(line[:index])) for index in shared.difference(line))
         offset = 0
-        for piece in wrapped(steady(line), width):
+        for piece in split_by_width(stabilize_width(line), width):
             low, high = (min(max(index - offset, 0), len(piece)) for index in (begin, end))
             parts = ((piece[:low], ""), (piece[low:high], DIFFERENT), (piece[high:], ""))
             lines.append([part for part in parts if part[0]])
@@ -148,7 +163,7 @@ def _value_lines(version: VersionSeen, width: int, shared: SharedParts) -> list[
     return lines
 
 
-def _size_text(version: VersionSeen) -> str:
+def _size_text(version: SiblingVersion) -> str:
     """Format the size of the full value."""
     size = version.size_bytes
-    return "unknown size" if size is None else bytes_text(size)
+    return "unknown size" if size is None else format_compact_bytes(size)

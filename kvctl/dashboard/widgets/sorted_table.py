@@ -43,41 +43,41 @@ class SortedTable(FixedTable):
 
     sorted_by = ""
     """The title of the sort column, or "" for the original order."""
-    _is_turned = False
-    _given: tuple[Sequence[Column], Sequence[Row], str] = ((), (), "")
+    _is_reversed = False
+    _unsorted: tuple[Sequence[Column], Sequence[Row], str] = ((), (), "")
 
     def show(self, columns: Sequence[Column], rows: Sequence[Row], empty: str = "") -> None:
         """Display `rows` in the current sort order."""
-        self._given = columns, rows, empty
+        self._unsorted = columns, rows, empty
         titles = [column.title for column in columns]
         ordered = list(rows)
         if self.sorted_by and self.sorted_by in titles:
             index = titles.index(self.sorted_by)
             ordered.sort(
                 key=lambda row: sort_value(row.cells[index].text),
-                reverse=self._falls(columns[index]),
+                reverse=self._is_descending(columns[index]),
             )
-        elif self._is_turned:
+        elif self._is_reversed:
             ordered.reverse()
         super().show(columns, ordered, empty)
 
-    def _falls(self, column: Column) -> bool:
+    def _is_descending(self, column: Column) -> bool:
         """Return True if sorting by `column` would put the largest values first."""
-        return column.right != self._is_turned
+        return column.right != self._is_reversed
 
     @property
-    def heads(self) -> tuple[Cell, ...]:
+    def header_cells(self) -> tuple[Cell, ...]:
         """The header cells, with the sort column highlighted and its direction shown."""
         return tuple(
-            self._marked(column) if column.title and column.title == self.sorted_by else cell
-            for column, cell in zip(self.columns, super().heads, strict=True)
+            self._sort_heading(column) if column.title and column.title == self.sorted_by else cell
+            for column, cell in zip(self.columns, super().header_cells, strict=True)
         )
 
-    def _marked(self, column: Column) -> Cell:
+    def _sort_heading(self, column: Column) -> Cell:
         """Return the heading with a sort arrow, placed in the column gap if there is no room."""
-        arrow = "▲▼"[self._falls(column)]
+        arrow = "▲▼"[self._is_descending(column)]
         if column.right or len(column.title) >= column.width:
-            return Cell(column.title, "reverse", after=arrow)
+            return Cell(column.title, "reverse", separator=arrow)
         return Cell(column.title + arrow, "reverse")
 
     def action_sort(self) -> None:
@@ -89,11 +89,11 @@ class SortedTable(FixedTable):
 
     def action_turn(self) -> None:
         """Reverse the order."""
-        self._sort(self.sorted_by, is_turned=not self._is_turned)
+        self._sort(self.sorted_by, is_reversed=not self._is_reversed)
 
-    def _sort(self, title: str, *, is_turned: bool = False) -> None:
-        self.sorted_by, self._is_turned = title, is_turned
-        self.show(*self._given)
+    def _sort(self, title: str, *, is_reversed: bool = False) -> None:
+        self.sorted_by, self._is_reversed = title, is_reversed
+        self.show(*self._unsorted)
         self.refresh()
 
     def on_click(self, event: Click) -> None:
@@ -105,7 +105,7 @@ class SortedTable(FixedTable):
         column = next(clicked, None) if y == 0 else None
         if column is not None and column.title:
             self._sort(
-                column.title, is_turned=column.title == self.sorted_by and not self._is_turned
+                column.title, is_reversed=column.title == self.sorted_by and not self._is_reversed
             )
 
 
@@ -117,10 +117,10 @@ class HeadTable(SortedTable):
 
     def show(self, columns: Sequence[Column], rows: Sequence[Row], empty: str = "") -> None:
         """Display `rows`, keeping the cursor at the top if it was there."""
-        is_at_top = self.cursor_place <= 0
+        is_at_top = self.cursor_index <= 0
         super().show(columns, rows, empty)
-        if is_at_top and self.cursor_place > 0:
-            self._stray_to(self.rows[0].key)
+        if is_at_top and self.cursor_index > 0:
+            self._drift_to(self.rows[0].key)
             self._scroll_to_cursor()
 
 
@@ -145,17 +145,17 @@ class TailTable(FixedTable):
             self.rows and self.cursor_key == self.rows[-1].key and self.is_vertical_scroll_end
         )
         if self.follows and self.rows and not is_at_end:
-            self.has_strayed = True
+            self.cursor_drifted = True
             self.move_to(self.rows[-1].key)
 
     def on_mouse_scroll_up(self) -> None:
         """Stop following while the user scrolls. The base class's handler runs after this one."""
         self.follows = False
-        self.call_after_refresh(self._note_place)
+        self.call_after_refresh(self._update_follows)
 
     on_mouse_scroll_down = on_scroll_up = on_scroll_down = on_scroll_to = on_mouse_scroll_up
 
-    def _note_place(self) -> None:
+    def _update_follows(self) -> None:
         self.follows = self.scroll_target_y >= self.max_scroll_y
 
     def on_resize(self) -> None:
@@ -165,4 +165,4 @@ class TailTable(FixedTable):
     def action_move(self, by: int) -> None:
         """Move the cursor, and resume following if it reaches the last row."""
         super().action_move(by)
-        self.follows = self.cursor_place == len(self.rows) - 1
+        self.follows = self.cursor_index == len(self.rows) - 1

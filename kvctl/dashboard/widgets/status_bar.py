@@ -14,56 +14,56 @@ from textual.timer import Timer
 
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.text.width import steady, width_of
+from kvctl.text.width import cell_width, stabilize_width
 
-SHOWN_S = 30.0
+MESSAGE_TIMEOUT_S = 30.0
 """How long a message is shown, which is long enough to copy its command."""
 COMMAND_IS_LONG = "[command too long to show]"
 _GAP = "  "
 
 
-class NoticeLine(WrappedText):
+class StatusBar(WrappedText):
     """The message area above the key hints."""
 
-    DEFAULT_CSS = "NoticeLine { min-height: 1; max-height: 5; }"
+    DEFAULT_CSS = "StatusBar { min-height: 1; max-height: 5; }"
 
     def __init__(self) -> None:
         super().__init__(id="notice")
-        self._said = ("", "", "", "")
-        self._expires: Timer | None = None
+        self._current = ("", "", "", "")
+        self._expiry_timer: Timer | None = None
 
-    def say(
+    def show_message(
         self,
-        sentence: str,
+        message: str,
         style: str = "",
         hint: str = "",
         command: str = "",
         *,
-        stays: bool = False,
+        sticky: bool = False,
     ) -> None:
         """Show a message. It expires after `MESSAGE_TIMEOUT_S` unless `sticky` is set."""
-        if self._expires is not None:
-            self._expires.stop()
-        self._expires = None if stays else self.set_timer(SHOWN_S, self._clear)
-        self._said = (sentence, style, hint, command)
+        if self._expiry_timer is not None:
+            self._expiry_timer.stop()
+        self._expiry_timer = None if sticky else self.set_timer(MESSAGE_TIMEOUT_S, self._clear)
+        self._current = (message, style, hint, command)
         self.on_resize()
 
     def _clear(self) -> None:
-        self.say("", stays=True)
+        self.show_message("", sticky=True)
 
     def on_resize(self) -> None:
         """Wrap the message for the new width."""
-        self.show(*notice_lines(*self._said, width=max(20, self.app.size.width)))
+        self.show(*status_lines(*self._current, width=max(20, self.app.size.width)))
 
 
-def notice_lines(sentence: str, style: str, hint: str, command: str, *, width: int) -> list[Text]:
+def status_lines(message: str, style: str, hint: str, command: str, *, width: int) -> list[Text]:
     """Lay out a message on one line if it fits, or else put the command unwrapped on a new line."""
     bracketed = f"[{command}]" if command else ""
-    if width_of(bracketed) > width:
+    if cell_width(bracketed) > width:
         bracketed = COMMAND_IS_LONG
-    parts = [part for part in (bracketed, steady(hint)) if part]
-    if width_of(_GAP.join([steady(sentence), *parts])) <= width:
-        return [Text.assemble((sentence, style), *((_GAP + part, DIM) for part in parts))]
-    if width_of(_GAP.join(parts)) <= width:
+    parts = [part for part in (bracketed, stabilize_width(hint)) if part]
+    if cell_width(_GAP.join([stabilize_width(message), *parts])) <= width:
+        return [Text.assemble((message, style), *((_GAP + part, DIM) for part in parts))]
+    if cell_width(_GAP.join(parts)) <= width:
         parts = [_GAP.join(parts)]
-    return [Text(sentence, style), *(Text(part, DIM) for part in parts if part)]
+    return [Text(message, style), *(Text(part, DIM) for part in parts if part)]

@@ -30,7 +30,7 @@ _ASCII = str.maketrans(
 """ASCII look-alikes for the characters that the dashboard and Textual draw."""
 
 
-class OnBlack(LineFilter):
+class BlackBackgroundFilter(LineFilter):
     """A filter that replaces the terminal's default colors with white on black."""
 
     def apply(self, segments: list[Segment], background: Color) -> list[Segment]:
@@ -38,7 +38,7 @@ class OnBlack(LineFilter):
         return [Segment(text, _on_black(style or Style.null())) for text, style, _ in segments]
 
 
-class InAscii(LineFilter):
+class AsciiFilter(LineFilter):
     """A filter that replaces symbols and box-drawing characters with ASCII."""
 
     def apply(self, segments: list[Segment], background: Color) -> list[Segment]:

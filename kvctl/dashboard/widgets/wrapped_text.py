@@ -10,19 +10,23 @@ from __future__ import annotations
 from rich.text import Span, Text
 from textual.widgets import Static
 
-from kvctl.text.width import steady
+from kvctl.text.width import stabilize_width
 
 
-def steady_text(line: Text) -> Text:
+def escape_line(line: Text) -> Text:
     """Escape undrawable characters, keeping styles. Return `line` itself if it has none."""
     plain = line.plain
-    escaped = steady(plain)
+    escaped = stabilize_width(plain)
     if escaped == plain:
         return line
     # A character's escaped form depends only on the text before it, so each span offset can be
     # mapped by escaping its prefix.
     spans = [
-        Span(len(steady(plain[: span.start])), len(steady(plain[: span.end])), span.style)
+        Span(
+            len(stabilize_width(plain[: span.start])),
+            len(stabilize_width(plain[: span.end])),
+            span.style,
+        )
         for span in line.spans
     ]
     return Text(escaped, line.style, end=line.end, spans=spans)
@@ -32,20 +36,20 @@ class WrappedText(Static):
     """A widget that shows escaped, word-wrapped lines without interpreting markup."""
 
     def __init__(self, *lines: str | Text, id: str | None = None) -> None:
-        self._shown = _joined(lines)
-        super().__init__(self._shown, id=id, markup=False)
+        self._displayed = _join_lines(lines)
+        super().__init__(self._displayed, id=id, markup=False)
 
     def show(self, *lines: str | Text, layout: bool = True) -> None:
         """Display `lines` if they have changed. Pass `layout=False` if the height is fixed."""
-        text = _joined(lines)
-        if text != self._shown:
-            self._shown = text
+        text = _join_lines(lines)
+        if text != self._displayed:
+            self._displayed = text
             self.update(text, layout=layout)
 
     @property
     def plain(self) -> str:
         """The text without styles."""
-        return self._shown.plain
+        return self._displayed.plain
 
 
 class TextPane(WrappedText):
@@ -60,6 +64,6 @@ class TextPane(WrappedText):
         super().show(*lines, layout=layout)
 
 
-def _joined(lines: tuple[str | Text, ...]) -> Text:
+def _join_lines(lines: tuple[str | Text, ...]) -> Text:
     texts = [Text(line) if isinstance(line, str) else line for line in lines]
-    return Text("\n", end="").join(steady_text(line) for line in texts)
+    return Text("\n", end="").join(escape_line(line) for line in texts)

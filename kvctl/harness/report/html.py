@@ -13,10 +13,12 @@ from kvctl.check.verdict import Verdict, result_labels, tolerated_note
 from kvctl.harness.report.plots import plot_run
 from kvctl.harness.report.timeline import draw_violation
 
-PICTURES_MAX = 12
+TIMELINES_MAX = 12
 
 
-def html_report(history: History, verdict: Verdict, *, title: str, commands: Sequence[str]) -> str:
+def render_report(
+    history: History, verdict: Verdict, *, title: str, commands: Sequence[str]
+) -> str:
     """Return the HTML report. `title` describes the run, and `commands` reproduce it."""
     template = (
         resources.files("kvctl.harness.report").joinpath("report.html.jinja").read_text("utf-8")
@@ -38,7 +40,7 @@ def html_report(history: History, verdict: Verdict, *, title: str, commands: Seq
         has_replicas=any(op.replicas for op in history.operations),
         violations=[
             (violation, draw_violation(history, violation))
-            for violation in violations[:PICTURES_MAX]
+            for violation in violations[:TIMELINES_MAX]
         ],
-        omitted=max(0, sum(finding.violated for finding in verdict.findings) - PICTURES_MAX),
+        omitted=max(0, sum(finding.violated for finding in verdict.findings) - TIMELINES_MAX),
     )

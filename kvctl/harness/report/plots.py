@@ -20,11 +20,11 @@ from kvctl.check.history.operation import Fault, Operation, Outcome
 NS_PER_S = 1e9
 COLORS = {"ok": "#2a7f62", "fail": "#c9a227", "info": "#b3392f"}
 """The color of each outcome."""
-BANDS = ("#c9d6ea", "#ead9c9", "#d9eac9", "#e6c9ea", "#eae6c9", "#c9eae6", "#d0d0d0")
+BAND_COLORS = ("#c9d6ea", "#ead9c9", "#d9eac9", "#e6c9ea", "#eae6c9", "#c9eae6", "#d0d0d0")
 """The colors of fault bands, assigned to the kinds of fault in order of appearance."""
 
 
-def svg_of(figure: Figure) -> str:
+def render_svg(figure: Figure) -> str:
     """Return the figure as an `<svg>` element."""
     drawing = io.StringIO()
     with rc_context({"svg.fonttype": "none", "svg.hashsalt": "kvctl"}), warnings.catch_warnings():
@@ -46,7 +46,7 @@ def draw_faults(
         axes.axvspan(
             (began_s - start_s) / unit_s,
             (ended_s - start_s) / unit_s,
-            color=BANDS[kinds.index(fault.kind) % len(BANDS)],
+            color=BAND_COLORS[kinds.index(fault.kind) % len(BAND_COLORS)],
             alpha=0.6,
             linewidth=0,
             label=None if fault.kind in labeled else fault.kind,
@@ -54,7 +54,7 @@ def draw_faults(
         labeled.add(fault.kind)
 
 
-def without_frame(axes: Axes) -> None:
+def hide_frame(axes: Axes) -> None:
     """Hide the top and right borders, which have no scale."""
     for side in ("top", "right"):
         axes.spines[side].set_visible(False)
@@ -75,7 +75,7 @@ def plot_run(history: History) -> str:
     latency, throughput = figure.subplots(2, 1, sharex=True, height_ratios=(3, 2))
     for axes in (latency, throughput):
         draw_faults(axes, history.faults, end_s)
-        without_frame(axes)
+        hide_frame(axes)
     _plot_latency(latency, completed, width_s)
     ends_s = [[_end_s(op) for op in completed if op.outcome is outcome] for outcome in Outcome]
     throughput.hist(
@@ -88,13 +88,13 @@ def plot_run(history: History) -> str:
     throughput.set_ylabel("operations per second")
     throughput.set_xlim(0, end_s)
     throughput.set_xlabel("time (s)")
-    return svg_of(figure)
+    return render_svg(figure)
 
 
-def _plot_latency(axes: Axes, ended: list[Operation], width_s: float) -> None:
+def _plot_latency(axes: Axes, completed: list[Operation], width_s: float) -> None:
     """Plot latency percentiles for successful operations, and a dot for each other operation."""
     buckets: defaultdict[int, list[float]] = defaultdict(list)
-    for op in ended:
+    for op in completed:
         if op.outcome is Outcome.OK:
             buckets[int(_end_s(op) / width_s)].append(_latency_ms(op))
     midpoints_s = [(number + 0.5) * width_s for number in sorted(buckets)]
@@ -102,7 +102,7 @@ def _plot_latency(axes: Axes, ended: list[Operation], width_s: float) -> None:
         heights = [float(numpy.percentile(buckets[number], percent)) for number in sorted(buckets)]
         axes.plot(midpoints_s, heights, style, color=COLORS["ok"], label=f"p{percent} (ok)")
     for outcome in (Outcome.FAIL, Outcome.INFO):
-        sample = [op for op in ended if op.outcome is outcome]
+        sample = [op for op in completed if op.outcome is outcome]
         sample = sample[:: len(sample) // DOTS_MAX + 1]
         if sample:
             heights = [max(_latency_ms(op), 0.01) for op in sample]

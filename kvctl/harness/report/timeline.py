@@ -23,7 +23,7 @@ from matplotlib.figure import Figure
 from kvctl.check.history.history import History
 from kvctl.check.history.operation import Operation, Outcome
 from kvctl.check.verdict import Violation
-from kvctl.harness.report.plots import COLORS, NS_PER_S, draw_faults, svg_of, without_frame
+from kvctl.harness.report.plots import COLORS, NS_PER_S, draw_faults, hide_frame, render_svg
 from kvctl.text.node_names import natural_order
 
 OTHERS_MAX = 12
@@ -41,11 +41,11 @@ def draw_violation(history: History, violation: Violation) -> str:
     if not violation.operations:
         return ""
     involved = {op.invoked for op in violation.operations}
-    visible = _around(history, violation, involved)
-    observations = _read_by(visible)
+    visible = _select_operations(history, violation, involved)
+    observations = _write_read_pairs(visible)
     written = {write.invoked for write, read in observations if read.invoked in involved}
     labeled = involved | written if len(written) <= WRITERS_MAX else involved
-    nodes = _servers_of(op for op in visible if op.invoked in labeled)
+    nodes = _participating_nodes(op for op in visible if op.invoked in labeled)
     rows = [*dict.fromkeys(map(_row, visible)), *nodes]
     figure = Figure(figsize=(10, 0.7 + 0.42 * len(rows)), layout="constrained")
     axes = figure.subplots()
@@ -76,13 +76,13 @@ def draw_violation(history: History, violation: Violation) -> str:
         # Messages replace these arrows where they are drawn.
         alpha = 0.9 if not nodes and {write.invoked, read.invoked} <= involved else 0.25
         begin, end = spans[write.invoked][0], spans[read.invoked][1]
-        _arrow(axes, (begin, _row(write)), (end, _row(read)), "#444444", alpha=alpha)
+        _draw_arrow(axes, (begin, _row(write)), (end, _row(read)), "#444444", alpha=alpha)
     axes.hlines(nodes, 0, width_ms, colors="#bbbbbb", linewidth=0.8, zorder=0)
     axes.set_ylim(len(rows) - 0.5, -0.9)
     axes.set_xlim(0, width_ms)
     axes.set_xlabel(f"time (ms), starting {begin_s:.3f} s into the run")
-    without_frame(axes)
-    return svg_of(figure)
+    hide_frame(axes)
+    return render_svg(figure)
 
 
 def _row(operation: Operation) -> str:
@@ -90,15 +90,15 @@ def _row(operation: Operation) -> str:
     return f"process {operation.process}"
 
 
-def _draw_label(axes: Axes, operation: Operation, side: str, place_ms: float) -> None:
+def _draw_label(axes: Axes, operation: Operation, side: str, position_ms: float) -> None:
     """Draw the label above the operation's bar, aligned to `side` at `position_ms`."""
-    anchor, offset = (place_ms, _row(operation)), (0, 10)
+    anchor, offset = (position_ms, _row(operation)), (0, 10)
     axes.annotate(
         _label(operation), anchor, offset, textcoords="offset points", fontsize=9, ha=side
     )
 
 
-def _arrow(
+def _draw_arrow(
     axes: Axes, begin: tuple[float, str], end: tuple[float, str], color: str, alpha: float = 1.0
 ) -> None:
     """Draw an arrow between two points, each given as (milliseconds, row)."""
@@ -116,16 +116,16 @@ def _draw_messages(axes: Axes, operation: Operation, left_ms: float, right_ms: f
         return
     color = MESSAGE_COLORS[operation.f == "read"]
     times_ms = [left_ms + (right_ms - left_ms) * part / 4 for part in range(5)]
-    _arrow(axes, (times_ms[0], process), (times_ms[1], coordinator), color)
+    _draw_arrow(axes, (times_ms[0], process), (times_ms[1], coordinator), color)
     for replica in operation.replicas or ():
         axes.plot(times_ms[2], replica, "o", color=color, markersize=6)
         if replica != coordinator:
-            _arrow(axes, (times_ms[1], coordinator), (times_ms[2], replica), color)
-            _arrow(axes, (times_ms[2], replica), (times_ms[3], coordinator), color, alpha=0.5)
-    _arrow(axes, (times_ms[3], coordinator), (times_ms[4], process), color, alpha=0.5)
+            _draw_arrow(axes, (times_ms[1], coordinator), (times_ms[2], replica), color)
+            _draw_arrow(axes, (times_ms[2], replica), (times_ms[3], coordinator), color, alpha=0.5)
+    _draw_arrow(axes, (times_ms[3], coordinator), (times_ms[4], process), color, alpha=0.5)
 
 
-def _servers_of(operations: Iterable[Operation]) -> list[str]:
+def _participating_nodes(operations: Iterable[Operation]) -> list[str]:
     """Return the recorded coordinators and replicas of `operations`, in natural order."""
     return sorted(
         {name for op in operations if op.node for name in (op.node, *(op.replicas or ()))},
@@ -133,36 +133,38 @@ def _servers_of(operations: Iterable[Operation]) -> list[str]:
     )
 
 
-def _read_by(shown: list[Operation]) -> list[tuple[Operation, Operation]]:
+def _write_read_pairs(operations: list[Operation]) -> list[tuple[Operation, Operation]]:
     """Pair each write with every read that returned its value."""
-    changes = (op for op in shown if op.f != "read" and op.value is not None)
+    changes = (op for op in operations if op.f != "read" and op.value is not None)
     writes = {op.value[1] if op.f == "cas" else op.value: op for op in changes}
     return [
         (writes[value], read)
-        for read in shown
+        for read in operations
         if read.f == "read" and read.outcome is Outcome.OK
-        for value in _values_of(read)
+        for value in _returned_values(read)
         if value in writes
     ]
 
 
-def _values_of(read: Operation) -> tuple[Hashable, ...]:
+def _returned_values(read: Operation) -> tuple[Hashable, ...]:
     if read.siblings is not None:
         return read.siblings
     return read.value if isinstance(read.value, tuple) else (read.value,)
 
 
-def _around(history: History, violation: Violation, matter: set[int]) -> list[Operation]:
+def _select_operations(
+    history: History, violation: Violation, involved: set[int]
+) -> list[Operation]:
     """Return the violation's operations, the writes they observed, and concurrent operations."""
     begin_ns = min(op.invoked_ns for op in violation.operations)
     end_ns = max(op.completed_ns or op.invoked_ns for op in violation.operations)
     on_key = history.by_key.get(violation.key, ())
-    needed = [op for op in on_key if op.invoked in matter]
+    needed = [op for op in on_key if op.invoked in involved]
     changes = [op for op in on_key if op.f != "read"]
-    written = {write.invoked: write for write, _ in _read_by([*changes, *needed])}
+    written = {write.invoked: write for write, _ in _write_read_pairs([*changes, *needed])}
     # A read of many values may include old ones, whose writes would stretch the time axis.
     if len(written) <= WRITERS_MAX:
-        needed += [op for number, op in written.items() if number not in matter]
+        needed += [op for number, op in written.items() if number not in involved]
     others = [
         op
         for op in on_key

@@ -31,7 +31,7 @@ class LoggedReply(NamedTuple):
     at_ms: int
 
     @property
-    def is_refusal(self) -> bool:
+    def is_rejection(self) -> bool:
         """True if the request was definitely not applied."""
         return isinstance(self.reply, Failed) and self.reply.kind != FailureKind.INDETERMINATE
 
@@ -45,9 +45,9 @@ class ClientLog:
         """Replies by request ID."""
         self.stored: dict[bytes, list[bytes]] = {}
         """Every encoded record that any node has committed, by key."""
-        self._firsts: dict[int, int] = {}
+        self._first_attempts: dict[int, int] = {}
         """For each request ID, the index of its first attempt. Retries of a put share one entry."""
-        self.moments = 0
+        self.logical_time = 0
 
     def on_request(
         self, client: str, node: str, request: ClientPut | ClientGet, at_ms: int
@@ -55,24 +55,24 @@ class ClientLog:
         """Record that a node received a request. Merge a retried put into its first attempt."""
         index = len(self.requests)
         if isinstance(request, ClientPut) and request.id != request.sequence:
-            index = self._firsts[request.sequence]
+            index = self._first_attempts[request.sequence]
             first = self.requests[index]
             retry = replace(request, id=first.request.id)
             self.requests[index] = first._replace(request=retry, node=node)
             if self._has_failed(retry.id):
                 del self.replies[retry.id]
         else:
-            self.requests.append(LoggedRequest(request, client, node, self._next(), at_ms))
-        self._firsts[request.id] = index
+            self.requests.append(LoggedRequest(request, client, node, self._tick(), at_ms))
+        self._first_attempts[request.id] = index
 
     def on_reply(self, reply: ClientReply, at_ms: int) -> None:
         """Record a reply. A later reply can replace a failure, but never a success."""
-        if reply.id in self._firsts:
-            request = self.requests[self._firsts[reply.id]].request
+        if reply.id in self._first_attempts:
+            request = self.requests[self._first_attempts[reply.id]].request
             if request.id not in self.replies or self._has_failed(request.id):
-                self.replies[request.id] = LoggedReply(reply, self._next(), at_ms)
+                self.replies[request.id] = LoggedReply(reply, self._tick(), at_ms)
 
-    def last_of(self, client: str) -> LoggedRequest | None:
+    def last_request(self, client: str) -> LoggedRequest | None:
         """Return the client's most recent request, or None."""
         return next((logged for logged in reversed(self.requests) if logged.client == client), None)
 
@@ -80,11 +80,11 @@ class ClientLog:
         logged = self.replies.get(request_id)
         return logged is not None and isinstance(logged.reply, Failed)
 
-    def writers(self, key: bytes) -> dict[Dot, int]:
+    def writes_by_dot(self, key: bytes) -> dict[Dot, int]:
         """Map the dot of each version of a key to the ID of the put that created it."""
         records = [decode_object(content) for content in {*self.stored.get(key, ())} if content]
         return {sibling.dot: sibling.sequence for record in records for sibling in record.siblings}
 
-    def _next(self) -> int:
-        self.moments += 1
-        return self.moments
+    def _tick(self) -> int:
+        self.logical_time += 1
+        return self.logical_time

@@ -7,18 +7,18 @@ from functools import partial
 
 from msgspec.structs import asdict, replace
 
-from kvctl.cluster.faults.links import LinksMeant
-from kvctl.cluster.node_selectors import nodes_by_center
-from kvctl.lab.cli_emulator.result import Outcome
-from kvctl.lab.steps.args import Words
+from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.node_selectors import nodes_by_dc
+from kvctl.lab.cli_emulator.result import EmulatedResult
+from kvctl.lab.steps.args import ParsedArgs
 from kvctl.lab.steps.session import Run
 from kvctl.schemas.faults import FaultsDocument, HealedDocument, InjectedDocument
 from kvctl_node.errors import InvalidRequestError
 
-Command = tuple[str, Callable[[Words], Outcome]]
+Command = tuple[str, Callable[[ParsedArgs], EmulatedResult]]
 
 
-class LabFaults:
+class FaultCommands:
     """The `partition`, `isolate`, `link`, `faults` and `heal` commands."""
 
     def __init__(self, run: Run, step: Callable[..., None]) -> None:
@@ -35,27 +35,29 @@ class LabFaults:
             "heal": ("heal [ID]", self._heal),
         }
 
-    def _link(self, words: Words) -> Outcome:
-        if "drop" not in words.options and words.options.get("loss") != "100%":
+    def _link(self, args: ParsedArgs) -> EmulatedResult:
+        if "drop" not in args.options and args.options.get("loss") != "100%":
             raise InvalidRequestError(
                 "the lab supports only total message loss on a link",
                 hint="use --drop or --loss 100%",
             )
-        return self._cut("link", words)
+        return self._cut("link", args)
 
-    def _cut(self, kind: str, words: Words) -> Outcome:
+    def _cut(self, kind: str, args: ParsedArgs) -> EmulatedResult:
         config = self._run.cluster.config
-        links = LinksMeant.said(kind, words.said).among(config.names, nodes_by_center(config))
-        options = ("--kind", words.options["kind"]) if "kind" in words.options else ()
+        links = LinkSelector.parse(kind, args.positional).resolve(config.names, nodes_by_dc(config))
+        options = ("--kind", args.options["kind"]) if "kind" in args.options else ()
         self._step("cut", *(f"{sender}>{receiver}" for sender, receiver in links), *options)
         fault = replace(self._run.cluster.faults[-1], kind=kind)
-        return Outcome([InjectedDocument(**asdict(fault), told=config.names, later=())])
+        return EmulatedResult([InjectedDocument(**asdict(fault), told=config.names, later=())])
 
-    def _list(self, words: Words) -> Outcome:
-        return Outcome([FaultsDocument(tuple(self._run.cluster.faults))])
+    def _list(self, args: ParsedArgs) -> EmulatedResult:
+        return EmulatedResult([FaultsDocument(tuple(self._run.cluster.faults))])
 
-    def _heal(self, words: Words) -> Outcome:
-        healed = [fault for fault in self._run.cluster.faults if words.said in ([], [fault.id])]
+    def _heal(self, args: ParsedArgs) -> EmulatedResult:
+        healed = [
+            fault for fault in self._run.cluster.faults if args.positional in ([], [fault.id])
+        ]
         if healed:
-            self._step("heal", *words.said)
-        return Outcome([HealedDocument(tuple(healed), ())])
+            self._step("heal", *args.positional)
+        return EmulatedResult([HealedDocument(tuple(healed), ())])

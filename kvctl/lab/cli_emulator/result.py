@@ -11,7 +11,7 @@ from kvctl.errors import exit_code_of
 from kvctl_node.errors import StoreError
 
 
-class Outcome(NamedTuple):
+class EmulatedResult(NamedTuple):
     """The output and exit code of an emulated command."""
 
     documents: Sequence[Any] = ()
@@ -28,11 +28,11 @@ class Outcome(NamedTuple):
         return b"".join(msgspec.json.encode(document) + b"\n" for document in self.documents)
 
 
-def failure(error: StoreError, *, as_json: bool) -> Outcome:
+def error_result(error: StoreError, *, as_json: bool) -> EmulatedResult:
     """Return the result of a command that failed with `error`."""
     code = int(exit_code_of(error))
     if not as_json:
         hint = f"hint: {error.hint}\n" if error.hint else ""
-        return Outcome(code=code, stderr=f"error: {error.message}\n{hint}")
+        return EmulatedResult(code=code, stderr=f"error: {error.message}\n{hint}")
     fields = {"code": code, "kind": error.kind, "message": error.message, "hint": error.hint}
-    return Outcome(code=code, stderr=msgspec.json.encode({"error": fields}).decode() + "\n")
+    return EmulatedResult(code=code, stderr=msgspec.json.encode({"error": fields}).decode() + "\n")

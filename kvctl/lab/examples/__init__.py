@@ -17,6 +17,6 @@ def example_text(name: str) -> str:
     return (FOLDER / f"{name}.lab").read_text(encoding="utf-8")
 
 
-def summary_of(name: str) -> str:
+def example_summary(name: str) -> str:
     """Return the one-line summary of the named example."""
     return example_text(name).partition("\n")[0].lstrip("# ")

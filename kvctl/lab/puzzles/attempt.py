@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from kvctl.lab.assertions.parser import Finding
+from kvctl.lab.assertions.parser import AssertionResult
 from kvctl.lab.puzzles.puzzle import Puzzle
 from kvctl.lab.steps.args import StepError
-from kvctl.lab.steps.session import HERE, Run, Taken
-from kvctl.lab.steps.settings import CLUSTER, read_settings
+from kvctl.lab.steps.session import HERE, Run, StepResult
+from kvctl.lab.steps.settings import CLUSTER, parse_settings
 
 
 class Attempt:
@@ -17,11 +17,11 @@ class Attempt:
         self.run = Run(puzzle.script.settings)
 
     @property
-    def finding(self) -> Finding:
+    def goal_result(self) -> AssertionResult:
         """The result of evaluating the puzzle's goal against the current state."""
-        return self.puzzle.goal.look(self.run.cluster)
+        return self.puzzle.goal.evaluate(self.run.cluster)
 
-    def take(self, line: str) -> Taken | None:
+    def take(self, line: str) -> StepResult | None:
         """Execute a step. Raise `StoreError` if it is impossible or banned in this puzzle.
 
         Return None for the `cluster` and `here` lines of a saved script, which are not steps.
@@ -30,7 +30,7 @@ class Attempt:
         if tokens == [HERE]:
             return None
         if tokens[0] == CLUSTER:
-            if read_settings(tokens[1:]).config != self.run.settings.config:
+            if parse_settings(tokens[1:]).config != self.run.settings.config:
                 raise StepError(
                     "the `cluster` line does not match this puzzle's settings",
                     hint=f"remove the line, or use `{self.run.settings.line}`",

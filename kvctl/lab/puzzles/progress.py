@@ -12,12 +12,12 @@ import msgspec
 from kvctl.errors import HomeError
 from kvctl.lab.puzzles.puzzle import Puzzle
 from kvctl.paths import home_directory, make_private_directory, write_private_file
-from kvctl_node.config.parsing import UNREADABLE, why_unreadable
+from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error
 
 FILE = "puzzles.json"
 
 
-class Past(msgspec.Struct):
+class PuzzleRecord(msgspec.Struct):
     """The user's progress on one puzzle."""
 
     hints: int = 0
@@ -26,13 +26,13 @@ class Past(msgspec.Struct):
     """The steps of the shortest solution, or [] if the puzzle is unsolved."""
 
 
-class Progress:
+class PuzzleProgress:
     """The user's progress on all puzzles. Every change is saved immediately."""
 
     def __init__(self, home: Path | None = None) -> None:
         """Load the progress file. Raise `HomeError` if it is unreadable or corrupt."""
         self._path = (home or home_directory()) / FILE
-        self._puzzles: dict[str, Past] = {}
+        self._puzzles: dict[str, PuzzleRecord] = {}
         try:
             content = self._path.read_bytes()
         except FileNotFoundError:
@@ -40,28 +40,28 @@ class Progress:
         except OSError as error:
             raise HomeError(f"cannot read {self._path}: {error.strerror}") from error
         try:
-            self._puzzles = msgspec.json.decode(content, type=dict[str, Past])
-        except UNREADABLE as error:
+            self._puzzles = msgspec.json.decode(content, type=dict[str, PuzzleRecord])
+        except DECODE_ERRORS as error:
             raise HomeError(
-                f"{self._path} is corrupt: {why_unreadable(error, content)}",
+                f"{self._path} is corrupt: {describe_decode_error(error, content)}",
                 hint="delete the file to reset your puzzle progress",
             ) from error
 
-    def of(self, name: str) -> Past:
+    def get(self, name: str) -> PuzzleRecord:
         """Return the progress on the named puzzle."""
-        return self._puzzles.get(name, Past())
+        return self._puzzles.get(name, PuzzleRecord())
 
     def next_hint(self, puzzle: Puzzle) -> str:
         """Return the next hint and record that it was shown. Wrap around after the last hint."""
-        record = self._puzzles.setdefault(puzzle.name, Past())
+        record = self._puzzles.setdefault(puzzle.name, PuzzleRecord())
         index = record.hints % len(puzzle.hints)
         record.hints += 1
         self._write()
         return f"hint {index + 1} of {len(puzzle.hints)}: {puzzle.hints[index]}"
 
-    def solve(self, name: str, steps: list[str]) -> None:
+    def record_solution(self, name: str, steps: list[str]) -> None:
         """Save a solution if it is the first or the shortest so far."""
-        record = self._puzzles.setdefault(name, Past())
+        record = self._puzzles.setdefault(name, PuzzleRecord())
         if not record.solution or len(steps) < len(record.solution):
             record.solution = steps
             self._write()

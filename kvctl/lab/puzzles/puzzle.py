@@ -21,8 +21,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from kvctl.lab.assertions.parser import Claim, read_claim
-from kvctl.lab.steps.script import Script, read_script
+from kvctl.lab.assertions.parser import Assertion, parse_assertion
+from kvctl.lab.steps.script import Script, parse_script
 from kvctl_node.errors import InvalidRequestError
 
 LIBRARY = Path(__file__).parent / "library"
@@ -44,7 +44,7 @@ class Puzzle(NamedTuple):
     phenomenon: str
     """The standard term for the goal state, with its article."""
     cause: str
-    goal: Claim
+    goal: Assertion
     text: str
     """The source of the file, which is also the reference solution."""
 
@@ -56,7 +56,7 @@ class Puzzle(NamedTuple):
     @property
     def script(self) -> Script:
         """The reference solution as a parsed script."""
-        return read_script(self.text, self.name)
+        return parse_script(self.text, self.name)
 
     @property
     def solution(self) -> list[str]:
@@ -66,7 +66,7 @@ class Puzzle(NamedTuple):
         return [line for line in lines if line]
 
 
-def read_puzzle(name: str, text: str) -> Puzzle:
+def parse_puzzle(name: str, text: str) -> Puzzle:
     """Parse a puzzle file. `name` is the file's stem, in the form NUMBER-NAME."""
     head = text.partition("\ncluster")[0].splitlines()
     title, *header_lines = [line.removeprefix("# ") for line in head]
@@ -88,7 +88,7 @@ def read_puzzle(name: str, text: str) -> Puzzle:
         hints=labeled(HINT),
         phenomenon=phenomenon,
         cause=cause,
-        goal=read_claim(goal),
+        goal=parse_assertion(goal),
         text=text,
     )
 
@@ -96,10 +96,10 @@ def read_puzzle(name: str, text: str) -> Puzzle:
 def all_puzzles() -> list[Puzzle]:
     """Return the bundled puzzles, ordered from easy to hard."""
     paths = sorted(LIBRARY.glob("*.lab"))
-    return [read_puzzle(path.stem, path.read_text(encoding="utf-8")) for path in paths]
+    return [parse_puzzle(path.stem, path.read_text(encoding="utf-8")) for path in paths]
 
 
-def puzzle_named(name: str) -> Puzzle:
+def find_puzzle(name: str) -> Puzzle:
     """Return the puzzle with the given name or number, or raise `InvalidRequestError`."""
     puzzles = all_puzzles()
     for puzzle in puzzles:

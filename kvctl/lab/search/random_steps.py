@@ -6,12 +6,12 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from kvctl.lab.steps.in_flight import quoted
+from kvctl.lab.steps.in_flight import quote_arg
 from kvctl.lab.steps.session import Run
 
 CLIENTS = ("", "", " --as ann")
 """Client options, weighted toward the default client."""
-DEEDS_MAX = 5
+GENERATORS_MAX = 5
 """The limit on step kinds per run, besides `put`. A run that mixes all kinds rarely gets far."""
 
 
@@ -23,38 +23,41 @@ class RandomSteps:
     ) -> None:
         """Create a generator whose clients use `keys` and whose failures favor `nodes`."""
         self._run = run
-        self._keys = [quoted(key) for key in keys]
+        self._keys = [quote_arg(key) for key in keys]
         self._nodes = [*run.cluster.hosts, *nodes, *nodes]
         self._rng = rng
         self._values = 0
-        self._deeds = [RandomSteps.put, *rng.sample(DEEDS, rng.randint(1, DEEDS_MAX))]
+        self._generators = [
+            RandomSteps.put,
+            *rng.sample(GENERATORS, rng.randint(1, GENERATORS_MAX)),
+        ]
 
-    def first(self) -> list[str]:
+    def initial_steps(self) -> list[str]:
         """Start half of all runs with an acknowledged write, since only those can be lost or
         missed.
         """
         return [self.put(), "settle"] if self._rng.choice((True, False)) else []
 
-    def next(self) -> list[str]:
+    def next_steps(self) -> list[str]:
         """Return the next few steps, which may turn out to be impossible."""
-        return self._rng.choice(self._deeds)(self).splitlines()
+        return self._rng.choice(self._generators)(self).splitlines()
 
     # ------------------------------------------------------------ clients
 
-    def _asked(self) -> str:
+    def _request_options(self) -> str:
         """Return options that select a random coordinator and client."""
         via = self._rng.choice(self._run.cluster.running() or ["n1"])
         return f"--via {via}{self._rng.choice(CLIENTS)}"
 
     def put(self) -> str:
         self._values += 1
-        return f"put {self._rng.choice(self._keys)} v{self._values} {self._asked()}"
+        return f"put {self._rng.choice(self._keys)} v{self._values} {self._request_options()}"
 
     def get(self) -> str:
-        return f"get {self._rng.choice(self._keys)} {self._asked()}"
+        return f"get {self._rng.choice(self._keys)} {self._request_options()}"
 
     def delete(self) -> str:
-        return f"del {self._rng.choice(self._keys)} {self._asked()}"
+        return f"del {self._rng.choice(self._keys)} {self._request_options()}"
 
     # ------------------------------------------------------------ network
 
@@ -65,12 +68,12 @@ class RandomSteps:
         return self._with_message("drop")
 
     def drop_all(self) -> str:
-        return "drop all" if self._run.cluster.air.flights else ""
+        return "drop all" if self._run.cluster.in_flight.flights else ""
 
     def _with_message(self, verb: str) -> str:
-        in_flight = self._run.cluster.air
+        in_flight = self._run.cluster.in_flight
         return (
-            f"{verb} {in_flight.name_of(self._rng.choice(in_flight.flights))}"
+            f"{verb} {in_flight.selector_for(self._rng.choice(in_flight.flights))}"
             if in_flight.flights
             else ""
         )
@@ -82,7 +85,7 @@ class RandomSteps:
     def isolate(self) -> str:
         """Return a step that partitions one node from all the others."""
         names = list(self._run.cluster.hosts)
-        isolated = self._machine()
+        isolated = self._pick_node()
         return f"cut {isolated} {','.join(name for name in names if name != isolated)}"
 
     def heal(self) -> str:
@@ -97,10 +100,10 @@ class RandomSteps:
     # ------------------------------------------------------------ hosts
 
     def crash(self) -> str:
-        return f"crash {self._machine()}"
+        return f"crash {self._pick_node()}"
 
-    def crash_storing(self) -> str:
-        return f"crash {self._machine()} --before-answer"
+    def crash_during_write(self) -> str:
+        return f"crash {self._pick_node()} --before-answer"
 
     def restart(self) -> str:
         hosts = self._run.cluster.hosts.values()
@@ -113,11 +116,11 @@ class RandomSteps:
         names = dict.fromkeys(self._rng.sample(self._nodes, count))
         return "\n".join(f"crash {name}\nwipe {name}\nrestart {name}" for name in names)
 
-    def _machine(self) -> str:
+    def _pick_node(self) -> str:
         return self._rng.choice(self._nodes)
 
 
-DEEDS: Final[tuple[Callable[[RandomSteps], str], ...]] = (
+GENERATORS: Final[tuple[Callable[[RandomSteps], str], ...]] = (
     RandomSteps.get,
     RandomSteps.delete,
     RandomSteps.deliver,
@@ -129,7 +132,7 @@ DEEDS: Final[tuple[Callable[[RandomSteps], str], ...]] = (
     RandomSteps.heal,
     RandomSteps.time,
     RandomSteps.crash,
-    RandomSteps.crash_storing,
+    RandomSteps.crash_during_write,
     RandomSteps.restart,
     RandomSteps.lose_disks,
 )

@@ -11,23 +11,23 @@ from collections.abc import Callable, Sequence
 from itertools import groupby
 from typing import TypeVar
 
-from kvctl.check.shrink import fewest
+from kvctl.check.shrink import minimize
 from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.stepped_cluster import STEP_S
 from kvctl.text.durations import parse_duration
 from kvctl_node.errors import StoreError
 
 AnyRun = TypeVar("AnyRun", bound=Run)
-Reached = Callable[[AnyRun], bool]
+Goal = Callable[[AnyRun], bool]
 """A predicate that tests whether a run has reached the goal."""
 _OPTION = re.compile(r"\s(?=--?[a-z])")
 _WAIT = re.compile(r"time (\S+)")
 SETTLE = "settle"
-STAYS = "--via"
+KEPT_OPTION = "--via"
 """The option that is never removed, because it shows readers which node coordinates a request."""
 
 
-def play_until(run: AnyRun, lines: Sequence[str], reached: Reached[AnyRun]) -> AnyRun | None:
+def play_until(run: AnyRun, lines: Sequence[str], goal: Goal[AnyRun]) -> AnyRun | None:
     """Execute steps until the goal is reached, skipping impossible ones.
 
     Return the run, or None if it never reaches the goal.
@@ -37,16 +37,16 @@ def play_until(run: AnyRun, lines: Sequence[str], reached: Reached[AnyRun]) -> A
             run.take(line)
         except StoreError:
             continue
-        if reached(run):
+        if goal(run):
             return run
     return None
 
 
-def shorten(run: AnyRun, reached: Reached[AnyRun]) -> AnyRun:
+def shrink_run(run: AnyRun, goal: Goal[AnyRun]) -> AnyRun:
     """Return a run that reaches the same goal with a minimal set of steps and options."""
 
     def replay(lines: Sequence[str]) -> AnyRun | None:
-        return play_until(type(run)(run.settings), lines, reached)
+        return play_until(type(run)(run.settings), lines, goal)
 
     def suffices(lines: Sequence[str]) -> bool:
         return replay(lines) is not None
@@ -54,15 +54,17 @@ def shorten(run: AnyRun, reached: Reached[AnyRun]) -> AnyRun:
     lines, before = run.lines, [""]
     while lines != before:
         before = lines
-        lines = _in_the_same_time(lines, suffices)
-        lines = _settled(fewest(lines, suffices), suffices)
-        lines = _with_fewest_options(lines, suffices)
+        lines = _shrink_preserving_time(lines, suffices)
+        lines = _collapse_deliveries(minimize(lines, suffices), suffices)
+        lines = _shrink_options(lines, suffices)
     shrunk = replay(lines)
     assert shrunk is not None, "the same steps lead to the same"
     return shrunk
 
 
-def _in_the_same_time(lines: list[str], suffices: Callable[[Sequence[str]], bool]) -> list[str]:
+def _shrink_preserving_time(
+    lines: list[str], suffices: Callable[[Sequence[str]], bool]
+) -> list[str]:
     """Remove steps while preserving the elapsed time.
 
     Otherwise, a goal that depends on a timer would keep every step that helps the timer expire.
@@ -73,17 +75,17 @@ def _in_the_same_time(lines: list[str], suffices: Callable[[Sequence[str]], bool
         kept_set, result = set(kept), []
         for is_kept, indexes in groupby(range(len(lines)), key=kept_set.__contains__):
             stretch = [lines[index] for index in indexes]
-            result += stretch if is_kept else _wait_instead(stretch)
+            result += stretch if is_kept else _equivalent_wait(stretch)
         return result
 
     non_waits = [index for index, line in enumerate(lines) if not _WAIT.fullmatch(line)]
     has_several_waits = len(lines) - len(non_waits) > 1
     if not (has_several_waits and suffices(keep_only(non_waits))):
         return lines
-    return keep_only(fewest(non_waits, lambda kept: suffices(keep_only(kept))))
+    return keep_only(minimize(non_waits, lambda kept: suffices(keep_only(kept))))
 
 
-def _wait_instead(lines: Sequence[str]) -> list[str]:
+def _equivalent_wait(lines: Sequence[str]) -> list[str]:
     """Return a `time` step that lasts as long as `lines`, or [] if the wait rounds to zero."""
     waits = [wait[1] for wait in map(_WAIT.fullmatch, lines) if wait]
     seconds = sum(parse_duration(wait, option="the time") for wait in waits)
@@ -91,10 +93,10 @@ def _wait_instead(lines: Sequence[str]) -> list[str]:
     return [f"time {milliseconds}ms"] if milliseconds else []
 
 
-def _settled(lines: list[str], suffices: Callable[[Sequence[str]], bool]) -> list[str]:
+def _collapse_deliveries(lines: list[str], suffices: Callable[[Sequence[str]], bool]) -> list[str]:
     """Replace consecutive `deliver` steps with `settle` wherever the goal is still reached."""
     kept: list[str] = []
-    groups = [(key, list(group)) for key, group in groupby(lines, key=_delivers)]
+    groups = [(key, list(group)) for key, group in groupby(lines, key=_is_delivery)]
     for index, (delivers, group) in enumerate(groups):
         later = [line for _, lines in groups[index + 1 :] for line in lines]
         is_enough = delivers and len(group) > 1 and suffices([*kept, SETTLE, *later])
@@ -102,27 +104,29 @@ def _settled(lines: list[str], suffices: Callable[[Sequence[str]], bool]) -> lis
     return kept
 
 
-def _delivers(line: str) -> bool:
+def _is_delivery(line: str) -> bool:
     return line.startswith("deliver")
 
 
-def _with_fewest_options(lines: list[str], suffices: Callable[[Sequence[str]], bool]) -> list[str]:
+def _shrink_options(lines: list[str], suffices: Callable[[Sequence[str]], bool]) -> list[str]:
     shrunk = list(lines)
     for index in range(len(shrunk)):
-        shrunk[index] = _plainer(shrunk, index, suffices)
+        shrunk[index] = _shrink_step_options(shrunk, index, suffices)
     return shrunk
 
 
-def _plainer(lines: list[str], place: int, suffices: Callable[[Sequence[str]], bool]) -> str:
+def _shrink_step_options(
+    lines: list[str], index: int, suffices: Callable[[Sequence[str]], bool]
+) -> str:
     """Return the step at `index` without the options that the goal does not depend on."""
-    first, *options = _OPTION.split(lines[place])
-    required = [option for option in options if option.startswith(STAYS)]
+    first, *options = _OPTION.split(lines[index])
+    required = [option for option in options if option.startswith(KEPT_OPTION)]
     removable = [option for option in options if option not in required]
 
     def with_options(kept: Sequence[str]) -> str:
         return " ".join((first, *required, *kept))
 
     def is_enough(kept: Sequence[str]) -> bool:
-        return suffices([*lines[:place], with_options(kept), *lines[place + 1 :]])
+        return suffices([*lines[:index], with_options(kept), *lines[index + 1 :]])
 
-    return with_options(fewest(removable, is_enough))
+    return with_options(minimize(removable, is_enough))

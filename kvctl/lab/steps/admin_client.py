@@ -9,8 +9,8 @@ from collections.abc import Iterable, Mapping
 
 import msgspec
 
-from kvctl.cluster.monitoring.admin_client import NodeCommands
-from kvctl.lab.steps.traced_cluster import WatchedCluster
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.lab.steps.traced_cluster import TracedCluster
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import FAULTS, FaultsAnswer
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed
@@ -20,21 +20,21 @@ from kvctl_node.protocol.status import NodeSnapshot
 class LabConnections:
     """A synchronous, in-process substitute for `AdminConnections`."""
 
-    def __init__(self, cluster: WatchedCluster) -> None:
+    def __init__(self, cluster: TracedCluster) -> None:
         self._cluster = cluster
 
-    def ask(
+    def query(
         self, requests: Mapping[str, ClientAdmin], *, timeout_s: float, waits_for_start: bool
     ) -> dict[str, AdminDone | Failed]:
         """Return the responses of the nodes that are running and not paused."""
-        responsive = self._cluster.awake()
+        responsive = self._cluster.responsive_nodes()
         return {
-            name: self._answer(name, request)
+            name: self._respond(name, request)
             for name, request in requests.items()
             if name in responsive
         }
 
-    def _answer(self, name: str, request: ClientAdmin) -> AdminDone | Failed:
+    def _respond(self, name: str, request: ClientAdmin) -> AdminDone | Failed:
         """Run an admin request on a node.
 
         Fault queries are handled here, because faults belong to the simulated network and not to
@@ -42,22 +42,24 @@ class LabConnections:
         """
         if request.command == FAULTS.name:
             return AdminDone(0, msgspec.to_builtins(FaultsAnswer(self._cluster.faults_at(name))))
-        return self._cluster.node(name).admin.run(request, self._now_at(name))
+        return self._cluster.node(name).admin.run(request, self._node_time(name))
 
-    def ask_status(self, names: Iterable[str], *, timeout_s: float) -> dict[str, NodeSnapshot]:
+    def query_status(self, names: Iterable[str], *, timeout_s: float) -> dict[str, NodeSnapshot]:
         """Return status snapshots of the named nodes that are running and not paused."""
-        responsive = [name for name in names if name in self._cluster.awake()]
-        return {name: self._cluster.node(name).snapshot(self._now_at(name)) for name in responsive}
+        responsive = [name for name in names if name in self._cluster.responsive_nodes()]
+        return {
+            name: self._cluster.node(name).snapshot(self._node_time(name)) for name in responsive
+        }
 
-    def _now_at(self, name: str) -> Instant:
-        return self._cluster.now_of(self._cluster.hosts[name])
+    def _node_time(self, name: str) -> Instant:
+        return self._cluster.host_time(self._cluster.hosts[name])
 
 
-class LabNodes(NodeCommands):
+class LabAdminClient(AdminClient):
     """The admin client for a simulated cluster."""
 
-    def __init__(self, cluster: WatchedCluster) -> None:
+    def __init__(self, cluster: TracedCluster) -> None:
         self.names = cluster.config.names
-        self.centers = {spec.name: spec.dc for spec in cluster.config.nodes}
+        self.dcs = {spec.name: spec.dc for spec in cluster.config.nodes}
         self.connections = LabConnections(cluster)  # type: ignore[assignment]
         self._timeout_s = 0.0

@@ -11,10 +11,10 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from kvctl_node.config.data_centers import LEVELS, Level
+from kvctl_node.config.data_centers import CONSISTENCY_LEVELS, ConsistencyLevel
 from kvctl_node.errors import InvalidRequestError
 
-MANY = 99
+VARIADIC_MAX = 99
 DIGITS_MAX = 6
 
 
@@ -22,10 +22,10 @@ class StepError(InvalidRequestError):
     """The step is invalid or impossible in the current state. The run is unchanged."""
 
 
-class Words(NamedTuple):
+class ParsedArgs(NamedTuple):
     """The parsed arguments of a step or an emulated command."""
 
-    said: list[str]
+    positional: list[str]
     options: dict[str, str]
     """Option values by name (without dashes). A flag has the value ""."""
 
@@ -35,24 +35,24 @@ class Words(NamedTuple):
         A consistency level, such as `each`, is converted to its numeric code.
         """
         text = self.options.get(option, "0")
-        if text in LEVELS:
-            return int(Level.parse(text))
+        if text in CONSISTENCY_LEVELS:
+            return int(ConsistencyLevel.parse(text))
         if not text.isdecimal() or len(text) > DIGITS_MAX:
             flag = f"-{option}" if len(option) == 1 else f"--{option}"
             raise StepError(f"{flag} must be an integer from 0 to 999999, not {text!r}")
         return int(text)
 
 
-def read_words(usage: str, rest: Sequence[str]) -> Words:
+def parse_args(usage: str, argv: Sequence[str]) -> ParsedArgs:
     """Parse `argv` according to a usage string. Raise `StepError` if the arguments do not match."""
-    args, options = Words([], {}), _options_in(usage)
-    tokens = iter(rest)
+    args, options = ParsedArgs([], {}), _parse_options(usage)
+    tokens = iter(argv)
     for token in tokens:
         name = token.lstrip("-")
         if token == "--":
-            args.said.extend(tokens)
+            args.positional.extend(tokens)
         elif name == token or not name:
-            args.said.append(token)
+            args.positional.append(token)
         elif name not in options:
             raise StepError(f"unknown option {token!r}", hint=f"usage: {usage}")
         else:
@@ -60,23 +60,25 @@ def read_words(usage: str, rest: Sequence[str]) -> Words:
             if value is None:
                 raise StepError(f"option {token} requires a value", hint=f"usage: {usage}")
             args.options[name] = value
-    min_count, max_count = _count_in(usage)
-    if len(args.said) < min_count:
+    min_count, max_count = _positional_bounds(usage)
+    if len(args.positional) < min_count:
         raise StepError("missing argument", hint=f"usage: {usage}")
-    if len(args.said) > max_count:
-        raise StepError(f"unexpected argument {args.said[max_count]!r}", hint=f"usage: {usage}")
+    if len(args.positional) > max_count:
+        raise StepError(
+            f"unexpected argument {args.positional[max_count]!r}", hint=f"usage: {usage}"
+        )
     return args
 
 
-def _options_in(usage: str) -> dict[str, bool]:
+def _parse_options(usage: str) -> dict[str, bool]:
     """Map each option in `usage` (without dashes) to whether it takes a value."""
     matches = re.findall(r"\[--?([\w-]+)( [A-Z%]+)?\]", usage)
     return {name: bool(value) for name, value in matches}
 
 
-def _count_in(usage: str) -> tuple[int, int]:
+def _positional_bounds(usage: str) -> tuple[int, int]:
     """Return the minimum and maximum number of positional arguments."""
     params = re.sub(r"\[-[^\]]*\]", "", usage).split()[1:]
     required = [param for param in params if not param.startswith("[")]
     is_variadic = any(param.endswith(("...", "...]")) for param in params)
-    return len(required), MANY if is_variadic else len(params)
+    return len(required), VARIADIC_MAX if is_variadic else len(params)

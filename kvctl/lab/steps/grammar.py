@@ -15,7 +15,7 @@ from functools import cache
 from typing import Final, NamedTuple
 
 from kvctl.lab.steps import handlers
-from kvctl.lab.steps.args import StepError, Words, read_words
+from kvctl.lab.steps.args import ParsedArgs, StepError, parse_args
 from kvctl.lab.steps.settings import CLUSTER
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl_node.config.suggestions import did_you_mean
@@ -26,11 +26,11 @@ class StepKind(NamedTuple):
 
     usage: str
     summary: str
-    take: Callable[[SteppedCluster, Words], None]
+    handler: Callable[[SteppedCluster, ParsedArgs], None]
 
 
 @cache
-def read_step(line: str) -> tuple[StepKind, Words]:
+def parse_step(line: str) -> tuple[StepKind, ParsedArgs]:
     """Parse a line into a step definition and its arguments. Raise `StepError` if it is invalid.
 
     Results are cached because undo replays the same lines.
@@ -47,13 +47,13 @@ def read_step(line: str) -> tuple[StepKind, Words]:
         elif "=" in verb:
             hint = f"put settings on the first line: `cluster {verb}`"
         raise StepError(f"unknown step {verb!r}", hint)
-    return kind, read_words(kind.usage, rest)
+    return kind, parse_args(kind.usage, rest)
 
 
 _MESSAGE = "[all] [FROM>TO] [KIND] [KEY] [NUMBER]"
-_ASK = "[--via NODE] [--as CLIENT] [--timeout TIME] [--with-next]"
-_READ = f"{_ASK} [-r N] [--mode MODE] [--repair MODE]"
-_WRITE = f"{_ASK} [-w N] [--mode MODE] [--blind] [--context] [--after CLIENT]"
+_REQUEST = "[--via NODE] [--as CLIENT] [--timeout TIME] [--with-next]"
+_READ = f"{_REQUEST} [-r N] [--mode MODE] [--repair MODE]"
+_WRITE = f"{_REQUEST} [-w N] [--mode MODE] [--blind] [--context] [--after CLIENT]"
 
 STEPS: Final[dict[str, StepKind]] = {
     kind.usage.split()[0]: kind
@@ -62,22 +62,28 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind(f"get KEY {_READ}", "Send a read request from a client.", handlers.get),
         StepKind(f"del KEY {_WRITE}", "Send a delete request from a client.", handlers.write),
         StepKind(
-            f"retry {_ASK}", "Resend a client's last request, as after a timeout.", handlers.retry
+            f"retry {_REQUEST}",
+            "Resend a client's last request, as after a timeout.",
+            handlers.retry,
         ),
         StepKind(
             f"deliver {_MESSAGE}",
             "Deliver an in-flight message.",
-            lambda cluster, args: cluster.deliver(handlers.flights_meant(cluster, args.said)),
+            lambda cluster, args: cluster.deliver(
+                handlers.select_messages(cluster, args.positional)
+            ),
         ),
         StepKind(
             f"drop {_MESSAGE}",
             "Drop an in-flight message.",
-            lambda cluster, args: cluster.drop(handlers.flights_meant(cluster, args.said)),
+            lambda cluster, args: cluster.drop(handlers.select_messages(cluster, args.positional)),
         ),
         StepKind(
             f"duplicate {_MESSAGE}",
             "Duplicate an in-flight message.",
-            lambda cluster, args: cluster.duplicate(handlers.flights_meant(cluster, args.said)),
+            lambda cluster, args: cluster.duplicate(
+                handlers.select_messages(cluster, args.positional)
+            ),
         ),
         StepKind(
             f"delay {_MESSAGE} TIME", "Deliver a message automatically after TIME.", handlers.delay
@@ -101,7 +107,7 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind(
             "reboot NODE",
             "Simulate a power failure on a node's machine, then restart the node.",
-            lambda cluster, args: cluster.reboot(cluster.existing(args.said[0])),
+            lambda cluster, args: cluster.reboot(cluster.require_node(args.positional[0])),
         ),
         StepKind("pause NODE", "Freeze a node without closing its connections.", handlers.pause),
         StepKind(
@@ -113,7 +119,7 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind(
             "backup NODE",
             "Take a snapshot of a node's disk.",
-            lambda cluster, args: cluster.backup(cluster.existing(args.said[0])),
+            lambda cluster, args: cluster.backup(cluster.require_node(args.positional[0])),
         ),
         StepKind(
             "restore NODE", "Restore the disk of a stopped node from its backup.", handlers.restore
@@ -143,12 +149,16 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind(
             "hold GROUP...",
             "Hold a group of messages for manual delivery.",
-            lambda cluster, args: cluster.let_pass(handlers.groups_meant(args), passes=False),
+            lambda cluster, args: cluster.set_auto_delivery(
+                handlers.parse_groups(args), enabled=False
+            ),
         ),
         StepKind(
             "pass GROUP...",
             "Deliver a group of messages automatically.",
-            lambda cluster, args: cluster.let_pass(handlers.groups_meant(args), passes=True),
+            lambda cluster, args: cluster.set_auto_delivery(
+                handlers.parse_groups(args), enabled=True
+            ),
         ),
         StepKind("where KEY", "Show a key's primary replicas and fallback nodes.", handlers.where),
         StepKind("repair NODE NODE", "Run anti-entropy repair between two nodes.", handlers.repair),

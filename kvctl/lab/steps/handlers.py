@@ -11,225 +11,226 @@ import msgspec
 from msgspec.structs import replace
 
 from kvctl.bench.workload import WorkloadOptions
-from kvctl.cluster.faults.links import LinksMeant
+from kvctl.cluster.faults.links import LinkSelector
 from kvctl.cluster.membership.change_request import (
-    WantedChange,
-    joining,
-    leaving,
-    replacing,
-    reweighing,
+    MembershipChange,
+    bootstrap_request,
+    decommission_request,
+    replacement_request,
+    reweight_request,
 )
-from kvctl.cluster.node_selectors import nodes_by_center
+from kvctl.cluster.node_selectors import nodes_by_dc
 from kvctl.errors import RefutedError
-from kvctl.lab.assertions.parser import read_claim
-from kvctl.lab.steps.args import StepError, Words
-from kvctl.lab.steps.in_flight import Flight, quoted
+from kvctl.lab.assertions.parser import parse_assertion
+from kvctl.lab.steps.args import ParsedArgs, StepError
+from kvctl.lab.steps.in_flight import InFlightMessage, quote_arg
 from kvctl.lab.steps.message_labels import GROUPS
-from kvctl.lab.steps.settings import read_pairs
+from kvctl.lab.steps.settings import parse_assignments
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
-from kvctl.sim.hosts import DeathStep
+from kvctl.sim.hosts import CrashPoint
 from kvctl.text.durations import format_duration, parse_duration
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.config import QuorumConfig, QuorumMode
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, MERKLE, REPAIR
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, PutKind, RepairMode
 
-CLIENT = "the client"
+DEFAULT_CLIENT = "the client"
 """The client name for steps without `--as`."""
 FILL_MAX = 10_000
-FILLED = ("k$n", "v")
+FILL_DEFAULTS = ("k$n", "v")
 """The default key and value templates of `fill`."""
 
 
-def write(cluster: SteppedCluster, words: Words) -> None:
+def write(cluster: SteppedCluster, args: ParsedArgs) -> None:
     """Handle `put` and `del`. A request without a value is a delete."""
-    key, value = [*words.said, None][:2]
+    key, value = [*args.positional, None][:2]
     assert key is not None
-    client, context, kind = words.options.get("as", CLIENT), b"", PutKind.OVERWRITE
-    if "blind" in words.options:
+    client, context, kind = args.options.get("as", DEFAULT_CLIENT), b"", PutKind.OVERWRITE
+    if "blind" in args.options:
         kind = PutKind.BLIND
-    if "context" in words.options or "after" in words.options:
-        kind, context_client = PutKind.CONTEXT, words.options.get("after", client)
-        context = cluster.seen.get((context_client, key.encode()), b"")
+    if "context" in args.options or "after" in args.options:
+        kind, context_client = PutKind.CONTEXT, args.options.get("after", client)
+        context = cluster.context_tokens.get((context_client, key.encode()), b"")
         if not context:
             raise StepError(
                 f"{context_client} has no causal context for key {key!r}",
-                hint=f"read the key first with `get {quoted(key)} --as {quoted(context_client)}`",
+                hint=f"read the key first with `get {quote_arg(key)} --as "
+                f"{quote_arg(context_client)}`",
             )
-    request = cluster.put_request(key, value, kind=kind, context=context, w=words.number("w"))
-    _ask(cluster, words, client, request)
+    request = cluster.put_request(key, value, kind=kind, context=context, w=args.number("w"))
+    _submit(cluster, args, client, request)
 
 
-def get(cluster: SteppedCluster, words: Words) -> None:
-    mode = words.options.get("repair", "async")
+def get(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    mode = args.options.get("repair", "async")
     if mode.upper() not in RepairMode.__members__:
         raise StepError(f"unknown read repair mode {mode!r}", hint="use `async` or `blocking`")
-    [key] = words.said
-    request = cluster.get_request(key, r=words.number("r"), repair=RepairMode[mode.upper()])
-    _ask(cluster, words, words.options.get("as", CLIENT), request)
+    [key] = args.positional
+    request = cluster.get_request(key, r=args.number("r"), repair=RepairMode[mode.upper()])
+    _submit(cluster, args, args.options.get("as", DEFAULT_CLIENT), request)
 
 
-def retry(cluster: SteppedCluster, words: Words) -> None:
-    client = words.options.get("as", CLIENT)
-    if "via" in words.options:
-        cluster.started(words.options["via"])  # Fail before the clock advances.
-    cluster.outwait_forwarder(client)
-    request = cluster.again(client)
+def retry(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    client = args.options.get("as", DEFAULT_CLIENT)
+    if "via" in args.options:
+        cluster.require_running(args.options["via"])  # Fail before the clock advances.
+    cluster.wait_out_forwarded_write(client)
+    request = cluster.build_retry(client)
     if request is None:
         raise StepError(
             f"{client} has no request to retry", hint="send one first, such as `put cart apples`"
         )
-    _ask(cluster, words, client, request)
+    _submit(cluster, args, client, request)
 
 
-def _ask(
-    cluster: SteppedCluster, words: Words, client: str, request: ClientPut | ClientGet
+def _submit(
+    cluster: SteppedCluster, args: ParsedArgs, client: str, request: ClientPut | ClientGet
 ) -> None:
     """Apply the common request options and send the request to its coordinator."""
-    if "timeout" in words.options:
-        seconds = _seconds(words.options["timeout"])
+    if "timeout" in args.options:
+        seconds = _seconds(args.options["timeout"])
         request = replace(request, deadline_ms=cluster.wall_ms + round(seconds * 1000))
-    if "mode" in words.options:
-        request = replace(request, mode=int(QuorumMode.parse(words.options["mode"])))
-    via = cluster.door(request.key, words.options.get("via", ""))
-    cluster.ask(client, via, request, waits="with-next" in words.options)
+    if "mode" in args.options:
+        request = replace(request, mode=int(QuorumMode.parse(args.options["mode"])))
+    via = cluster.pick_coordinator(request.key, args.options.get("via", ""))
+    cluster.submit(client, via, request, defer="with-next" in args.options)
 
 
-def flights_meant(cluster: SteppedCluster, said: Sequence[str]) -> list[Flight]:
+def select_messages(cluster: SteppedCluster, selector: Sequence[str]) -> list[InFlightMessage]:
     """Return the first message that matches `selector`, or all matches if it starts with `all`."""
-    wants_all = said[:1] == ["all"]
-    matches = cluster.air.chosen(said[1:] if wants_all else said)
+    wants_all = selector[:1] == ["all"]
+    matches = cluster.in_flight.select(selector[1:] if wants_all else selector)
     if not matches:
-        if not cluster.air.flights:
+        if not cluster.in_flight.flights:
             raise StepError("no messages are in flight")
-        raise StepError(f"no in-flight message matches {' '.join(said)!r}")
+        raise StepError(f"no in-flight message matches {' '.join(selector)!r}")
     return matches if wants_all else matches[:1]
 
 
-def delay(cluster: SteppedCluster, words: Words) -> None:
-    *selector, duration = words.said
+def delay(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    *selector, duration = args.positional
     seconds = _seconds(duration)
-    cluster.delay(flights_meant(cluster, selector), seconds)
+    cluster.delay(select_messages(cluster, selector), seconds)
 
 
-def settle(cluster: SteppedCluster, words: Words) -> None:
-    cluster.settle(_seconds(words.said[0]) if words.said else 0.0)
+def settle(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    cluster.settle(_seconds(args.positional[0]) if args.positional else 0.0)
 
 
-def pass_time(cluster: SteppedCluster, words: Words) -> None:
-    if words.said:
-        cluster.pass_time(_seconds(words.said[0]))
+def pass_time(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    if args.positional:
+        cluster.advance_time(_seconds(args.positional[0]))
     else:
-        cluster.wait()
+        cluster.advance_to_next_event()
 
 
 def _seconds(text: str) -> float:
     return parse_duration(text, option="TIME")
 
 
-def crash(cluster: SteppedCluster, words: Words) -> None:
-    name = cluster.started(words.said[0])
-    if "before-answer" in words.options:
-        cluster.crash_storing(name, DeathStep.BEFORE_SEND)
-    elif "before-store" in words.options:
-        cluster.crash_storing(name, DeathStep.BEFORE_COMMIT)
+def crash(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name = cluster.require_running(args.positional[0])
+    if "before-answer" in args.options:
+        cluster.crash_during_write(name, CrashPoint.BEFORE_SEND)
+    elif "before-store" in args.options:
+        cluster.crash_during_write(name, CrashPoint.BEFORE_COMMIT)
     else:
         cluster.crash(name)
 
 
-def restart(cluster: SteppedCluster, words: Words) -> None:
-    cluster.restart(cluster.existing(words.said[0]))
+def restart(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    cluster.restart(cluster.require_node(args.positional[0]))
 
 
-def pause(cluster: SteppedCluster, words: Words) -> None:
-    name = cluster.started(words.said[0])
+def pause(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name = cluster.require_running(args.positional[0])
     cluster.pause(name)
     cluster.note(name, "is paused and queues incoming messages")
 
 
-def resume(cluster: SteppedCluster, words: Words) -> None:
-    name = cluster.started(words.said[0])
+def resume(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name = cluster.require_running(args.positional[0])
     cluster.note(name, "resumed")
     cluster.resume(name)
 
 
-def wipe(cluster: SteppedCluster, words: Words) -> None:
-    name = cluster.stopped(words.said[0])
+def wipe(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name = cluster.require_stopped(args.positional[0])
     cluster.wipe(name)
     cluster.note(name, "lost all data on its disk")
 
 
-def restore(cluster: SteppedCluster, words: Words) -> None:
-    name = cluster.stopped(words.said[0])
+def restore(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name = cluster.require_stopped(args.positional[0])
     if name not in cluster.backups:
         raise StepError(f"{name} has no backup", hint=f"take one first with `backup {name}`")
     cluster.restore(name, cluster.backups[name])
     cluster.note(name, "was restored from its backup")
 
 
-def damage(cluster: SteppedCluster, words: Words) -> None:
-    name, key = cluster.existing(words.said[0]), words.said[1]
-    if not cluster.copy_at(name, key.encode()):
+def damage(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name, key = cluster.require_node(args.positional[0]), args.positional[1]
+    if not cluster.stored_content(name, key.encode()):
         raise StepError(f"{name} does not store key {key!r}")
-    cluster.damage(name, key.encode())
+    cluster.corrupt_record(name, key.encode())
     cluster.note(name, f"has a corrupt record for {key}")
 
 
-def disk(cluster: SteppedCluster, words: Words) -> None:
-    name, state = cluster.existing(words.said[0]), words.said[1]
+def disk(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name, state = cluster.require_node(args.positional[0]), args.positional[1]
     if state not in ("full", "free"):
         raise StepError(f"unknown disk state {state!r}", hint="use `full` or `free`")
     is_full = cluster.hosts[name].storage.full = state == "full"
     cluster.note(name, "ran out of disk space" if is_full else "has free disk space again")
 
 
-def clock(cluster: SteppedCluster, words: Words) -> None:
-    name, *offset = words.said
+def clock(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name, *offset = args.positional
     seconds = _seconds(offset[0]) if offset else 0.0
-    direction, sign = ("behind", -1) if "behind" in words.options else ("ahead", 1)
-    cluster.hosts[cluster.existing(name)].wall_ahead_ms = sign * round(seconds * 1000)
+    direction, sign = ("behind", -1) if "behind" in args.options else ("ahead", 1)
+    cluster.hosts[cluster.require_node(name)].wall_ahead_ms = sign * round(seconds * 1000)
     description = (
         f"is {format_duration(seconds)} {direction}" if offset else "was reset to the correct time"
     )
     cluster.note("", f"the clock of {name} {description}")
 
 
-def slow(cluster: SteppedCluster, words: Words) -> None:
-    name, *turn = words.said
-    seconds = cluster.hosts[cluster.existing(name)].turn_s = _seconds(turn[0]) if turn else 0.0
+def slow(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name, *turn = args.positional
+    seconds = cluster.hosts[cluster.require_node(name)].turn_s = _seconds(turn[0]) if turn else 0.0
     description = f"processes incoming messages only once every {format_duration(seconds)}"
     cluster.note(name, description if turn else "is back to normal speed")
 
 
-def cut(cluster: SteppedCluster, words: Words) -> None:
-    kind = "link" if any(">" in word for word in words.said) else "partition"
-    selector = LinksMeant.said(kind, words.said)
-    links = selector.among(list(cluster.hosts), nodes_by_center(cluster.config))
-    cluster.cut_links(links, words.options.get("kind", ""))
+def cut(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    kind = "link" if any(">" in word for word in args.positional) else "partition"
+    selector = LinkSelector.parse(kind, args.positional)
+    links = selector.resolve(list(cluster.hosts), nodes_by_dc(cluster.config))
+    cluster.cut_links(links, args.options.get("kind", ""))
 
 
-def heal(cluster: SteppedCluster, words: Words) -> None:
+def heal(cluster: SteppedCluster, args: ParsedArgs) -> None:
     fault_ids = [fault.id for fault in cluster.faults]
-    if words.said and words.said[0] not in fault_ids:
+    if args.positional and args.positional[0] not in fault_ids:
         hint = f"use one of these IDs: {', '.join(fault_ids)}" if fault_ids else "no links are cut"
-        raise StepError(f"unknown fault ID {words.said[0]!r}", hint)
-    cluster.heal_links(*words.said)
+        raise StepError(f"unknown fault ID {args.positional[0]!r}", hint)
+    cluster.heal_links(*args.positional)
 
 
-def groups_meant(words: Words) -> list[str]:
-    unknown = [word for word in words.said if word not in GROUPS]
+def parse_groups(args: ParsedArgs) -> list[str]:
+    unknown = [word for word in args.positional if word not in GROUPS]
     if unknown:
         raise StepError(
             f"unknown message group {unknown[0]!r}",
             hint=f"use one of these groups: {', '.join(GROUPS)}",
         )
-    return words.said
+    return args.positional
 
 
-def set_quorum(cluster: SteppedCluster, words: Words) -> None:
-    current = cluster.node(cluster.somebody()).parts.quorum.config
-    changes = read_pairs(words.said)
+def set_quorum(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    current = cluster.node(cluster.require_any_running()).parts.quorum.config
+    changes = parse_assignments(args.positional)
     unknown = changes.keys() - {"r", "w", "mode"}
     hint = "set `r`, `w` or `mode`, as in `set r=1 w=3 mode=strict`"
     if unknown:
@@ -243,72 +244,72 @@ def set_quorum(cluster: SteppedCluster, words: Words) -> None:
     cluster.set_quorum(quorum.r, quorum.w, quorum.mode)
 
 
-def where(cluster: SteppedCluster, words: Words) -> None:
-    [key] = words.said
-    cluster.somebody()
+def where(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    [key] = args.positional
+    cluster.require_any_running()
     primaries, fallbacks = cluster.ring.preference_list(cluster.ring.partition_of(key.encode()))
     cluster.note("", f"primary replicas for {key}: {', '.join(primaries)}")
     if fallbacks:
         cluster.note("", f"fallback nodes, in order of preference: {', '.join(fallbacks)}")
 
 
-def repair(cluster: SteppedCluster, words: Words) -> None:
-    name, peer = words.said
-    cluster.command(cluster.started(name), REPAIR, peers=[cluster.started(peer)])
+def repair(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name, peer = args.positional
+    cluster.command(cluster.require_running(name), REPAIR, peers=[cluster.require_running(peer)])
 
 
-def merkle(cluster: SteppedCluster, words: Words) -> None:
-    name, peer = words.said
-    cluster.command(cluster.started(name), MERKLE, peer=cluster.started(peer))
+def merkle(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name, peer = args.positional
+    cluster.command(cluster.require_running(name), MERKLE, peer=cluster.require_running(peer))
 
 
-def hints(cluster: SteppedCluster, words: Words) -> None:
-    if words.said not in (["hold"], ["release"]):
+def hints(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    if args.positional not in (["hold"], ["release"]):
         raise StepError(
-            f"unknown action {words.said[0]!r}", hint="use `hints hold` or `hints release`"
+            f"unknown action {args.positional[0]!r}", hint="use `hints hold` or `hints release`"
         )
-    is_held = words.said == ["hold"]
+    is_held = args.positional == ["hold"]
     for name in cluster.running():
         cluster.command(name, HINTS_HOLD, held=is_held)
     cluster.note("", f"hinted handoff {'paused' if is_held else 'resumed'} on all running nodes")
 
 
-def expect(cluster: SteppedCluster, words: Words) -> None:
-    assertion = read_claim(" ".join(words.said))
-    result = assertion.look(cluster)
+def expect(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    assertion = parse_assertion(" ".join(args.positional))
+    result = assertion.evaluate(cluster)
     if not result.holds:
-        raise RefutedError(result.why)
-    cluster.note("", f"assertion passed: {result.why}")
+        raise RefutedError(result.reason)
+    cluster.note("", f"assertion passed: {result.reason}")
 
 
-def forget(cluster: SteppedCluster, words: Words) -> None:
-    name, key = cluster.started(words.said[0]), words.said[1].encode()
+def forget(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    name, key = cluster.require_running(args.positional[0]), args.positional[1].encode()
     record = cluster.hosts[name].storage.committed(cluster.ring.partition_of(key), key)
     if record is None or not is_deleted(record.content):
         raise StepError(
-            f"{name} has no tombstone for key {words.said[1]!r}",
-            hint=f"delete the key first with `del {quoted(words.said[1])}`",
+            f"{name} has no tombstone for key {args.positional[1]!r}",
+            hint=f"delete the key first with `del {quote_arg(args.positional[1])}`",
         )
-    cluster.forget(name, key)
+    cluster.purge_tombstone(name, key)
 
 
-def fill(cluster: SteppedCluster, words: Words) -> None:
-    count, *templates = words.said
-    key, value = [*templates, *FILLED[len(templates) :]]
+def fill(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    count, *templates = args.positional
+    key, value = [*templates, *FILL_DEFAULTS[len(templates) :]]
     if not count.isdecimal() or not 0 < int(count) <= FILL_MAX:
         raise StepError(f"COUNT must be an integer from 1 to {FILL_MAX}, not {count!r}")
     cluster.fill(int(count), key, value)
 
 
-def bench(cluster: SteppedCluster, words: Words) -> None:
-    cluster.somebody()
+def bench(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    cluster.require_any_running()
     defaults = WorkloadOptions()
     cluster.bench(
         WorkloadOptions(
-            workload=words.options.get("workload", "mixed"),
-            in_flight=words.number("in-flight") or 8,
-            keys=words.number("keys") or 100,
-            seconds=_seconds(words.options.get("time", "1s")),
+            workload=args.options.get("workload", "mixed"),
+            in_flight=args.number("in-flight") or 8,
+            keys=args.number("keys") or 100,
+            seconds=_seconds(args.options.get("time", "1s")),
             warm_up_s=0.0,
             value_bytes=defaults.value_bytes,
             run=cluster.steps,
@@ -316,41 +317,47 @@ def bench(cluster: SteppedCluster, words: Words) -> None:
     )
 
 
-def scan(cluster: SteppedCluster, words: Words) -> None:
-    cluster.somebody()
-    cluster.list_keys("".join(words.said))
+def scan(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    cluster.require_any_running()
+    cluster.list_keys("".join(args.positional))
 
 
-def add(cluster: SteppedCluster, words: Words) -> None:
-    names, dc = words.said, words.options.get("dc", "")
-    _change(cluster, words, joining(cluster.config, names, dc=dc))
+def add(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    names, dc = args.positional, args.options.get("dc", "")
+    _apply_or_plan(cluster, args, bootstrap_request(cluster.config, names, dc=dc))
 
 
-def remove(cluster: SteppedCluster, words: Words) -> None:
-    force = "lost" in words.options
-    _change(cluster, words, leaving(cluster.config, words.said, gives_up=force))
+def remove(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    force = "lost" in args.options
+    _apply_or_plan(
+        cluster, args, decommission_request(cluster.config, args.positional, gives_up=force)
+    )
 
 
-def replace_node(cluster: SteppedCluster, words: Words) -> None:
-    force = "lost" in words.options
-    _change(cluster, words, replacing(cluster.config, words.said[0], gives_up=force))
+def replace_node(cluster: SteppedCluster, args: ParsedArgs) -> None:
+    force = "lost" in args.options
+    _apply_or_plan(
+        cluster, args, replacement_request(cluster.config, args.positional[0], gives_up=force)
+    )
 
 
-def capacity(cluster: SteppedCluster, words: Words) -> None:
+def capacity(cluster: SteppedCluster, args: ParsedArgs) -> None:
     try:
-        capacities = {name: float(text) for name, text in read_pairs(words.said).items()}
+        capacities = {
+            name: float(text) for name, text in parse_assignments(args.positional).items()
+        }
     except ValueError as error:
         raise StepError(
             "capacity must be a number", hint="use NODE=NUMBER, such as `n1=2`"
         ) from error
-    _change(cluster, words, reweighing(cluster.config, capacities))
+    _apply_or_plan(cluster, args, reweight_request(cluster.config, capacities))
 
 
-def _change(cluster: SteppedCluster, words: Words, wanted: WantedChange) -> None:
-    cluster.somebody()
-    if "plan" not in words.options:
-        cluster.change(wanted)
+def _apply_or_plan(cluster: SteppedCluster, args: ParsedArgs, change: MembershipChange) -> None:
+    cluster.require_any_running()
+    if "plan" not in args.options:
+        cluster.change_membership(change)
         return
-    cluster.plan(wanted)
-    assert cluster.planned is not None
-    cluster.note("", f"the change would move {counted(cluster.planned.moves, 'range replica')}")
+    cluster.plan(change)
+    assert cluster.last_plan is not None
+    cluster.note("", f"the change would move {pluralize(cluster.last_plan.moves, 'range replica')}")

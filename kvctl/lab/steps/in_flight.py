@@ -18,13 +18,13 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl.lab.steps.message_labels import WORDS, Told
+from kvctl.lab.steps.message_labels import KIND_NAMES, MessageLabel
 from kvctl_node.protocol.peer_messages import PeerMessage
 
 _LINK = re.compile(r"(?P<sender>[\w-]*)>(?P<receiver>[\w-]*)")
 
 
-class Flight(msgspec.Struct, eq=False, kw_only=True, dict=True):
+class InFlightMessage(msgspec.Struct, eq=False, kw_only=True, dict=True):
     """A message that has been sent but not yet delivered or dropped."""
 
     sender: str
@@ -32,7 +32,7 @@ class Flight(msgspec.Struct, eq=False, kw_only=True, dict=True):
     message: PeerMessage
     data: bytes
     """The encoded frame to deliver to the receiver."""
-    told: Told
+    label: MessageLabel
     step: int = 0
     """The number of the step that sent the message, starting at 1."""
     arrives_s: float | None = None
@@ -41,21 +41,21 @@ class Flight(msgspec.Struct, eq=False, kw_only=True, dict=True):
     @property
     def name(self) -> str:
         """A noun phrase that identifies the message in event text."""
-        return f"the `{self.told.kind.word}` message from {self.sender} to {self.receiver}"
+        return f"the `{self.label.kind.word}` message from {self.sender} to {self.receiver}"
 
     @cached_property
-    def words(self) -> tuple[str, str]:
+    def selectors(self) -> tuple[str, str]:
         """The message's selectors: link and kind, and then link, kind and key.
 
         The second selector omits a key that would be parsed as a number or a link.
         """
-        label = self.told
+        label = self.label
         without_key = f"{self.sender}>{self.receiver} {label.kind.word}"
         is_plain = label.key and not label.key.isdecimal() and not _LINK.fullmatch(label.key)
-        return without_key, f"{without_key} {quoted(label.key)}" if is_plain else without_key
+        return without_key, f"{without_key} {quote_arg(label.key)}" if is_plain else without_key
 
 
-class Choice(NamedTuple):
+class MessageSelector(NamedTuple):
     """A parsed message selector. Empty fields match any message."""
 
     sender: str = ""
@@ -65,9 +65,9 @@ class Choice(NamedTuple):
     number: int = 0
     """The 1-based index among the matches, or 0 to select all of them."""
 
-    def fits(self, flight: Flight) -> bool:
+    def matches(self, flight: InFlightMessage) -> bool:
         """Return True if the message matches every field except `number`."""
-        label = flight.told
+        label = flight.label
         return (
             self.sender in ("", flight.sender)
             and self.receiver in ("", flight.receiver)
@@ -76,14 +76,14 @@ class Choice(NamedTuple):
         )
 
 
-def read_choice(words: Sequence[str]) -> Choice:
+def parse_selector(terms: Sequence[str]) -> MessageSelector:
     """Parse a selector. A term that is not a link, message kind or number is treated as a key."""
-    selector = Choice()
-    for term in words:
+    selector = MessageSelector()
+    for term in terms:
         link = _LINK.fullmatch(term)
         if link:
             selector = selector._replace(sender=link["sender"], receiver=link["receiver"])
-        elif term in WORDS and not selector.kind:
+        elif term in KIND_NAMES and not selector.kind:
             selector = selector._replace(kind=term)
         elif term.isdecimal():
             selector = selector._replace(number=int(term))
@@ -92,35 +92,35 @@ def read_choice(words: Sequence[str]) -> Choice:
     return selector
 
 
-class Air:
+class InFlightMessages:
     """The list of in-flight messages, in the order sent."""
 
     def __init__(self) -> None:
-        self.flights: list[Flight] = []
+        self.flights: list[InFlightMessage] = []
 
-    def chosen(self, words: Sequence[str]) -> list[Flight]:
+    def select(self, terms: Sequence[str]) -> list[InFlightMessage]:
         """Return the messages that match a selector, or only the nth if it includes a number."""
-        selector = read_choice(words)
-        matches = [flight for flight in self.flights if selector.fits(flight)]
+        selector = parse_selector(terms)
+        matches = [flight for flight in self.flights if selector.matches(flight)]
         if not selector.number:
             return matches
         return matches[selector.number - 1 : selector.number]
 
-    def named(self) -> Iterator[tuple[str, Flight]]:
+    def with_selectors(self) -> Iterator[tuple[str, InFlightMessage]]:
         """Yield a (selector, message) pair for every message. The selectors are unique."""
         match_counts: Counter[str] = Counter()
         for flight in self.flights:
-            without_key, name = flight.words
+            without_key, name = flight.selectors
             match_counts[without_key] += 1
             if name != without_key:
                 match_counts[name] += 1
             yield name if match_counts[name] == 1 else f"{name} {match_counts[name]}", flight
 
-    def name_of(self, flight: Flight) -> str:
+    def selector_for(self, flight: InFlightMessage) -> str:
         """Return the selector that identifies `flight`."""
-        return next(name for name, candidate in self.named() if candidate is flight)
+        return next(name for name, candidate in self.with_selectors() if candidate is flight)
 
 
-def quoted(word: str) -> str:
+def quote_arg(word: str) -> str:
     """Quote an argument, if necessary, so that the step parser reads it as one token."""
     return word if re.fullmatch(r"[^\s'\"\\#]+", word) else "'" + word.replace("'", "'\"'\"'") + "'"

@@ -12,7 +12,7 @@ from itertools import groupby
 
 import msgspec
 
-from kvctl.lab.steps.message_labels import Told, listed
+from kvctl.lab.steps.message_labels import MessageLabel, join_names
 
 EVENTS_MAX = 40
 """Lines per step. Longer reports omit the middle, because the outcome is usually at the end."""
@@ -35,7 +35,7 @@ class EntryKind(Enum):
     """The state of a node changed, or that of the cluster if the entry has no node."""
 
 
-class Entry(msgspec.Struct, frozen=True):
+class JournalEntry(msgspec.Struct, frozen=True):
     """An event in a run."""
 
     kind: EntryKind
@@ -47,14 +47,14 @@ class Entry(msgspec.Struct, frozen=True):
     """The receiver of a message, or the client."""
     message: str = ""
     """The kind of a peer message, or `put`, `get` or `del` for a client request."""
-    told: Told | None = None
+    label: MessageLabel | None = None
     """The message's label, if the entry is about a peer message."""
 
 
 _OUTGOING = (EntryKind.SENT, EntryKind.LOST)
 
 
-def event_lines(entries: Iterable[Entry]) -> tuple[str, ...]:
+def event_lines(entries: Iterable[JournalEntry]) -> tuple[str, ...]:
     """Describe the entries of a step in chronological order, one event per line."""
     lines: list[str] = []
     for is_outgoing, group in groupby(entries, key=lambda entry: entry.kind in _OUTGOING):
@@ -67,7 +67,7 @@ def event_lines(entries: Iterable[Entry]) -> tuple[str, ...]:
     return tuple(lines) or ("nothing changed",)
 
 
-def _node_lines(entries: Iterable[Entry]) -> Iterator[str]:
+def _node_lines(entries: Iterable[JournalEntry]) -> Iterator[str]:
     """Describe state changes and replies to clients. Arrivals are implied by their effects."""
     for entry in entries:
         if entry.kind is EntryKind.HAPPENED:
@@ -76,17 +76,17 @@ def _node_lines(entries: Iterable[Entry]) -> Iterator[str]:
             yield f"{entry.node} replied to {entry.other}: {entry.text}"
 
 
-def _message_lines(entries: Iterable[Entry]) -> Iterator[str]:
+def _message_lines(entries: Iterable[JournalEntry]) -> Iterator[str]:
     """Describe sent and lost messages. A message with several receivers is one event."""
-    by_text: dict[str, list[Entry]] = {}
+    by_text: dict[str, list[JournalEntry]] = {}
     for entry in entries:
         by_text.setdefault(_message_line(entry, ""), []).append(entry)
     for group in by_text.values():
-        yield _message_line(group[0], listed(dict.fromkeys(entry.other for entry in group)))
+        yield _message_line(group[0], join_names(dict.fromkeys(entry.other for entry in group)))
 
 
-def _message_line(entry: Entry, receivers: str) -> str:
-    label = entry.told
+def _message_line(entry: JournalEntry, receivers: str) -> str:
+    label = entry.label
     assert label is not None
     if entry.kind is EntryKind.SENT:
         return f"{entry.node} {label.sent_to(receivers)}"

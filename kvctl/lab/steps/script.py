@@ -17,12 +17,12 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from kvctl.errors import RefutedError
-from kvctl.lab.steps.grammar import read_step
-from kvctl.lab.steps.session import HERE, Run, Taken
-from kvctl.lab.steps.settings import CLUSTER, Settings, read_settings
+from kvctl.lab.steps.grammar import parse_step
+from kvctl.lab.steps.session import HERE, Run, StepResult
+from kvctl.lab.steps.settings import CLUSTER, Settings, parse_settings
 from kvctl_node.errors import InvalidRequestError, StoreError
 
-POSSIBLE_TOLD_MAX = 8
+SUGGESTED_STEPS_MAX = 8
 
 
 class ScriptError(InvalidRequestError):
@@ -45,11 +45,11 @@ class Script(NamedTuple):
     here: int | None = None
     """The number of steps that the dashboard runs on opening the script. None means all."""
 
-    def begin(self) -> Run:
+    def new_run(self) -> Run:
         """Return a run with the script's settings and no steps."""
         return Run(self.settings)
 
-    def play(self, run: Run) -> Iterator[Taken]:
+    def play(self, run: Run) -> Iterator[StepResult]:
         """Execute the steps in order, yielding the result of each.
 
         Raise `ScriptError` if a step is impossible, or `RefutedError` if an `expect` step fails.
@@ -58,10 +58,10 @@ class Script(NamedTuple):
             try:
                 result = run.take(line.text)
             except StoreError as error:
-                raise _wrong(self.source, line, error, run.possible()) from error
+                raise _line_error(self.source, line, error, run.available_steps()) from error
             yield result
 
-    def opened(self) -> Run:
+    def run_to_marker(self) -> Run:
         """Return a run that has executed the steps before `here`.
 
         The remaining steps are queued for `Run.redo`. Raise `ScriptError` if a line is invalid.
@@ -70,22 +70,24 @@ class Script(NamedTuple):
         first, later = self.lines[:end], self.lines[end:]
         for line in later:
             try:
-                read_step(line.text)
+                parse_step(line.text)
             except StoreError as error:
-                raise _wrong(self.source, line, error, []) from error
-        run = self._replace(lines=first).played()
-        run.undone = [line.text for line in reversed(later)]
+                raise _line_error(self.source, line, error, []) from error
+        run = self._replace(lines=first).run_to_end()
+        run.redo_stack = [line.text for line in reversed(later)]
         return run
 
-    def played(self) -> Run:
+    def run_to_end(self) -> Run:
         """Return a run that has executed every step. Raise `ScriptError` if one is impossible."""
-        run = self.begin()
+        run = self.new_run()
         for _ in self.play(run):
             pass
         return run
 
 
-def read_script(text: str, source: str = "the script", usual: Sequence[str] = ()) -> Script:
+def parse_script(
+    text: str, source: str = "the script", default_settings: Sequence[str] = ()
+) -> Script:
     """Parse a script, or raise `ScriptError`.
 
     `source` names the script in error messages. `default_settings` applies if the script has no
@@ -99,11 +101,11 @@ def read_script(text: str, source: str = "the script", usual: Sequence[str] = ()
     if lines and lines[0].text.split()[0] == CLUSTER:
         first = lines.pop(0)
         try:
-            settings = read_settings(shlex.split(first.text, comments=True)[1:])
+            settings = parse_settings(shlex.split(first.text, comments=True)[1:])
         except (ValueError, StoreError) as error:
-            raise _wrong(source, first, error, []) from error
+            raise _line_error(source, first, error, []) from error
     else:
-        settings = read_settings(usual)
+        settings = parse_settings(default_settings)
     statements = [line.text.partition("#")[0].strip() for line in lines]
     here = statements.index(HERE) if HERE in statements else None
     if here is not None:
@@ -111,14 +113,14 @@ def read_script(text: str, source: str = "the script", usual: Sequence[str] = ()
     return Script(source, settings, lines, here)
 
 
-def _wrong(
+def _line_error(
     source: str, line: NumberedLine, error: ValueError | StoreError, possible: list[str]
 ) -> StoreError:
     """Build an error that names the failed line and suggests steps that are possible there."""
     message = error.message if isinstance(error, StoreError) else str(error)
     hint = error.hint if isinstance(error, StoreError) else ""
     if possible:
-        suggestions = ", ".join(f"`{step}`" for step in possible[:POSSIBLE_TOLD_MAX])
+        suggestions = ", ".join(f"`{step}`" for step in possible[:SUGGESTED_STEPS_MAX])
         prefix = f"{hint} " if hint.endswith("?") else hint and f"{hint}; "
         hint = f"{prefix}steps available at this point include {suggestions}"
     location = f"line {line.number} of {source} ({line.text!r})"

@@ -14,9 +14,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from kvctl.lab.steps.grammar import read_step
-from kvctl.lab.steps.journal import Entry, event_lines
-from kvctl.lab.steps.settings import Settings, read_settings
+from kvctl.lab.steps.grammar import parse_step
+from kvctl.lab.steps.journal import JournalEntry, event_lines
+from kvctl.lab.steps.settings import Settings, parse_settings
 from kvctl.lab.steps.stepped_cluster import STEP_S, SteppedCluster
 from kvctl_node.errors import StoreError
 
@@ -30,18 +30,18 @@ so the run is replayed from the start when no follower is left.
 """
 
 
-class Taken(NamedTuple):
+class StepResult(NamedTuple):
     """An executed step and its effects."""
 
     line: str
     """The step as the user wrote it."""
     events: tuple[str, ...]
     """The step's effects, one line per event."""
-    entries: tuple[Entry, ...]
+    entries: tuple[JournalEntry, ...]
     """The journal entries that the step produced."""
 
     @property
-    def said(self) -> str:
+    def summary(self) -> str:
         """The events on one line, for output formats that have one record per step."""
         return "; ".join(self.events)
 
@@ -51,75 +51,75 @@ class Run:
 
     def __init__(self, settings: Settings | None = None, steps: Iterable[str] = ()) -> None:
         """Create a run and execute `steps`. Raise `StoreError` if a step is impossible."""
-        self.settings = settings or read_settings()
-        self._cluster: SteppedCluster | None = self._begin()
-        self.taken: list[Taken] = []
-        self.undone: list[str] = []
+        self.settings = settings or parse_settings()
+        self._cluster: SteppedCluster | None = self._new_cluster()
+        self.history: list[StepResult] = []
+        self.redo_stack: list[str] = []
         """Steps that were undone or that a script has yet to run. The next step is last."""
         self._followers: list[SteppedCluster] = []
         """Spare clusters that lag behind the run to make undo fast, most advanced first."""
         for line in steps:
             self.take(line)
 
-    def _begin(self) -> SteppedCluster:
+    def _new_cluster(self) -> SteppedCluster:
         return SteppedCluster(self.settings.config, self.settings.seed)
 
     @property
     def cluster(self) -> SteppedCluster:
         """The cluster in its current state. After an undo, it is rebuilt on first access."""
         if self._cluster is None:
-            self._cluster = self._repeated()
+            self._cluster = self._replay()
         return self._cluster
 
     @property
     def lines(self) -> list[str]:
         """The executed steps, as the user wrote them."""
-        return [step.line for step in self.taken]
+        return [step.line for step in self.history]
 
     @property
     def text(self) -> str:
         """The run as a script, with any undone steps after a `here` marker."""
-        later = [HERE, *reversed(self.undone)] if self.undone else []
+        later = [HERE, *reversed(self.redo_stack)] if self.redo_stack else []
         return "".join(f"{line}\n" for line in (self.settings.line, *self.lines, *later))
 
     # ------------------------------------------------------------ execution and redo
 
-    def take(self, line: str) -> Taken:
+    def take(self, line: str) -> StepResult:
         """Execute a step and clear the redo stack.
 
         Raise `StoreError` if the step is impossible, leaving the run unchanged.
         """
         result = self._take(line)
-        self.undone.clear()
+        self.redo_stack.clear()
         return result
 
-    def _take(self, line: str) -> Taken:
-        journal_start, before = len(self.cluster.journal), _progress(self.cluster)
+    def _take(self, line: str) -> StepResult:
+        journal_start, before = len(self.cluster.journal), _state_fingerprint(self.cluster)
         try:
             _apply(self.cluster, line)
         except StoreError:
-            if _progress(self.cluster) != before:
+            if _state_fingerprint(self.cluster) != before:
                 self._cluster = None  # The step was partly applied, so force a replay.
             raise
         entries = tuple(self.cluster.journal[journal_start:])
-        self.taken.append(Taken(line.strip(), event_lines(entries), entries))
-        return self.taken[-1]
+        self.history.append(StepResult(line.strip(), event_lines(entries), entries))
+        return self.history[-1]
 
-    def forth(self) -> Taken | None:
+    def redo(self) -> StepResult | None:
         """Execute the most recently undone step, or return None if there is none.
 
         Raise `StoreError` if the step is impossible, leaving the run unchanged.
         """
-        if not self.undone:
+        if not self.redo_stack:
             return None
-        result = self._take(self.undone[-1])
-        self.undone.pop()
+        result = self._take(self.redo_stack[-1])
+        self.redo_stack.pop()
         return result
 
-    def possible(self) -> list[str]:
+    def available_steps(self) -> list[str]:
         """Return the steps that are currently possible, excluding client and operator steps."""
         cluster = self.cluster
-        names = [name for name, _ in cluster.air.named()]
+        names = [name for name, _ in cluster.in_flight.with_selectors()]
         steps = [f"{verb} {name}" for verb in ("deliver", "drop", "duplicate") for name in names]
         for name in cluster.config.names:
             steps.append(f"{'restart' if cluster.hosts[name].node is None else 'crash'} {name}")
@@ -127,35 +127,35 @@ class Run:
 
     # ------------------------------------------------------------ undo
 
-    def back(self, count: int = 1) -> None:
+    def undo(self, count: int = 1) -> None:
         """Undo the last `count` steps."""
-        kept = max(0, len(self.taken) - count)
-        self.undone += reversed(self.lines[kept:])
-        del self.taken[kept:]
+        kept = max(0, len(self.history) - count)
+        self.redo_stack += reversed(self.lines[kept:])
+        del self.history[kept:]
         self._cluster = None
         self._followers = [follower for follower in self._followers if follower.steps <= kept]
 
-    def _repeated(self) -> SteppedCluster:
+    def _replay(self) -> SteppedCluster:
         """Return a cluster that has executed every step, starting from a follower if possible."""
-        nearest = self._followers.pop(0) if self._followers else self._begin()
+        nearest = self._followers.pop(0) if self._followers else self._new_cluster()
         for line in self.lines[nearest.steps :]:
             _apply(nearest, line)
         return nearest
 
-    def prepare(self, steps_back: int = FOLLOWERS) -> bool:
+    def prepare_undo(self, steps_back: int = FOLLOWERS) -> bool:
         """Do one unit of replay work to speed up future undos. Return False if none is left."""
-        for index in range(min(steps_back, len(self.taken))):
+        for index in range(min(steps_back, len(self.history))):
             if index == len(self._followers):
-                self._followers.append(self._begin())
+                self._followers.append(self._new_cluster())
                 return True
             follower = self._followers[index]
-            if follower.steps < len(self.taken) - index - 1:
-                _apply(follower, self.taken[follower.steps].line)
+            if follower.steps < len(self.history) - index - 1:
+                _apply(follower, self.history[follower.steps].line)
                 return True
         return False
 
 
-def _progress(cluster: SteppedCluster) -> tuple[int, float, int]:
+def _state_fingerprint(cluster: SteppedCluster) -> tuple[int, float, int]:
     """Return a value that changes whenever the cluster does.
 
     It includes the turn count because even a turn that only rejects a request keeps a slow node
@@ -166,10 +166,10 @@ def _progress(cluster: SteppedCluster) -> tuple[int, float, int]:
 
 def _apply(cluster: SteppedCluster, line: str) -> None:
     """Execute one step on a cluster, then advance the clock by `STEP_S`."""
-    kind, args = read_step(line)
+    kind, args = parse_step(line)
     cluster.steps += 1
     try:
-        kind.take(cluster, args)
+        kind.handler(cluster, args)
     except StoreError:
         cluster.steps -= 1
         raise

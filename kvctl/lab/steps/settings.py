@@ -14,17 +14,17 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from kvctl.lab.steps.in_flight import quoted
+from kvctl.lab.steps.in_flight import quote_arg
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.data_centers import majority, usual_replicas
+from kvctl_node.config.data_centers import default_dc_replicas, majority
 from kvctl_node.config.loader import parse_config
 from kvctl_node.errors import ConfigError
 
 CLUSTER = "cluster"
 """The keyword that starts the settings line."""
-NODES = 3
+DEFAULT_NODES = 3
 QUORUM = ("n", "r", "w", "mode")
-USUAL = {
+DEFAULTS = {
     "partitions": 64,
     # Anti-entropy runs only on request, and is effectively unthrottled.
     "repair": {"compare_interval_ms": 0, "keys_per_s": 10_000_000},
@@ -38,31 +38,31 @@ class Settings(NamedTuple):
 
     config: ClusterConfig
     seed: int
-    words: tuple[str, ...] = ()
+    assignments: tuple[str, ...] = ()
     """The NAME=VALUE arguments as the user wrote them."""
 
     @property
     def line(self) -> str:
         """The `cluster` line that reproduces these settings."""
-        return " ".join((CLUSTER, *map(quoted, self.words)))
+        return " ".join((CLUSTER, *map(quote_arg, self.assignments)))
 
 
-def read_settings(words: Iterable[str] = ()) -> Settings:
+def parse_settings(assignments: Iterable[str] = ()) -> Settings:
     """Parse NAME=VALUE arguments into settings. Raise `ConfigError` if one is invalid."""
-    words = tuple(words)
-    values = read_pairs(words)
-    seed = _number(values, "seed", 0)
+    assignments = tuple(assignments)
+    values = parse_assignments(assignments)
+    seed = _pop_int(values, "seed", 0)
     dcs, zones = values.pop("dc", ""), values.pop("zones", "")
-    count = _number(values, "nodes", len(dcs or zones) or NODES)
-    document: dict[str, Any] = {**msgspec.json.decode(msgspec.json.encode(USUAL))}
+    count = _pop_int(values, "nodes", len(dcs or zones) or DEFAULT_NODES)
+    document: dict[str, Any] = {**msgspec.json.decode(msgspec.json.encode(DEFAULTS))}
     names = [f"n{number}" for number in range(1, count + 1)]
     document["nodes"] = [
         {"name": name, "dc": dcs[index : index + 1], "zone": zones[index : index + 1]}
         for index, name in enumerate(names)
     ]
-    document["quorum"] = _quorum(count, dcs)
+    document["quorum"] = _default_quorum(count, dcs)
     if dcs:
-        document["replicas"] = usual_replicas(dcs)
+        document["replicas"] = default_dc_replicas(dcs)
     for name, value in values.items():
         path = f"quorum.{name}" if name in QUORUM else name
         section, _, field = path.partition(".")
@@ -73,18 +73,18 @@ def read_settings(words: Iterable[str] = ()) -> Settings:
         else:
             raise ConfigError(f"unknown setting {name!r}")
     config = parse_config(msgspec.json.encode(document), toml=False, source="the `cluster` line")
-    return Settings(config, seed, words)
+    return Settings(config, seed, assignments)
 
 
-def _quorum(nodes: int, centers: str) -> dict[str, int]:
-    n = sum(usual_replicas(centers).values()) if centers else min(3, nodes)
+def _default_quorum(nodes: int, dcs: str) -> dict[str, int]:
+    n = sum(default_dc_replicas(dcs).values()) if dcs else min(3, nodes)
     return {"n": n, "r": majority(n), "w": majority(n)}
 
 
-def read_pairs(words: Iterable[str]) -> dict[str, str]:
+def parse_assignments(assignments: Iterable[str]) -> dict[str, str]:
     """Parse arguments such as `r=1` into a dict. Raise `ConfigError` if one is malformed."""
     pairs = {}
-    for assignment in words:
+    for assignment in assignments:
         name, equals, value = assignment.partition("=")
         if not (name and equals and value):
             raise ConfigError(
@@ -94,8 +94,8 @@ def read_pairs(words: Iterable[str]) -> dict[str, str]:
     return pairs
 
 
-def _number(given: dict[str, str], name: str, usual: int) -> int:
-    text = given.pop(name, str(usual))
+def _pop_int(values: dict[str, str], name: str, default: int) -> int:
+    text = values.pop(name, str(default))
     if not text.isdecimal():
         raise ConfigError(f"{name} must be a non-negative integer, not {text!r}")
     return int(text)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvctl.lab.steps.message_labels import text_of
+from kvctl.lab.steps.message_labels import format_bytes
 from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.schemas.lab import LabCopy, LabDocument, LabMessage, LabNode, LabStep
@@ -11,30 +11,30 @@ from kvctl_node.causality.causal_context import fold_version
 from kvctl_node.causality.dvvset import decode_object
 
 
-def document_of(run: Run) -> LabDocument:
+def run_document(run: Run) -> LabDocument:
     """Return the complete state of a run as a document."""
     cluster = run.cluster
     return LabDocument(
         cluster=run.settings.line,
         time_ms=round(run.cluster.time_s * 1000),
-        steps=[LabStep(step.line, step.said) for step in run.taken],
+        steps=[LabStep(step.line, step.summary) for step in run.history],
         nodes=[node_state(cluster, cluster.hosts[name]) for name in cluster.config.names],
-        messages=messages_of(run),
+        messages=message_documents(run),
     )
 
 
-def messages_of(run: Run) -> list[LabMessage]:
+def message_documents(run: Run) -> list[LabMessage]:
     """Return a document for each in-flight message."""
     return [
         LabMessage(
             flight.sender,
             flight.receiver,
-            flight.told.kind.word,
-            flight.told.key,
-            flight.told.text,
+            flight.label.kind.word,
+            flight.label.key,
+            flight.label.text,
             name,
         )
-        for name, flight in run.cluster.air.named()
+        for name, flight in run.cluster.in_flight.with_selectors()
     ]
 
 
@@ -42,15 +42,15 @@ def node_state(cluster: SteppedCluster, host: Host) -> LabNode:
     """Return a node's stored data and, if the node is running, its liveness view."""
     liveness: dict[str, str] = {}
     if host.node is not None:
-        peers = host.node.beliefs(cluster.now_of(host))
+        peers = host.node.liveness_view(cluster.host_time(host))
         liveness = {name: peer.state for name, peer in sorted(peers.items()) if name != host.name}
     hints: dict[str, list[str]] = {}
     for key, targets in sorted(host.storage.hints.by_key().items()):
         for target in sorted(targets):
-            hints.setdefault(target, []).append(text_of(key))
+            hints.setdefault(target, []).append(format_bytes(key))
     records = {
-        text_of(key): copy_in(host, partition, key)
-        for partition, key in host.storage.committed_places()
+        format_bytes(key): record_document(host, partition, key)
+        for partition, key in host.storage.committed_positions()
     }
     return LabNode(
         name=host.name,
@@ -61,12 +61,13 @@ def node_state(cluster: SteppedCluster, host: Host) -> LabNode:
     )
 
 
-def copy_in(host: Host, partition: int, key: bytes) -> LabCopy:
+def record_document(host: Host, partition: int, key: bytes) -> LabCopy:
     """Return the siblings and vector clock that a host's disk holds for a key."""
     record = host.storage.committed(partition, key)
     assert record is not None
     stored = decode_object(record.content)
     values = [
-        None if sibling.value is None else text_of(sibling.value) for sibling in stored.siblings
+        None if sibling.value is None else format_bytes(sibling.value)
+        for sibling in stored.siblings
     ]
     return LabCopy(values, fold_version(stored.context))

@@ -15,20 +15,20 @@ from msgspec.structs import asdict, replace
 
 from kvctl.bench.workload import KEY_PREFIX, WorkloadClient, WorkloadOptions
 from kvctl.cluster.config.diff import with_capacities
-from kvctl.cluster.membership.change_request import WantedChange
-from kvctl.cluster.membership.finalize import dispensable
-from kvctl.cluster.membership.readmit import are_disks_known, forced_admission
+from kvctl.cluster.membership.change_request import MembershipChange
+from kvctl.cluster.membership.finalize import removable_nodes
+from kvctl.cluster.membership.readmit import are_disks_known, forced_admission_request
 from kvctl.cluster.node_selectors import check_names
-from kvctl.lab.steps.admin_client import LabNodes
+from kvctl.lab.steps.admin_client import LabAdminClient
 from kvctl.lab.steps.args import StepError
-from kvctl.lab.steps.in_flight import Flight
-from kvctl.lab.steps.journal import Entry, EntryKind
-from kvctl.lab.steps.message_labels import GOSSIP, listed, text_of
-from kvctl.lab.steps.traced_cluster import CRASH_POINTS, WatchedCluster
-from kvctl.sim.client import VirtualClient
-from kvctl.sim.hosts import WALL_START_MS, DeathStep
+from kvctl.lab.steps.in_flight import InFlightMessage
+from kvctl.lab.steps.journal import EntryKind, JournalEntry
+from kvctl.lab.steps.message_labels import GOSSIP, format_bytes, join_names
+from kvctl.lab.steps.traced_cluster import CRASH_POINTS, TracedCluster
+from kvctl.sim.client import SimulatedClient
+from kvctl.sim.hosts import WALL_START_MS, CrashPoint
 from kvctl.text.durations import format_duration
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.config import NodeSpec
 from kvctl_node.coordinator.base import RequestCoordinator
 from kvctl_node.errors import InvalidRequestError, UnavailableError
@@ -50,14 +50,14 @@ WAIT_MAX_S = 6.0
 """How far `time` advances in search of an event. It exceeds a node's default timeouts."""
 SETTLE_ROUNDS_MAX = 1000
 FILL_S_MAX = 10.0
-AGREEING_S = 10.0
+CONSENSUS_TIMEOUT_S = 10.0
 """Enough time for a majority of members to reach consensus, if consensus is possible."""
-LOOK_S = 0.5
+DECOMMISSION_POLL_S = 0.5
 """The interval between checks of whether a leaving node can be stopped."""
-ANSWERS = (ReplicaPutAck, ReplicaPutReport, ReplicaSame, ReplicaGetReply, ReplicaRefused)
+REPLICA_RESPONSES = (ReplicaPutAck, ReplicaPutReport, ReplicaSame, ReplicaGetReply, ReplicaRefused)
 
 
-class SteppedCluster(WatchedCluster):
+class SteppedCluster(TracedCluster):
     """A cluster with a method for each step. The methods record their effects in the journal."""
 
     _cuts = 0
@@ -66,67 +66,67 @@ class SteppedCluster(WatchedCluster):
 
     # ------------------------------------------------------------ node lookup
 
-    def existing(self, name: str) -> str:
+    def require_node(self, name: str) -> str:
         """Return `name`, or raise `StoreError` if the node does not exist."""
         check_names(self.config.names, [name])
         return name
 
-    def started(self, name: str) -> str:
+    def require_running(self, name: str) -> str:
         """Return `name`, or raise `StepError` if the node is down."""
-        if self.hosts[self.existing(name)].node is None:
+        if self.hosts[self.require_node(name)].node is None:
             raise StepError(f"{name} is down", hint=f"start it with `restart {name}`")
         return name
 
-    def stopped(self, name: str) -> str:
+    def require_stopped(self, name: str) -> str:
         """Return `name`, or raise `StepError` if the node is running."""
-        if self.hosts[self.existing(name)].node is not None:
+        if self.hosts[self.require_node(name)].node is not None:
             raise StepError(f"{name} is still running", hint=f"stop it first with `crash {name}`")
         return name
 
-    def somebody(self) -> str:
+    def require_any_running(self) -> str:
         """Return the name of a running node, or raise `StepError` if all nodes are down."""
         for name in self.running():
             return name
         raise StepError("no nodes are running", hint="start one with `restart NODE`")
 
-    def door(self, key: bytes, named: str) -> str:
+    def pick_coordinator(self, key: bytes, via: str) -> str:
         """Return the node that should receive a client's request for `key`.
 
         Use `via` if it is set. Otherwise prefer a running primary replica, as the real client does.
         """
-        if named:
-            return self.started(named)
-        any_node = self.somebody()
+        if via:
+            return self.require_running(via)
+        any_node = self.require_any_running()
         primaries = self.ring.owners_of(self.ring.partition_of(key))
         return next((name for name in primaries if name in self.running()), any_node)
 
     # ------------------------------------------------------------ clients
 
-    def ask(
-        self, client: str, via: str, request: ClientPut | ClientGet, *, waits: bool = False
+    def submit(
+        self, client: str, via: str, request: ClientPut | ClientGet, *, defer: bool = False
     ) -> None:
         """Send a client's request to a node.
 
         If `defer` is set, hold the request so that it shares a frame with the next one to that
         node.
         """
-        op, text = "get", text_of(request.key)
+        op, text = "get", format_bytes(request.key)
         if isinstance(request, ClientPut):
             request = replace(
-                request, client=self.writers.setdefault(client, len(self.writers) + 1)
+                request, client=self.client_ids.setdefault(client, len(self.client_ids) + 1)
             )
             op = "del" if request.value is None else "put"
-            text += "" if request.value is None else f" = {text_of(request.value)}"
-        self.asked[request.id] = (client, request.key)
-        self.keys_asked.pop(request.key, None)
-        self.keys_asked[request.key] = None
-        self.journal.append(Entry(EntryKind.ASKED, via, text, client, op))
-        batch = self.waiting.setdefault(via, [])
+            text += "" if request.value is None else f" = {format_bytes(request.value)}"
+        self.pending_requests[request.id] = (client, request.key)
+        self.requested_keys.pop(request.key, None)
+        self.requested_keys[request.key] = None
+        self.journal.append(JournalEntry(EntryKind.ASKED, via, text, client, op))
+        batch = self.deferred_requests.setdefault(via, [])
         batch.append(request)
-        if not waits:
-            self.send(via, *self.waiting.pop(via))
+        if not defer:
+            self.send(via, *self.deferred_requests.pop(via))
 
-    def answer(self, request_id: int, seconds: float = 10.0) -> ClientReply:
+    def await_reply(self, request_id: int, seconds: float = 10.0) -> ClientReply:
         """Wait for the reply to a request. Raise `StepError` on timeout."""
         if not self.run_until(lambda: request_id in self.replies, seconds):
             raise StepError(
@@ -135,13 +135,13 @@ class SteppedCluster(WatchedCluster):
             )
         return self.replies[request_id]
 
-    def outwait_forwarder(self, client: str) -> None:
+    def wait_out_forwarded_write(self, client: str) -> None:
         """Wait for the client's last overwrite to expire if a crashed node may have forwarded it.
 
         The real client does the same, because the forwarded write could still arrive and replace a
         later one.
         """
-        logged = self.log.last_of(client)
+        logged = self.log.last_request(client)
         if logged is None or logged.request.id in self.log.replies:
             return
         request, host = logged.request, self.hosts[logged.node]
@@ -151,33 +151,33 @@ class SteppedCluster(WatchedCluster):
         left_ms = request.deadline_ms + self.config.timing.clock_skew_ms - self.wall_ms
         if is_overwrite and not is_primary and has_died and left_ms > 0:
             self.note("", f"{client} waited for any write forwarded by {host.name} to expire")
-            self.pass_time(left_ms / 1000)
+            self.advance_time(left_ms / 1000)
 
-    def again(self, client: str) -> ClientPut | ClientGet | None:
+    def build_retry(self, client: str) -> ClientPut | ClientGet | None:
         """Return a retry of the client's last request, or None if the client has sent none.
 
         Only a rejected write is certain not to have been applied. In every other case the attempt
         number is incremented, so that nodes can deduplicate the write.
         """
-        logged = self.log.last_of(client)
+        logged = self.log.last_request(client)
         if logged is None:
             return None
         request, reply = logged.request, self.log.replies.get(logged.request.id)
-        if isinstance(request, ClientPut) and not (reply and reply.is_refusal):
+        if isinstance(request, ClientPut) and not (reply and reply.is_rejection):
             request = replace(request, attempt=request.attempt + 1)
         fresh = self.get_request("")
         return replace(request, id=fresh.id, deadline_ms=fresh.deadline_ms)
 
     @contextmanager
-    def _past_the_air(self) -> Iterator[None]:
+    def _auto_deliver(self) -> Iterator[None]:
         """Deliver new messages automatically within the block, and discard its journal entries."""
-        interceptor, self.network.keep = self.network.keep, None
+        interceptor, self.network.intercept = self.network.intercept, None
         journal_start = len(self.journal)
         try:
             yield
             self.run_for(STEP_S)
         finally:
-            self.network.keep = interceptor
+            self.network.intercept = interceptor
         del self.journal[journal_start:]
 
     def fill(self, count: int, key: str, value: str) -> None:
@@ -188,8 +188,8 @@ class SteppedCluster(WatchedCluster):
         ]
         by_coordinator: dict[str, list[ClientPut]] = {}
         for request in requests:
-            by_coordinator.setdefault(self.door(request.key, ""), []).append(request)
-        with self._past_the_air():
+            by_coordinator.setdefault(self.pick_coordinator(request.key, ""), []).append(request)
+        with self._auto_deliver():
             for via, batch in by_coordinator.items():
                 self.send(via, *batch)
             self.run_until(lambda: all(put.id in self.replies for put in requests), FILL_S_MAX)
@@ -197,147 +197,159 @@ class SteppedCluster(WatchedCluster):
         keys = first if first == last else f"{first} to {last}"
         stored = sum(isinstance(self.replies.get(put.id), PutDone) for put in requests)
         if stored == count:
-            self.note("", f"wrote {counted(count, 'key')} ({keys})")
+            self.note("", f"wrote {pluralize(count, 'key')} ({keys})")
         else:
-            self.note("", f"wrote only {stored:,} of {counted(count, 'key')} ({keys})")
+            self.note("", f"wrote only {stored:,} of {pluralize(count, 'key')} ({keys})")
 
     def bench(self, options: WorkloadOptions) -> None:
         """Run a workload with automatic delivery, verify every response, and delete its keys."""
-        with self._past_the_air():
-            client = VirtualClient(self)
+        with self._auto_deliver():
+            client = SimulatedClient(self)
             load = WorkloadClient(client, options, 1, clock=lambda: self.time_s)  # type: ignore[arg-type]
             load.preload()
             measurement = load.run()
-            self.measured = options, [measurement]
+            self.last_bench = options, [measurement]
             with client.batch() as batch:
                 for key in list(client.keys(f"{KEY_PREFIX}{options.run:x}/")):
                     batch.put(key, None)
-        requests, errors = counted(measurement.ops, "request"), counted(measurement.errors, "error")
+        requests, errors = (
+            pluralize(measurement.ops, "request"),
+            pluralize(measurement.errors, "error"),
+        )
         self.note("", f"the benchmark completed {requests} with {errors}")
         if measurement.errors:
             self.note("", f"first error: {measurement.samples[0]}")
 
     def list_keys(self, prefix: str) -> None:
         """Scan for keys with automatic delivery, and store them in `scanned_keys`."""
-        with self._past_the_air():
-            self.listed = list(VirtualClient(self).keys(prefix))
-        self.note("", f"the scan returned {counted(len(self.listed), 'key')}")
+        with self._auto_deliver():
+            self.scanned_keys = list(SimulatedClient(self).keys(prefix))
+        self.note("", f"the scan returned {pluralize(len(self.scanned_keys), 'key')}")
 
     # ------------------------------------------------------------ messages
 
-    def deliver(self, flights: Iterable[Flight]) -> None:
+    def deliver(self, flights: Iterable[InFlightMessage]) -> None:
         """Deliver the messages in order. A message to a node that is down is lost."""
         for flight in flights:
-            self.air.flights.remove(flight)
+            self.in_flight.flights.remove(flight)
             if self.hosts[flight.receiver].node is None:
-                self.tell_of(EntryKind.LOST, flight)
+                self.note_message(EntryKind.LOST, flight)
                 continue
-            self.tell_of(EntryKind.ARRIVED, flight)
-            request, heartbeats_before = self._waiting_for(flight), self._heartbeats_at(flight)
+            self.note_message(EntryKind.ARRIVED, flight)
+            request, heartbeats_before = (
+                self._awaiting_coordinator(flight),
+                self._receiver_heartbeats(flight),
+            )
             journal_start = len(self.journal)
             self.arrive(flight.receiver, decode_peer_frame(flight.data))
-            quorum = None if request is None else request.counted
+            quorum = None if request is None else request.current_quorum
             if quorum is not None:
-                count = sum(min(group.among(quorum.acked), group.needed) for group in quorum.groups)
-                self._tell_first(
+                count = sum(
+                    min(group.count_members(quorum.acked), group.needed) for group in quorum.groups
+                )
+                self._insert_receipt(
                     journal_start,
                     flight,
-                    f"has {count} of {counted(quorum.needed, 'required response')}",
+                    f"has {count} of {pluralize(quorum.needed, 'required response')}",
                 )
-            heartbeats = self._heartbeats_at(flight)
+            heartbeats = self._receiver_heartbeats(flight)
             newer = [
                 name for name in heartbeats if heartbeats[name] > heartbeats_before.get(name, 0)
             ]
             if newer:
-                self._tell_first(
-                    journal_start, flight, f"received newer heartbeats for {listed(newer)}"
+                self._insert_receipt(
+                    journal_start, flight, f"received newer heartbeats for {join_names(newer)}"
                 )
 
-    def _tell_first(self, place: int, flight: Flight, text: str) -> None:
+    def _insert_receipt(self, index: int, flight: InFlightMessage, text: str) -> None:
         """Journal what a message conveyed, ahead of the entries for the receiver's reaction."""
-        self.journal.insert(place, Entry(EntryKind.HAPPENED, flight.receiver, text))
+        self.journal.insert(index, JournalEntry(EntryKind.HAPPENED, flight.receiver, text))
 
-    def _heartbeats_at(self, flight: Flight) -> dict[str, int]:
+    def _receiver_heartbeats(self, flight: InFlightMessage) -> dict[str, int]:
         """Return the heartbeats that a gossip message's receiver knows, or {} for other kinds."""
-        if flight.told.kind.group != GOSSIP:
+        if flight.label.kind.group != GOSSIP:
             return {}
         host = self.hosts[flight.receiver]
-        liveness = self.node(host.name).beliefs(self.now_of(host))
+        liveness = self.node(host.name).liveness_view(self.host_time(host))
         return {name: peer.heartbeat for name, peer in liveness.items() if name != host.name}
 
-    def _waiting_for(self, flight: Flight) -> RequestCoordinator | None:
+    def _awaiting_coordinator(self, flight: InFlightMessage) -> RequestCoordinator | None:
         """Return the receiver's unfinished request that is waiting for this response, if any."""
         in_flight = self.node(flight.receiver).parts.requests.in_flight
         request = in_flight.coordinated.get(getattr(flight.message, "id", 0))
-        if isinstance(flight.message, ANSWERS) and request is not None and not request.answered:
+        if (
+            isinstance(flight.message, REPLICA_RESPONSES)
+            and request is not None
+            and not request.answered
+        ):
             return request
         return None
 
-    def drop(self, flights: Iterable[Flight]) -> None:
+    def drop(self, flights: Iterable[InFlightMessage]) -> None:
         """Drop the messages."""
         for flight in flights:
-            self.air.flights.remove(flight)
-            self.tell_of(EntryKind.LOST, flight)
+            self.in_flight.flights.remove(flight)
+            self.note_message(EntryKind.LOST, flight)
 
-    def duplicate(self, flights: Iterable[Flight]) -> None:
+    def duplicate(self, flights: Iterable[InFlightMessage]) -> None:
         """Insert a duplicate immediately after each message."""
         for flight in flights:
-            index = self.air.flights.index(flight)
-            self.air.flights.insert(index + 1, copy(flight))
+            index = self.in_flight.flights.index(flight)
+            self.in_flight.flights.insert(index + 1, copy(flight))
             self.note("", f"{flight.name} was duplicated")
 
-    def delay(self, flights: Iterable[Flight], seconds: float) -> None:
+    def delay(self, flights: Iterable[InFlightMessage], seconds: float) -> None:
         """Schedule the messages for automatic delivery after `seconds`."""
         arrives_s = self.time_s + seconds
         for flight in flights:
             flight.arrives_s = arrives_s
-            self.time.at(arrives_s, partial(self._arrive_late, flight, arrives_s))
+            self.time.at(arrives_s, partial(self._deliver_delayed, flight, arrives_s))
             self.note("", f"{flight.name} will arrive in {format_duration(seconds)}")
 
-    def _arrive_late(self, flight: Flight, arrives_s: float) -> None:
-        if flight in self.air.flights and flight.arrives_s == arrives_s:
+    def _deliver_delayed(self, flight: InFlightMessage, arrives_s: float) -> None:
+        if flight in self.in_flight.flights and flight.arrives_s == arrives_s:
             self.deliver([flight])
 
     def settle(self, seconds: float = 0.0) -> None:
         """Deliver messages until none are in flight and at least `seconds` have elapsed."""
-        if not (self.air.flights or seconds):
+        if not (self.in_flight.flights or seconds):
             self.note("", "no messages are in flight")
         end_s = self.time_s + seconds
         for _ in range(SETTLE_ROUNDS_MAX):
-            if not self.air.flights:
-                self.run_until(lambda: bool(self.air.flights), max(0.0, end_s - self.time_s))
-            if not self.air.flights:
+            if not self.in_flight.flights:
+                self.run_until(lambda: bool(self.in_flight.flights), max(0.0, end_s - self.time_s))
+            if not self.in_flight.flights:
                 return
-            self.deliver(list(self.air.flights))
+            self.deliver(list(self.in_flight.flights))
             self.run_for(STEP_S)
 
-    def let_pass(self, groups: Collection[str], *, passes: bool) -> None:
+    def set_auto_delivery(self, groups: Collection[str], *, enabled: bool) -> None:
         """Switch the message groups between automatic and manual delivery."""
-        update = self.passing.update if passes else self.passing.difference_update
+        update = self.auto_groups.update if enabled else self.auto_groups.difference_update
         update(groups)
-        if passes:
+        if enabled:
             self.deliver(
-                [flight for flight in self.air.flights if flight.told.kind.group in groups]
+                [flight for flight in self.in_flight.flights if flight.label.kind.group in groups]
             )
-        mode = "delivered automatically" if passes else "held for manual delivery"
+        mode = "delivered automatically" if enabled else "held for manual delivery"
         for group in groups:
             self.note("", f"messages in the `{group}` group will be {mode}")
 
     # ------------------------------------------------------------ time
 
-    def pass_time(self, seconds: float) -> None:
+    def advance_time(self, seconds: float) -> None:
         """Advance the clock. Messages that await manual delivery stay in flight."""
         self.note("", f"time advanced by {format_duration(seconds)}")
         self.run_for(seconds)
 
-    def wait(self) -> None:
+    def advance_to_next_event(self) -> None:
         """Advance the clock to the next journal entry, by at most `WAIT_MAX_S`."""
         began_s, journal_start = self.time_s, len(self.journal)
         has_event = self.run_until(lambda: len(self.journal) > journal_start, WAIT_MAX_S)
         text = f"time advanced by {format_duration(self.time_s - began_s)}"
         if not has_event:
             text += " with no events"
-        self.journal.insert(journal_start, Entry(EntryKind.HAPPENED, "", text))
+        self.journal.insert(journal_start, JournalEntry(EntryKind.HAPPENED, "", text))
 
     # ------------------------------------------------------------ hosts and links
 
@@ -345,9 +357,9 @@ class SteppedCluster(WatchedCluster):
         """Kill a node immediately, as with SIGKILL."""
         self.kill(name, "crashed with its disk intact")
 
-    def crash_storing(self, name: str, step: DeathStep) -> None:
+    def crash_during_write(self, name: str, step: CrashPoint) -> None:
         """Make a node crash at the given point in its next turn that writes a record."""
-        self.hosts[name].dies_at = step
+        self.hosts[name].crash_point = step
         self.note(name, f"will crash during its next write, {CRASH_POINTS[step]}")
 
     def restart(self, name: str) -> None:
@@ -384,7 +396,7 @@ class SteppedCluster(WatchedCluster):
         fault.validate()
         self._cuts += 1
         self.faults.append(fault)
-        description = f"{'link' if len(labels) == 1 else 'links'} {listed(labels)}"
+        description = f"{'link' if len(labels) == 1 else 'links'} {join_names(labels)}"
         text = (
             f"`{kind}` messages will be dropped on {description}" if kind else f"cut {description}"
         )
@@ -393,58 +405,60 @@ class SteppedCluster(WatchedCluster):
     def heal_links(self, fault_id: str = "") -> None:
         """Heal one fault, or all faults if `fault_id` is empty."""
         self.faults = [fault for fault in self.faults if fault_id not in ("", fault.id)]
-        active = listed(fault.id for fault in self.faults)
+        active = join_names(fault.id for fault in self.faults)
         text = f"healed fault {fault_id} (still active: {active})"
         self.note("", text if self.faults else "healed all links")
 
     def backup(self, name: str) -> None:
         """Save a snapshot of a node's disk."""
-        self.backups[name] = self.copy_disk(name)
+        self.backups[name] = self.snapshot_disk(name)
         self.note(name, "was backed up")
 
     # ------------------------------------------------------------ operator commands
 
-    def forget(self, name: str, key: bytes) -> None:
+    def purge_tombstone(self, name: str, key: bytes) -> None:
         """Purge a key's tombstone from one node.
 
         Real tombstone GC does this only after all members agree.
         """
-        self.node(name).parts.replica.forget(self.ring.partition_of(key), key)
+        self.node(name).parts.replica.drop(self.ring.partition_of(key), key)
         self._take_turn(self.hosts[name])
 
-    def change(self, wanted: WantedChange) -> None:
+    def change_membership(self, change: MembershipChange) -> None:
         """Start a membership change that adds nodes, removes nodes or changes their capacity.
 
         Raise `StoreError` if the cluster rejects the change.
         """
         self._admit_new_disks()
-        self.plan(wanted)
+        self.plan(change)
         self._before_change = self.config.nodes
-        via = self._stays(wanted)
-        if wanted.gives_up:
-            self._give_up(via, wanted.leaving)
-        new = [self.add_machine(spec.name, spec.dc) for spec in wanted.joining]
-        self.change_members(via, add=new, remove=wanted.leaving, capacities=wanted.capacities)
-        self.config = with_capacities(self.config, wanted.capacities)
-        if wanted.leaving:
-            self._part_from(wanted.leaving)
+        via = self._remaining_member(change)
+        if change.gives_up:
+            self._mark_lost(via, change.leaving)
+        new = [self.add_host(spec.name, spec.dc) for spec in change.joining]
+        self.change_members(via, add=new, remove=change.leaving, capacities=change.capacities)
+        self.config = with_capacities(self.config, change.capacities)
+        if change.leaving:
+            self._retire_when_drained(change.leaving)
 
     def cancel_change(self) -> None:
         """Roll back the membership change in progress. Raise `StoreError` if that is rejected."""
-        self.command(self.somebody(), CANCEL)
+        self.command(self.require_any_running(), CANCEL)
         before = {spec.name: spec for spec in self._before_change}
         nodes = tuple(before.get(spec.name, spec) for spec in self.config.nodes)
         self.config = replace(self.config, nodes=nodes)
-        self._part_from([name for name in self.config.names if name not in before])
+        self._retire_when_drained([name for name in self.config.names if name not in before])
 
-    def plan(self, wanted: WantedChange) -> None:
+    def plan(self, change: MembershipChange) -> None:
         """Compute what a membership change would move, and store the result in `last_plan`."""
-        self.planned = self.command(self._stays(wanted), CHANGE, **asdict(wanted.request()))
+        self.last_plan = self.command(
+            self._remaining_member(change), CHANGE, **asdict(change.request())
+        )
 
-    def _stays(self, wanted: WantedChange) -> str:
+    def _remaining_member(self, change: MembershipChange) -> str:
         """Return a responsive member that the change does not remove."""
-        for name in self.awake():
-            if name in self.ring.members and name not in wanted.leaving:
+        for name in self.responsive_nodes():
+            if name in self.ring.members and name not in change.leaving:
                 return name
         raise InvalidRequestError(
             "the change requires a running node that will remain in the cluster"
@@ -454,29 +468,29 @@ class SteppedCluster(WatchedCluster):
         """Force the admission of new disks if too few members are left to vote, as `kvctl node`
         does.
         """
-        nodes = LabNodes(self)
-        if forced := forced_admission(nodes):
+        nodes = LabAdminClient(self)
+        if forced := forced_admission_request(nodes):
             via, request = forced
             self.note(
                 "", "new disks were admitted without consensus because too many nodes lost theirs"
             )
             self.command(via, LOST, **asdict(request))
-            self.run_until(lambda: are_disks_known(nodes.told(CHANGES)), AGREEING_S)
+            self.run_until(lambda: are_disks_known(nodes.broadcast(CHANGES)), CONSENSUS_TIMEOUT_S)
 
-    def _give_up(self, via: str, names: Collection[str]) -> None:
+    def _mark_lost(self, via: str, names: Collection[str]) -> None:
         """Reach consensus that the nodes' disks are permanently lost."""
         self.command(via, LOST, names=names)
 
         def is_agreed() -> bool:
-            status = LabNodes(self).ask_one(via, CHANGES, NoArguments())
+            status = LabAdminClient(self).query_one(via, CHANGES, NoArguments())
             return set(names) <= set(status.lost)
 
-        if not self.run_until(is_agreed, AGREEING_S):
-            raise UnavailableError(f"cannot reach consensus on force-removing {listed(names)}")
+        if not self.run_until(is_agreed, CONSENSUS_TIMEOUT_S):
+            raise UnavailableError(f"cannot reach consensus on force-removing {join_names(names)}")
 
-    def _part_from(self, names: Collection[str]) -> None:
+    def _retire_when_drained(self, names: Collection[str]) -> None:
         """Stop the leaving nodes that the cluster can do without, and poll again for the rest."""
-        for name in dispensable(tuple(names), LabNodes(self).told(CHANGES)):
+        for name in removable_nodes(tuple(names), LabAdminClient(self).broadcast(CHANGES)):
             if self.hosts[name].node is not None:
                 self.kill(name, "left the cluster and stopped")
             self.hosts[name].retired = True
@@ -484,4 +498,4 @@ class SteppedCluster(WatchedCluster):
             self.config = replace(self.config, nodes=nodes)
         remaining = [name for name in names if name in self.config.names]
         if remaining:
-            self.time.after(LOOK_S, partial(self._part_from, remaining))
+            self.time.after(DECOMMISSION_POLL_S, partial(self._retire_when_drained, remaining))

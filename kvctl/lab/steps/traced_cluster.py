@@ -11,23 +11,23 @@ from collections import Counter
 
 from msgspec.structs import replace
 
-from kvctl.analysis.event_format import plain_words
+from kvctl.analysis.event_format import describe_events
 from kvctl.bench.workload import Measurement, WorkloadOptions
 from kvctl.lab.assertions.history import ClientLog
-from kvctl.lab.steps.in_flight import Air, Flight
-from kvctl.lab.steps.journal import Entry, EntryKind
+from kvctl.lab.steps.in_flight import InFlightMessage, InFlightMessages
+from kvctl.lab.steps.journal import EntryKind, JournalEntry
 from kvctl.lab.steps.message_labels import (
     GOSSIP,
     KINDS,
     MAP,
     PINGS,
-    MessageReader,
-    copy_text,
-    reply_text,
-    text_of,
+    MessageLabeler,
+    format_bytes,
+    format_record,
+    format_reply,
 )
-from kvctl.sim.cluster import VirtualCluster
-from kvctl.sim.hosts import DeathStep, Host
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl.sim.hosts import CrashPoint, Host
 from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import decode_object, encode_context, is_deleted
@@ -49,77 +49,77 @@ from kvctl_node.protocol.link_fault import MESSAGE_KINDS, LinkFault
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.partitioner import partition_of
-from kvctl_node.topology.initial import founding_map
+from kvctl_node.topology.initial import initial_topology
 
 LATENCY_S = 0.0002
 """The latency of an automatically delivered message."""
-PASSING = (PINGS, GOSSIP, MAP)
+DEFAULT_AUTO_GROUPS = (PINGS, GOSSIP, MAP)
 """The message groups that are delivered automatically until a `hold` step names them."""
-SAID_OTHERWISE = KEY_EVENTS | {
+REDUNDANT_EVENTS = KEY_EVENTS | {
     *("sibling_created", "siblings_settled", "copies_brought_home", "merkle_built"),
     *("peer_reachable", "peer_unreachable", "map_chain_read"),
 }
 """Node events that are left out of the journal because other entries cover them."""
-KEYS_TOLD_MAX = 3
+KEYS_LISTED_MAX = 3
 CRASH_POINTS = {
-    DeathStep.BEFORE_COMMIT: "before committing",
-    DeathStep.BEFORE_SEND: "after committing but before replying",
+    CrashPoint.BEFORE_COMMIT: "before committing",
+    CrashPoint.BEFORE_SEND: "after committing but before replying",
 }
 """Descriptions of the points in a write at which the `crash` step can stop a node."""
 _CRASHES = {f"died {step.value}": f"crashed {when}" for step, when in CRASH_POINTS.items()}
 
 
-class WatchedCluster(VirtualCluster):
+class TracedCluster(SimulatedCluster):
     """A simulated cluster of nodes n1..nN that records its activity in `journal`."""
 
     checks_invariants = False  # Undo replays the run, so steps must be fast.
 
     def __init__(self, config: ClusterConfig, seed: int) -> None:
-        self.air = Air()
+        self.in_flight = InFlightMessages()
         self.log = ClientLog()
-        self.journal: list[Entry] = []
+        self.journal: list[JournalEntry] = []
         self.node_events: list[NodeEvent] = []
         """Every event that the nodes have emitted."""
         self.steps = 0
         """The number of steps executed, including the one in progress."""
-        self.passing = set(PASSING)
+        self.auto_groups = set(DEFAULT_AUTO_GROUPS)
         self.faults: list[LinkFault] = []
         """The active link faults, with their counts of dropped messages."""
-        self.keys_asked: dict[bytes, None] = {}
+        self.requested_keys: dict[bytes, None] = {}
         """An ordered set of the keys that clients have requested, most recent last."""
-        self.writers: dict[str, int] = {}
+        self.client_ids: dict[str, int] = {}
         """Numeric client IDs by client name."""
-        self.seen: dict[tuple[str, bytes], bytes] = {}
+        self.context_tokens: dict[tuple[str, bytes], bytes] = {}
         """The most recent causal context token for each (client, key)."""
-        self.waiting: dict[str, list[ClientPut | ClientGet]] = {}
+        self.deferred_requests: dict[str, list[ClientPut | ClientGet]] = {}
         """Requests held back by `--with-next` to share a frame with the next request, by node."""
         self.backups: dict[str, DiskImage] = {}
         """Disk snapshots by node."""
-        self.disturbed: list[bool] = []
+        self.degraded_by_second: list[bool] = []
         """For each second of the run, whether a link was cut or a node was down."""
-        self.planned: PlanAnswer | None = None
+        self.last_plan: PlanAnswer | None = None
         """The most recently planned membership change."""
-        self.measured: tuple[WorkloadOptions, list[Measurement]] | None = None
+        self.last_bench: tuple[WorkloadOptions, list[Measurement]] | None = None
         """The options and measurements of the most recent benchmark."""
-        self.listed: list[bytes] = []
+        self.scanned_keys: list[bytes] = []
         """The keys returned by the most recent scan."""
-        self.asked: dict[int, tuple[str, bytes]] = {}
+        self.pending_requests: dict[int, tuple[str, bytes]] = {}
         """The client and key of each request that awaits a reply, by request ID."""
-        self._reader = MessageReader()
-        self._told: Counter[tuple[str, int]] = Counter()
+        self._labeler = MessageLabeler()
+        self._event_counts: Counter[tuple[str, int]] = Counter()
         super().__init__(config=config, seed=seed, latency_s=(LATENCY_S, LATENCY_S))
         for host in self.hosts.values():
             self.on_new_host(host)
         self.journal.clear()
-        self._look_around()
-        self.network.keep = self._keep
-        self.network.tap = self._gets_through
-        self.network.witness = self._on_message
+        self._sample_health()
+        self.network.intercept = self._intercept
+        self.network.tap = self._passes_faults
+        self.network.observer = self._on_message
 
     @property
     def ring(self) -> PartitionMap:
         """The active ring, or the configured initial ring if no node is running."""
-        return super().ring if self.running() else founding_map(self.config).ring
+        return super().ring if self.running() else initial_topology(self.config).ring
 
     @property
     def quorum(self) -> QuorumConfig:
@@ -127,15 +127,17 @@ class WatchedCluster(VirtualCluster):
         running = self.running()
         return self.node(running[0]).parts.quorum.config if running else self.config.quorum
 
-    def awake(self) -> list[str]:
+    def responsive_nodes(self) -> list[str]:
         """Return the names of the nodes that are running and not paused."""
         return [name for name in self.running() if not self.hosts[name].paused]
 
-    def _look_around(self) -> None:
-        self.disturbed.append(bool(self.faults) or len(self.running()) < len(self.config.names))
-        self.time.after(1.0, self._look_around)
+    def _sample_health(self) -> None:
+        self.degraded_by_second.append(
+            bool(self.faults) or len(self.running()) < len(self.config.names)
+        )
+        self.time.after(1.0, self._sample_health)
 
-    def copy_at(self, name: str, key: bytes) -> bytes:
+    def stored_content(self, name: str, key: bytes) -> bytes:
         """Return the encoded record that a node has committed for a key, or b"" if it has none."""
         storage = self.hosts[name].storage
         record = storage.committed(partition_of(key, self.config.partitions), key)
@@ -147,77 +149,81 @@ class WatchedCluster(VirtualCluster):
 
     def note(self, node: str, text: str) -> None:
         """Add an event to the journal. Pass "" as `node` for a cluster-wide event."""
-        self.journal.append(Entry(EntryKind.HAPPENED, node, text))
+        self.journal.append(JournalEntry(EntryKind.HAPPENED, node, text))
 
-    def tell_of(self, kind: EntryKind, flight: Flight) -> None:
+    def note_message(self, kind: EntryKind, flight: InFlightMessage) -> None:
         """Record in the journal that a message was sent, delivered or lost."""
-        label = flight.told
+        label = flight.label
         fields = (label.line, flight.receiver, label.kind.word, label)
-        self.journal.append(Entry(kind, flight.sender, *fields))
+        self.journal.append(JournalEntry(kind, flight.sender, *fields))
 
     # ------------------------------------------------------------ simulator hooks
 
     def on_new_host(self, host: Host) -> None:
-        self._reader.meet(host.name)
-        host.storage.witnesses.append(DiskWatch(self, host.name, host.storage))
+        self._labeler.register_node(host.name)
+        host.storage.observers.append(JournalingDiskObserver(self, host.name, host.storage))
 
-    def on_death(self, name: str, why: str) -> None:
-        self.note(name, _CRASHES.get(why) or why.replace("ended:", "exited:", 1))
+    def on_exit(self, name: str, reason: str) -> None:
+        self.note(name, _CRASHES.get(reason) or reason.replace("ended:", "exited:", 1))
 
     def send(self, via: str, *requests: ClientRequest) -> None:
         for request in requests:
             if isinstance(request, ClientPut | ClientGet):
-                client = self.asked[request.id][0] if request.id in self.asked else "nobody"
+                client = (
+                    self.pending_requests[request.id][0]
+                    if request.id in self.pending_requests
+                    else "nobody"
+                )
                 self.log.on_request(client, via, request, self.wall_ms)
         super().send(via, *requests)
 
     def on_event(self, name: str, event: Event) -> None:
         super().on_event(name, event)
         generation = self.node(name).identity.generation
-        self._told[name, generation] += 1
+        self._event_counts[name, generation] += 1
         node_event = NodeEvent(
-            at_ms=self.now_of(self.hosts[name]).wall_ms,
+            at_ms=self.host_time(self.hosts[name]).wall_ms,
             node=name,
             generation=generation,
-            seq=self._told[name, generation],
+            seq=self._event_counts[name, generation],
             kind=event.kind,
             fields=event.fields,
             clock=event.clock,
         )
         self.node_events.append(node_event)
-        if event.kind not in SAID_OTHERWISE:
-            self.note(name, plain_words([node_event]).removeprefix(f"{name} "))
+        if event.kind not in REDUNDANT_EVENTS:
+            self.note(name, describe_events([node_event]).removeprefix(f"{name} "))
 
     def on_reply(self, name: str, reply: ClientReply) -> None:
         super().on_reply(name, reply)
         self.log.on_reply(reply, self.wall_ms)
-        if reply.id not in self.asked:
+        if reply.id not in self.pending_requests:
             return
-        client, key = self.asked.pop(reply.id)
-        context = _context_in(reply)
+        client, key = self.pending_requests.pop(reply.id)
+        context = _reply_context(reply)
         if context:
             cluster_id = self.config.cluster_id
-            self.seen[client, key] = encode_token(context, cluster_id=cluster_id, key=key)
-        self.journal.append(Entry(EntryKind.ANSWERED, name, reply_text(reply), client))
+            self.context_tokens[client, key] = encode_token(context, cluster_id=cluster_id, key=key)
+        self.journal.append(JournalEntry(EntryKind.ANSWERED, name, format_reply(reply), client))
 
-    def _keep(self, receiver: str, frame: PeerFrame) -> bool:
+    def _intercept(self, receiver: str, frame: PeerFrame) -> bool:
         """Hold a message in flight and return True, unless its group is delivered automatically."""
         [message] = frame.messages
-        if KINDS[type(message)].group in self.passing:
+        if KINDS[type(message)].group in self.auto_groups:
             return False
-        flight = Flight(
+        flight = InFlightMessage(
             sender=frame.sender,
             receiver=receiver,
             message=message,
             data=encode_frame(frame),
-            told=self._reader.read(frame.sender, receiver, message),
+            label=self._labeler.label(frame.sender, receiver, message),
             step=self.steps,
         )
-        self.air.flights.append(flight)
-        self.tell_of(EntryKind.SENT, flight)
+        self.in_flight.flights.append(flight)
+        self.note_message(EntryKind.SENT, flight)
         return True
 
-    def _gets_through(self, sender: str, receiver: str, message: PeerMessage) -> bool:
+    def _passes_faults(self, sender: str, receiver: str, message: PeerMessage) -> bool:
         """Return True if no fault drops the message. Count a hit on every fault that does."""
         passes = True
         for index, fault in enumerate(self.faults):
@@ -231,13 +237,15 @@ class WatchedCluster(VirtualCluster):
         self, sender: str, receiver: str, message: PeerMessage, arrives_s: float | None
     ) -> None:
         """Record the loss of a manually delivered message on a cut link."""
-        if arrives_s is None and KINDS[type(message)].group not in self.passing:
-            label = self._reader.read(sender, receiver, message)
-            lost = Flight(sender=sender, receiver=receiver, message=message, data=b"", told=label)
-            self.tell_of(EntryKind.LOST, lost)
+        if arrives_s is None and KINDS[type(message)].group not in self.auto_groups:
+            label = self._labeler.label(sender, receiver, message)
+            lost = InFlightMessage(
+                sender=sender, receiver=receiver, message=message, data=b"", label=label
+            )
+            self.note_message(EntryKind.LOST, lost)
 
 
-def _context_in(reply: ClientReply) -> bytes:
+def _reply_context(reply: ClientReply) -> bytes:
     """Return the encoded causal context in a reply, or b"" if it has none."""
     if isinstance(reply, PutDone):
         return reply.context
@@ -246,13 +254,13 @@ def _context_in(reply: ClientReply) -> bytes:
     return b""
 
 
-class DiskWatch:
+class JournalingDiskObserver:
     """A disk observer that writes a node's committed changes to the journal."""
 
-    def __init__(self, cluster: WatchedCluster, name: str, storage: MemoryStorageEngine) -> None:
+    def __init__(self, cluster: TracedCluster, name: str, storage: MemoryStorageEngine) -> None:
         self._cluster, self._name, self._storage = cluster, name, storage
 
-    def on_put(self, place: Position, old: Record | None, new: Record | None) -> None:
+    def on_put(self, position: Position, old: Record | None, new: Record | None) -> None:
         """Ignore the write until it is committed."""
 
     def on_crash(self) -> None:
@@ -268,26 +276,28 @@ class DiskWatch:
             self._cluster.log.stored.setdefault(position.key, []).append(content)
             if content != (b"" if before is None else before.content):
                 (stored if content else dropped).append((position.key, content))
-        self._tell("stored", stored)
-        self._tell("removed", dropped)
+        self._note_changes("stored", stored)
+        self._note_changes("removed", dropped)
 
-    def _tell(self, verb: str, changed: list[tuple[bytes, bytes]]) -> None:
-        if len(changed) > KEYS_TOLD_MAX:
+    def _note_changes(self, verb: str, changed: list[tuple[bytes, bytes]]) -> None:
+        if len(changed) > KEYS_LISTED_MAX:
             self._cluster.note(self._name, f"{verb} {len(changed):,} keys")
             return
         for key, content in changed:
-            self._cluster.note(self._name, f"{verb} {self._record_text(text_of(key), content)}")
+            self._cluster.note(
+                self._name, f"{verb} {self._record_text(format_bytes(key), content)}"
+            )
 
     def _record_text(self, key: str, content: bytes) -> str:
         if not content:
             return f"its record for {key}"
         if is_deleted(content):
             return f"a tombstone for {key}"
-        return f"{key} = {self._copy_text(content)}"
+        return f"{key} = {self._versions_text(content)}"
 
-    def _copy_text(self, content: bytes) -> str:
+    def _versions_text(self, content: bytes) -> str:
         """Format a record's versions, adding the vector clock's size if it exceeds N entries."""
         entries = len(decode_object(content).context.vector)
         if entries <= self._cluster.config.quorum.n:
-            return copy_text(content)
-        return f"{copy_text(content)} ({entries} vector clock entries)"
+            return format_record(content)
+        return f"{format_record(content)} ({entries} vector clock entries)"

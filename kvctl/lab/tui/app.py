@@ -20,15 +20,15 @@ from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.logs import LogsPage
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
-from kvctl.dashboard.widgets.narration_pane import Story
+from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.lab.steps.grammar import STEPS
-from kvctl.lab.steps.in_flight import quoted
-from kvctl.lab.steps.session import Run, Taken
+from kvctl.lab.steps.in_flight import quote_arg
+from kvctl.lab.steps.session import Run, StepResult
 from kvctl.lab.tui.lookups import LabLookups
 from kvctl.lab.tui.page import LabPage
-from kvctl.lab.tui.precompute import IdleWork
+from kvctl.lab.tui.precompute import UndoPrecomputer
 from kvctl.lab.tui.view import LabFeed
-from kvctl.text.plural import counted
+from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 
 SAVE = ("save FILE", "Save the run as a lab script.")
@@ -47,10 +47,15 @@ class LabApp(KvctlApp):
     ]
 
     def __init__(
-        self, lab: Run, *, ascii: bool = False, paints_per_s: int = 3, story: Story | None = None
+        self,
+        lab: Run,
+        *,
+        ascii: bool = False,
+        paints_per_s: int = 3,
+        narration: Narration | None = None,
     ) -> None:
         self.lab = lab
-        self._idle_work = IdleWork(lab)
+        self._precomputer = UndoPrecomputer(lab)
         self._lab_feed = LabFeed(lab)
         self._lab_lookups = LabLookups(lab)
         super().__init__(
@@ -58,7 +63,7 @@ class LabApp(KvctlApp):
             clock=lambda: lab.cluster.wall_ms,
             ascii=ascii,
             paints_per_s=paints_per_s,
-            story=story,
+            story=narration,
         )
         self.page = LabPage(lab)
         self.is_open = Event()
@@ -66,7 +71,7 @@ class LabApp(KvctlApp):
 
     def on_mount(self) -> None:
         """Start the idle-time worker. Textual also calls the base class's handler."""
-        self.run_worker(self._idle_work.run())
+        self.run_worker(self._precomputer.run())
         self.call_after_refresh(self.is_open.set)
 
     def page_class(self, name: str) -> type[Page]:
@@ -84,7 +89,7 @@ class LabApp(KvctlApp):
         try:
             self.take_step(line)
         except StoreError as error:
-            self.notify_line(error.message, BAD, error.hint)
+            self.show_status(error.message, BAD, error.hint)
 
     def take_step(self, line: str) -> None:
         """Execute a step and display its effects. Raise `StoreError` if it is impossible."""
@@ -96,53 +101,53 @@ class LabApp(KvctlApp):
         else:
             self.action_type_step(f"{event.line} ")
 
-    def _show_step(self, taken: Taken) -> None:
+    def _show_step(self, result: StepResult) -> None:
         """Show a step's first event in the notice line. The lab page lists all of them."""
-        first, *others = taken.events
-        more = f" ({counted(len(others), 'more event')} on page 9)" if others else ""
-        self._show_now(f"{first}{more}", OK)
+        first, *others = result.events
+        more = f" ({pluralize(len(others), 'more event')} on page 9)" if others else ""
+        self._redraw(f"{first}{more}", OK)
 
-    def _show_now(self, said: str, style: str) -> None:
-        self._idle_work.on_step()
-        self._lab_feed.renew()
+    def _redraw(self, notice: str, style: str) -> None:
+        self._precomputer.on_step()
+        self._lab_feed.publish()
         for page in self.query(Page):
             page.revision += 1
         is_on_lab_page = self.page.NAME == LabPage.NAME  # Its history shows the same text.
-        self.notify_line("" if is_on_lab_page else said, style)
+        self.show_status("" if is_on_lab_page else notice, style)
         self.paint()
 
-    def action_type_step(self, begun: str) -> None:
+    def action_type_step(self, prefix: str) -> None:
         """Open the command prompt with the beginning of a step filled in."""
-        self._ask_command(begun)
+        self._open_command_prompt(prefix)
 
     def action_seek(self, steps: int) -> None:
         """Undo one step if `steps` is negative, otherwise redo one."""
         if steps < 0:
-            if not self.lab.taken:
-                self.notify_line("no steps to undo", DIM)
+            if not self.lab.history:
+                self.show_status("no steps to undo", DIM)
                 return
             line = self.lab.lines[-1]
-            self.lab.back()
-            self._idle_work.on_step()
-            self._lab_lookups.begin_again()
+            self.lab.undo()
+            self._precomputer.on_step()
+            self._lab_lookups.reset_log()
             for page in self.query(LogsPage):
-                page.forget()
-            self.call_later(self._show_taken_back, line, len(self.lab.taken))
+                page.reset_lookups()
+            self.call_later(self._show_undo, line, len(self.lab.history))
         else:
             try:
-                result = self.lab.forth()
+                result = self.lab.redo()
             except StoreError as error:
-                self.notify_line(error.message, BAD, error.hint)
+                self.show_status(error.message, BAD, error.hint)
                 return
             if result is None:
-                self.notify_line("no steps to redo", DIM)
+                self.show_status("no steps to redo", DIM)
             else:
                 self._show_step(result)
 
-    def _show_taken_back(self, line: str, steps_left: int) -> None:
+    def _show_undo(self, line: str, steps_left: int) -> None:
         """Redraw only after the last of several queued undos, since each may replay the run."""
-        if steps_left == len(self.lab.taken):
-            self._show_now(f"undid `{line}`", DIM)
+        if steps_left == len(self.lab.history):
+            self._redraw(f"undid `{line}`", DIM)
 
     def action_undo(self) -> None:
         self.action_seek(-1)
@@ -153,7 +158,7 @@ class LabApp(KvctlApp):
             return not self.is_typing and len(self.screen_stack) == 1
         return super().check_action("command" if action == "type_step" else action, parameters)
 
-    def do(self, action: Action, *, undoes: bool = False) -> None:
+    def submit_action(self, action: Action, *, undoes: bool = False) -> None:
         """Execute a dashboard action as a step, or point the user to the closest equivalent."""
         match action.words:
             case ("node", "add", *options):
@@ -163,16 +168,16 @@ class LabApp(KvctlApp):
             case ("repair", name):
                 self.action_type_step(f"repair {name} ")
             case ("handoff", *_):
-                self.notify_line("hints are delivered as time advances", DIM, "type `:time`")
+                self.show_status("hints are delivered as time advances", DIM, "type `:time`")
             case () | ("resolve", *_):
                 hint = "type `:put KEY VALUE` to overwrite them"
-                self.notify_line("the lab resolves siblings with a write", DIM, hint)
+                self.show_status("the lab resolves siblings with a write", DIM, hint)
             case words:
-                self.action_step(" ".join(quoted(word) for word in words if word != "--drop"))
+                self.action_step(" ".join(quote_arg(word) for word in words if word != "--drop"))
 
     # ------------------------------------------------------------ typed commands
 
-    def typed_commands(self) -> Sequence[tuple[str, str]]:
+    def command_usages(self) -> Sequence[tuple[str, str]]:
         return (*((kind.usage, kind.summary) for kind in STEPS.values()), SAVE)
 
     def complete_command(self, text: str) -> str:
@@ -193,17 +198,17 @@ class LabApp(KvctlApp):
         elif text:
             self.action_step(text.removeprefix("config "))  # The `c` key types `config set`.
 
-    def _save(self, place: str) -> None:
-        if not place:
-            self.notify_line("missing file name", BAD, "usage: save FILE")
+    def _save(self, path: str) -> None:
+        if not path:
+            self.show_status("missing file name", BAD, "usage: save FILE")
             return
         try:
-            with Path(place).open("x", encoding="utf-8") as file:
+            with Path(path).open("x", encoding="utf-8") as file:
                 file.write(self.lab.text)
         except OSError as error:
-            self.notify_line(f"cannot write {place}: {error.strerror}", BAD)
+            self.show_status(f"cannot write {path}: {error.strerror}", BAD)
         else:
-            self.notify_line(f"saved {place}", OK, f"run `kvctl lab {place}` to reopen it")
+            self.show_status(f"saved {path}", OK, f"run `kvctl lab {path}` to reopen it")
 
     # ------------------------------------------------------------ lookups
 
@@ -215,4 +220,4 @@ class LabApp(KvctlApp):
         result = lookup(self._lab_lookups)
         if isinstance(result, Observation):
             self.observe(result)
-        self.page.take(result)
+        self.page.receive_lookup(result)

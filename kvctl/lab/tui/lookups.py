@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from kvctl.analysis.event_format import plain_words
-from kvctl.analysis.feeds.merkle_lookup import look_into
-from kvctl.analysis.merkle_diff import LevelSeen, TreePosition
-from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict
+from kvctl.analysis.event_format import describe_events
+from kvctl.analysis.feeds.merkle_lookup import fetch_level
+from kvctl.analysis.merkle_diff import LevelDiff, TreePosition
+from kvctl.analysis.model.observation import ConflictScan, KeyConflict
 from kvctl.client.results import GetResult
-from kvctl.dashboard.lookups import LogLine, Lookups, conflict_of
-from kvctl.lab.steps.admin_client import LabNodes
+from kvctl.dashboard.lookups import LogLine, Lookups, to_key_conflict
+from kvctl.lab.steps.admin_client import LabAdminClient
 from kvctl.lab.steps.session import Run
 from kvctl_node.protocol.events import NodeEvent
 
@@ -20,10 +20,10 @@ class LabLookups(Lookups):
 
     def __init__(self, run: Run) -> None:
         self._run = run
-        self._told = 0
+        self._events_returned = 0
         """The number of node events already returned to the logs page."""
 
-    def conflicts(self) -> ConflictsSeen:
+    def conflicts(self) -> ConflictScan:
         """Return the keys that have siblings on at least one disk."""
         by_key: dict[str, KeyConflict] = {}
         cluster = self._run.cluster
@@ -32,26 +32,26 @@ class LabLookups(Lookups):
                 record = host.storage.committed(cluster.ring.partition_of(key), key)
                 if record is not None:
                     result = GetResult(key, record.content, cluster_id=cluster.config.cluster_id)
-                    by_key.setdefault(result.text, conflict_of(result))
-        return ConflictsSeen(cluster.wall_ms, tuple(by_key[key] for key in sorted(by_key)))
+                    by_key.setdefault(result.text, to_key_conflict(result))
+        return ConflictScan(cluster.wall_ms, tuple(by_key[key] for key in sorted(by_key)))
 
-    def merkle_level(self, place: TreePosition) -> LevelSeen:
+    def merkle_level(self, position: TreePosition) -> LevelDiff:
         """Return both nodes' hashes or keys at a position in their Merkle trees."""
-        return look_into(LabNodes(self._run.cluster), place)
+        return fetch_level(LabAdminClient(self._run.cluster), position)
 
     def new_log_lines(self) -> list[LogLine]:
         """Return the node events since the last call as log lines. Simulated nodes have no logs."""
         events = self._run.cluster.node_events
-        first, self._told = self._told, len(events)
-        return [_line_of(event, number) for number, event in enumerate(events[first:], first)]
+        first, self._events_returned = self._events_returned, len(events)
+        return [_log_line(event, number) for number, event in enumerate(events[first:], first)]
 
-    def begin_again(self) -> None:
+    def reset_log(self) -> None:
         """Make `new_log_lines` start from the first event again, as needed after an undo."""
-        self._told = 0
+        self._events_returned = 0
 
 
-def _line_of(event: NodeEvent, number: int) -> LogLine:
+def _log_line(event: NodeEvent, number: int) -> LogLine:
     at = datetime.fromtimestamp(event.at_ms / 1000, UTC).isoformat(timespec="milliseconds")
     stamp = f"{at.partition('+')[0]}Z"
-    text = plain_words([event]).removeprefix(f"{event.node} ")
+    text = describe_events([event]).removeprefix(f"{event.node} ")
     return LogLine(event.node, number, stamp, f"{stamp} {text}")

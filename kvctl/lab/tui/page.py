@@ -16,29 +16,38 @@ from textual.app import ComposeResult
 from textual.containers import Horizontal, VerticalScroll
 from textual.message import Message
 
-from kvctl.dashboard.actions.menu import Choice, Menu
+from kvctl.dashboard.actions.menu import Menu, MenuItem
 from kvctl.dashboard.pages.base import Page, panel
-from kvctl.dashboard.render_context import Scene
-from kvctl.dashboard.widgets.fixed_table import REST, Cell, Column, FixedTable, Row
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
 from kvctl.dashboard.widgets.key_names import Key
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
-from kvctl.lab.steps.in_flight import Flight
-from kvctl.lab.steps.message_labels import copy_text, text_of, versions_in
+from kvctl.lab.steps.in_flight import InFlightMessage
+from kvctl.lab.steps.message_labels import format_bytes, format_record, version_texts
 from kvctl.lab.steps.session import Run
 
 STEPS_SHOWN = 30
 NEXT_SHOWN = 3
 KEYS_SHOWN = 50
 MESSAGES_SHOWN = 200
-COLUMNS = (Column("LINK", 7), Column("KIND", 9), Column("KEY", 8), Column("CONTENT", 12, most=REST))
+COLUMNS = (
+    Column("LINK", 7),
+    Column("KIND", 9),
+    Column("KEY", 8),
+    Column("CONTENT", 12, max_width=FILL_WIDTH),
+)
 """The columns of the in-flight message table."""
 ABSENT = "-"
 
 
-def _copy_cell(copy: bytes) -> Cell:
+def _record_cell(content: bytes) -> Cell:
     """Return the cell for a record. Siblings are highlighted because the text may be truncated."""
-    return Cell(copy_text(copy), WARN * (len(versions_in(copy)) > 1)) if copy else Cell(ABSENT, DIM)
+    return (
+        Cell(format_record(content), WARN * (len(version_texts(content)) > 1))
+        if content
+        else Cell(ABSENT, DIM)
+    )
 
 
 class LabPage(Page):
@@ -47,17 +56,17 @@ class LabPage(Page):
     NAME = "lab"
     SUMMARY = "in-flight messages and step history"
     KEYS = (
-        Key("d", "deliver", "on_message('deliver')", acts=True),
-        Key("a", "all", "app.step('deliver all')", acts=True),
-        Key("x", "drop", "on_message('drop')", acts=True),
-        Key("t", "time", "app.step('time')", acts=True),
-        Key("p", "put", "app.type_step('put ')", acts=True, priority=True),
+        Key("d", "deliver", "on_message('deliver')", modifies_cluster=True),
+        Key("a", "all", "app.step('deliver all')", modifies_cluster=True),
+        Key("x", "drop", "on_message('drop')", modifies_cluster=True),
+        Key("t", "time", "app.step('time')", modifies_cluster=True),
+        Key("p", "put", "app.type_step('put ')", modifies_cluster=True, priority=True),
         Key("left/right", "undo/redo"),
-        Key("y", "duplicate", "on_message('duplicate')", acts=True),
-        Key("l", "delay", "delay", acts=True),
-        Key("e", "settle", "app.step('settle')", acts=True),
-        Key("K", "crash", "app.type_step('crash ')", acts=True, priority=True),
-        Key("R", "restart", "app.type_step('restart ')", acts=True, priority=True),
+        Key("y", "duplicate", "on_message('duplicate')", modifies_cluster=True),
+        Key("l", "delay", "delay", modifies_cluster=True),
+        Key("e", "settle", "app.step('settle')", modifies_cluster=True),
+        Key("K", "crash", "app.type_step('crash ')", modifies_cluster=True, priority=True),
+        Key("R", "restart", "app.type_step('restart ')", modifies_cluster=True, priority=True),
         Key("shift+up/shift+down", "scroll steps", "scroll_steps({})"),
     )
     HELP = (
@@ -87,7 +96,7 @@ class LabPage(Page):
     def __init__(self, run: Run) -> None:
         super().__init__()
         self._run = run
-        self._flights: dict[str, Flight] = {}
+        self._flights: dict[str, InFlightMessage] = {}
         self._follows_steps = True
         """False from a manual scroll of the step history until its text changes."""
 
@@ -99,18 +108,18 @@ class LabPage(Page):
             yield WrappedText(id="lab-told")
 
     @property
-    def flight(self) -> Flight | None:
+    def flight(self) -> InFlightMessage | None:
         """The message under the cursor."""
         return self._flights.get(self.table.cursor_key)
 
     # ------------------------------------------------------------ painting
 
-    def paint(self, scene: Scene) -> None:
-        self._paint_messages(scene)
-        self._paint_copies(scene)
+    def paint(self, context: RenderContext) -> None:
+        self._paint_messages(context)
+        self._paint_records(context)
         history = self.query_one(WrappedText)
         before = history.plain
-        history.show(*self._steps())
+        history.show(*self._history_lines())
         self._follows_steps |= history.plain != before
         if self._follows_steps:
             self.query_one("#lab-steps").scroll_end(animate=False)
@@ -121,31 +130,33 @@ class LabPage(Page):
         steps = self.query_one("#lab-steps")
         steps.scroll_relative(y=direction * max(1, steps.size.height // 2), animate=False)
 
-    def _steps(self) -> list[Text]:
+    def _history_lines(self) -> list[Text]:
         """Return the recent steps with their events, followed by the next steps to redo."""
         lines: list[Text] = []
-        for step in self._run.taken[-STEPS_SHOWN:]:
-            style = OK if step is self._run.taken[-1] else DIM
+        for step in self._run.history[-STEPS_SHOWN:]:
+            style = OK if step is self._run.history[-1] else DIM
             lines.append(Text(f"> {step.line}", "bold"))
             lines += [Text(f"  {event}", style) for event in step.events]
-        if self._run.undone:
+        if self._run.redo_stack:
             lines.append(Text("Press the right arrow to run the next step:"))
-            lines += [Text(f"> {line}", DIM) for line in self._run.undone[: -NEXT_SHOWN - 1 : -1]]
+            lines += [
+                Text(f"> {line}", DIM) for line in self._run.redo_stack[: -NEXT_SHOWN - 1 : -1]
+            ]
         return lines or [
             Text("To write a key, press p, type `cart apples` and press Enter."),
             Text("Then press d to deliver the messages one at a time."),
         ]
 
-    def _paint_messages(self, scene: Scene) -> None:
-        in_flight = self._run.cluster.air
+    def _paint_messages(self, context: RenderContext) -> None:
+        in_flight = self._run.cluster.in_flight
         rows: list[Row] = []
         self._flights = {}
-        for name, flight in in_flight.named():
-            label = flight.told
-            style = WARN if flight.step == len(self._run.taken) else ""
+        for name, flight in in_flight.with_selectors():
+            label = flight.label
+            style = WARN if flight.step == len(self._run.history) else ""
             link = f"{flight.sender}>{flight.receiver}"
             cells = (link, label.kind.word, label.key, label.text)
-            if not scene.matches(*cells):
+            if not context.matches(*cells):
                 continue
             if len(rows) == MESSAGES_SHOWN:
                 more = ("...", f"{len(in_flight.flights):,}", "total", "/ to filter")
@@ -153,17 +164,22 @@ class LabPage(Page):
                 break
             self._flights[name] = flight
             rows.append(Row(name, tuple(Cell(cell, style) for cell in cells)))
-        self.table.show(COLUMNS, rows, scene.why_empty("no messages in flight"))
+        self.table.show(COLUMNS, rows, context.empty_message("no messages in flight"))
 
-    def _paint_copies(self, scene: Scene) -> None:
+    def _paint_records(self, context: RenderContext) -> None:
         """Show each node's record for the keys that clients requested, most recent first."""
         cluster = self._run.cluster
         names = cluster.config.names
         rows = []
-        for key in list(reversed(cluster.keys_asked))[:KEYS_SHOWN]:
-            records = [cluster.copy_at(name, key) for name in names]
-            rows.append(Row(text_of(key), (Cell(text_of(key), "bold"), *map(_copy_cell, records))))
-        columns = (Column("KEY", 8), *(Column(name, 6, most=REST) for name in names))
+        for key in list(reversed(cluster.requested_keys))[:KEYS_SHOWN]:
+            records = [cluster.stored_content(name, key) for name in names]
+            rows.append(
+                Row(
+                    format_bytes(key),
+                    (Cell(format_bytes(key), "bold"), *map(_record_cell, records)),
+                )
+            )
+        columns = (Column("KEY", 8), *(Column(name, 6, max_width=FILL_WIDTH) for name in names))
         self.query_one("#lab-copies", FixedTable).show(columns, rows, "no keys yet")
 
     # ------------------------------------------------------------ steps
@@ -172,10 +188,10 @@ class LabPage(Page):
         """Apply a step verb to the message under the cursor."""
         if self.flight is not None:
             self.post_message(self.Takes(self._step(verb)))
-        elif self._run.cluster.air.flights:
-            self.say("no message selected")
+        elif self._run.cluster.in_flight.flights:
+            self.show_message("no message selected")
         else:
-            self.say("no messages in flight", "press p to write a key")
+            self.show_message("no messages in flight", "press p to write a key")
 
     def action_delay(self) -> None:
         """Prompt for a delay to apply to the message under the cursor."""
@@ -185,13 +201,13 @@ class LabPage(Page):
     def _step(self, verb: str) -> str:
         return f"{verb} {self.table.cursor_key}"
 
-    def menu(self, scene: Scene) -> Menu | None:
+    def menu(self, context: RenderContext) -> Menu | None:
         """Return the action menu for the message under the cursor."""
         flight = self.flight
         if flight is None:
             return None
-        label = flight.told
+        label = flight.label
         lines = [f"{flight.sender} {label.sent_to(flight.receiver)}.", label.line]
         verbs = {"d": "deliver", "x": "drop", "y": "duplicate"}
-        choices = [Choice(key, verb, f"on_message('{verb}')") for key, verb in verbs.items()]
-        return Menu(flight.name, lines, [*choices, Choice("l", "delay", "delay")])
+        choices = [MenuItem(key, verb, f"on_message('{verb}')") for key, verb in verbs.items()]
+        return Menu(flight.name, lines, [*choices, MenuItem("l", "delay", "delay")])

@@ -13,24 +13,24 @@ import time
 
 from kvctl.lab.steps.session import Run
 
-DRAWN_AFTER_S = 0.1
+REDRAW_DELAY_S = 0.1
 """Enough time for the last step to be drawn."""
 BETWEEN_KEYS_S = 0.5
 """The longest expected gap between keys when the user takes several steps in a row."""
 COLLECT_AFTER_S = 3.0
 
 
-class IdleWork:
+class UndoPrecomputer:
     """A background worker that prepares a run's undo states in small increments."""
 
     def __init__(self, run: Run) -> None:
         """Prepare one undo immediately, since undo may be the user's first action."""
         self._run = run
-        self._steps = len(run.taken)
+        self._steps = len(run.history)
         self._stepped_s = time.monotonic()
-        self._pause_s = DRAWN_AFTER_S
-        self._hides_garbage = False
-        while run.prepare(steps_back=1):
+        self._pause_s = REDRAW_DELAY_S
+        self._has_frozen_garbage = False
+        while run.prepare_undo(steps_back=1):
             pass
 
     def on_step(self) -> None:
@@ -40,20 +40,20 @@ class IdleWork:
         anyway. No other key should be delayed by it.
         """
         self._stepped_s = time.monotonic()
-        before, self._steps = self._steps, len(self._run.taken)
-        self._pause_s = BETWEEN_KEYS_S if self._steps > before else DRAWN_AFTER_S
+        before, self._steps = self._steps, len(self._run.history)
+        self._pause_s = BETWEEN_KEYS_S if self._steps > before else REDRAW_DELAY_S
 
     async def run(self) -> None:
         """Prepare undo states and collect garbage whenever the user is idle, until canceled."""
         while True:
             idle_s = time.monotonic() - self._stepped_s
-            has_prepared = idle_s > self._pause_s and self._run.prepare()
+            has_prepared = idle_s > self._pause_s and self._run.prepare_undo()
             if has_prepared:
                 gc.freeze()
-                self._hides_garbage = True
-            elif idle_s > COLLECT_AFTER_S and self._hides_garbage:
+                self._has_frozen_garbage = True
+            elif idle_s > COLLECT_AFTER_S and self._has_frozen_garbage:
                 gc.unfreeze()
                 gc.collect()
                 gc.freeze()
-                self._hides_garbage = False
-            await asyncio.sleep(0 if has_prepared else DRAWN_AFTER_S)
+                self._has_frozen_garbage = False
+            await asyncio.sleep(0 if has_prepared else REDRAW_DELAY_S)

@@ -14,23 +14,23 @@ from msgspec.structs import replace
 
 from kvctl.analysis.feeds.base import FeedKind, Sink
 from kvctl.analysis.model.observation import (
-    ClusterSeen,
+    ClusterObservation,
     DeclaredNode,
-    NodeAnswered,
+    NodeResponse,
     NodeSilent,
     Observation,
-    OperationSeen,
-    ProcessWord,
+    OperationObservation,
+    ProcessStatus,
 )
 from kvctl.analysis.model.reducer import reduce
 from kvctl.analysis.model.state import EVENTS_MAX, LOAD_MAX, OPERATIONS_MAX, ClusterView, LoadSample
 from kvctl.lab.assertions.history import LoggedReply, LoggedRequest
-from kvctl.lab.steps.admin_client import LabNodes
-from kvctl.lab.steps.message_labels import text_of
+from kvctl.lab.steps.admin_client import LabAdminClient
+from kvctl.lab.steps.message_labels import format_bytes
 from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl.sim.hosts import WALL_START_MS
-from kvctl_node.coordinator.recent_operations import answered_by, outcome_of
+from kvctl_node.coordinator.recent_operations import acknowledging_nodes, describe_outcome
 from kvctl_node.protocol.admin_messages import (
     CHANGES,
     FAULTS,
@@ -44,28 +44,28 @@ from kvctl_node.protocol.events import KEY_EVENTS
 NAME = "lab"
 
 
-def view_of(run: Run) -> ClusterView:
+def build_view(run: Run) -> ClusterView:
     """Return the current state of a run as a dashboard view."""
     cluster = run.cluster
-    view = reduce(ClusterView(), _cluster_seen(cluster))
-    for observation in _nodes_seen(cluster):
+    view = reduce(ClusterView(), _cluster_observation(cluster))
+    for observation in _node_observations(cluster):
         view = reduce(view, observation)
     events = [event for event in cluster.node_events if event.kind not in KEY_EVENTS]
     requests, replies = cluster.log.requests[-OPERATIONS_MAX:], cluster.log.replies
     completed = [logged for logged in requests if logged.request.id in replies]
     operations = [
-        _operation_seen(cluster, logged, replies[logged.request.id]) for logged in completed
+        _operation_observation(cluster, logged, replies[logged.request.id]) for logged in completed
     ]
-    loads = _loads_of(cluster)
+    loads = _load_samples(cluster)
     nodes = {name: replace(node, load=loads[name]) for name, node in view.nodes.items()}
     return replace(
         view, events=tuple(events[-EVENTS_MAX:]), operations=tuple(operations), nodes=nodes
     )
 
 
-def _loads_of(cluster: SteppedCluster) -> dict[str, tuple[LoadSample, ...]]:
+def _load_samples(cluster: SteppedCluster) -> dict[str, tuple[LoadSample, ...]]:
     """Return each node's recent client load, with one sample per second."""
-    seconds = range(len(cluster.disturbed))[-LOAD_MAX:]
+    seconds = range(len(cluster.degraded_by_second))[-LOAD_MAX:]
     took_ms: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
     failed: Counter[tuple[str, int]] = Counter()
     for logged in reversed(cluster.log.requests):
@@ -84,7 +84,7 @@ def _loads_of(cluster: SteppedCluster) -> dict[str, tuple[LoadSample, ...]]:
             operations_per_s=len(took_ms[name, second]),
             took_ms=tuple(took_ms[name, second]),
             failed=failed[name, second],
-            is_disturbed=cluster.disturbed[second],
+            is_disturbed=cluster.degraded_by_second[second],
         )
 
     return {
@@ -92,29 +92,29 @@ def _loads_of(cluster: SteppedCluster) -> dict[str, tuple[LoadSample, ...]]:
     }
 
 
-def _operation_seen(
-    cluster: SteppedCluster, asked: LoggedRequest, answer: LoggedReply
-) -> OperationSeen:
+def _operation_observation(
+    cluster: SteppedCluster, logged: LoggedRequest, logged_reply: LoggedReply
+) -> OperationObservation:
     """Describe a completed request from the client's point of view."""
-    request, reply = asked.request, answer.reply
+    request, reply = logged.request, logged_reply.reply
     assert isinstance(reply, PutDone | GetDone | Failed)
     op = "get"
     if isinstance(request, ClientPut):
         op = "del" if request.value is None else "put"
-    return OperationSeen(
-        answer.at_ms,
+    return OperationObservation(
+        logged_reply.at_ms,
         op,
-        text_of(request.key),
+        format_bytes(request.key),
         "" if isinstance(reply, Failed) else reply.coordinator,
-        answered_by(reply),
+        acknowledging_nodes(reply),
         reply.hinted if isinstance(reply, PutDone) else {},
-        outcome_of(reply),
-        answer.at_ms - asked.at_ms,
+        describe_outcome(reply),
+        logged_reply.at_ms - logged.at_ms,
         partition=cluster.ring.partition_of(request.key),
     )
 
 
-def _cluster_seen(cluster: SteppedCluster) -> ClusterSeen:
+def _cluster_observation(cluster: SteppedCluster) -> ClusterObservation:
     config = cluster.quorum
     nodes = tuple(
         DeclaredNode(spec.name, endpoint="", zone=spec.zone, capacity=spec.capacity, dc=spec.dc)
@@ -122,22 +122,26 @@ def _cluster_seen(cluster: SteppedCluster) -> ClusterSeen:
     )
     quorum = (config.n, config.r, config.w, config.mode)
     document = cluster.ring.to_document()
-    return ClusterSeen(cluster.wall_ms, NAME, nodes, document, *quorum, cluster_id=NAME)
+    return ClusterObservation(cluster.wall_ms, NAME, nodes, document, *quorum, cluster_id=NAME)
 
 
-def _nodes_seen(cluster: SteppedCluster) -> Iterator[Observation]:
-    nodes, at_ms = LabNodes(cluster), cluster.wall_ms
-    hints, changes, faults = nodes.told(HINTS), nodes.told(CHANGES), nodes.told(FAULTS)
-    repair = nodes.ask(dict.fromkeys(hints, SessionsRequest()), REPAIR_STATUS)
+def _node_observations(cluster: SteppedCluster) -> Iterator[Observation]:
+    nodes, at_ms = LabAdminClient(cluster), cluster.wall_ms
+    hints, changes, faults = (
+        nodes.broadcast(HINTS),
+        nodes.broadcast(CHANGES),
+        nodes.broadcast(FAULTS),
+    )
+    repair = nodes.query(dict.fromkeys(hints, SessionsRequest()), REPAIR_STATUS)
     for name in cluster.config.names:
         host = cluster.hosts[name]
         if name in hints:
-            snapshot = cluster.node(name).snapshot(cluster.now_of(host))
+            snapshot = cluster.node(name).snapshot(cluster.host_time(host))
             responses = (hints[name].queues, repair[name].pairs, faults[name].faults)
             pending_changes = changes[name] if changes[name].pending else None
-            yield NodeAnswered(at_ms, name, 0.0, snapshot, *responses, changes=pending_changes)
+            yield NodeResponse(at_ms, name, 0.0, snapshot, *responses, changes=pending_changes)
         else:
-            process_state = ProcessWord.DEAD if host.node is None else ProcessWord.PAUSED
+            process_state = ProcessStatus.DEAD if host.node is None else ProcessStatus.PAUSED
             yield NodeSilent(at_ms, name, process_state)
 
 
@@ -147,16 +151,16 @@ class LabFeed:
     kind = FeedKind.LIVE
 
     def __init__(self, run: Run) -> None:
-        self.shown = run
+        self.lab_run = run
         self._sink: Sink | None = None
 
     async def run(self, sink: Sink) -> None:
         """Publish the initial view, then wait until canceled."""
         self._sink = sink
-        self.renew()
+        self.publish()
         await asyncio.Event().wait()
 
-    def renew(self) -> None:
+    def publish(self) -> None:
         """Publish the run's current state."""
         if self._sink is not None:
-            self._sink.replace(view_of(self.shown))
+            self._sink.replace(build_view(self.lab_run))

@@ -32,7 +32,7 @@ CREDENTIALS_SECTIONS = ("PlainTextAuthProvider", "plain_text_auth")
 CQLSHRC_SECTIONS = ("authentication", "auth_provider")
 
 
-def login(url: StoreUrl) -> tuple[str, str] | None:
+def load_credentials(url: StoreUrl) -> tuple[str, str] | None:
     """Return the username and password, or None without a username.
 
     Raise `InvalidRequestError` if a file is malformed or other users can read the credentials file.
@@ -52,10 +52,10 @@ def login(url: StoreUrl) -> tuple[str, str] | None:
 
 def _login_sections() -> list[SectionProxy]:
     """Return the sections that can hold a username or password, in order of precedence."""
-    cqlshrc = _read(_cqlshrc_path())
+    cqlshrc = _read_config(_cqlshrc_path())
     default = _cqlshrc_path().with_name("credentials")
-    path = _expanded(cqlshrc.get("authentication", "credentials", fallback=str(default)))
-    credentials = _read(path)
+    path = _expand_user(cqlshrc.get("authentication", "credentials", fallback=str(default)))
+    credentials = _read_config(path)
     sections = [credentials[name] for name in CREDENTIALS_SECTIONS if name in credentials]
     if sections and path.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
         raise InvalidRequestError(
@@ -64,10 +64,10 @@ def _login_sections() -> list[SectionProxy]:
     return sections + [cqlshrc[name] for name in CQLSHRC_SECTIONS if name in cqlshrc]
 
 
-def tls(url: StoreUrl) -> ssl.SSLContext | None:
+def load_tls_context(url: StoreUrl) -> ssl.SSLContext | None:
     """Return the TLS context, or None if TLS is off. Raise `InvalidRequestError`."""
     path = _cqlshrc_path()
-    cqlshrc = _read(path)
+    cqlshrc = _read_config(path)
     authority = os.environ.get("SSL_CERTFILE", "")
     try:
         if not authority and not cqlshrc.getboolean("connection", "ssl", fallback=False):
@@ -88,10 +88,10 @@ def tls(url: StoreUrl) -> ssl.SSLContext | None:
     certificate = cqlshrc.get("ssl", "usercert", fallback="")
     try:
         for certfile in trusted:
-            context.load_verify_locations(_expanded(certfile))
+            context.load_verify_locations(_expand_user(certfile))
         if certificate:
             key = cqlshrc.get("ssl", "userkey", fallback="") or certificate
-            context.load_cert_chain(_expanded(certificate), _expanded(key))
+            context.load_cert_chain(_expand_user(certificate), _expand_user(key))
     except OSError as error:  # This includes `SSLError`.
         raise InvalidRequestError(f"cannot load a TLS certificate: {error}") from error
     return context
@@ -108,12 +108,12 @@ def _cqlshrc_path() -> Path:
     return Path.home() / ".cassandra" / "cqlshrc"
 
 
-def _expanded(path: str) -> Path:
+def _expand_user(path: str) -> Path:
     """Expand `~`. Unlike `Path.expanduser`, leave an unknown `~user` as it is."""
     return Path(os.path.expanduser(path))  # noqa: PTH111
 
 
-def _read(path: Path) -> ConfigParser:
+def _read_config(path: Path) -> ConfigParser:
     """Parse a `cqlsh` configuration file. A missing file yields an empty configuration."""
     config = ConfigParser(interpolation=None)
     try:

@@ -47,8 +47,8 @@ from cassandra.policies import (
 from cassandra.protocol import ErrorMessage, IsBootstrappingErrorMessage, OverloadedErrorMessage
 from cassandra.query import tuple_factory
 
-from kvctl.stores.cassandra.auth import login, tls
-from kvctl.stores.target import Asked
+from kvctl.stores.cassandra.auth import load_credentials, load_tls_context
+from kvctl.stores.target import RequestOptions
 from kvctl.stores.url import StoreUrl, split_server
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
@@ -66,34 +66,34 @@ DRIVER_ERRORS = (NoHostAvailable, DriverException, ErrorMessage, ConnectionExcep
 logging.getLogger("cassandra").addHandler(logging.NullHandler())  # Failures surface as exceptions.
 
 
-def connected(url: StoreUrl, asked: Asked) -> Session:
+def open_session(url: StoreUrl, options: RequestOptions) -> Session:
     """Connect and return a session. Shut down its `cluster` to close it.
 
     Raise `UnavailableError` if connecting fails, or `InvalidRequestError` for an unknown data
     center.
     """
-    cluster = _cluster(url, asked)
+    cluster = _build_cluster(url, options)
     try:
         return cluster.connect()
     except (*DRIVER_ERRORS, OSError) as error:
         cluster.shutdown()
         dcs = {host.datacenter for host in cluster.metadata.all_hosts()} - {None}
-        if asked.dc and dcs and asked.dc not in dcs:
+        if options.dc and dcs and options.dc not in dcs:
             choices = ", ".join(sorted(dcs))
             raise InvalidRequestError(
-                f"unknown data center {asked.dc!r}", hint=f"choose one of: {choices}"
+                f"unknown data center {options.dc!r}", hint=f"choose one of: {choices}"
             ) from error
-        raise unreachable(error) from error
+        raise connection_error(error) from error
 
 
-def _cluster(url: StoreUrl, asked: Asked) -> Cluster:
+def _build_cluster(url: StoreUrl, options: RequestOptions) -> Cluster:
     """Return a configured driver `Cluster` that is not connected yet."""
-    credentials = login(url)
+    credentials = load_credentials(url)
     addresses = [split_server(server) for server in url.servers]
-    timeout_s = asked.timeout_s or REQUEST_TIMEOUT_S
+    timeout_s = options.timeout_s or REQUEST_TIMEOUT_S
     profile = ExecutionProfile(
-        load_balancing_policy=any_replica(asked.dc or ""),
-        retry_policy=OnAnotherServer(),
+        load_balancing_policy=routing_policy(options.dc or ""),
+        retry_policy=NextHostRetryPolicy(),
         request_timeout=timeout_s,
         speculative_execution_policy=ConstantSpeculativeExecutionPolicy(
             min(SPECULATION_DELAY_S, timeout_s / (SPECULATIVE_EXECUTIONS + 1)),
@@ -106,7 +106,7 @@ def _cluster(url: StoreUrl, asked: Asked) -> Cluster:
             addresses,
             port=addresses[0][1],
             auth_provider=PlainTextAuthProvider(*credentials) if credentials else None,
-            ssl_context=tls(url),
+            ssl_context=load_tls_context(url),
             connect_timeout=CONNECT_TIMEOUT_S,
             control_connection_timeout=CONNECT_TIMEOUT_S,
             reconnection_policy=ConstantReconnectionPolicy(RECONNECT_S, max_attempts=None),
@@ -136,16 +136,16 @@ class RandomReplicaPolicy(TokenAwarePolicy):  # type: ignore[misc]  # the driver
         return iter(sorted(hosts, key=replicas.__contains__, reverse=True))
 
 
-def any_replica(dc: str) -> RandomReplicaPolicy:
+def routing_policy(dc: str) -> RandomReplicaPolicy:
     """Return the routing policy for a data center, or for that of the contact point if empty."""
     return RandomReplicaPolicy(DCAwareRoundRobinPolicy(dc))
 
 
-def carry_out(session: Session, statements: Sequence[str]) -> None:
+def apply_schema(session: Session, statements: Sequence[str]) -> None:
     """Execute schema changes and wait for schema agreement. Raise `StoreError` on failure."""
     for statement in statements:
         future: Any = session.execute_async(statement, timeout=SCHEMA_TIMEOUT_S)
-        answer_of(future, writes=True)
+        wait_for_result(future, writes=True)
         if not future.is_schema_agreed:
             raise IndeterminateError(
                 f"the schema change has not reached all servers yet: {statement}",
@@ -153,22 +153,22 @@ def carry_out(session: Session, statements: Sequence[str]) -> None:
             )
 
 
-def answer_of(future: Any, *, writes: bool) -> Any:
+def wait_for_result(future: Any, *, writes: bool) -> Any:
     """Return the result of a driver future, translating a failure into a `StoreError`."""
     try:
         return future.result()
     except DRIVER_ERRORS as error:
-        raise failure_of(error, future, writes=writes) from error
+        raise translate_error(error, future, writes=writes) from error
 
 
 # ------------------------------------------------------------------ failures
 
 
 LOGIN_HINT = "see `kvctl help cassandra` for how to set the username and password"
-_NOTHING_DONE = (OverloadedErrorMessage, IsBootstrappingErrorMessage)
+_NOT_APPLIED = (OverloadedErrorMessage, IsBootstrappingErrorMessage)
 
 
-class OnAnotherServer(RetryPolicy):  # type: ignore[misc]  # the driver has no types
+class NextHostRetryPolicy(RetryPolicy):  # type: ignore[misc]  # the driver has no types
     """Retry on the next host: once after a timeout, and on every host after a connection error."""
 
     def on_read_timeout(self, *_: Any, retry_num: int, **kwargs: Any) -> Any:
@@ -184,31 +184,31 @@ class OnAnotherServer(RetryPolicy):  # type: ignore[misc]  # the driver has no t
         return self.RETRY_NEXT_HOST, None
 
 
-def failure_of(error: Exception, future: Any, *, writes: bool) -> StoreError:
+def translate_error(error: Exception, future: Any, *, writes: bool) -> StoreError:
     """Translate a driver error. For a write, `future` shows which nodes received the request."""
     if isinstance(error, InvalidRequest):
-        return InvalidRequestError(_told(error))
+        return InvalidRequestError(_describe_error(error))
     if isinstance(error, Unauthorized):
-        return UnavailableError(_told(error), hint=LOGIN_HINT)
+        return UnavailableError(_describe_error(error), hint=LOGIN_HINT)
     if not writes or not future.attempted_hosts:
-        return UnavailableError(_told(error))
+        return UnavailableError(_describe_error(error))
     if isinstance(error, Unavailable) and len(future.attempted_hosts) == 1:
-        return UnavailableError(_told(error))
+        return UnavailableError(_describe_error(error))
     if isinstance(error, NoHostAvailable):
         host_errors = [error.errors.get(host) for host in future.attempted_hosts]
-        if all(isinstance(host_error, _NOTHING_DONE) for host_error in host_errors):
-            return UnavailableError(_told(error))
-    return IndeterminateError(_told(error))
+        if all(isinstance(host_error, _NOT_APPLIED) for host_error in host_errors):
+            return UnavailableError(_describe_error(error))
+    return IndeterminateError(_describe_error(error))
 
 
-def unreachable(error: Any) -> UnavailableError:
+def connection_error(error: Any) -> UnavailableError:
     """Translate the driver error from a failed attempt to open a session."""
     reasons = list((getattr(error, "errors", None) and error.errors.values()) or [error])
     is_auth_failure = any(isinstance(reason, AuthenticationFailed) for reason in reasons)
-    return UnavailableError(_told(error), hint=LOGIN_HINT if is_auth_failure else "")
+    return UnavailableError(_describe_error(error), hint=LOGIN_HINT if is_auth_failure else "")
 
 
-def _told(error: Any) -> str:
+def _describe_error(error: Any) -> str:
     """Return a user-facing message for a driver error, whose own text is meant for programmers."""
     if isinstance(error, Unavailable):
         return (
@@ -226,7 +226,7 @@ def _told(error: Any) -> str:
         if not error.errors:
             return "no server is reachable"
         server, reason = next(iter(error.errors.items()))
-        return f"{getattr(server, 'endpoint', server)} is unavailable: {_told(reason)}"
+        return f"{getattr(server, 'endpoint', server)} is unavailable: {_describe_error(reason)}"
     text = str(getattr(error, "summary_msg", "") or error)
     _, quoted, message = text.partition('message="')
     return (message.removesuffix('"') if quoted else text).rstrip(".")

@@ -15,7 +15,7 @@ from cassandra.cluster import Session
 from cassandra.policies import FallthroughRetryPolicy
 from cassandra.query import PreparedStatement
 
-from kvctl.stores.cassandra.connection import answer_of
+from kvctl.stores.cassandra.connection import wait_for_result
 from kvctl_node.errors import UnavailableError
 
 Row = tuple[Any, ...]
@@ -66,7 +66,7 @@ def scan(session: Session, statement: PreparedStatement) -> Iterator[Row]:
         bound.is_idempotent = False
         future = session.execute_async(bound, timeout=PAGE_TIMEOUT_S, paging_state=position)
         try:
-            result = answer_of(future, writes=False)
+            result = wait_for_result(future, writes=False)
         except UnavailableError as error:
             if isinstance(error.__cause__, Unavailable | Unauthorized) or not size.shrink():
                 raise

@@ -14,7 +14,7 @@ from cassandra.cluster import Session
 from cassandra.policies import FallthroughRetryPolicy
 from cassandra.query import SimpleStatement, TraceUnavailable
 
-from kvctl.stores.cassandra.connection import DRIVER_ERRORS, REQUEST_TIMEOUT_S, failure_of
+from kvctl.stores.cassandra.connection import DRIVER_ERRORS, REQUEST_TIMEOUT_S, translate_error
 from kvctl_node.errors import UnavailableError
 
 # Trace events of Cassandra's `AbstractReadExecutor`, which traces only remote replica reads.
@@ -44,7 +44,7 @@ def replicas_differ(session: Session, table: str, key: bytes) -> bool:
     except TraceUnavailable as error:
         raise UnavailableError("timed out waiting for a query trace") from error
     except DRIVER_ERRORS as error:
-        raise failure_of(error, future, writes=False) from error
+        raise translate_error(error, future, writes=False) from error
     events = [event.description for event in trace.events] if trace else []
     if any(DIGEST_MISMATCH in event for event in events):
         return True

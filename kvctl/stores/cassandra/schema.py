@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from cassandra.metadata import Metadata, TableMetadata, protect_name, protect_value
 
-from kvctl_node.config.data_centers import usual_replicas
+from kvctl_node.config.data_centers import default_dc_replicas
 from kvctl_node.errors import InvalidRequestError
 
 DEFAULT_KEYSPACE = "kvctl"
@@ -94,7 +94,7 @@ def replication_factor(metadata: Metadata, keyspace: str) -> int:
 
 
 def _default_factors(metadata: Metadata) -> dict[str, int]:
-    return dict(usual_replicas([host.datacenter for host in metadata.all_hosts()]))
+    return dict(default_dc_replicas([host.datacenter for host in metadata.all_hosts()]))
 
 
 def _incompatibility(table: TableMetadata) -> str:

@@ -20,8 +20,8 @@ from cassandra.pool import Host
 from cassandra.query import PreparedStatement
 from cassandra.timestamps import MonotonicTimestampGenerator
 
-from kvctl.stores.base import Reading, Record, Request, Store, bytes_of
-from kvctl.stores.cassandra.connection import DRIVER_ERRORS, answer_of, failure_of
+from kvctl.stores.base import ReadResult, Store, StoreRecord, StoreRequest, encode_key
+from kvctl.stores.cassandra.connection import DRIVER_ERRORS, translate_error, wait_for_result
 from kvctl.stores.cassandra.paging import scan
 from kvctl_node.errors import StoreError
 
@@ -36,14 +36,14 @@ class Statements(NamedTuple):
     keys: PreparedStatement
 
 
-def prepared(session: Session, table: str, read: str, write: str) -> Statements:
+def prepare_statements(session: Session, table: str, read: str, write: str) -> Statements:
     """Prepare the statements for a table at the given consistency levels. Raise `StoreError`."""
 
     def prepare(query: str, level: str) -> PreparedStatement:
         try:
             statement = session.prepare(query)
         except DRIVER_ERRORS as error:
-            raise failure_of(error, None, writes=False) from error
+            raise translate_error(error, None, writes=False) from error
         statement.is_idempotent = True
         statement.consistency_level = ConsistencyLevel.name_to_value[level]
         return statement
@@ -57,20 +57,20 @@ def prepared(session: Session, table: str, read: str, write: str) -> Statements:
     )
 
 
-class MachineClock:
+class HostClock:
     """The clock of one server's host, with simulated skew."""
 
     def __init__(self) -> None:
-        self.ahead_us = 0
+        self.skew_us = 0
         """The clock's offset from the true time. A negative value means that it is behind."""
-        self.wrong_times = 0
+        self.skewed_writes = 0
         """The number of writes that received a skewed timestamp."""
         self._tick_us = MonotonicTimestampGenerator(warn_on_drift=False)
 
     def now_us(self) -> int:
         """Return microseconds since the Unix epoch, strictly increasing unless the skew changes."""
-        self.wrong_times += self.ahead_us != 0
-        return int(self._tick_us()) + self.ahead_us
+        self.skewed_writes += self.skew_us != 0
+        return int(self._tick_us()) + self.skew_us
 
 
 class CassandraStore(Store):
@@ -81,36 +81,38 @@ class CassandraStore(Store):
         session: Session,
         statements: Statements,
         hosts: Mapping[str, Host],
-        clock: MachineClock,
+        clock: HostClock,
     ) -> None:
         self._session = session
         self._statements = statements
         self._hosts = hosts
         self._clock = clock
 
-    def read(self, key: str, *, node: str | None = None) -> Reading:
-        return self._ask(Request(key, reads=True), node)
+    def read(self, key: str, *, node: str | None = None) -> ReadResult:
+        return self._execute(StoreRequest(key, is_read=True), node)
 
-    def write(self, key: str, value: bytes | None, *, over: Reading | None = None) -> None:
-        self._ask(Request(key, value))
+    def write(self, key: str, value: bytes | None, *, over: ReadResult | None = None) -> None:
+        self._execute(StoreRequest(key, value))
 
-    def begin(self, request: Request, on_answer: Callable[[Reading | StoreError], None]) -> None:
+    def submit(
+        self, request: StoreRequest, on_response: Callable[[ReadResult | StoreError], None]
+    ) -> None:
         future = self._send(request)
         responded = Lock()
 
-        def respond_once(response: Reading | StoreError) -> None:
+        def respond_once(response: ReadResult | StoreError) -> None:
             # The driver runs a callback for the response to each speculative execution.
             if responded.acquire(blocking=False):
-                on_answer(response)
+                on_response(response)
 
         future.add_callbacks(
-            lambda rows: respond_once(_reading(rows)),
-            lambda error: respond_once(failure_of(error, future, writes=not request.reads)),
+            lambda rows: respond_once(_to_read_result(rows)),
+            lambda error: respond_once(translate_error(error, future, writes=not request.is_read)),
         )
 
-    def records(self, prefix: str) -> Iterator[Record]:
+    def records(self, prefix: str) -> Iterator[StoreRecord]:
         for key, value, ttl_s in self._rows(self._statements.records, prefix):
-            yield Record(key, () if value is None else (value,), ttl_s is not None)
+            yield StoreRecord(key, () if value is None else (value,), ttl_s is not None)
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         return (row[0] for row in self._rows(self._statements.keys, prefix))
@@ -118,16 +120,16 @@ class CassandraStore(Store):
     def close(self) -> None:
         """Do nothing, because the target owns the shared session."""
 
-    def _ask(self, request: Request, node: str | None = None) -> Reading:
+    def _execute(self, request: StoreRequest, node: str | None = None) -> ReadResult:
         future = self._send(request, node)
-        rows = answer_of(future, writes=not request.reads)
-        self.asked = str(future.coordinator_host.endpoint)
-        return _reading(rows)
+        rows = wait_for_result(future, writes=not request.is_read)
+        self.coordinator = str(future.coordinator_host.endpoint)
+        return _to_read_result(rows)
 
-    def _send(self, request: Request, node: str | None = None) -> Any:
+    def _send(self, request: StoreRequest, node: str | None = None) -> Any:
         """Send `request` and return the driver's future."""
-        key = bytes_of(request.key)
-        if request.reads:
+        key = encode_key(request.key)
+        if request.is_read:
             host = node and self._hosts[node]
             return self._session.execute_async(self._statements.read, (key,), host=host)
         time_us = self._clock.now_us()
@@ -137,10 +139,10 @@ class CassandraStore(Store):
         return self._session.execute_async(self._statements.write, parameters)
 
     def _rows(self, statement: PreparedStatement, prefix: str) -> Iterator[tuple[Any, ...]]:
-        prefix_bytes = bytes_of(prefix)
+        prefix_bytes = encode_key(prefix)
         return (row for row in scan(self._session, statement) if row[0].startswith(prefix_bytes))
 
 
-def _reading(rows: Iterable[tuple[bytes | None]] | None) -> Reading:
+def _to_read_result(rows: Iterable[tuple[bytes | None]] | None) -> ReadResult:
     """Convert a response. A write has no rows, and only other programs create null values."""
-    return Reading(tuple(value for (value,) in rows or () if value is not None))
+    return ReadResult(tuple(value for (value,) in rows or () if value is not None))

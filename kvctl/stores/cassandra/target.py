@@ -19,40 +19,45 @@ from cassandra.cluster import Session
 from cassandra.query import SimpleStatement
 
 from kvctl.check.guarantees import Guarantee
-from kvctl.stores.base import Store, bytes_of
+from kvctl.stores.base import Store, encode_key
 from kvctl.stores.cassandra import schema
-from kvctl.stores.cassandra.connection import answer_of, carry_out, connected
+from kvctl.stores.cassandra.connection import apply_schema, open_session, wait_for_result
 from kvctl.stores.cassandra.replicas import UnknownTraceFormatError, replicas_differ
-from kvctl.stores.cassandra.store import CassandraStore, MachineClock, Statements, prepared
+from kvctl.stores.cassandra.store import CassandraStore, HostClock, Statements, prepare_statements
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.process_faults import LocalServers
-from kvctl.stores.target import IF_QUORUMS_MEET, IN_THE_END, Asked, Course
+from kvctl.stores.process_faults import ExternalTarget
+from kvctl.stores.target import (
+    EVENTUAL_GUARANTEES,
+    QUORUM_GUARANTEES,
+    FaultLifecycle,
+    RequestOptions,
+)
 from kvctl.stores.url import StoreUrl
 from kvctl.text.durations import parse_duration
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import majority
 from kvctl_node.errors import InvalidRequestError, StoreError
 
-AT_LEVEL = {"local": "LOCAL_QUORUM", "quorum": "QUORUM", "each": "EACH_QUORUM"}
+CONSISTENCY_LEVELS = {"local": "LOCAL_QUORUM", "quorum": "QUORUM", "each": "EACH_QUORUM"}
 HINT_SETTINGS = {"write_request_timeout": "2s", "hints_flush_period": "10s"}
 """The server settings that determine how long a hint takes to reach disk, with their defaults."""
-KEYS_TRIED = 10_000
+PROBE_KEYS_MAX = 10_000
 
 
-class CassandraServers(LocalServers):
+class CassandraTarget(ExternalTarget):
     """All servers that the driver discovers. Process faults require them to run on this host."""
 
-    fault_kinds = LocalServers.fault_kinds | {FaultKind.CLOCK}
+    fault_kinds = ExternalTarget.fault_kinds | {FaultKind.CLOCK}
     requests_per_store = 1024
 
-    def __init__(self, url: StoreUrl, asked: Asked) -> None:
+    def __init__(self, url: StoreUrl, options: RequestOptions) -> None:
         """Connect. Raise `UnavailableError`, or `InvalidRequestError` for unsupported options."""
-        self.session: Session = connected(url, asked)
+        self.session: Session = open_session(url, options)
         self._metadata = self.session.cluster.metadata
         try:
             self._keyspace = schema.resolve_keyspace(self._metadata, url.database)
             replicas = schema.replication_factor(self._metadata, self._keyspace)
-            self._levels = levels_for(asked, replicas)
+            self._levels = resolve_levels(options, replicas)
         except StoreError:
             self.close()
             raise
@@ -61,9 +66,9 @@ class CassandraServers(LocalServers):
         self.nodes = tuple(sorted(self._hosts))
         self.readers = self.nodes
         self.quorum = QuorumConfig(replicas, self._levels.r, self._levels.w, "strict")
-        self.promised = promises_of(self.quorum)
+        self.guarantees = quorum_guarantees(self.quorum)
         self._opened = 0
-        self._clocks = {node: MachineClock() for node in self.nodes}
+        self._clocks = {node: HostClock() for node in self.nodes}
         self._greatest_skew_us = 0
 
     def open_store(self) -> Store:
@@ -73,73 +78,73 @@ class CassandraServers(LocalServers):
 
     def open_cleanup_store(self) -> Store:
         """Return a store whose deletes also supersede the writes of a clock that ran ahead."""
-        clock = MachineClock()
-        clock.ahead_us = self._greatest_skew_us
+        clock = HostClock()
+        clock.skew_us = self._greatest_skew_us
         return CassandraStore(self.session, self._statements, self._hosts, clock)
 
     def close(self) -> None:
         self.session.cluster.shutdown()
 
-    def missing_definition(self) -> Sequence[str]:
+    def missing_schema(self) -> Sequence[str]:
         return schema.missing_definition(self._metadata, self._keyspace)
 
-    def define(self) -> None:
-        carry_out(self.session, self.missing_definition())
+    def create_schema(self) -> None:
+        apply_schema(self.session, self.missing_schema())
 
     @cached_property
     def _statements(self) -> Statements:
         """The prepared statements. Access raises `InvalidRequestError` if the table is missing."""
-        if self.missing_definition():
+        if self.missing_schema():
             raise InvalidRequestError(
                 f"table {self._table} does not exist",
                 hint="run `kvctl load` with the same --target to create it",
             )
-        return prepared(self.session, self._table, self._levels.read, self._levels.write)
+        return prepare_statements(self.session, self._table, self._levels.read, self._levels.write)
 
     # ------------------------------------------------------------ faults
 
-    def course_of(self, fault: PlannedFault) -> Course:
+    def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
         """Inject and heal a fault. Clock skew applies to the clients assigned to the server."""
         if fault.kind is not FaultKind.CLOCK:
-            yield from super().course_of(fault)
+            yield from super().fault_lifecycle(fault)
             return
         [node] = fault.nodes
         clock = self._clocks[node]
-        clock.ahead_us, clock.wrong_times = fault.offset_ms * 1000, 0
-        self._greatest_skew_us = max(self._greatest_skew_us, clock.ahead_us)
+        clock.skew_us, clock.skewed_writes = fault.offset_ms * 1000, 0
+        self._greatest_skew_us = max(self._greatest_skew_us, clock.skew_us)
         yield 0
-        clock.ahead_us = 0
-        yield clock.wrong_times
+        clock.skew_us = 0
+        yield clock.skewed_writes
 
-    def settle(self, timeout_s: float) -> None:
+    def wait_for_convergence(self, timeout_s: float) -> None:
         """Wait until hints for missed writes have been flushed to disk, then until delivery."""
-        settings = self._view("settings", "name, value")
+        settings = self._read_virtual_table("settings", "name, value")
         for name, default in HINT_SETTINGS.items():
             time.sleep(parse_duration(settings.get(name, default), option=name))
-        super().settle(timeout_s)
+        super().wait_for_convergence(timeout_s)
 
     def divergent_keys(self, keys: Sequence[str]) -> Sequence[str]:
         if self.quorum.n == 1:
             return ()
         try:
             return [
-                key for key in keys if replicas_differ(self.session, self._table, bytes_of(key))
+                key for key in keys if replicas_differ(self.session, self._table, encode_key(key))
             ]
         except UnknownTraceFormatError:
-            self.promised -= {Guarantee.CONVERGENCE}  # No run could ever confirm convergence.
+            self.guarantees -= {Guarantee.CONVERGENCE}  # No run could ever confirm convergence.
             raise
 
-    def missing(self) -> str:
+    def convergence_blocker(self) -> str:
         """Check that every server reaches all the others and has no pending hints."""
-        keys = list(self._keys_of_all())
+        keys = list(self._probe_keys())
         for node in self.nodes:
             for key in keys:
-                self._ask(node, f"SELECT key FROM {self._table} WHERE key = %s", key)
-            if self._view("pending_hints", "host_id, files", node):
+                self._query(node, f"SELECT key FROM {self._table} WHERE key = %s", key)
+            if self._read_virtual_table("pending_hints", "host_id, files", node):
                 return f"{node} has undelivered hints"
         return ""
 
-    def _keys_of_all(self) -> Iterator[bytes]:
+    def _probe_keys(self) -> Iterator[bytes]:
         """Yield a few keys that together have a replica on every server."""
         uncovered = set(self._hosts.values())
         for number in count():
@@ -148,27 +153,33 @@ class CassandraServers(LocalServers):
             if uncovered.intersection(replicas):
                 yield key
                 uncovered.difference_update(replicas)
-            if not uncovered or number == KEYS_TRIED:
+            if not uncovered or number == PROBE_KEYS_MAX:
                 return
 
-    def _view(self, table: str, columns: str, node: str | None = None) -> dict[str, str]:
+    def _read_virtual_table(
+        self, table: str, columns: str, node: str | None = None
+    ) -> dict[str, str]:
         """Return two columns of a `system_views` table, or {} if the server lacks the table."""
         try:
-            return dict(self._ask(node, f"SELECT {columns} FROM system_views.{table}"))
+            return dict(self._query(node, f"SELECT {columns} FROM system_views.{table}"))
         except InvalidRequestError:
             return {}
 
-    def _ask(self, node: str | None, question: str, *values: object) -> list[Any]:
+    def _query(self, node: str | None, query: str, *values: object) -> list[Any]:
         """Run a query at ALL through `node`, or any server if None. Raise `UnavailableError`."""
-        statement = SimpleStatement(question, consistency_level=ConsistencyLevel.ALL)
+        statement = SimpleStatement(query, consistency_level=ConsistencyLevel.ALL)
         host = node and self._hosts[node]
         future = self.session.execute_async(statement, values or None, host=host)
-        return list(answer_of(future, writes=False))
+        return list(wait_for_result(future, writes=False))
 
 
-def promises_of(quorum: QuorumConfig) -> frozenset[Guarantee]:
+def quorum_guarantees(quorum: QuorumConfig) -> frozenset[Guarantee]:
     """Return the guarantees of `quorum`. Reads are fresh only if R + W > N."""
-    return IN_THE_END | IF_QUORUMS_MEET if quorum.r + quorum.w > quorum.n else IN_THE_END
+    return (
+        EVENTUAL_GUARANTEES | QUORUM_GUARANTEES
+        if quorum.r + quorum.w > quorum.n
+        else EVENTUAL_GUARANTEES
+    )
 
 
 class Levels(NamedTuple):
@@ -180,28 +191,28 @@ class Levels(NamedTuple):
     w: int
 
 
-def levels_for(asked: Asked, copies: int) -> Levels:
+def resolve_levels(options: RequestOptions, replicas: int) -> Levels:
     """Map the options to consistency levels. Raise `InvalidRequestError` if no level matches."""
-    quorum = majority(copies)
-    if asked.level is not None:
-        if (asked.r, asked.w) != (None, None):
+    quorum = majority(replicas)
+    if options.level is not None:
+        if (options.r, options.w) != (None, None):
             raise InvalidRequestError("--level cannot be used with -r or -w")
-        name = AT_LEVEL[asked.level]
+        name = CONSISTENCY_LEVELS[options.level]
         return Levels(name, name, quorum, quorum)
-    read = "QUORUM" if asked.r is None else _waits_for("-r", asked.r, copies)
-    write = "QUORUM" if asked.w is None else _waits_for("-w", asked.w, copies)
-    return Levels(read, write, asked.r or quorum, asked.w or quorum)
+    read = "QUORUM" if options.r is None else _level_for_count("-r", options.r, replicas)
+    write = "QUORUM" if options.w is None else _level_for_count("-w", options.w, replicas)
+    return Levels(read, write, options.r or quorum, options.w or quorum)
 
 
-def _waits_for(option: str, count: int, copies: int) -> str:
+def _level_for_count(option: str, count: int, replicas: int) -> str:
     """Return the consistency level that waits for `count` replicas."""
     names = {1: "ONE", 2: "TWO", 3: "THREE"}
-    names = {number: name for number, name in names.items() if number <= copies}
-    names = {majority(copies): "QUORUM", copies: "ALL", **names}
+    names = {number: name for number, name in names.items() if number <= replicas}
+    names = {majority(replicas): "QUORUM", replicas: "ALL", **names}
     if count in names:
         return names[count]
-    nearest = min((number for number in names if number > count), default=copies)
+    nearest = min((number for number in names if number > count), default=replicas)
     raise InvalidRequestError(
-        f"no Cassandra consistency level corresponds to {count} of {copies} replicas",
+        f"no Cassandra consistency level corresponds to {count} of {replicas} replicas",
         hint=f"use {option} {nearest} for the nearest level, {names[nearest]}",
     )

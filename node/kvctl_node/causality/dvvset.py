@@ -97,7 +97,7 @@ import mmh3
 import msgspec
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
-from kvctl_node.causality.idempotency import Applied
+from kvctl_node.causality.idempotency import IdempotencyRecord
 from kvctl_node.errors import ProtocolError
 
 TOMBSTONE: Final = None
@@ -169,7 +169,7 @@ class StoredObject(msgspec.Struct, array_like=True, frozen=True, gc=False):
         return tuple(visible)
 
     @property
-    def versions_left(self) -> int:
+    def version_count(self) -> int:
         """The number of versions to report to a writer. A deleted key counts as one."""
         return 1 if len(self.siblings) == 1 else max(1, len(self.versions))
 
@@ -194,7 +194,7 @@ EMPTY_OBJECT = StoredObject(EMPTY_CONTEXT)
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(StoredObject)
 _context_decoder = msgspec.msgpack.Decoder(CausalContext)
-_NO_OBJECT = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
+_DECODE_ERRORS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 """The exceptions that msgspec raises for malformed input."""
 
 
@@ -206,7 +206,7 @@ def decode_object(content: bytes) -> StoredObject:
     """Decode the output of `encode_object`. Raises `ProtocolError` if it is malformed."""
     try:
         return _decoder.decode(content)
-    except _NO_OBJECT as error:
+    except _DECODE_ERRORS as error:
         raise ProtocolError(f"cannot decode object: {error}") from error
 
 
@@ -214,7 +214,7 @@ def decode_objects(contents: Iterable[bytes]) -> list[StoredObject]:
     """Decode several objects. Raises `ProtocolError` if any is malformed."""
     try:
         return list(map(_decoder.decode, contents))
-    except _NO_OBJECT as error:
+    except _DECODE_ERRORS as error:
         raise ProtocolError(f"cannot decode object: {error}") from error
 
 
@@ -226,7 +226,7 @@ def decode_context(data: bytes) -> CausalContext:
     """Decode the output of `encode_context`. Raises `ProtocolError` if it is malformed."""
     try:
         return _context_decoder.decode(data)
-    except _NO_OBJECT as error:
+    except _DECODE_ERRORS as error:
         raise ProtocolError(f"cannot decode causal context: {error}") from error
 
 
@@ -242,11 +242,11 @@ def is_deleted(content: bytes) -> bool:
     return _TOMBSTONE_BYTE in content and decode_object(content).deleted
 
 
-digest_of: Callable[[bytes], bytes] = mmh3.mmh3_x64_128_digest
+compute_digest: Callable[[bytes], bytes] = mmh3.mmh3_x64_128_digest
 """Return the 16-byte hash of an encoded object, which replicas compare instead of the object."""
 
 
-def basis_of(seen: CausalContext) -> int:
+def compute_basis(seen: CausalContext) -> int:
     """Return a nonzero 32-bit hash of the context that a put superseded, or 0 if it is empty."""
     if not seen.vector and not seen.detached:
         return 0
@@ -269,7 +269,7 @@ def put_version(
     revealing it to any peer or client.
     """
     client, sequence = request
-    basis = basis_of(seen)
+    basis = compute_basis(seen)
     if seen is stored.context:  # A typical overwrite: no existing sibling survives.
         counter = 1 + seen.highest_counter(actor)
         sibling = Sibling(actor, counter, value, client, sequence, 0, attempt, basis)
@@ -304,14 +304,14 @@ def replace_version(
     """
     write = next(other for other in stored.siblings if other.dot == dot)
     assert not write.replaces, "a write can be replaced only once"
-    assert not has_ended(known, dot)
+    assert not is_superseded(known, dot)
     overtaken = {(other.actor, other.counter) for other in known.siblings if not other.replaces}
     overtaken.update(known.overtaken)
     superseded = StoredObject(known.context, (), tuple(sorted(overtaken)))
     merged = merge_objects(stored, superseded)
     counter = 1 + merged.context.highest_counter(dot.actor)
     replacement = msgspec.structs.replace(
-        write, counter=counter, replaces=dot.counter, basis=basis_of(merged.context)
+        write, counter=counter, replaces=dot.counter, basis=compute_basis(merged.context)
     )
     siblings = [other for other in merged.siblings if other.dot != dot]
     siblings.append(replacement)
@@ -325,7 +325,7 @@ def replace_version(
 
 
 def merge_objects(
-    left: StoredObject, right: StoredObject, requests: Sequence[Applied] = ()
+    left: StoredObject, right: StoredObject, requests: Sequence[IdempotencyRecord] = ()
 ) -> StoredObject:
     """Return the join (least upper bound) of two objects.
 
@@ -338,29 +338,32 @@ def merge_objects(
     kept = [
         sibling
         for sibling in left.siblings
-        if (sibling.actor, sibling.counter) in right_dots or not _ended(right, right_dots, sibling)
+        if (sibling.actor, sibling.counter) in right_dots
+        or not _is_obsolete(right, right_dots, sibling)
     ]
     kept.extend(
         sibling
         for sibling in right.siblings
         if (sibling.actor, sibling.counter) not in left_dots
-        and not _ended(left, left_dots, sibling)
+        and not _is_obsolete(left, left_dots, sibling)
     )
     kept.sort(key=_by_dot)
     overtaken: tuple[tuple[str, int], ...] = ()
     if left.overtaken or right.overtaken:
-        still_overtaken = {dot for dot in left.overtaken if not _superseded(right, right_dots, dot)}
+        still_overtaken = {
+            dot for dot in left.overtaken if not _is_dot_superseded(right, right_dots, dot)
+        }
         still_overtaken.update(
-            dot for dot in right.overtaken if not _superseded(left, left_dots, dot)
+            dot for dot in right.overtaken if not _is_dot_superseded(left, left_dots, dot)
         )
         overtaken = tuple(sorted(still_overtaken))
     merged = StoredObject(left.context.union(right.context), tuple(kept), overtaken)
-    return end_with_their_requests(merged, requests) if requests else merged
+    return drop_superseded_attempts(merged, requests) if requests else merged
 
 
-def taken_along(
+def find_superseded_attempts(
     siblings: Iterable[Sibling],
-    requests: Iterable[Applied],
+    requests: Iterable[IdempotencyRecord],
     superseded: Callable[[tuple[str, int]], bool],
 ) -> set[tuple[str, int]]:
     """Return the sibling dots to remove because another dot of their request was superseded."""
@@ -377,14 +380,16 @@ def taken_along(
     return removed
 
 
-def end_with_their_requests(stored: StoredObject, requests: Sequence[Applied]) -> StoredObject:
+def drop_superseded_attempts(
+    stored: StoredObject, requests: Sequence[IdempotencyRecord]
+) -> StoredObject:
     """Return `stored` without the siblings whose request was superseded under another dot."""
     if len(stored.siblings) < 2:
         return stored  # A lone sibling is the write that superseded the others.
     live_dots = {(sibling.actor, sibling.counter) for sibling in stored.siblings}
     live_dots.update((sibling.actor, sibling.replaces) for sibling in stored.siblings)
-    removed = taken_along(
-        stored.siblings, requests, lambda dot: _superseded(stored, live_dots, dot)
+    removed = find_superseded_attempts(
+        stored.siblings, requests, lambda dot: _is_dot_superseded(stored, live_dots, dot)
     )
     kept = tuple(
         [sibling for sibling in stored.siblings if (sibling.actor, sibling.counter) not in removed]
@@ -394,9 +399,9 @@ def end_with_their_requests(stored: StoredObject, requests: Sequence[Applied]) -
     return StoredObject(stored.context, kept, tuple(sorted({*stored.overtaken, *removed})))
 
 
-def has_ended(stored: StoredObject, dot: tuple[str, int]) -> bool:
+def is_superseded(stored: StoredObject, dot: tuple[str, int]) -> bool:
     """Return whether `stored` shows that the write at `dot` is permanently superseded."""
-    return _superseded(
+    return _is_dot_superseded(
         stored, {(sibling.actor, sibling.counter) for sibling in stored.siblings}, dot
     )
 
@@ -408,15 +413,19 @@ def supersedes(seen: CausalContext, sibling: Sibling) -> bool:
     return bool(sibling.replaces) and seen.covers(sibling.actor, sibling.replaces)
 
 
-def _ended(stored: StoredObject, alive: set[tuple[str, int]], sibling: Sibling) -> bool:
+def _is_obsolete(stored: StoredObject, alive: set[tuple[str, int]], sibling: Sibling) -> bool:
     """Return whether `stored`, which does not hold `sibling`, shows that it is obsolete."""
     if stored.context.covers(sibling.actor, sibling.counter):
         return True
     original_counter = sibling.replaces
-    return bool(original_counter) and _superseded(stored, alive, (sibling.actor, original_counter))
+    return bool(original_counter) and _is_dot_superseded(
+        stored, alive, (sibling.actor, original_counter)
+    )
 
 
-def _superseded(stored: StoredObject, alive: set[tuple[str, int]], dot: tuple[str, int]) -> bool:
+def _is_dot_superseded(
+    stored: StoredObject, alive: set[tuple[str, int]], dot: tuple[str, int]
+) -> bool:
     """Return whether `dot` is permanently superseded in `stored`, as opposed to overtaken."""
     return stored.context.covers(*dot) and dot not in alive and dot not in stored.overtaken
 

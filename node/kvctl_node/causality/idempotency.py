@@ -49,7 +49,7 @@ PER_CLIENT = 3
 
 HARD_CAP_FACTOR = 4
 
-Applied = tuple[int, int, int, str, int, int, int]
+IdempotencyRecord = tuple[int, int, int, str, int, int, int]
 """An applied request: (wall-clock ms, client, sequence, actor, counter, attempt, basis).
 
 The last four fields match the `Sibling` that the request created, except that `attempt` is also
@@ -60,11 +60,11 @@ used to pin a record. It is 1 for a first attempt with an indeterminate outcome 
 BEFORE_RESTART = -1
 
 
-class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
+class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """The requests recently applied to a key, oldest first."""
 
     floor_ms: int = 0
-    applied: tuple[Applied, ...] = ()
+    applied: tuple[IdempotencyRecord, ...] = ()
 
     def find(self, client: int, sequence: int) -> Dot | None:
         """Return the latest dot under which a request was applied, or None if it is not logged."""
@@ -73,7 +73,7 @@ class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
                 return Dot(actor, counter)
         return None
 
-    def find_besides(self, client: int, sequence: int, dot: Dot) -> Dot | None:
+    def find_other_dot(self, client: int, sequence: int, dot: Dot) -> Dot | None:
         """Return a dot other than `dot` under which the request was applied, or None."""
         for _, known_client, known_sequence, actor, counter, *_ in self.applied:
             matches = known_client == client and known_sequence == sequence
@@ -81,7 +81,7 @@ class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
                 return Dot(actor, counter)
         return None
 
-    def decides(self, client: int, sequence: int, started_ms: int, skew_ms: int) -> bool:
+    def proves_not_applied(self, client: int, sequence: int, started_ms: int, skew_ms: int) -> bool:
         """Return whether a request's absence from the log proves that it was never applied.
 
         `started_ms` is the time of the request's first attempt.
@@ -95,7 +95,7 @@ class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
         """Return whether another record can be pinned without exceeding the hard cap."""
         return sum(record[5] > 0 for record in self.applied) < HARD_CAP_FACTOR * entries_max
 
-    def doubting(self, client: int, sequence: int, *, entries_max: int) -> RecentRequests:
+    def pin(self, client: int, sequence: int, *, entries_max: int) -> IdempotencyLog:
         """Return a copy in which the request's records are kept until they are stable.
 
         Use this method when the client did not receive a success response, and so may retry at
@@ -109,9 +109,9 @@ class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
             else record
             for record in self.applied
         ]
-        return RecentRequests(self.floor_ms, tuple(applied))
+        return IdempotencyLog(self.floor_ms, tuple(applied))
 
-    def after_restart(self, node: str, *, started_ms: int, entries_max: int) -> RecentRequests:
+    def pin_after_restart(self, node: str, *, started_ms: int, entries_max: int) -> IdempotencyLog:
         """Return a copy that pins the last requests that `node` applied before `started_ms`.
 
         The node may have crashed before responding to them. At most `entries_max` records are
@@ -128,23 +128,23 @@ class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
             (*record[:5], BEFORE_RESTART, record[6]) if record in last else record
             for record in self.applied
         ]
-        return RecentRequests(self.floor_ms, tuple(applied))
+        return IdempotencyLog(self.floor_ms, tuple(applied))
 
-    def union(self, other: RecentRequests, *, entries_max: int) -> RecentRequests:
+    def union(self, other: IdempotencyLog, *, entries_max: int) -> IdempotencyLog:
         """Return the union of both logs, subject to the hard cap."""
         if self == other:
             return self
         applied = sorted({*self.applied, *other.applied})
-        return _capped(max(self.floor_ms, other.floor_ms), applied, entries_max)
+        return _apply_hard_cap(max(self.floor_ms, other.floor_ms), applied, entries_max)
 
     def with_request(
         self,
-        applied: Applied,
+        applied: IdempotencyRecord,
         *,
         entries_max: int,
         retry_window_ms: int,
-        settled: Collection[Applied] = (),
-    ) -> RecentRequests:
+        stable: Collection[IdempotencyRecord] = (),
+    ) -> IdempotencyLog:
         """Return a copy with `applied` added, evicting `stable` records that no retry can need.
 
         In the common case that all records are stable, pass `self.applied` itself as `stable` to
@@ -152,29 +152,29 @@ class RecentRequests(msgspec.Struct, array_like=True, frozen=True, gc=False):
         """
         before = self.applied
         if not before:
-            return RecentRequests(self.floor_ms, (applied,))
-        if not settled:
+            return IdempotencyLog(self.floor_ms, (applied,))
+        if not stable:
             if before[-1] < applied and len(before) < entries_max:  # This is the common case.
-                return RecentRequests(self.floor_ms, (*before, applied))
-            return _capped(self.floor_ms, sorted([*before, applied]), entries_max)
+                return IdempotencyLog(self.floor_ms, (*before, applied))
+            return _apply_hard_cap(self.floor_ms, sorted([*before, applied]), entries_max)
         oldest_ms = applied[0] - retry_window_ms
         if (
-            settled is before
+            stable is before
             and len(before) == PER_CLIENT < entries_max
             and before[0][0] >= oldest_ms
             and before[-1] < applied
             and _are_in_sequence(before, applied)
         ):
-            return RecentRequests(self.floor_ms, (*before[1:], applied))
+            return IdempotencyLog(self.floor_ms, (*before[1:], applied))
         recent = [record for record in before if record[0] >= oldest_ms]
         floor_ms = max((record[0] for record in before if record[0] < oldest_ms), default=0)
         recent.append(applied)
-        bounded = _bounded(max(self.floor_ms, floor_ms), sorted(recent), entries_max)
-        kept = {*bounded.applied, *(record for record in before if record not in settled)}
-        return _capped(bounded.floor_ms, sorted(kept), entries_max)
+        bounded = _apply_soft_limits(max(self.floor_ms, floor_ms), sorted(recent), entries_max)
+        kept = {*bounded.applied, *(record for record in before if record not in stable)}
+        return _apply_hard_cap(bounded.floor_ms, sorted(kept), entries_max)
 
 
-def _are_in_sequence(before: tuple[Applied, ...], applied: Applied) -> bool:
+def _are_in_sequence(before: tuple[IdempotencyRecord, ...], applied: IdempotencyRecord) -> bool:
     """Return whether all records come from one client and were applied in sequence order."""
     client, sequence = applied[1], applied[2]
     for record in reversed(before):
@@ -184,7 +184,9 @@ def _are_in_sequence(before: tuple[Applied, ...], applied: Applied) -> bool:
     return True
 
 
-def _capped(floor_ms: int, applied: list[Applied], entries_max: int) -> RecentRequests:
+def _apply_hard_cap(
+    floor_ms: int, applied: list[IdempotencyRecord], entries_max: int
+) -> IdempotencyLog:
     """Build a log, trimming unpinned records to the newest half of the cap if they exceed it."""
     cap = HARD_CAP_FACTOR * entries_max
     if len(applied) > cap:
@@ -194,30 +196,34 @@ def _capped(floor_ms: int, applied: list[Applied], entries_max: int) -> RecentRe
             evicted = unpinned[: len(unpinned) - cap // 2]
             floor_ms = max(floor_ms, evicted[-1][0])
             applied = sorted({*applied}.difference(evicted))
-    return RecentRequests(floor_ms, tuple(applied))
+    return IdempotencyLog(floor_ms, tuple(applied))
 
 
-def _bounded(floor_ms: int, applied: list[Applied], entries_max: int) -> RecentRequests:
+def _apply_soft_limits(
+    floor_ms: int, applied: list[IdempotencyRecord], entries_max: int
+) -> IdempotencyLog:
     if len(applied) > PER_CLIENT:
-        floor_ms, applied = _latest_of_each(floor_ms, applied)
+        floor_ms, applied = _trim_per_client(floor_ms, applied)
     excess = len(applied) - entries_max
     if excess > 0:
         floor_ms = max(floor_ms, applied[excess - 1][0])
         applied = applied[excess:]
-    return RecentRequests(floor_ms, tuple(applied))
+    return IdempotencyLog(floor_ms, tuple(applied))
 
 
-def _latest_of_each(floor_ms: int, applied: list[Applied]) -> tuple[int, list[Applied]]:
+def _trim_per_client(
+    floor_ms: int, applied: list[IdempotencyRecord]
+) -> tuple[int, list[IdempotencyRecord]]:
     """Keep each client's `PER_CLIENT` highest sequence numbers, preserving timestamp order.
 
     Returns the new floor and the remaining records. An evicted record is normally older than its
     client's remaining records, so evicting those later raises the floor past it. If a client's
     requests were applied out of order, the floor is raised immediately.
     """
-    by_client: dict[int, list[Applied]] = {}
+    by_client: dict[int, list[IdempotencyRecord]] = {}
     for record in applied:
         by_client.setdefault(record[1], []).append(record)
-    evicted: set[Applied] = set()
+    evicted: set[IdempotencyRecord] = set()
     for requests in by_client.values():
         if len(requests) > PER_CLIENT:
             requests.sort(key=itemgetter(2))
@@ -229,39 +235,39 @@ def _latest_of_each(floor_ms: int, applied: list[Applied]) -> tuple[int, list[Ap
     return floor_ms, [record for record in applied if record not in evicted] if evicted else applied
 
 
-NO_REQUESTS = RecentRequests()
+EMPTY_IDEMPOTENCY_LOG = IdempotencyLog()
 
 _encoder = msgspec.msgpack.Encoder()
-_decoder = msgspec.msgpack.Decoder(RecentRequests)
-encode_recent: Callable[[RecentRequests], bytes] = _encoder.encode
+_decoder = msgspec.msgpack.Decoder(IdempotencyLog)
+encode_idempotency_log: Callable[[IdempotencyLog], bytes] = _encoder.encode
 """Encode an idempotency log for storage and replication."""
-_NO_MEMORY = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
+_DECODE_ERRORS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
 """The exceptions that msgspec raises for malformed input."""
 
 
-def decode_recent(data: bytes) -> RecentRequests:
+def decode_idempotency_log(data: bytes) -> IdempotencyLog:
     """Decode an idempotency log, treating b"" as empty. Raises `ProtocolError` if malformed."""
     if not data:
-        return NO_REQUESTS
+        return EMPTY_IDEMPOTENCY_LOG
     try:
         return _decoder.decode(data)
-    except _NO_MEMORY as error:
+    except _DECODE_ERRORS as error:
         raise ProtocolError(f"cannot decode idempotency records: {error}") from error
 
 
-def check_all_recent(several: Iterable[bytes]) -> None:
+def validate_idempotency_logs(encoded_logs: Iterable[bytes]) -> None:
     """Raise `ProtocolError` if any of the encoded logs is malformed."""
     try:
-        list(map(_decoder.decode, filter(None, several)))
-    except _NO_MEMORY as error:
+        list(map(_decoder.decode, filter(None, encoded_logs)))
+    except _DECODE_ERRORS as error:
         raise ProtocolError(f"cannot decode idempotency records: {error}") from error
 
 
-def fingerprint_of(recent: bytes) -> int:
+def fingerprint_log(recent: bytes) -> int:
     """Return a 64-bit hash for comparing encoded idempotency logs, or 0 if `recent` is empty."""
     return mmh3.mmh3_x64_128_utupledigest(recent)[0]
 
 
-def mentions(recent: bytes, client: int, sequence: int) -> bool:
+def may_contain_request(recent: bytes, client: int, sequence: int) -> bool:
     """Return whether an encoded log may contain a request. False positives are possible."""
     return recent.find(_encoder.encode((client, sequence))[1:]) >= 0  # Faster than `in`.

@@ -28,7 +28,7 @@ from kvctl_node.causality.dvvset import TOMBSTONE, StoredObject
 HARD_CAP_FACTOR = 4
 
 
-def truncate_context(
+def prune_context(
     stored: StoredObject, *, own_actor: str, entries_max: int, shared_by_all: bool
 ) -> tuple[StoredObject, tuple[Entry, ...]]:
     """Prune the vector to `entries_max` entries if safe. Return the object and pruned entries."""

@@ -29,24 +29,24 @@ COUNT_MAX: Final = 1 << 48
 """Maximum counter value. Reaching it takes nine years at a million writes per second."""
 CLOCK_MAX: Final = 4 * NODES_MAX
 """Maximum number of nodes in a clock. It exceeds `NODES_MAX` because members come and go."""
-Node = Annotated[str, msgspec.Meta(pattern=r"^[a-z][a-z0-9-]{0,31}\Z")]
+NodeName = Annotated[str, msgspec.Meta(pattern=r"^[a-z][a-z0-9-]{0,31}\Z")]
 Count = Annotated[int, msgspec.Meta(ge=1, le=COUNT_MAX)]
 
 
-class KeptObject(msgspec.Struct, array_like=True, frozen=True):
+class BackupObject(msgspec.Struct, array_like=True, frozen=True):
     """A key's versions from a backup, as sent by a client in a restore request."""
 
-    version: dict[Node, Count]
+    version: dict[NodeName, Count]
     """The vector clock in display form."""
-    siblings: tuple[tuple[Node, Count, bytes | None], ...]
+    siblings: tuple[tuple[NodeName, Count, bytes | None], ...]
     """The (node, counter, value) of each sibling, with dots in display form."""
 
 
-encode_kept: Callable[[KeptObject], bytes] = msgspec.msgpack.Encoder().encode
-_decoder = msgspec.msgpack.Decoder(KeptObject)
+encode_backup_object: Callable[[BackupObject], bytes] = msgspec.msgpack.Encoder().encode
+_decoder = msgspec.msgpack.Decoder(BackupObject)
 
 
-def restored_object(
+def restore_object(
     content: bytes | None,
     seen: CausalContext,
     *,
@@ -63,7 +63,7 @@ def restored_object(
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         reason = str(error).rstrip(".")
         raise InvalidRequestError(f"cannot restore the record: {reason}") from error
-    for problem in _contradictions(backup, limits):
+    for problem in _find_problems(backup, limits):
         raise InvalidRequestError(f"cannot restore the record: {problem}")
     client, sequence = request
     tag = f"#~{client:x}.{sequence:x}"
@@ -73,17 +73,17 @@ def restored_object(
     return StoredObject(context, tuple(Sibling(*fields) for fields in siblings))
 
 
-def _contradictions(kept: KeptObject, limits: LimitsConfig) -> Iterator[str]:
+def _find_problems(backup: BackupObject, limits: LimitsConfig) -> Iterator[str]:
     """Yield a description of each inconsistency or exceeded limit in a backup object."""
-    siblings = kept.siblings
+    siblings = backup.siblings
     if len({(node, count) for node, count, _ in siblings}) < len(siblings):
         yield "two versions have the same dot (node and counter)"
-    if any(count > kept.version.get(node, 0) for node, count, _ in siblings):
+    if any(count > backup.version.get(node, 0) for node, count, _ in siblings):
         yield "its vector clock does not cover all of its versions"
     if all(value is TOMBSTONE for _, _, value in siblings):
         yield "it contains no live value"
-    if len(kept.version) > CLOCK_MAX:
-        yield f"its vector clock has {len(kept.version)} entries (the limit is {CLOCK_MAX})"
+    if len(backup.version) > CLOCK_MAX:
+        yield f"its vector clock has {len(backup.version)} entries (the limit is {CLOCK_MAX})"
     if len(siblings) > limits.siblings_max:
         yield f"it has {len(siblings)} siblings (the limit is {limits.siblings_max})"
     if any(len(value or b"") > limits.value_bytes_max for _, _, value in siblings):

@@ -6,7 +6,7 @@ import re
 
 import msgspec
 
-from kvctl_node.config.data_centers import Level, check_centers
+from kvctl_node.config.data_centers import ConsistencyLevel, validate_data_centers
 from kvctl_node.config.sections import (
     AutoscaleConfig,
     LimitsConfig,
@@ -149,12 +149,12 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             spec.validate()
         self._validate_ports()
         self.quorum.validate()
-        if Level.parse(self.level) != Level.QUORUM and not self.replicas:
+        if ConsistencyLevel.parse(self.level) != ConsistencyLevel.QUORUM and not self.replicas:
             raise ConfigError(
                 f"consistency level {self.level!r} requires more than one data center",
                 hint="remove the level setting, and use R and W to control consistency",
             )
-        check_centers([spec.dc for spec in self.nodes], self.replicas, n=self.quorum.n)
+        validate_data_centers([spec.dc for spec in self.nodes], self.replicas, n=self.quorum.n)
         if self.quorum.n > len(self.nodes):
             raise ConfigError(
                 f"replication factor N={self.quorum.n} exceeds the number of nodes "

@@ -25,12 +25,12 @@ from enum import IntEnum
 
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
-CENTER_PATTERN = re.compile(r"[a-z][a-z0-9-]{0,31}\Z")
-SMALL_N_MAX = 3
+DC_NAME_PATTERN = re.compile(r"[a-z][a-z0-9-]{0,31}\Z")
+DEFAULT_DC_REPLICAS_MAX = 3
 """A data center's replication factor defaults to its number of nodes, up to this limit."""
 
 
-class Level(IntEnum):
+class ConsistencyLevel(IntEnum):
     """The consistency level, which selects the data centers in which a request needs a quorum.
 
     On the wire it replaces R or W, so the values are negative to distinguish them from counts.
@@ -41,16 +41,17 @@ class Level(IntEnum):
     EACH = -3
 
     @classmethod
-    def parse(cls, text: str) -> Level:
+    def parse(cls, text: str) -> ConsistencyLevel:
         """Parse `local`, `quorum` or `each`. Raises `ConfigError` for any other value."""
-        if text not in LEVELS:
+        if text not in CONSISTENCY_LEVELS:
             raise ConfigError(
-                f"consistency level must be {', '.join(LEVELS[:-1])} or {LEVELS[-1]}, not {text!r}"
+                f"consistency level must be {', '.join(CONSISTENCY_LEVELS[:-1])} or "
+                f"{CONSISTENCY_LEVELS[-1]}, not {text!r}"
             )
         return cls[text.upper()]
 
 
-LEVELS = tuple(level.name.lower() for level in Level)
+CONSISTENCY_LEVELS = tuple(level.name.lower() for level in ConsistencyLevel)
 
 
 def majority(n: int) -> int:
@@ -58,28 +59,28 @@ def majority(n: int) -> int:
     return n // 2 + 1
 
 
-def usual_replicas(centers: Sequence[str]) -> dict[str, int]:
+def default_dc_replicas(node_dcs: Sequence[str]) -> dict[str, int]:
     """Return each data center's default replication factor, given every node's data center."""
-    return {name: min(SMALL_N_MAX, count) for name, count in Counter(centers).items()}
+    return {name: min(DEFAULT_DC_REPLICAS_MAX, count) for name, count in Counter(node_dcs).items()}
 
 
-def no_such_center(name: str, centers: Collection[str]) -> InvalidRequestError:
+def unknown_dc_error(name: str, known_dcs: Collection[str]) -> InvalidRequestError:
     """Return the error for a data center name that is not in `known_dcs`."""
     return InvalidRequestError(
         f"unknown data center {name!r}",
-        hint=f"use one of: {', '.join(centers)}"
-        if centers
+        hint=f"use one of: {', '.join(known_dcs)}"
+        if known_dcs
         else "omit the data center; this cluster does not define any",
     )
 
 
-def check_centers(centers: Sequence[str], replicas: Mapping[str, int], *, n: int) -> None:
+def validate_data_centers(node_dcs: Sequence[str], replicas: Mapping[str, int], *, n: int) -> None:
     """Raise `ConfigError` if the nodes' data centers do not match the replication factors.
 
     `node_dcs` has the data center of each node, or "" for a node without one. `n` is the cluster's
     total replication factor.
     """
-    node_counts = Counter(centers)
+    node_counts = Counter(node_dcs)
     if not (replicas or any(node_counts)):
         return
     if "" in node_counts:
@@ -88,7 +89,7 @@ def check_centers(centers: Sequence[str], replicas: Mapping[str, int], *, n: int
             hint='set a data center on every node, for example dc = "a"',
         )
     for name in (*node_counts, *replicas):
-        if not CENTER_PATTERN.match(name):
+        if not DC_NAME_PATTERN.match(name):
             raise ConfigError(
                 f"invalid data center name {name!r}",
                 hint="use up to 32 lower-case letters, digits or dashes, starting with a letter",

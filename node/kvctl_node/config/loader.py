@@ -7,9 +7,9 @@ from pathlib import Path
 import msgspec
 
 from kvctl_node.config import ClusterConfig, QuorumConfig
-from kvctl_node.config.data_centers import majority, usual_replicas
-from kvctl_node.config.parsing import UNREADABLE, read_json, read_toml, why_unreadable
-from kvctl_node.config.suggestions import hint_for_name, plain_reason
+from kvctl_node.config.data_centers import default_dc_replicas, majority
+from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, read_json, read_toml
+from kvctl_node.config.suggestions import simplify_reason, unknown_field_hint
 from kvctl_node.errors import ConfigError
 
 _JSON_DECODER = msgspec.json.Decoder(ClusterConfig)
@@ -24,11 +24,11 @@ def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
     """
     try:
         if toml:
-            config = _completed(read_toml(text, ClusterConfig))
+            config = _apply_dc_defaults(read_toml(text, ClusterConfig))
         else:
             config = read_json(text, _JSON_DECODER)
-    except UNREADABLE as error:
-        reason = plain_reason(why_unreadable(error, text))
+    except DECODE_ERRORS as error:
+        reason = simplify_reason(describe_decode_error(error, text))
         if reason == "missing required field `nodes`":
             raise ConfigError(
                 f"{source} does not define any nodes",
@@ -36,7 +36,7 @@ def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
             ) from error
         raise ConfigError(
             f"{source} is not a valid configuration: {reason}",
-            hint=hint_for_name(error, ClusterConfig),
+            hint=unknown_field_hint(error, ClusterConfig),
         ) from error
     try:
         config.validate()
@@ -45,12 +45,12 @@ def parse_config(text: bytes, *, toml: bool, source: str) -> ClusterConfig:
     return config
 
 
-def _completed(config: ClusterConfig) -> ClusterConfig:
+def _apply_dc_defaults(config: ClusterConfig) -> ClusterConfig:
     """Derive the replication factors and quorums from the data centers, unless they are set."""
     node_dcs = [spec.dc for spec in config.nodes]
     if not any(node_dcs):
         return config
-    replicas, quorum = config.replicas or usual_replicas(node_dcs), config.quorum
+    replicas, quorum = config.replicas or default_dc_replicas(node_dcs), config.quorum
     if (quorum.n, quorum.r, quorum.w) == (3, 2, 2):
         n = sum(replicas.values())
         quorum = QuorumConfig(n, majority(n), majority(n), quorum.mode)

@@ -22,7 +22,7 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl_node.config.parsing import UNREADABLE
+from kvctl_node.config.parsing import DECODE_ERRORS
 
 NODES_FOLDER = "nodes"
 """Subdirectory of the cluster directory that holds one directory per node."""
@@ -34,7 +34,7 @@ TRACE_FILE = "traces.jsonl"
 FAULTS_FILE = "faults.json"
 STDERR_FILE = "stderr.log"
 EXIT_FILE = "exit.json"
-EXIT_ROOM_FILE = "exit.room"
+EXIT_RESERVE_FILE = "exit.room"
 KEPT_BY_WIPE = (LOG_FILE, EVENT_FILE, TRACE_FILE, STDERR_FILE, FAULTS_FILE)
 """Name prefixes of the log and fault files, which hold no data and survive a wipe."""
 
@@ -77,6 +77,6 @@ def read_exit_record(home: Path, nonce: str = "") -> ExitRecord | None:
     """
     try:
         record = msgspec.json.decode((home / EXIT_FILE).read_bytes(), type=ExitRecord)
-    except (OSError, *UNREADABLE):
+    except (OSError, *DECODE_ERRORS):
         return None
     return None if nonce and record.nonce != nonce else record

@@ -35,11 +35,11 @@ class ForeignEncodingError(ValueError):
         self.encoding = encoding
 
 
-UNREADABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError, ForeignEncodingError)
+DECODE_ERRORS = (msgspec.DecodeError, UnicodeDecodeError, RecursionError, ForeignEncodingError)
 """Errors that `normalize_text` and the msgspec decoders raise for unreadable input."""
 
 BYTE_ORDER_MARK = b"\xef\xbb\xbf"
-_STARTS = (
+_SIGNATURES = (
     # UTF-32 comes first because its byte order mark starts with that of UTF-16.
     (b"\xff\xfe\0\0", "UTF-32"),
     (b"\0\0\xfe\xff", "UTF-32"),
@@ -51,45 +51,50 @@ _STARTS = (
     (b"\xfd7zXZ\0", "compressed with xz"),
     (b"PK\x03\x04", "a zip archive"),
 )
-_ZEROS = {(1, 2, 3): "UTF-32LE", (0, 1, 2): "UTF-32BE", (1, 3): "UTF-16LE", (0, 2): "UTF-16BE"}
+_ZERO_BYTE_PATTERNS = {
+    (1, 2, 3): "UTF-32LE",
+    (0, 1, 2): "UTF-32BE",
+    (1, 3): "UTF-16LE",
+    (0, 2): "UTF-16BE",
+}
 """Encodings by the positions of zeros in the first four bytes of text that starts with ASCII."""
-_NOT_JSON = re.compile(rb'("[^"\\]*(?:\\.[^"\\]*)*")|,(?=\s*[}\]])|\bNaN\b', re.DOTALL)
+_JSON_EXTENSIONS = re.compile(rb'("[^"\\]*(?:\\.[^"\\]*)*")|,(?=\s*[}\]])|\bNaN\b', re.DOTALL)
 _LINE = re.compile(r"\(at line (\d+), column \d+\)$")
 _LOOKALIKES = {"\u00a0": "a non-breaking space"} | dict.fromkeys("“”„‘’«»", "a typographic quote")
 _INVALID = re.compile(r"invalid character \(byte (\d+)\)$")
 _ESCAPE = re.compile(rb"\\(?:u([0-9a-fA-F]{4})|.)", re.DOTALL)
 
 
-def foreign_encoding(start: bytes) -> str:
+def detect_encoding(start: bytes) -> str:
     """Identify a format from its first bytes, such as "UTF-16" or "compressed with gzip".
 
     Returns "" for UTF-8. UTF-16 and UTF-32 without a byte order mark are recognized by the zero
     bytes in ASCII characters, and their names include the byte order, as in "UTF-16LE".
     """
-    for signature, name in _STARTS:
+    for signature, name in _SIGNATURES:
         if start.startswith(signature):
             return name
     zeros = tuple(index for index, byte in enumerate(start[:4]) if byte == 0)
-    return _ZEROS.get(zeros, "")
+    return _ZERO_BYTE_PATTERNS.get(zeros, "")
 
 
-def unicode_encoding(start: bytes) -> str:
+def detect_text_encoding(start: bytes) -> str:
     """Return the Unicode encoding indicated by the first bytes, or "" for UTF-8.
 
     Raises `ForeignEncodingError` if the input is compressed or is an archive.
     """
-    encoding = foreign_encoding(start)
+    encoding = detect_encoding(start)
     if encoding and not encoding.startswith("UTF"):
         raise ForeignEncodingError(encoding)
     return encoding
 
 
-def plain_text(data: bytes) -> bytes:
+def normalize_text(data: bytes) -> bytes:
     """Convert text to UTF-8, with no byte order mark and with line endings that TOML accepts.
 
     Raises `ForeignEncodingError` or `UnicodeDecodeError`.
     """
-    encoding = unicode_encoding(data[:8])
+    encoding = detect_text_encoding(data[:8])
     if encoding:
         data = data.decode(encoding).encode()
     if b"\n" not in data:
@@ -97,31 +102,33 @@ def plain_text(data: bytes) -> bytes:
     return data.removeprefix(BYTE_ORDER_MARK)
 
 
-def mended_json(text: bytes) -> bytes:
+def repair_json(text: bytes) -> bytes:
     """Remove trailing commas from JSON text, and replace Python's NaN with null."""
-    return _NOT_JSON.sub(lambda match: match[1] or (b"null" if match[0] == b"NaN" else b""), text)
+    return _JSON_EXTENSIONS.sub(
+        lambda match: match[1] or (b"null" if match[0] == b"NaN" else b""), text
+    )
 
 
 def read_json(data: bytes, decoder: msgspec.json.Decoder[T]) -> T:
     """Decode JSON, falling back to lenient parsing. Raises one of `DECODE_ERRORS`."""
-    text = plain_text(data)
+    text = normalize_text(data)
     try:
         return decoder.decode(text)
     except msgspec.DecodeError as error:
         lenient = msgspec.json.Decoder(decoder.type, strict=False)
-        return _second_try(lambda: lenient.decode(mended_json(text)), error)
+        return _retry_leniently(lambda: lenient.decode(repair_json(text)), error)
 
 
 def read_toml(data: bytes, type: type[T]) -> T:
     """Decode TOML as `type`, falling back to lenient parsing. Raises one of `DECODE_ERRORS`."""
-    text = plain_text(data)
+    text = normalize_text(data)
     try:
         return msgspec.toml.decode(text, type=type)
     except msgspec.DecodeError as error:
-        return _second_try(lambda: msgspec.toml.decode(text, type=type, strict=False), error)
+        return _retry_leniently(lambda: msgspec.toml.decode(text, type=type, strict=False), error)
 
 
-def _second_try(read: Callable[[], T], error: msgspec.DecodeError) -> T:
+def _retry_leniently(read: Callable[[], T], error: msgspec.DecodeError) -> T:
     """Return `read()`. If that fails too, raise `error`, which describes the original input."""
     try:
         return read()
@@ -129,7 +136,7 @@ def _second_try(read: Callable[[], T], error: msgspec.DecodeError) -> T:
         raise error from None
 
 
-def why_unreadable(error: BaseException, data: bytes) -> str:
+def describe_decode_error(error: BaseException, data: bytes) -> str:
     """Return a human-readable clause that explains why decoding `data` raised `error`."""
     if isinstance(error, RecursionError):
         return "the input is nested too deeply"
@@ -145,18 +152,18 @@ def why_unreadable(error: BaseException, data: bytes) -> str:
         return "a string contains an unpaired Unicode surrogate"
     if not data.strip():
         return "the input is empty"
-    return f"{error}{_what_is_there(str(error), data)}"
+    return f"{error}{_describe_error_location(str(error), data)}"
 
 
-def _what_is_there(told: str, data: bytes) -> str:
+def _describe_error_location(message: str, data: bytes) -> str:
     """Return a suffix that shows the input at the position of a decoder error, or ""."""
-    position = _INVALID.search(told)
+    position = _INVALID.search(message)
     if position:
         excerpt = data[int(position[1]) :][:20].decode(errors="replace").splitlines()
         return f": {excerpt[0]!r}" if excerpt else ""
-    line = _LINE.search(told)
+    line = _LINE.search(message)
     if line:
-        lines = plain_text(data).decode().splitlines()
+        lines = normalize_text(data).decode().splitlines()
         for character in lines[int(line[1]) - 1]:
             if character in _LOOKALIKES:
                 return (

@@ -10,9 +10,9 @@ from kvctl_node.errors import ConfigError
 
 FRAME_BYTES_MAX = 64 * 1024 * 1024
 """Hard limit on the size of a frame, regardless of `limits.frame_bytes_max`."""
-SIDES = 16
+PARTITION_SIDES_MAX = 16
 """Maximum number of sides of a network partition whose full-size records can be merged later."""
-SIDES_LEAST = 3
+PARTITION_SIDES_MIN = 3
 """A configuration is rejected if a frame cannot hold the merged records of this many sides."""
 
 
@@ -34,11 +34,11 @@ class QuorumMode(IntEnum):
         return cls[text.upper()]
 
 
-def _check_least(section: str, config: msgspec.Struct, least: int, *names: str) -> None:
+def _check_minimum(section: str, config: msgspec.Struct, minimum: int, *names: str) -> None:
     """Raise `ConfigError` if any of the named fields is less than `minimum`."""
     for name in names:
-        if getattr(config, name) < least:
-            raise ConfigError(f"{section}.{name} must be at least {least}")
+        if getattr(config, name) < minimum:
+            raise ConfigError(f"{section}.{name} must be at least {minimum}")
 
 
 class QuorumConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -97,10 +97,10 @@ class StorageConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """Raise `ConfigError` if a value is out of range."""
         if self.durability not in ("os", "fsync"):
             raise ConfigError(f"durability must be os or fsync, not {self.durability!r}")
-        _check_least("storage", self, 4096, "memtable_bytes")
-        _check_least("storage", self, 2, "compaction_fanout")
-        _check_least("storage", self, 1, "frozen_memtables_max", "bloom_bits_per_key")
-        _check_least("storage", self, 0, "disk_reserve_bytes", "database_bytes_max")
+        _check_minimum("storage", self, 4096, "memtable_bytes")
+        _check_minimum("storage", self, 2, "compaction_fanout")
+        _check_minimum("storage", self, 1, "frozen_memtables_max", "bloom_bits_per_key")
+        _check_minimum("storage", self, 0, "disk_reserve_bytes", "database_bytes_max")
 
 
 RECORD_OVERHEAD_BYTES = 64 * 1024
@@ -159,21 +159,22 @@ class LimitsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         A record is always sent in one message, even if merging has made it exceed
         `record_bytes_max`.
         """
-        merged_bytes = SIDES * self.record_bytes_max + RECORD_OVERHEAD_BYTES
+        merged_bytes = PARTITION_SIDES_MAX * self.record_bytes_max + RECORD_OVERHEAD_BYTES
         return min(max(self.frame_bytes_max, merged_bytes), FRAME_BYTES_MAX)
 
     def validate(self, quorum_n: int) -> None:
         """Raise `ConfigError` if a limit is too low or too high for the protocol to work."""
         may_be_zero = "writes_told_per_s"
-        _check_least("limits", self, 0, may_be_zero)
-        _check_least(
+        _check_minimum("limits", self, 0, may_be_zero)
+        _check_minimum(
             "limits", self, 1, *(name for name in self.__struct_fields__ if name != may_be_zero)
         )
         if self.frame_bytes_max < 2 * self.value_bytes_max:
             raise ConfigError("limits.frame_bytes_max must be at least twice value_bytes_max")
-        if SIDES_LEAST * self.record_bytes_max + RECORD_OVERHEAD_BYTES > FRAME_BYTES_MAX:
+        if PARTITION_SIDES_MIN * self.record_bytes_max + RECORD_OVERHEAD_BYTES > FRAME_BYTES_MAX:
             raise ConfigError(
-                f"limits.value_bytes_max or limits.frame_bytes_max is too large: {SIDES_LEAST} "
+                "limits.value_bytes_max or limits.frame_bytes_max is too large: "
+                f"{PARTITION_SIDES_MIN} "
                 f"siblings of {self.record_bytes_max} bytes must fit in a frame of "
                 f"{FRAME_BYTES_MAX} bytes",
                 hint="limit values to 20 MiB and frames to 63 MiB",
@@ -220,7 +221,7 @@ class TimingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def validate(self) -> None:
         """Raise `ConfigError` if the intervals are out of range or inconsistent."""
         timers = ("gossip_interval_ms", "replica_timeout_ms", "retry_window_ms")
-        _check_least("timing", self, 1, *timers)
+        _check_minimum("timing", self, 1, *timers)
         if self.link_dead_after_ms < 2 * self.gossip_interval_ms:
             raise ConfigError("timing.link_dead_after_ms must be at least twice gossip_interval_ms")
         if self.suspect_after_ms < self.link_dead_after_ms + self.gossip_interval_ms:
@@ -256,8 +257,8 @@ class RepairConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def validate(self, timing: TimingConfig) -> None:
         """Raise `ConfigError` if a value is out of range or inconsistent with `timing`."""
-        _check_least("repair", self, 1, "keys_per_s", "bytes_per_s", "rebuild_interval_ms")
-        _check_least("repair", self, 0, "compare_interval_ms", "reap_interval_ms")
+        _check_minimum("repair", self, 1, "keys_per_s", "bytes_per_s", "rebuild_interval_ms")
+        _check_minimum("repair", self, 0, "compare_interval_ms", "reap_interval_ms")
         if self.recheck_pause_ms <= timing.replica_timeout_ms:
             raise ConfigError(
                 "repair.recheck_pause_ms must be greater than timing.replica_timeout_ms",
@@ -280,7 +281,7 @@ class TracingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def validate(self) -> None:
         """Raise `ConfigError` if the sampling rate is negative."""
-        _check_least("tracing", self, 0, "one_in")
+        _check_minimum("tracing", self, 0, "one_in")
 
 
 class AutoscaleConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -304,8 +305,8 @@ class AutoscaleConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def validate(self) -> None:
         """Raise `ConfigError` if a value is out of range or the thresholds could cause flapping."""
-        _check_least("autoscale", self, 1, "min", "ops_per_s")
-        _check_least("autoscale", self, 0, "disk_bytes")
+        _check_minimum("autoscale", self, 1, "min", "ops_per_s")
+        _check_minimum("autoscale", self, 0, "disk_bytes")
         if self.max < self.min:
             raise ConfigError(f"autoscale.max must be at least min={self.min}, not {self.max}")
         if not 0 < self.low < self.high <= 100:

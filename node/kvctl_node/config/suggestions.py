@@ -7,41 +7,45 @@ from collections.abc import Iterable
 
 import msgspec
 
-_FIELD_WORDS = (
+_MESSAGE_REWRITES = (
     (re.compile(r"Object contains unknown field (`.*?`)"), r"unknown field \1"),
     (re.compile(r"Object missing required field (`.*?`)"), r"missing required field \1"),
 )
 """Pairs of a msgspec error message about a field and its user-friendly replacement."""
 _UNKNOWN_FIELD = re.compile(r"unknown field `(.*?)`(?: - at `\$(.*)`)?$")
-_STEP_INTO = re.compile(r"\.(\w+)|\[")
+_PATH_SEGMENT = re.compile(r"\.(\w+)|\[")
 """One segment of the path in a msgspec error: a field name or a subscript."""
-_CLEARLY = 0.1
+_SIMILARITY_MARGIN = 0.1
 """Names that score this much below the best match are not suggested."""
 
 
 def did_you_mean(wrong: str, known: Iterable[str], cutoff: float = 0.6) -> str:
     """Return a hint that suggests the closest known names, or "" if none is close."""
-    matches = nearest(wrong, known, cutoff)
+    matches = closest_matches(wrong, known, cutoff)
     return f"did you mean {' or '.join(f'`{name}`' for name in matches)}?" if matches else ""
 
 
-def nearest(wrong: str, known: Iterable[str], cutoff: float = 0.6) -> list[str]:
+def closest_matches(wrong: str, known: Iterable[str], cutoff: float = 0.6) -> list[str]:
     """Return up to three similar names, best first, omitting any clearly worse than the best."""
     from difflib import SequenceMatcher  # Slow to import, and needed only for errors.
 
     ratios = ((SequenceMatcher(None, candidate, wrong).ratio(), candidate) for candidate in known)
     ranked = sorted(ratios, reverse=True)
-    return [name for ratio, name in ranked[:3] if ratio >= max(cutoff, ranked[0][0] - _CLEARLY)]
+    return [
+        name
+        for ratio, name in ranked[:3]
+        if ratio >= max(cutoff, ranked[0][0] - _SIMILARITY_MARGIN)
+    ]
 
 
-def plain_reason(reason: str) -> str:
+def simplify_reason(reason: str) -> str:
     """Rewrite a message from `describe_decode_error` without msgspec's jargon."""
-    for pattern, replacement in _FIELD_WORDS:
+    for pattern, replacement in _MESSAGE_REWRITES:
         reason = pattern.sub(replacement, reason)
     return reason.replace(" - at `$.", " in `").replace(" - at `$", " in `")
 
 
-def hint_for_name(error: BaseException, kind: type) -> str:
+def unknown_field_hint(error: BaseException, kind: type) -> str:
     """Return a hint for an unknown-field error from decoding a document of type `kind`.
 
     Returns "" if `error` is any other kind of error.
@@ -50,8 +54,8 @@ def hint_for_name(error: BaseException, kind: type) -> str:
     if unknown is None:
         return ""
     current_type = msgspec.inspect.type_info(kind)
-    for segment in _STEP_INTO.finditer(unknown[2] or ""):
-        current_type = _inside(current_type, segment[1])
+    for segment in _PATH_SEGMENT.finditer(unknown[2] or ""):
+        current_type = _child_type(current_type, segment[1])
     names = _fields(current_type)
     for section, content in names.items():
         if unknown[1] in _fields(content):
@@ -66,7 +70,7 @@ def _fields(kind: msgspec.inspect.Type) -> dict[str, msgspec.inspect.Type]:
     return {field.encode_name: field.type for field in kind.fields}
 
 
-def _inside(kind: msgspec.inspect.Type, field: str | None) -> msgspec.inspect.Type:
+def _child_type(kind: msgspec.inspect.Type, field: str | None) -> msgspec.inspect.Type:
     """Return the type of `field`, or the element type of a container if `field` is None."""
     if field is not None:
         return _fields(kind)[field]

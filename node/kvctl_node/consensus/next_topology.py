@@ -33,16 +33,22 @@ from typing import Final
 import msgspec
 
 from kvctl_node.protocol.consensus_messages import MapStatus
-from kvctl_node.ring.node_spec import Standing
+from kvctl_node.ring.node_spec import MemberRole
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, is_quorum
-from kvctl_node.topology.placement import is_thinner
-from kvctl_node.topology.transitions import admit_disk, begin, cancel, finish, switch
+from kvctl_node.topology.placement import needs_full_catch_up
+from kvctl_node.topology.transitions import (
+    admit_disk,
+    begin_change,
+    cancel_change,
+    finish_change,
+    switch_reads,
+)
 
-JOINER_GONE_S: Final = 60.0
+INCOMING_TIMEOUT_S: Final = 60.0
 """A change is canceled if an incoming replica is unresponsive for this long."""
-BLOCKING_GONE_S: Final = 15.0
+BLOCKED_WRITES_TIMEOUT_S: Final = 15.0
 """The shorter timeout that applies if writes cannot reach W without the unresponsive nodes."""
-STRAGGLER_GONE_S: Final = 10.0
+STRAGGLER_TIMEOUT_S: Final = 10.0
 """How long to wait for an unresponsive old replica that the fence does not require."""
 
 
@@ -53,7 +59,7 @@ class MemberReport(msgspec.Struct, frozen=True):
     silent_s: float
 
 
-class Driving(msgspec.Struct, frozen=True):
+class NextStep(msgspec.Struct, frozen=True):
     """The next topology to propose, or the reasons why there is none yet."""
 
     proposal: ClusterMap | None
@@ -63,14 +69,14 @@ class Driving(msgspec.Struct, frozen=True):
     """The human-readable reason why the proposal cancels the change, or "" if it does not."""
 
 
-def next_map(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Driving:
+def choose_next_topology(current: ClusterMap, reports: Mapping[str, MemberReport]) -> NextStep:
     """Choose the next topology to propose. `reports` must have an entry for every member."""
     step = _next_step(current, reports)
     responsive = {
-        report.status.uuid for report in reports.values() if report.silent_s < STRAGGLER_GONE_S
+        report.status.uuid for report in reports.values() if report.silent_s < STRAGGLER_TIMEOUT_S
     }
     if step.proposal is not None and not is_quorum(step.proposal, responsive):
-        return Driving(None, ("too few voters of the next topology are responding",))
+        return NextStep(None, ("too few voters of the next topology are responding",))
     return step
 
 
@@ -84,34 +90,34 @@ def has_new_disk(current: ClusterMap, name: str, status: MapStatus) -> bool:
         not status.in_doubt
         and name in current.by_name
         and status.epoch >= current.by_name[name].joined_epoch
-        and not current.lists(name, status.uuid)
+        and not current.has_disk(name, status.uuid)
         and status.uuid not in current.removed
     )
 
 
-def _next_step(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Driving:
+def _next_step(current: ClusterMap, reports: Mapping[str, MemberReport]) -> NextStep:
     for name, report in reports.items():
         if has_new_disk(current, name, report.status):
-            return Driving(admit_disk(current, name, report.status.uuid))
+            return NextStep(admit_disk(current, name, report.status.uuid))
     if current.phase == Phase.PENDING:
-        return _after_pending(current, reports)
+        return _next_step_when_pending(current, reports)
     if current.phase == Phase.SWITCHED:
-        waits = tuple(dict.fromkeys(_holding_the_finish(current, reports)))
-        return Driving(None, waits) if waits else Driving(finish(current))
+        waits = tuple(dict.fromkeys(_finish_blockers(current, reports)))
+        return NextStep(None, waits) if waits else NextStep(finish_change(current))
     if current.goal is not None:
-        return Driving(begin(current, current.goal))
-    return Driving(None)
+        return NextStep(begin_change(current, current.goal))
+    return NextStep(None)
 
 
-def _after_pending(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Driving:
-    blockers = tuple(dict.fromkeys(_holding_the_switch(current, reports)))
+def _next_step_when_pending(current: ClusterMap, reports: Mapping[str, MemberReport]) -> NextStep:
+    blockers = tuple(dict.fromkeys(_switch_blockers(current, reports)))
     if not blockers:
-        return Driving(switch(current))
-    cancel_reason = _why_given_up(current, reports)
-    return Driving(cancel(current) if cancel_reason else None, blockers, cancel_reason)
+        return NextStep(switch_reads(current))
+    cancel_reason = _cancel_reason(current, reports)
+    return NextStep(cancel_change(current) if cancel_reason else None, blockers, cancel_reason)
 
 
-def _why_given_up(current: ClusterMap, reports: Mapping[str, MemberReport]) -> str:
+def _cancel_reason(current: ClusterMap, reports: Mapping[str, MemberReport]) -> str:
     """Return the reason why streaming will not finish in time, or "" if it still can.
 
     A shorter timeout applies if fewer than W members of a new replica set respond. Pending replicas
@@ -119,61 +125,67 @@ def _why_given_up(current: ClusterMap, reports: Mapping[str, MemberReport]) -> s
     An unreachable data center in which nothing moves is ignored.
     """
     timed_out = [
-        name for name in sorted(current.gainers) if reports[name].silent_s >= JOINER_GONE_S
+        name
+        for name in sorted(current.incoming_nodes)
+        if reports[name].silent_s >= INCOMING_TIMEOUT_S
     ]
     if timed_out:
         return f"no response from {', '.join(timed_out)}"
-    silent = {name for name, report in reports.items() if report.silent_s >= BLOCKING_GONE_S}
+    silent = {
+        name for name, report in reports.items() if report.silent_s >= BLOCKED_WRITES_TIMEOUT_S
+    }
     for _, new, changes in current.moves[1:] or current.moves:
         if any(len(set(new.rows[report.partition]) - silent) < new.w for report in changes):
             names = ", ".join(sorted(silent))
             return (
                 f"writes cannot reach their quorum without {names} (no response for "
-                f"{BLOCKING_GONE_S:g} s)"
+                f"{BLOCKED_WRITES_TIMEOUT_S:g} s)"
             )
     return ""
 
 
-def _holding_the_switch(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Iterator[str]:
+def _switch_blockers(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Iterator[str]:
     """Yield the reasons why reads cannot switch to the new replica sets yet."""
     caught_up = {
         name
         for name, member_report in reports.items()
-        if _follows(current, name, member_report) and member_report.status.whole
+        if _is_on_topology(current, name, member_report) and member_report.status.whole
     }
-    for name in sorted(current.gainers):
+    for name in sorted(current.incoming_nodes):
         if name not in caught_up:
             yield f"{name} has not finished streaming its new ranges"
     for old, new, changes in current.moves:
         for change in changes:
             row = new.rows[change.partition]
-            if is_thinner(old, new, change) and len(caught_up.intersection(row)) < new.w:
+            if needs_full_catch_up(old, new, change) and len(caught_up.intersection(row)) < new.w:
                 yield f"too few of {', '.join(row)} have caught up with the outgoing replicas"
 
 
-def _holding_the_finish(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Iterator[str]:
+def _finish_blockers(current: ClusterMap, reports: Mapping[str, MemberReport]) -> Iterator[str]:
     """Yield the reasons why the old replica sets cannot be retired yet."""
-    switched = {name for name, report in reports.items() if _follows(current, name, report)}
+    switched = {name for name, report in reports.items() if _is_on_topology(current, name, report)}
     lost = current.lost
-    yield from _behind_the_fence(current, reports, switched | lost)
+    yield from _fence_blockers(current, reports, switched | lost)
     for name, member in current.by_name.items():
         is_drained = name in lost or (name in switched and reports[name].status.drained)
-        if member.standing == Standing.LEAVING and not is_drained:
+        if member.role == MemberRole.LEAVING and not is_drained:
             yield f"{name} still has data to hand off"
 
 
-def _behind_the_fence(
-    current: ClusterMap, reports: Mapping[str, MemberReport], passed: Collection[str]
+def _fence_blockers(
+    current: ClusterMap, reports: Mapping[str, MemberReport], switched: Collection[str]
 ) -> Iterator[str]:
     """Yield a reason for each old replica that may still serve reads and must be waited for."""
     required: set[str] = set()
     stragglers: set[str] = set()
     for old, _, changes in current.moves:
         for change in changes:
-            behind = [name for name in old.rows[change.partition] if name not in passed]
+            behind = [name for name in old.rows[change.partition] if name not in switched]
             if len(behind) >= old.r:
                 required.update(behind)
-            stragglers.update(name for name in behind if reports[name].silent_s < STRAGGLER_GONE_S)
+            stragglers.update(
+                name for name in behind if reports[name].silent_s < STRAGGLER_TIMEOUT_S
+            )
     for name in sorted(required | stragglers):
         if name in required:
             yield f"{name} still serves reads using the previous topology"
@@ -181,11 +193,11 @@ def _behind_the_fence(
             yield f"{name} has not switched to the new topology yet"
 
 
-def _follows(current: ClusterMap, name: str, report: MemberReport) -> bool:
+def _is_on_topology(current: ClusterMap, name: str, report: MemberReport) -> bool:
     """Return whether the member runs on its listed disk and uses the `current` topology.
 
     Once true, this stays true for the rest of the epoch.
     """
     status = report.status
     is_current = status.hash == current.hash and not status.in_doubt
-    return is_current and current.lists(name, status.uuid)
+    return is_current and current.has_disk(name, status.uuid)

@@ -54,14 +54,14 @@ class Acceptor:
         """Promise to accept no ballot below `ballot`. Return False if a higher one was promised."""
         if ballot < self.vote.promised:
             return False
-        self._remember(msgspec.structs.replace(self.vote, promised=ballot))
+        self._persist(msgspec.structs.replace(self.vote, promised=ballot))
         return True
 
     def accept(self, ballot: Ballot, document: bytes) -> bool:
         """Accept an already validated document. Return False if the ballot is too low."""
         if ballot < self.vote.promised:
             return False
-        self._remember(Vote(self.vote.epoch, ballot, ballot, document))
+        self._persist(Vote(self.vote.epoch, ballot, ballot, document))
         return True
 
     def advance(self, epoch: int) -> None:
@@ -71,9 +71,9 @@ class Acceptor:
         given a topology that the first peer to respond does not know yet.
         """
         if epoch != self.vote.epoch:
-            self._remember(Vote(epoch))
+            self._persist(Vote(epoch))
 
-    def _remember(self, vote: Vote) -> None:
+    def _persist(self, vote: Vote) -> None:
         if vote != self.vote:
             self.vote = vote
             self._storage.set_metadata(METADATA_NAME, msgspec.msgpack.encode(vote))
@@ -88,10 +88,10 @@ class Acceptor:
 class Proposal:
     """The proposer's state for one ballot on the successor of `current`."""
 
-    def __init__(self, current: ClusterMap, wanted: ClusterMap, ballot: Ballot) -> None:
+    def __init__(self, current: ClusterMap, preferred: ClusterMap, ballot: Ballot) -> None:
         self.current = current
         self.ballot = ballot
-        self.wanted = wanted.document
+        self.preferred = preferred.document
         """The document that the proposer wants to get decided."""
         self.document = b""
         """The document to send in the accept phase. Empty until a quorum has promised."""
@@ -107,7 +107,7 @@ class Proposal:
         _, highest_accepted = max(
             promise for uuid, promise in self._promises.items() if uuid in voters
         )
-        self.document = highest_accepted or self.wanted
+        self.document = highest_accepted or self.preferred
         return True
 
     def add_accepted(self, uuid: str) -> bool:

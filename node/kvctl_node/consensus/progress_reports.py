@@ -17,11 +17,11 @@ from kvctl_node.protocol.consensus_messages import MapStatus
 from kvctl_node.topology.cluster_map import ClusterMap
 
 
-class Progress(Protocol):
+class ChangeProgress(Protocol):
     """This node's progress on the work that the active topology requires."""
 
     @property
-    def is_whole(self) -> bool:
+    def is_caught_up(self) -> bool:
         """Whether the node has all data for its current and pending ranges."""
 
     @property
@@ -29,65 +29,67 @@ class Progress(Protocol):
         """Whether the node holds no hints or records that belong on other nodes."""
 
 
-QUESTION_PAUSE_S: Final = 1.0
+QUERY_INTERVAL_S: Final = 1.0
 """The interval between status queries while their responses are needed."""
-ROW_ENDS_S: Final = 5 * QUESTION_PAUSE_S
+POLLING_RESET_S: Final = 5 * QUERY_INTERVAL_S
 
 
-NOTHING_SAID: Final = MapStatus("", 0, b"", True, False, False, False)
+UNKNOWN_STATUS: Final = MapStatus("", 0, b"", True, False, False, False)
 
 
 class MemberReports:
     """The latest status of each member, with its arrival time in monotonic seconds."""
 
     def __init__(self) -> None:
-        self._heard: dict[str, tuple[MapStatus, float]] = {}
-        self._answers: dict[str, MapStatus] = {}
+        self._latest: dict[str, tuple[MapStatus, float]] = {}
+        self._responses: dict[str, MapStatus] = {}
         """Each member's latest query response, kept so that a later status cannot overwrite it."""
-        self._asked_s = -ROW_ENDS_S
-        self._asking_since_s = 0.0
+        self._polled_s = -POLLING_RESET_S
+        self._polling_since_s = 0.0
 
-    def is_time_to_ask(self, now_s: float) -> bool:
+    def start_poll_if_due(self, now_s: float) -> bool:
         """Return True if a poll is due, and record that the caller is sending it."""
-        if now_s < self._asked_s + QUESTION_PAUSE_S:
+        if now_s < self._polled_s + QUERY_INTERVAL_S:
             return False
-        if now_s >= self._asked_s + ROW_ENDS_S:
-            self._asking_since_s = now_s
-        self._asked_s = now_s
+        if now_s >= self._polled_s + POLLING_RESET_S:
+            self._polling_since_s = now_s
+        self._polled_s = now_s
         return True
 
-    def hear(self, sender: str, status: MapStatus, now_s: float) -> None:
+    def record(self, sender: str, status: MapStatus, now_s: float) -> None:
         """Record a status received from a member."""
-        self._heard[sender] = (status, now_s)
+        self._latest[sender] = (status, now_s)
         if status.answers:
-            self._answers[sender] = status
+            self._responses[sender] = status
 
     def forget(self, lost: Iterable[str]) -> None:
         """Drop the reports of lost members, so that a new disk they reported is not admitted."""
         for name in lost:
-            self._heard.pop(name, None)
+            self._latest.pop(name, None)
 
-    def answers_to(self, question: int) -> dict[str, MapStatus]:
+    def responses_to(self, query_id: int) -> dict[str, MapStatus]:
         """Return the responses to the given query by member name, ignoring earlier queries."""
         return {
-            name: status for name, status in self._answers.items() if status.answers == question
+            name: status for name, status in self._responses.items() if status.answers == query_id
         }
 
-    def knows_new_disk(self, current: ClusterMap) -> bool:
+    def has_unadmitted_disk(self, current: ClusterMap) -> bool:
         """Return whether some member is running on a disk that the topology does not list."""
-        return any(has_new_disk(current, name, status) for name, (status, _) in self._heard.items())
+        return any(
+            has_new_disk(current, name, status) for name, (status, _) in self._latest.items()
+        )
 
-    def who_know(self, cluster_map: ClusterMap) -> set[str]:
+    def disks_with_topology(self, cluster_map: ClusterMap) -> set[str]:
         """Return the UUIDs of the disks that have this topology or a later one."""
         return {
-            status.uuid for status, _ in self._heard.values() if status.epoch >= cluster_map.epoch
+            status.uuid for status, _ in self._latest.values() if status.epoch >= cluster_map.epoch
         }
 
-    def of_members(self, current: ClusterMap, now_s: float) -> dict[str, MemberReport]:
+    def for_members(self, current: ClusterMap, now_s: float) -> dict[str, MemberReport]:
         """Return a report for every member. A lost member counts as unresponsive forever."""
         reports = {}
         for member in current.members:
-            status, received_s = self._heard.get(member.name, (NOTHING_SAID, 0.0))
-            silent_s = math.inf if member.lost else now_s - max(received_s, self._asking_since_s)
+            status, received_s = self._latest.get(member.name, (UNKNOWN_STATUS, 0.0))
+            silent_s = math.inf if member.lost else now_s - max(received_s, self._polling_since_s)
             reports[member.name] = MemberReport(status, silent_s)
         return reports

@@ -15,42 +15,42 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from kvctl_node.errors import ProtocolError
-from kvctl_node.membership.identity import CLUSTER_MAP, MAP_IN_DOUBT
+from kvctl_node.membership.identity import CLUSTER_MAP, TOPOLOGY_MAY_BE_STALE
 from kvctl_node.ports import StorageEngine
 from kvctl_node.protocol.consensus_messages import MapStatus
 from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
 
 
-class MapChain:
+class TopologyLog:
     """The newest known topology, persisted in the turn that learns it, and the active topology."""
 
-    def __init__(self, storage: StorageEngine, founding: ClusterMap, *, in_doubt: bool) -> None:
+    def __init__(self, storage: StorageEngine, initial: ClusterMap, *, may_be_stale: bool) -> None:
         """Load the stored topology, or use `initial` if the disk has none.
 
         With `may_be_stale`, the disk counts as possibly stale until `mark_current` is called.
         """
         self._storage = storage
-        self._configured = frozenset(founding.by_name)
-        self.in_doubt = storage.metadata(MAP_IN_DOUBT) == b"1"
+        self._configured = frozenset(initial.by_name)
+        self.may_be_stale = storage.metadata(TOPOLOGY_MAY_BE_STALE) == b"1"
         """Whether this disk may have lost a newer topology that it once knew."""
-        if in_doubt:
-            self.doubt()
+        if may_be_stale:
+            self.mark_stale()
         stored = storage.metadata(CLUSTER_MAP)
-        self.newest = ClusterMap.from_document(stored) if stored else founding
-        self.is_guess = self.in_doubt and not stored
+        self.newest = ClusterMap.from_document(stored) if stored else initial
+        self.is_provisional = self.may_be_stale and not stored
         """Whether the disk has never stored a topology, so `newest` only says whom to query."""
-        self.in_force: ClusterMap | None = None
+        self.active: ClusterMap | None = None
         """The topology in use. None until the first turn and while the disk catches up."""
-        if not stored and not self.is_guess:
-            self._keep(founding)
+        if not stored and not self.is_provisional:
+            self._persist(initial)
 
     @property
     def epoch(self) -> int:
         """The epoch of the newest topology, or 0 while that topology is provisional."""
-        return 0 if self.is_guess else self.newest.epoch
+        return 0 if self.is_provisional else self.newest.epoch
 
     @property
-    def strangers(self) -> frozenset[str]:
+    def unlisted_nodes(self) -> frozenset[str]:
         """The configured nodes that the newest topology lacks. They may have joined since."""
         return self._configured.difference(self.newest.by_name)
 
@@ -63,42 +63,42 @@ class MapChain:
         epoch, newest = cluster_map.epoch, self.newest
         if epoch <= self.epoch:
             return False
-        is_next = epoch == newest.epoch + 1 and not self.is_guess
+        is_next = epoch == newest.epoch + 1 and not self.is_provisional
         if is_next and cluster_map.previous_hash != newest.hash:
             raise ProtocolError(
                 f"the topology for epoch {epoch} does not extend the local topology history"
             )
-        self._keep(cluster_map)
+        self._persist(cluster_map)
         return True
 
-    def _keep(self, cluster_map: ClusterMap) -> None:
-        self.newest, self.is_guess = cluster_map, False
+    def _persist(self, cluster_map: ClusterMap) -> None:
+        self.newest, self.is_provisional = cluster_map, False
         self._storage.set_metadata(CLUSTER_MAP, cluster_map.document)
         self._storage.sync()
 
-    def doubt(self) -> None:
+    def mark_stale(self) -> None:
         """Mark the disk as possibly stale, which blocks activation until `mark_current`."""
-        self.in_doubt = True
-        self._storage.set_metadata(MAP_IN_DOUBT, b"1")
+        self.may_be_stale = True
+        self._storage.set_metadata(TOPOLOGY_MAY_BE_STALE, b"1")
 
-    def trust(self) -> None:
+    def mark_current(self) -> None:
         """Mark the log as caught up.
 
         A provisional topology is persisted: if no voter knows another, none was ever decided.
         """
-        if self.is_guess:
-            self._keep(self.newest)
-        self.in_doubt = False
-        self._storage.set_metadata(MAP_IN_DOUBT, b"0")
+        if self.is_provisional:
+            self._persist(self.newest)
+        self.may_be_stale = False
+        self._storage.set_metadata(TOPOLOGY_MAY_BE_STALE, b"0")
 
-    def take_force(self) -> bool:
+    def activate_newest(self) -> bool:
         """Activate the newest topology at the start of a turn. Return True if it changed."""
-        if self.in_doubt or self.newest is self.in_force:
+        if self.may_be_stale or self.newest is self.active:
             return False
-        self.in_force = self.newest
+        self.active = self.newest
         return True
 
-    def is_at_the_end(self, own_name: str, answers: Mapping[str, MapStatus]) -> bool:
+    def is_caught_up(self, own_name: str, responses: Mapping[str, MapStatus]) -> bool:
         """Return whether the responses prove that no newer topology has been decided.
 
         Each response says whether the peer knows a newer topology and whether it has accepted a
@@ -112,7 +112,7 @@ class MapChain:
         respond as well.
         """
         newest, disks, responded = self.newest, set(), set()
-        for name, status in answers.items():
+        for name, status in responses.items():
             if status.undecided:
                 continue
             if status.in_doubt and status.epoch <= self.epoch:
@@ -120,5 +120,5 @@ class MapChain:
             elif not status.in_doubt and status.hash == newest.hash:
                 responded.add(name)
                 disks.add(status.uuid)
-        others = {*(voter.name for voter in newest.voters), *self.strangers} - {own_name}
+        others = {*(voter.name for voter in newest.voters), *self.unlisted_nodes} - {own_name}
         return is_quorum(newest, disks) or responded >= others

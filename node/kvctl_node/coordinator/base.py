@@ -16,8 +16,8 @@ import msgspec
 
 from kvctl_node.config import ClusterConfig
 from kvctl_node.coordinator.quorum import Quorum
-from kvctl_node.coordinator.recent_operations import Subject
-from kvctl_node.coordinator.tracer import Observer
+from kvctl_node.coordinator.recent_operations import RequestSubject
+from kvctl_node.coordinator.tracer import RequestTracer
 from kvctl_node.errors import FailureKind, StoreError
 from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ports import Instant
@@ -43,7 +43,7 @@ from kvctl_node.protocol.peer_messages import (
 from kvctl_node.protocol.trace_messages import TRACED
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.topology.active import QuorumDefaults, RingInForce
+from kvctl_node.topology.active import ActiveRing, QuorumDefaults
 
 
 class Origin(msgspec.Struct, frozen=True, gc=False):
@@ -71,11 +71,11 @@ Reply = (
 )
 """A peer's reply to a coordinator. It carries the ID of the message that it responds to."""
 
-Unfinished = tuple[ClientPut | ClientGet | ClientScan, Origin]
+UnfinishedRequest = tuple[ClientPut | ClientGet | ClientScan, Origin]
 """An unanswered request and the destination of its response."""
 
 
-def _stored_before_the_change(failed: Failed) -> Failed:
+def _as_indeterminate(failed: Failed) -> Failed:
     """Convert a failure to `indeterminate`, for a put that was stored before a ring change."""
     return Failed(
         failed.id,
@@ -84,10 +84,10 @@ def _stored_before_the_change(failed: Failed) -> Failed:
     )
 
 
-def send_answer(outbox: Outbox, origin: Origin, reply: ClientReply) -> None:
+def send_response(outbox: Outbox, origin: Origin, reply: ClientReply) -> None:
     """Send a response to the client, or to the node that forwarded the request."""
     if origin.stored and isinstance(reply, Failed):
-        reply = _stored_before_the_change(reply)
+        reply = _as_indeterminate(reply)
     if origin.forwarded_by:
         assert isinstance(reply, PutDone | GetDone | Failed)
         outbox.send(origin.forwarded_by, ForwardReply(origin.forward_id, reply))
@@ -105,13 +105,13 @@ class CoordinatingNode:
     def __init__(
         self,
         config: ClusterConfig,
-        ring: RingInForce,
+        ring: ActiveRing,
         quorum: QuorumDefaults,
         liveness: PeerLiveness,
         replica: Replica,
         handoff: HintedHandoff,
         outbox: Outbox,
-        observer: Observer,
+        tracer: RequestTracer,
     ) -> None:
         self.name = ring.name
         self.cluster_id = config.cluster_id
@@ -122,7 +122,7 @@ class CoordinatingNode:
         self.replica, self.storage = replica, replica.storage
         self.handoff = handoff
         self.outbox = outbox
-        self.observer = observer
+        self.tracer = tracer
         """The request tracer. Coordinators notify it only while it is active."""
 
 
@@ -131,7 +131,7 @@ class RequestCoordinator(ABC):
 
     size = 1
     """The number of client requests that this coordinator represents."""
-    is_elsewhere = False
+    is_forwarded = False
     """Whether another node coordinates the request, in which case a ring change does not end it."""
 
     def __init__(
@@ -140,9 +140,9 @@ class RequestCoordinator(ABC):
         self.here = here
         self.origin = origin
         self.id = here.outbox.next_id()
-        if origin.request_id >= TRACED and here.observer.watched:
+        if origin.request_id >= TRACED and here.tracer.is_watched:
             self.id += TRACED
-            here.observer.on_begin(self)
+            here.tracer.on_begin(self)
         latest_ms = now.wall_ms + here.timing.replica_timeout_ms
         self.deadline_ms = deadline_ms if deadline_ms < latest_ms else latest_ms
         """The wall-clock deadline, as sent to other nodes."""
@@ -155,7 +155,7 @@ class RequestCoordinator(ABC):
         """The deadline on the monotonic clock, which is immune to wall-clock jumps."""
         return int(self.began.monotonic_s * 1000) + self.deadline_ms - self.began.wall_ms
 
-    def is_over(self, now: Instant) -> bool:
+    def is_expired(self, now: Instant) -> bool:
         """Return whether the deadline has passed."""
         return now.monotonic_s * 1000 > self.due_ms
 
@@ -176,20 +176,20 @@ class RequestCoordinator(ABC):
         """Respond with what is known so far, then either finish or set a later deadline."""
 
     @abstractmethod
-    def unfinished(self) -> list[Unfinished]:
+    def unfinished_requests(self) -> list[UnfinishedRequest]:
         """Return the requests to restart after a ring change."""
 
-    def subject(self) -> Subject | None:
+    def subject(self) -> RequestSubject | None:
         """Return the request's operation, key and replica plan, or None if it has no such plan."""
         return None
 
     @property
-    def counted(self) -> Quorum | None:
+    def current_quorum(self) -> Quorum | None:
         """The quorum that is currently collecting replies, or None if it is not exposed."""
         return None
 
     @property
-    def asker(self) -> tuple[str, int]:
+    def requester(self) -> tuple[str, int]:
         """The (sender, ID) under which this node received the request. A client's name is ""."""
         origin = self.origin
         return origin.forwarded_by, origin.forward_id or origin.request_id
@@ -199,23 +199,23 @@ class RequestCoordinator(ABC):
         """Whether this is a standalone client operation, as opposed to part of a key listing."""
         return True
 
-    def answer(self, reply: ClientReply) -> None:
+    def respond(self, reply: ClientReply) -> None:
         """Send the response. This method must be called at most once."""
         assert not self.answered, "a request must be answered only once"
         self.answered = True
         here = self.here
-        send_answer(here.outbox, self.origin, reply)
-        if here.observer.active:
-            here.observer.on_answer(self, reply)
+        send_response(here.outbox, self.origin, reply)
+        if here.tracer.active:
+            here.tracer.on_response(self, reply)
 
     def fail(self, kind: FailureKind, message: str, hint: str = "") -> None:
         """Finish the request with a failure of the given kind."""
-        self.refuse(Failed(self.origin.request_id, kind, message, hint))
+        self.reject(Failed(self.origin.request_id, kind, message, hint))
 
-    def refuse(self, failed: Failed) -> None:
+    def reject(self, failed: Failed) -> None:
         """Finish the request with `failed` as its response."""
         self.done = True
-        self.answer(failed)
+        self.respond(failed)
 
     def fail_with(self, error: StoreError, kind: FailureKind) -> None:
         """Finish the request with a failure that carries the message and hint of `error`."""

@@ -19,17 +19,17 @@ from abc import abstractmethod
 from collections.abc import Hashable, Iterator, Sequence
 from typing import ClassVar, Generic, TypeVar
 
-from kvctl_node.config.data_centers import Level
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.coordinator.base import (
     CoordinatingNode,
     Origin,
     Reply,
     RequestCoordinator,
-    Unfinished,
+    UnfinishedRequest,
 )
 from kvctl_node.coordinator.in_flight import RequestsInFlight
-from kvctl_node.coordinator.recent_operations import Subject
-from kvctl_node.coordinator.replica_plan import SlotChooser, Slots
+from kvctl_node.coordinator.recent_operations import RequestSubject
+from kvctl_node.coordinator.replica_plan import ReplicaPlan, ReplicaPlanner
 from kvctl_node.errors import ProtocolError
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut
@@ -45,40 +45,40 @@ BATCH_MAX = 256
 """Maximum number of requests in a batch."""
 BATCH_BYTES_MAX = 256 * 1024
 """Maximum size of a batch's message to a replica. A larger request is sent in its own message."""
-LEAST_SHARE = 0.5
+MIN_TIMEOUT_FRACTION = 0.5
 """The fraction of the replica timeout that a request must have left to join a batch.
 
 A request with less time would shorten the deadline of the others.
 """
 
 Request = TypeVar("Request", ClientGet, ClientPut)
-Done = TypeVar("Done")
+LocalResult = TypeVar("LocalResult")
 
 
-def named_level(wanted: int) -> int:
+def extract_level(requested: int) -> int:
     """Return the consistency level encoded in a request's R or W, or 0 if it is a plain count.
 
     The requests in a frame almost always share a level. Those that differ from the first are not
     batched.
     """
-    return wanted if wanted < 0 else 0
+    return requested if requested < 0 else 0
 
 
-def least_deadline_ms(here: CoordinatingNode, now: Instant) -> int:
+def min_batch_deadline_ms(here: CoordinatingNode, now: Instant) -> int:
     """Return the earliest deadline that a request can have and still join a batch."""
-    return now.wall_ms + int(LEAST_SHARE * here.timing.replica_timeout_ms)
+    return now.wall_ms + int(MIN_TIMEOUT_FRACTION * here.timing.replica_timeout_ms)
 
 
-Member = tuple[Request, int, Done, int]
+BatchEntry = tuple[Request, int, LocalResult, int]
 """A batched request: (request, partition, result of the local read or write, bytes to send)."""
 
 
-class RequestBatch(RequestCoordinator, Generic[Request, Done]):
+class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
     """Coordinator for several requests from one client that go to the same primary replicas."""
 
     op: ClassVar[str]
     """`put` or `get`."""
-    agreement: ClassVar[type[ReplicaPutAck] | type[ReplicaSame]]
+    ack_type: ClassVar[type[ReplicaPutAck] | type[ReplicaSame]]
     """The message type with which a replica acknowledges the batch."""
 
     def __init__(
@@ -86,36 +86,36 @@ class RequestBatch(RequestCoordinator, Generic[Request, Done]):
         here: CoordinatingNode,
         table: RequestsInFlight,
         client: bytes,
-        slots: Slots,
-        members: Sequence[Member[Request, Done]],
+        plan: ReplicaPlan,
+        entries: Sequence[BatchEntry[Request, LocalResult]],
         now: Instant,
     ) -> None:
         latest_ms = now.wall_ms + here.timing.replica_timeout_ms
         super().__init__(here, Origin(client, 0), latest_ms, now)
-        self.size = len(members)
+        self.size = len(entries)
         """The number of requests that have not been detached."""
         self._table = table
         self._defaults, self._default_mode = here.quorum.config, int(here.quorum.mode)
         """The defaults when the batch started. Later quorum changes do not affect the batch."""
-        self.slots = slots
-        requests, partitions, local_results, _ = zip(*members, strict=True)
+        self.plan = plan
+        requests, partitions, local_results, _ = zip(*entries, strict=True)
         self._requests: Sequence[Request] = requests
         self._partitions: Sequence[int] = partitions
-        self._done_here: Sequence[Done] = local_results
-        self._apart: dict[int, RequestCoordinator] = {}
+        self._local_results: Sequence[LocalResult] = local_results
+        self._detached: dict[int, RequestCoordinator] = {}
         """The coordinators of detached requests, by batch index."""
-        self._ids: dict[int, int] = {}
+        self._detached_ids: dict[int, int] = {}
         """The ID that each detached coordinator was created with, by batch index."""
 
-    def subject(self) -> Subject:
-        return Subject(self.op, b"", -1, self.slots)
+    def subject(self) -> RequestSubject:
+        return RequestSubject(self.op, b"", -1, self.plan)
 
-    def _begin(self, needed: int) -> None:
+    def _start_quorum(self, needed: int) -> None:
         """Create the quorum, count this node's own acknowledgment, and set the deadlines."""
-        self._quorum = self.slots.quorum(needed)
+        self._quorum = self.plan.quorum(needed)
         self._quorum.add_ack(self.here.name)
         deadlines = [request.deadline_ms for request in self._requests]
-        self._ends_ms = min(self.deadline_ms, max(deadlines))
+        self._last_deadline_ms = min(self.deadline_ms, max(deadlines))
         """The latest deadline in the batch. `deadline_ms` is the earliest."""
         self.deadline_ms = min(self.deadline_ms, *deadlines)
 
@@ -123,141 +123,145 @@ class RequestBatch(RequestCoordinator, Generic[Request, Done]):
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
         if isinstance(message, ReplicaPutAck | ReplicaSame):
-            self._agree(sender, message.except_indices, now)
+            self._on_ack(sender, message.except_indices, now)
         elif isinstance(message, ReplicaPutReport | ReplicaGetReply):
-            coordinator = self._part_to_hear(sender, message.index)
+            coordinator = self._detach_for_reply(sender, message.index)
             if coordinator is not None:
                 self._table.step(coordinator, now, coordinator.on_reply, sender, message)
         elif isinstance(message, ReplicaRefused):
             self.on_link_lost(sender, now)
 
-    def _agree(self, sender: str, except_indices: Sequence[int], now: Instant) -> None:
+    def _on_ack(self, sender: str, except_indices: Sequence[int], now: Instant) -> None:
         """Count an acknowledgment, detaching the requests that the replica reports separately."""
         if not self._quorum.is_waiting_for(sender):
             return
         for index in except_indices:
-            self._part(index)
+            self._detach(index)
         self._quorum.add_ack(sender)
-        for index, coordinator in self._listening():
+        for index, coordinator in self._waiting_detached():
             if index not in except_indices:
                 self._table.step(
-                    coordinator, now, coordinator.on_reply, sender, self.agreement(coordinator.id)
+                    coordinator, now, coordinator.on_reply, sender, self.ack_type(coordinator.id)
                 )
-        self._consider()
+        self._check_progress()
 
-    def _consider(self) -> None:
+    def _check_progress(self) -> None:
         quorum = self._quorum
         if not self.answered and quorum.is_reached:
             self.answered = True
-            self._answer_all(tuple(quorum.acked))
-            if self.here.observer.active:
-                self.here.observer.on_answer(self, None)
-        self.done = quorum.complete and not self._listening()
+            self._respond_to_all(tuple(quorum.acked))
+            if self.here.tracer.active:
+                self.here.tracer.on_response(self, None)
+        self.done = quorum.is_complete and not self._waiting_detached()
 
     @abstractmethod
-    def _answer_all(self, acked: tuple[str, ...]) -> None:
+    def _respond_to_all(self, acked: tuple[str, ...]) -> None:
         """Respond to every request that has not been detached."""
 
     # ------------------------------------------------------------ detached requests
 
     @abstractmethod
-    def _alone(self, at: int) -> RequestCoordinator:
+    def _create_coordinator(self, index: int) -> RequestCoordinator:
         """Return a coordinator for the request at `index`, initialized with the batch's state."""
 
-    def _part(self, at: int) -> RequestCoordinator:
+    def _detach(self, index: int) -> RequestCoordinator:
         """Detach the request at `index` and return its coordinator. Raises `ProtocolError`."""
-        coordinator = self._apart.get(at)
+        coordinator = self._detached.get(index)
         if coordinator is None:
-            if not 0 <= at < len(self._requests):
+            if not 0 <= index < len(self._requests):
                 raise ProtocolError(
-                    f"index {at} is out of range for a batch of {len(self._requests)}"
+                    f"index {index} is out of range for a batch of {len(self._requests)}"
                 )
-            coordinator = self._apart[at] = self._alone(at)
-            self._ids[at] = coordinator.id
+            coordinator = self._detached[index] = self._create_coordinator(index)
+            self._detached_ids[index] = coordinator.id
             self.size -= 1
             self._table.adopt(coordinator)
         return coordinator
 
-    def _part_all(self) -> None:
+    def _detach_all(self) -> None:
         for index in range(len(self._requests)):
-            self._part(index)
+            self._detach(index)
 
-    def _listening(self) -> list[tuple[int, RequestCoordinator]]:
+    def _waiting_detached(self) -> list[tuple[int, RequestCoordinator]]:
         """Return (index, coordinator) for detached requests that await replies to the batch."""
-        ids = self._ids
+        ids = self._detached_ids
         return [
             (index, request)
-            for index, request in self._apart.items()
+            for index, request in self._detached.items()
             if not request.done and request.id == ids[index]
         ]
 
-    def _part_to_hear(self, sender: str, at: int) -> RequestCoordinator | None:
+    def _detach_for_reply(self, sender: str, index: int) -> RequestCoordinator | None:
         """Return the coordinator for a reply about the request at `index`, detaching it if needed.
 
         Returns None if the reply is no longer expected. Raises `ProtocolError` if the index is out
         of range.
         """
-        if at not in self._apart and not self._quorum.is_waiting_for(sender):
+        if index not in self._detached and not self._quorum.is_waiting_for(sender):
             return None
-        coordinator = self._part(at)
-        return coordinator if coordinator.id == self._ids[at] and not coordinator.done else None
+        coordinator = self._detach(index)
+        return (
+            coordinator
+            if coordinator.id == self._detached_ids[index] and not coordinator.done
+            else None
+        )
 
-    def unfinished(self) -> list[Unfinished]:
+    def unfinished_requests(self) -> list[UnfinishedRequest]:
         client = self.origin.client
         return [
-            (self._again(request), Origin(client, request.id))
+            (self._prepare_restart(request), Origin(client, request.id))
             for index, request in enumerate(self._requests)
-            if index not in self._apart
+            if index not in self._detached
         ]
 
-    def _kept(self, wanted: int, count: int) -> int:
+    def _pin_quorum(self, requested: int, count: int) -> int:
         """Return an explicit R or W for a detached request, so that new defaults do not affect it.
 
         The result is the request's consistency level (or the default level), or `count` if that
         level is a plain number of replicas.
         """
-        level = self.here.quorum.level_of(wanted)
-        return count if level == Level.QUORUM else level
+        level = self.here.quorum.resolve_level(requested)
+        return count if level == ConsistencyLevel.QUORUM else level
 
-    def _again(self, request: Request) -> Request:
+    def _prepare_restart(self, request: Request) -> Request:
         """Return `request` in the form in which it is restarted after a ring change."""
         return request
 
     @property
-    def _matters(self) -> bool:
+    def _needs_replies(self) -> bool:
         """Whether a missing reply still requires action from the requests in the batch."""
         return not self.answered
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
         if not self._quorum.is_waiting_for(peer):
             return
-        if self._matters:
-            self._part_all()
+        if self._needs_replies:
+            self._detach_all()
         self._quorum.add_failure(peer)
-        for _, coordinator in self._listening():
+        for _, coordinator in self._waiting_detached():
             self._table.step(coordinator, now, coordinator.on_link_lost, peer)
-        self._consider()
+        self._check_progress()
 
     def on_deadline(self, now: Instant) -> None:
-        if self._matters:
-            self._part_all()
-        self.deadline_ms = self._ends_ms
-        if self.is_over(now) or not self._listening():
+        if self._needs_replies:
+            self._detach_all()
+        self.deadline_ms = self._last_deadline_ms
+        if self.is_expired(now) or not self._waiting_detached():
             self.done = True  # Otherwise, keep relaying replies to requests with time left.
 
 
-class Gathering(Generic[Request, Done]):
+class ReplicaBucket(Generic[Request, LocalResult]):
     """The requests from one frame that go to the same replicas."""
 
-    def __init__(self, slots: Slots) -> None:
-        self.slots = slots
-        self.members: list[Member[Request, Done]] = []
+    def __init__(self, plan: ReplicaPlan) -> None:
+        self.plan = plan
+        self.entries: list[BatchEntry[Request, LocalResult]] = []
 
-    def parts(self, bytes_max: int) -> Iterator[list[Member[Request, Done]]]:
+    def split(self, bytes_max: int) -> Iterator[list[BatchEntry[Request, LocalResult]]]:
         """Yield batch-sized chunks of the entries. An oversized request gets its own chunk."""
-        chunk: list[Member[Request, Done]] = []
+        chunk: list[BatchEntry[Request, LocalResult]] = []
         remaining_bytes = bytes_max
-        for entry in self.members:
+        for entry in self.entries:
             remaining_bytes -= entry[3]
             if chunk and (remaining_bytes < 0 or len(chunk) == BATCH_MAX):
                 yield chunk
@@ -267,24 +271,24 @@ class Gathering(Generic[Request, Done]):
             yield chunk
 
 
-class Grouping(Generic[Request, Done]):
+class BatchGrouper(Generic[Request, LocalResult]):
     """A helper that groups the requests of a frame by replica set."""
 
     def __init__(
-        self, here: CoordinatingNode, slots: SlotChooser, *, level: int, reads: bool
+        self, here: CoordinatingNode, planner: ReplicaPlanner, *, level: int, reads: bool
     ) -> None:
         """Group requests at `level` (0 for the default). `reads` is true for gets."""
         self._bytes_max = min(BATCH_BYTES_MAX, here.limits.frame_bytes_max // 2)
         self._own_name = here.name
-        self._slots, self._level, self._reads = slots, level, reads
+        self._planner, self._level, self._reads = planner, level, reads
         self._owners = here.ring.map.owners
         self._moving = {} if reads else here.ring.moving
         """Pending replica sets by partition. Empty for reads, which use only one replica set."""
-        self._by_owners: dict[Hashable, Gathering[Request, Done] | None] = {}
+        self._by_owners: dict[Hashable, ReplicaBucket[Request, LocalResult] | None] = {}
         """Buckets cached by read replica set, and by pending replica set while ranges move."""
-        self._by_replicas: dict[Hashable, Gathering[Request, Done]] = {}
+        self._by_replicas: dict[Hashable, ReplicaBucket[Request, LocalResult]] = {}
 
-    def of(self, partition: int) -> Gathering[Request, Done] | None:
+    def bucket_for(self, partition: int) -> ReplicaBucket[Request, LocalResult] | None:
         """Return the bucket for a request in `partition`, or None if it cannot be batched.
 
         A request cannot be batched if a primary is unreachable or this node is not a primary.
@@ -295,19 +299,19 @@ class Grouping(Generic[Request, Done]):
         try:
             return self._by_owners[replica_sets]
         except KeyError:
-            bucket = self._by_owners[replica_sets] = self._find(partition)
+            bucket = self._by_owners[replica_sets] = self._find_bucket(partition)
             return bucket
 
-    def _find(self, partition: int) -> Gathering[Request, Done] | None:
-        plan = self._slots.choose(partition, 0, self._level, reads=self._reads)
-        if self._own_name not in plan.read_row.by_node:
+    def _find_bucket(self, partition: int) -> ReplicaBucket[Request, LocalResult] | None:
+        plan = self._planner.plan(partition, 0, self._level, reads=self._reads)
+        if self._own_name not in plan.read_plan.by_node:
             return None
-        if plan.degraded and not plan.only_far_centers_away:
+        if plan.degraded and not plan.only_remote_dcs_down:
             return None
-        return self._by_replicas.setdefault(plan.alike, Gathering(plan))
+        return self._by_replicas.setdefault(plan.batch_key, ReplicaBucket(plan))
 
-    def parts(self) -> Iterator[tuple[Slots, list[Member[Request, Done]]]]:
+    def batches(self) -> Iterator[tuple[ReplicaPlan, list[BatchEntry[Request, LocalResult]]]]:
         """Yield the replica plan and the entries of each batch."""
         for bucket in self._by_replicas.values():
-            for entries in bucket.parts(self._bytes_max):
-                yield bucket.slots, entries
+            for entries in bucket.split(self._bytes_max):
+                yield bucket.plan, entries

@@ -19,99 +19,105 @@ from collections.abc import Collection
 from typing import Final
 
 from kvctl_node.config import QuorumMode
-from kvctl_node.config.data_centers import Level, majority
-from kvctl_node.coordinator.quorum import Group
-from kvctl_node.coordinator.replica_plan import SlotChooser, Slots
+from kvctl_node.config.data_centers import ConsistencyLevel, majority
+from kvctl_node.coordinator.quorum import QuorumGroup
+from kvctl_node.coordinator.replica_plan import ReplicaPlan, ReplicaPlanner
 from kvctl_node.membership.peer_liveness import PeerLiveness
-from kvctl_node.ring.partition_map import Row
-from kvctl_node.topology.active import QuorumDefaults, RingInForce
+from kvctl_node.ring.partition_map import ReplicaSet
+from kvctl_node.topology.active import ActiveRing, QuorumDefaults
 
-_LOCAL: Final = int(Level.LOCAL)
-_QUORUM: Final = int(Level.QUORUM)
-_NOBODY: Final[frozenset[str]] = frozenset()
-_Circumstances = tuple[Row, int, bool, QuorumMode, frozenset[str]]
+_LOCAL: Final = int(ConsistencyLevel.LOCAL)
+_QUORUM: Final = int(ConsistencyLevel.QUORUM)
+_NO_NODES: Final[frozenset[str]] = frozenset()
+_CacheKey = tuple[ReplicaSet, int, bool, QuorumMode, frozenset[str]]
 """(replica set, consistency level, is read, quorum mode, unreachable nodes)."""
-KNOWN_MAX: Final = 4096
+CACHED_PLANS_MAX: Final = 4096
 
 
-class CenterSlotChooser(SlotChooser):
+class DcReplicaPlanner(ReplicaPlanner):
     """A replica planner that adds per-data-center quorums and relays."""
 
-    def __init__(self, ring: RingInForce, liveness: PeerLiveness, quorum: QuorumDefaults) -> None:
+    def __init__(self, ring: ActiveRing, liveness: PeerLiveness, quorum: QuorumDefaults) -> None:
         super().__init__(ring, liveness, quorum)
-        self._known: dict[_Circumstances, Slots] = {}
+        self._cache: dict[_CacheKey, ReplicaPlan] = {}
         """Cached plans. Plans with fallbacks are excluded because they vary by partition."""
         self._map = ring.map
         """The ring for which the cached plans were computed."""
 
-    def _in_first_row(
-        self, partition: int, requested_mode: int, wanted: int, *, reads: bool
-    ) -> Slots:
+    def _plan_read_replicas(
+        self, partition: int, requested_mode: int, requested: int, *, reads: bool
+    ) -> ReplicaPlan:
         if self._map is not self._ring.map:
             self._map = self._ring.map
-            self._known.clear()
+            self._cache.clear()
         replicas, peers = self._map.owners[partition], self._liveness.peers
         reachable = self._liveness.reachable
         unreachable = (
-            frozenset(peers).difference(reachable) if len(reachable) < len(peers) else _NOBODY
+            frozenset(peers).difference(reachable) if len(reachable) < len(peers) else _NO_NODES
         )
-        level = self._quorum.level_of(wanted)
-        cache_key = replicas, level, reads, self._quorum.mode_of(requested_mode), unreachable
-        plan = self._known.get(cache_key)
+        level = self._quorum.resolve_level(requested)
+        cache_key = replicas, level, reads, self._quorum.resolve_mode(requested_mode), unreachable
+        plan = self._cache.get(cache_key)
         if plan is None:
-            plan = super()._in_first_row(partition, requested_mode, wanted, reads=reads)
+            plan = super()._plan_read_replicas(partition, requested_mode, requested, reads=reads)
             if not reads:
-                plan = self._writing(plan, replicas, level)
+                plan = self._plan_write(plan, replicas, level)
             elif level != _QUORUM:
-                plan = self._reading_near(plan, replicas)
-            if not plan.stand_ins:
-                if len(self._known) > KNOWN_MAX:
-                    self._known.clear()
-                self._known[cache_key] = plan
+                plan = self._plan_local_read(plan, replicas)
+            if not plan.fallbacks:
+                if len(self._cache) > CACHED_PLANS_MAX:
+                    self._cache.clear()
+                self._cache[cache_key] = plan
         return plan
 
-    def _groups_of(self, row: Row, nodes: Collection[str]) -> tuple[Group, ...]:
+    def _majority_per_dc(
+        self, replicas: ReplicaSet, nodes: Collection[str]
+    ) -> tuple[QuorumGroup, ...]:
         """Return one majority quorum group per data center, starting with the local one."""
-        dcs = self._ring.centers
+        dcs = self._ring.dc_by_node
         groups = []
-        for name in dict.fromkeys([dcs[self._ring.name], *(dcs[replica] for replica in row)]):
-            size = sum(dcs[owner] == name for owner in row)
+        for name in dict.fromkeys([dcs[self._ring.name], *(dcs[replica] for replica in replicas)]):
+            size = sum(dcs[owner] == name for owner in replicas)
             available = tuple(node for node in nodes if dcs[node] == name)
-            groups.append(Group(majority(size), available, size, name))
+            groups.append(QuorumGroup(majority(size), available, size, name))
         return tuple(groups)
 
-    def _second_groups(self, row: Row, there: Collection[str], wanted: int) -> tuple[Group, ...]:
-        level = self._quorum.level_of(wanted)
+    def _pending_groups(
+        self, replicas: ReplicaSet, available: Collection[str], requested: int
+    ) -> tuple[QuorumGroup, ...]:
+        level = self._quorum.resolve_level(requested)
         if level == _QUORUM:
-            return super()._second_groups(row, there, wanted)
-        groups = self._groups_of(row, there)
+            return super()._pending_groups(replicas, available, requested)
+        groups = self._majority_per_dc(replicas, available)
         return groups[:1] if level == _LOCAL else groups
 
-    def _writing(self, slots: Slots, row: Row, level: int) -> Slots:
-        groups = self._groups_of(row, slots.by_node)
+    def _plan_write(self, plan: ReplicaPlan, replicas: ReplicaSet, level: int) -> ReplicaPlan:
+        groups = self._majority_per_dc(replicas, plan.by_node)
         # Fallbacks get the put directly from this node, because each needs its own hint target.
-        relays = [[node for node in group.nodes if node in row] for group in groups[1:]]
-        slots = slots._replace(
-            others=tuple(sorted(slots.others)),  # Sorted so that more puts can share a message.
+        relays = [[node for node in group.nodes if node in replicas] for group in groups[1:]]
+        plan = plan._replace(
+            others=tuple(sorted(plan.others)),  # Sorted so that more puts can share a message.
             relays=tuple(tuple(owners) for owners in relays if len(owners) > 1),
-            only_far_centers_away=level == _LOCAL
-            and slots.degraded
-            and not slots.stand_ins
+            only_remote_dcs_down=level == _LOCAL
+            and plan.degraded
+            and not plan.fallbacks
             and all(len(group.nodes) in (0, group.size) for group in groups)
             and bool(groups[0].nodes),
         )
         if level == _QUORUM:
-            return slots
-        return slots._replace(groups=groups[:1] if level == _LOCAL else groups)
+            return plan
+        return plan._replace(groups=groups[:1] if level == _LOCAL else groups)
 
-    def _reading_near(self, slots: Slots, row: Row) -> Slots:
+    def _plan_local_read(self, plan: ReplicaPlan, replicas: ReplicaSet) -> ReplicaPlan:
         """Restrict a plan to the replicas in this node's data center."""
-        local_group = self._groups_of(row, slots.by_node)[0]
-        by_node = {node: slots.by_node[node] for node in local_group.nodes}
-        missing = tuple(owner for owner in self._ring.near(row) if owner in slots.missing)
+        local_group = self._majority_per_dc(replicas, plan.by_node)[0]
+        by_node = {node: plan.by_node[node] for node in local_group.nodes}
+        missing = tuple(
+            owner for owner in self._ring.in_local_dc(replicas) if owner in plan.missing
+        )
         fallbacks = {
-            node: slot for node, slot in slots.stand_ins.items() if node in local_group.nodes
+            node: slot for node, slot in plan.fallbacks.items() if node in local_group.nodes
         }
-        others = tuple(node for node in slots.others if node in local_group.nodes)
+        others = tuple(node for node in plan.others if node in local_group.nodes)
         degraded = bool(missing or fallbacks)
-        return Slots(by_node, missing, fallbacks, others, degraded, (local_group,))
+        return ReplicaPlan(by_node, missing, fallbacks, others, degraded, (local_group,))

@@ -17,22 +17,22 @@ from __future__ import annotations
 import msgspec
 
 from kvctl_node.coordinator.base import CoordinatingNode
-from kvctl_node.coordinator.replica_plan import Slots
+from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.peer_messages import RelayedPut, ReplicaPut, ReplicaPuts
 
 
-def spread(
-    here: CoordinatingNode, slots: Slots, message: ReplicaPut | ReplicaPuts, attempt: int = 0
+def fan_out(
+    here: CoordinatingNode, plan: ReplicaPlan, message: ReplicaPut | ReplicaPuts, attempt: int = 0
 ) -> None:
     """Send `message` to every other node in `plan`. HOT PATH."""
-    fallbacks = slots.stand_ins
-    if not (fallbacks or slots.relays or slots.in_read_row):
-        here.outbox.send_to_all(slots.others, message)
+    fallbacks = plan.fallbacks
+    if not (fallbacks or plan.relays or plan.read_subplan):
+        here.outbox.send_to_all(plan.others, message)
         return
-    relayed = {node for owners in slots.relays for node in owners}
-    direct = [node for node in slots.others if node not in relayed]
-    read_replicas = slots.read_row.by_node
+    relayed = {node for owners in plan.relays for node in owners}
+    direct = [node for node in plan.others if node not in relayed]
+    read_replicas = plan.read_plan.by_node
     for node in direct:
         if node in fallbacks:
             hinted = msgspec.structs.replace(message, stands_for=fallbacks[node])
@@ -42,24 +42,24 @@ def spread(
     # Replicas that cannot report their previous versions are sent the put last.
     others = [node for node in direct if node not in read_replicas]
     here.outbox.send_to_all(others, msgspec.structs.replace(message, report=False))
-    for owners in slots.relays:
+    for owners in plan.relays:
         relay = owners[attempt % len(owners)]
         onward = tuple(node for node in owners if node != relay)
         here.outbox.send(relay, RelayedPut(here.name, message, onward))
 
 
-def keep_hints_for_away(
-    here: CoordinatingNode, slots: Slots, partition: int, key: bytes, now: Instant
+def store_hints_for_unreachable(
+    here: CoordinatingNode, plan: ReplicaPlan, partition: int, key: bytes, now: Instant
 ) -> None:
     """Store hints for the primary that this node replaces and for those without a fallback."""
-    if here.name in slots.stand_ins:
-        here.handoff.keep([slots.stand_ins[here.name]], partition, key, now, counted=True)
-    keep_hints_here(here, slots.missing, partition, key, now)
+    if here.name in plan.fallbacks:
+        here.handoff.store_hints([plan.fallbacks[here.name]], partition, key, now, counted=True)
+    store_local_hints(here, plan.missing, partition, key, now)
 
 
-def keep_hints_here(
+def store_local_hints(
     here: CoordinatingNode, primaries: tuple[str, ...], partition: int, key: bytes, now: Instant
 ) -> None:
     """Store expiring hints on this node for primaries that missed a write."""
-    targets = here.handoff.targets.of_owners(primaries, partition)
-    here.handoff.keep(targets, partition, key, now, counted=False)
+    targets = here.handoff.targets.for_missed_write(primaries, partition)
+    here.handoff.store_hints(targets, partition, key, now, counted=False)

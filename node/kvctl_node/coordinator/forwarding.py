@@ -20,9 +20,9 @@ from kvctl_node.coordinator.base import (
     Origin,
     Reply,
     RequestCoordinator,
-    Unfinished,
+    UnfinishedRequest,
 )
-from kvctl_node.coordinator.replica_plan import WHO_IS_AWAY, Slots
+from kvctl_node.coordinator.replica_plan import UNREACHABLE_HINT, ReplicaPlan
 from kvctl_node.errors import FailureKind
 from kvctl_node.membership.failure_detector import FailureDetector
 from kvctl_node.ports import Instant
@@ -36,14 +36,14 @@ REPLY_ALLOWANCE_MS: Final = 250
 class ForwardedRequest(RequestCoordinator):
     """A request that has been forwarded and awaits the remote coordinator's response."""
 
-    is_elsewhere = True
+    is_forwarded = True
     is_operation = False
 
     def __init__(
         self,
         here: CoordinatingNode,
         request: ClientPut | ClientGet,
-        slots: Slots,
+        plan: ReplicaPlan,
         origin: Origin,
         now: Instant,
         detector: FailureDetector,
@@ -52,41 +52,43 @@ class ForwardedRequest(RequestCoordinator):
         super().__init__(here, origin, request.deadline_ms, now)
         self.deadline_ms += REPLY_ALLOWANCE_MS
         self._request = request
-        self._slots = slots.read_row
+        self._plan = plan.read_plan
         self._detector = detector
         self._rng = rng
         self._target = ""
 
     def start(self, now: Instant) -> None:
         here, request = self.here, self._request
-        targets = self._targets()
+        targets = self._candidates()
         if not targets:
             message = f"{here.name} cannot reach any replica of the key; nothing was stored"
-            self.fail(FailureKind.UNAVAILABLE, message, WHO_IS_AWAY)
+            self.fail(FailureKind.UNAVAILABLE, message, UNREACHABLE_HINT)
             return
         target = self._target = self._rng.choice(targets)
-        watch = self._detector.watched.get(target)
+        watch = self._detector.members.get(target)
         generation = 0 if watch is None else watch.generation
         here.outbox.send(target, Forward(self.id, request, generation))
 
-    def _targets(self) -> list[str]:
+    def _candidates(self) -> list[str]:
         """Return the nodes to forward to, preferring primaries and the local data center."""
-        plan, dcs, own_name = self._slots, self.here.ring.centers, self.here.name
+        plan, dcs, own_name = self._plan, self.here.ring.dc_by_node, self.here.name
         nodes = plan.groups[0].nodes if plan.groups else plan.by_node
-        primaries = [node for node in nodes if not plan.stands_for(node)]
+        primaries = [node for node in nodes if not plan.fallback_for(node)]
         targets = primaries or list(nodes)
         targets = [target for target in targets if dcs.get(target) == dcs.get(own_name)] or targets
         # Avoid nodes with an unanswered probe, which may be about to time out.
-        return [target for target in targets if target not in self.here.liveness.owed_s] or targets
+        return [
+            target for target in targets if target not in self.here.liveness.awaiting_since_s
+        ] or targets
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
         if isinstance(message, ForwardReply):
             self.done = True
-            self.answer(message.reply)
+            self.respond(message.reply)
         elif isinstance(message, ReplicaRefused):
             # The request was definitely not applied.
             reason = f"{self._target} rejected the forwarded request: {message.reason}"
-            self.refuse(Failed(self._request.id, message.kind, reason))
+            self.reject(Failed(self._request.id, message.kind, reason))
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
         if peer == self._target:
@@ -99,5 +101,5 @@ class ForwardedRequest(RequestCoordinator):
             message = f"the read was forwarded to {self._target}, which did not respond"
             self.fail(FailureKind.UNAVAILABLE, message)
 
-    def unfinished(self) -> list[Unfinished]:
+    def unfinished_requests(self) -> list[UnfinishedRequest]:
         return []

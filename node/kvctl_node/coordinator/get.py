@@ -22,19 +22,28 @@ from typing import Any
 
 from kvctl_node.causality.causal_context import fold_version
 from kvctl_node.causality.dvvset import decode_object
-from kvctl_node.causality.idempotency import NO_REQUESTS, decode_recent, encode_recent
+from kvctl_node.causality.idempotency import (
+    EMPTY_IDEMPOTENCY_LOG,
+    decode_idempotency_log,
+    encode_idempotency_log,
+)
 from kvctl_node.config.data_centers import majority
 from kvctl_node.coordinator.base import (
     CoordinatingNode,
     Origin,
     Reply,
     RequestCoordinator,
-    Unfinished,
+    UnfinishedRequest,
 )
-from kvctl_node.coordinator.quorum import Group, Quorum
-from kvctl_node.coordinator.read_resolver import ReadRound
-from kvctl_node.coordinator.recent_operations import Subject
-from kvctl_node.coordinator.replica_plan import WHO_IS_AWAY, Slots, who_is_there, why_too_few
+from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
+from kvctl_node.coordinator.read_resolver import ReadResolver
+from kvctl_node.coordinator.recent_operations import RequestSubject
+from kvctl_node.coordinator.replica_plan import (
+    UNREACHABLE_HINT,
+    ReplicaPlan,
+    describe_reachable,
+    explain_missed_read,
+)
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Instant, Record
 from kvctl_node.protocol.client_messages import ClientGet, Failed, GetDone, RepairMode
@@ -47,7 +56,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaSame,
     ReplicaState,
 )
-from kvctl_node.replication.replica.service import testimony_of
+from kvctl_node.replication.replica.service import make_replica_report
 
 # Use plain integers, because accessing an enum member costs as much as a small function call.
 _ABSENT = int(ReplicaState.ABSENT)
@@ -63,104 +72,106 @@ class GetCoordinator(RequestCoordinator):
         here: CoordinatingNode,
         request: ClientGet,
         partition: int,
-        slots: Slots,
+        plan: ReplicaPlan,
         origin: Origin,
         now: Instant,
     ) -> None:
         super().__init__(here, origin, request.deadline_ms, now)
         self._request = request
         self._partition = partition
-        self._slots = slots
+        self._plan = plan
         self._r = request.r if request.r > 0 else here.quorum.r
-        if slots.groups:  # Only the local data center is queried.
-            self._r = slots.groups[0].needed
+        if plan.groups:  # Only the local data center is queried.
+            self._r = plan.groups[0].needed
         self._local: Record | None = None
-        self._round: ReadRound | None = None
+        self._resolver: ReadResolver | None = None
         """The resolver, or None while every response so far matches the local record."""
-        self._repairing: Quorum | None = None
+        self._read_repair_quorum: Quorum | None = None
 
     def start(self, now: Instant) -> None:
-        here, request, plan = self.here, self._request, self._slots
+        here, request, plan = self.here, self._request, self._plan
         if self._r > len(plan.by_node):
-            reason = f"read quorum not met: {who_is_there(plan)}, R={self._r} required"
-            self.fail(FailureKind.UNAVAILABLE, reason, WHO_IS_AWAY)
+            reason = f"read quorum not met: {describe_reachable(plan)}, R={self._r} required"
+            self.fail(FailureKind.UNAVAILABLE, reason, UNREACHABLE_HINT)
             return
-        needed = self._r if request.repair != _BLOCKING else self._answers_to_vouch()
+        needed = self._r if request.repair != _BLOCKING else self._blocking_quorum_size()
         quorum = self._quorum = plan.quorum(needed)
         own = here.name
-        local, is_authoritative = here.replica.witness(self._partition, request.key)
+        local, is_authoritative = here.replica.read_for_quorum(self._partition, request.key)
         self._local = local
         if is_authoritative:
             quorum.add_ack(own)
         else:
-            self._add(own, *testimony_of(local, counts=False))
+            self._add_response(own, *make_replica_report(local, is_authoritative=False))
         digest = b"" if local is None else local.digest
         message = ReplicaGet(self.id, request.key, digest, self.deadline_ms)
         here.outbox.send_to_all(plan.others, message)
-        self._consider(now)
+        self._check_progress(now)
 
-    def go_on(self, local: Record, quorum: Quorum, *, answered: bool) -> None:
+    def resume(self, local: Record, quorum: Quorum, *, answered: bool) -> None:
         """Take over a get from a batch, in place of `start`.
 
         The batch has already queried the replicas. Those acknowledged in `quorum` match `local`.
         """
-        self._quorum = self._slots.quorum(self._r).add_all(quorum)
+        self._quorum = self._plan.quorum(self._r).add_all(quorum)
         self._local, self.answered = local, answered
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
         if isinstance(message, ReplicaRefused):
             self.on_link_lost(sender, now)
-        elif self._repairing is not None:
+        elif self._read_repair_quorum is not None:
             # The response must be the object that is being repaired, so ignore late records.
             if isinstance(message, ReplicaPutAck):
-                self._repairing.add_ack(sender)
-                self._consider_repair(now)
+                self._read_repair_quorum.add_ack(sender)
+                self._check_read_repair(now)
         elif type(message) is ReplicaSame:
             if self._quorum.add_ack(sender):
-                if self._round is not None:
-                    self._round.held[sender] = b"" if self._local is None else self._local.content
-                self._consider(now)
+                if self._resolver is not None:
+                    self._resolver.contents[sender] = (
+                        b"" if self._local is None else self._local.content
+                    )
+                self._check_progress(now)
         elif isinstance(message, ReplicaGetReply) and self._quorum.is_waiting_for(sender):
-            self._add(sender, message.state, message.content, message.recent)
-            self._consider(now)
+            self._add_response(sender, message.state, message.content, message.recent)
+            self._check_progress(now)
 
-    def _add(self, node: str, state: int, content: bytes, recent: bytes) -> None:
+    def _add_response(self, node: str, state: int, content: bytes, recent: bytes) -> None:
         """Process a response that differs from the local record or is not authoritative."""
-        if state == _ABSENT and self._local is None and self._round is None:
+        if state == _ABSENT and self._local is None and self._resolver is None:
             self._quorum.add_ack(node)
-        elif state == _NOT_AUTHORITATIVE and self._slots.stands_for(node):
+        elif state == _NOT_AUTHORITATIVE and self._plan.fallback_for(node):
             self._quorum.add_failure(node)  # A fallback is not expected to have the key.
         else:
-            self._begin_round().add(node, state, content, recent)
+            self._ensure_resolver().add(node, state, content, recent)
 
-    def _begin_round(self) -> ReadRound:
-        if self._round is None:
+    def _ensure_resolver(self) -> ReadResolver:
+        if self._resolver is None:
             recent_max = self.here.limits.recent_requests_max
-            self._round = ReadRound(self._quorum, self._local, recent_max=recent_max)
-        return self._round
+            self._resolver = ReadResolver(self._quorum, self._local, recent_max=recent_max)
+        return self._resolver
 
-    def _consider(self, now: Instant) -> None:
+    def _check_progress(self, now: Instant) -> None:
         quorum = self._quorum
         if not self.answered:
             if quorum.is_reached:
-                if self._request.repair == _BLOCKING and (self._differs or self._is_moving):
-                    self._repair_first(now)
+                if self._request.repair == _BLOCKING and (self._has_mismatch or self._is_moving):
+                    self._start_blocking_read_repair(now)
                 else:
-                    self.answer(self._success())
+                    self.respond(self._success())
             elif quorum.is_missed:
                 self._fail()  # Keep collecting replies so that read repair still runs.
-        if self.answered and quorum.complete:
+        if self.answered and quorum.is_complete:
             self._finish(now)
 
     @property
     def _content(self) -> bytes:
-        if self._round is not None:
-            return self._round.content
+        if self._resolver is not None:
+            return self._resolver.content
         return b"" if self._local is None else self._local.content
 
     @property
-    def _differs(self) -> bool:
-        return self._round is not None and self._round.differs
+    def _has_mismatch(self) -> bool:
+        return self._resolver is not None and self._resolver.has_mismatch
 
     @property
     def _is_moving(self) -> bool:
@@ -173,21 +184,21 @@ class GetCoordinator(RequestCoordinator):
             self._content,
             self.here.name,
             tuple(self._quorum.acked),
-            self._slots.degraded,
+            self._plan.degraded,
             self._explanation() if self._request.explain or self._request.lists else None,
         )
 
-    def _answers_to_vouch(self) -> int:
+    def _blocking_quorum_size(self) -> int:
         """Return the responses that a blocking read needs: the larger of R and N - R + 1."""
-        return max(self._r, self._slots.size - self._r + 1)
+        return max(self._r, self._plan.size - self._r + 1)
 
     def _fail(self) -> None:
         message = (
             "read quorum not met: "
-            f"{why_too_few(self._quorum, self._slots, self.here.liveness, self._r)}"
+            f"{explain_missed_read(self._quorum, self._plan, self.here.liveness, self._r)}"
         )
-        hint = WHO_IS_AWAY
-        non_authoritative = self._unproven()
+        hint = UNREACHABLE_HINT
+        non_authoritative = self._non_authoritative_primaries()
         if non_authoritative:
             message = (
                 f"read quorum not met: fewer than R={self._r} replicas have authoritative data "
@@ -197,76 +208,80 @@ class GetCoordinator(RequestCoordinator):
                 "rebuilding needs more replicas online; find the down nodes with `kvctl status`, "
                 "then run `kvctl start NODE`, or `kvctl wipe NODE` if the node's disk is lost"
             )
-        self.answer(Failed(self.origin.request_id, FailureKind.UNAVAILABLE, message, hint))
+        self.respond(Failed(self.origin.request_id, FailureKind.UNAVAILABLE, message, hint))
 
-    def _unproven(self) -> list[str]:
+    def _non_authoritative_primaries(self) -> list[str]:
         """Return the primaries that responded but are rebuilding or have a corrupt record."""
-        if self._round is None:
+        if self._resolver is None:
             return []
-        responded = {*self._round.held, *self._round.unsure}
-        return [node for node in self._quorum.lost if node in responded]
+        responded = {*self._resolver.contents, *self._resolver.inconclusive}
+        return [node for node in self._quorum.failed if node in responded]
 
     # ------------------------------------------------------------ read repair
 
-    def _repair_first(self, now: Instant) -> None:
+    def _start_blocking_read_repair(self, now: Instant) -> None:
         """Write the merged object to a quorum before responding.
 
         If the range is moving, both replica sets need a quorum, because later reads may use either.
         """
-        resolver, ring = self._begin_round(), self.here.ring
+        resolver, ring = self._ensure_resolver(), self.here.ring
         content = resolver.content
-        needed = self._slots.size - self._r + 1
+        needed = self._plan.size - self._r + 1
         pending, pending_r = ring.moving.get(self._partition, ()), ring.moving_r
-        if self._slots.groups:  # Only the local data center counts.
-            pending = ring.near(pending)
+        if self._plan.groups:  # Only the local data center counts.
+            pending = ring.in_local_dc(pending)
             pending_r = majority(len(pending))
-        groups = [Group(needed, self._slots.by_node, self._slots.size)]
+        groups = [QuorumGroup(needed, self._plan.by_node, self._plan.size)]
         if pending:
-            groups.append(Group(len(pending) - pending_r + 1, pending, len(pending)))
-        quorum = self._repairing = Quorum(groups, {*self._slots.by_node, *pending})
-        for node, held in resolver.held.items():
+            groups.append(QuorumGroup(len(pending) - pending_r + 1, pending, len(pending)))
+        quorum = self._read_repair_quorum = Quorum(groups, {*self._plan.by_node, *pending})
+        for node, held in resolver.contents.items():
             if held == content:
                 quorum.add_ack(node)
-        unqueried = [node for node in pending if node not in self._slots.by_node]
+        unqueried = [node for node in pending if node not in self._plan.by_node]
         for node in unqueried:
             if not self.here.liveness.can_reach(node):
                 quorum.add_failure(node)
-        self._mend(resolver, now, unqueried)
-        if resolver.held.get(self.here.name) == content:
+        self._send_read_repair(resolver, now, unqueried)
+        if resolver.contents.get(self.here.name) == content:
             quorum.add_ack(self.here.name)
-        self._consider_repair(now)
+        self._check_read_repair(now)
 
-    def _consider_repair(self, now: Instant) -> None:
-        assert self._repairing is not None
-        if self._repairing.is_reached:
-            self.answer(self._success())
+    def _check_read_repair(self, now: Instant) -> None:
+        assert self._read_repair_quorum is not None
+        if self._read_repair_quorum.is_reached:
+            self.respond(self._success())
             self.done = True
-        elif self._repairing.is_missed:
+        elif self._read_repair_quorum.is_missed:
             self._fail()
             self.done = True
 
     def _finish(self, now: Instant) -> None:
         """Finish the get and start asynchronous read repair of any stale replicas."""
         self.done = True
-        if self._round is not None:
-            self._mend(self._round, now)
+        if self._resolver is not None:
+            self._send_read_repair(self._resolver, now)
 
-    def _mend(self, found: ReadRound, now: Instant, unasked: Sequence[str] = ()) -> None:
+    def _send_read_repair(
+        self, resolver: ReadResolver, now: Instant, unqueried: Sequence[str] = ()
+    ) -> None:
         """Send the merged object to each stale primary that responded, and to `unqueried`.
 
         Read repair is an ordinary write that does not need to be awaited, because the next read
         detects a replica that missed it. Fallbacks are skipped, since they hold the record only for
         hinted handoff.
         """
-        here, key, content = self.here, self._request.key, found.content
+        here, key, content = self.here, self._request.key, resolver.content
         if not content:
             return
-        fallbacks = self._slots.stand_ins
+        fallbacks = self._plan.fallbacks
         stale = [
-            node for node, held in found.held.items() if held != content and node not in fallbacks
+            node
+            for node, held in resolver.contents.items()
+            if held != content and node not in fallbacks
         ]
-        stale += [*found.unsure, *unasked]
-        recent = encode_recent(found.recent)
+        stale += [*resolver.inconclusive, *unqueried]
+        recent = encode_idempotency_log(resolver.idempotency_log)
         if here.name in stale:
             if here.storage.accepts_writes():
                 here.replica.apply(self._partition, key, content, recent)
@@ -278,25 +293,25 @@ class GetCoordinator(RequestCoordinator):
         message = ReplicaPut(self.id, key, content, recent, deadline_ms)
         here.outbox.send_to_all([node for node in stale if node != here.name], message)
         here.outbox.record("read_repaired", key=key.decode("utf-8", "replace"), nodes=stale)
-        found.held.update(dict.fromkeys(stale, content))
+        resolver.contents.update(dict.fromkeys(stale, content))
 
     # ------------------------------------------------------------ failures and explanations
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
-        if self._repairing is not None:
-            self._repairing.add_failure(peer)
-            self._consider_repair(now)
+        if self._read_repair_quorum is not None:
+            self._read_repair_quorum.add_failure(peer)
+            self._check_read_repair(now)
         elif self._quorum.is_waiting_for(peer):
             self._quorum.add_failure(peer)
-            self._consider(now)
+            self._check_progress(now)
 
-    def unfinished(self) -> list[Unfinished]:
+    def unfinished_requests(self) -> list[UnfinishedRequest]:
         return [(self._request, self.origin)]
 
     def on_deadline(self, now: Instant) -> None:
         if not self.answered:
             self._fail()
-        if self._repairing is None:
+        if self._read_repair_quorum is None:
             self._finish(now)
         self.done = True
 
@@ -304,17 +319,23 @@ class GetCoordinator(RequestCoordinator):
         return self._explain() if self._request.explain else {"written_ms": self._written_ms()}
 
     def _written_ms(self) -> list[tuple[str, int, int]]:
-        if self._round is not None:
-            recent = self._round.recent
+        if self._resolver is not None:
+            recent = self._resolver.idempotency_log
         else:
-            recent = NO_REQUESTS if self._local is None else decode_recent(self._local.recent)
+            recent = (
+                EMPTY_IDEMPOTENCY_LOG
+                if self._local is None
+                else decode_idempotency_log(self._local.recent)
+            )
         return [(actor, counter, at_ms) for at_ms, _, _, actor, counter, *_ in recent.applied]
 
     def _explain(self) -> dict[str, Any]:
         """Return the `--explain` data: each replica's vector clock and whether it is current."""
         content = self._content
         held_by = (
-            dict.fromkeys(self._quorum.acked, content) if self._round is None else self._round.held
+            dict.fromkeys(self._quorum.acked, content)
+            if self._resolver is None
+            else self._resolver.contents
         )
         preference = self.here.ring.map.preference_list(self._partition)
         answers = {
@@ -333,8 +354,8 @@ class GetCoordinator(RequestCoordinator):
             ],
             "r": self._r,
             "answers": answers,
-            "stand_ins": dict(self._slots.stand_ins),
-            "silent": [node for node in self._slots.by_node if node not in held_by],
+            "stand_ins": dict(self._plan.fallbacks),
+            "silent": [node for node in self._plan.by_node if node not in held_by],
             "repair": [node for node, held in held_by.items() if held != content],
         }
 
@@ -343,8 +364,8 @@ class GetCoordinator(RequestCoordinator):
         return not self._request.lists
 
     @property
-    def counted(self) -> Quorum:
+    def current_quorum(self) -> Quorum:
         return self._quorum
 
-    def subject(self) -> Subject:
-        return Subject("get", self._request.key, self._partition, self._slots)
+    def subject(self) -> RequestSubject:
+        return RequestSubject("get", self._request.key, self._partition, self._plan)

@@ -8,11 +8,16 @@ from typing import NamedTuple
 import msgspec
 
 from kvctl_node.coordinator.base import CoordinatingNode, Origin
-from kvctl_node.coordinator.batch import Grouping, RequestBatch, least_deadline_ms, named_level
+from kvctl_node.coordinator.batch import (
+    BatchGrouper,
+    RequestBatch,
+    extract_level,
+    min_batch_deadline_ms,
+)
 from kvctl_node.coordinator.get import GetCoordinator
 from kvctl_node.coordinator.in_flight import RequestsInFlight
-from kvctl_node.coordinator.replica_plan import SlotChooser
-from kvctl_node.coordinator.validation import RequestChecks
+from kvctl_node.coordinator.replica_plan import ReplicaPlanner
+from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Instant, Record
 from kvctl_node.protocol.client_messages import ClientGet, GetDone
@@ -26,24 +31,24 @@ class GetBatch(RequestBatch[ClientGet, Record]):
     """Coordinator for a batch of gets that use default options and authoritative records."""
 
     op = "get"
-    agreement = ReplicaSame
+    ack_type = ReplicaSame
 
     def start(self, now: Instant) -> None:
-        self._begin(self._defaults.r)
+        self._start_quorum(self._defaults.r)
         message = ReplicaGets(
             self.id,
             [
                 (request.key, record.digest)
-                for request, record in zip(self._requests, self._done_here, strict=True)
+                for request, record in zip(self._requests, self._local_results, strict=True)
             ],
-            self._ends_ms,
+            self._last_deadline_ms,
         )
-        self.here.outbox.send_to_all(self.slots.others, message)
-        self._consider()
+        self.here.outbox.send_to_all(self.plan.others, message)
+        self._check_progress()
 
-    def _answer_all(self, acked: tuple[str, ...]) -> None:
-        name, detached = self.here.name, self._apart
-        records = enumerate(zip(self._requests, self._done_here, strict=True))
+    def _respond_to_all(self, acked: tuple[str, ...]) -> None:
+        name, detached = self.here.name, self._detached
+        records = enumerate(zip(self._requests, self._local_results, strict=True))
         self.here.outbox.reply_all(
             self.origin.client,
             [
@@ -53,27 +58,27 @@ class GetBatch(RequestBatch[ClientGet, Record]):
             ],
         )
 
-    def _alone(self, at: int) -> GetCoordinator:
-        request = self._requests[at]
-        r = self._kept(request.r, self._defaults.r)
+    def _create_coordinator(self, index: int) -> GetCoordinator:
+        request = self._requests[index]
+        r = self._pin_quorum(request.r, self._defaults.r)
         request = msgspec.structs.replace(request, r=r, mode=self._default_mode)
         origin = Origin(self.origin.client, request.id)
         coordinator = GetCoordinator(
-            self.here, request, self._partitions[at], self.slots, origin, self.began
+            self.here, request, self._partitions[index], self.plan, origin, self.began
         )
-        coordinator.go_on(self._done_here[at], self._quorum, answered=self.answered)
+        coordinator.resume(self._local_results[index], self._quorum, answered=self.answered)
         return coordinator
 
 
-class GetBatching(NamedTuple):
+class GetBatcher(NamedTuple):
     """A factory that groups the gets of a frame into batches."""
 
     here: CoordinatingNode
-    slots: SlotChooser
-    checks: RequestChecks
+    planner: ReplicaPlanner
+    validator: RequestValidator
     table: RequestsInFlight
 
-    def batches_of(
+    def make_batches(
         self, client: bytes, requests: Sequence[ClientGet], now: Instant
     ) -> tuple[list[GetBatch], list[ClientGet]]:
         """Return the batches to start and the gets to coordinate individually. HOT PATH.
@@ -82,12 +87,14 @@ class GetBatching(NamedTuple):
         unreachable, or if the local record is missing or corrupt. The caller must ensure that local
         records are authoritative (`Replica.all_authoritative`).
         """
-        here, table, validate = self.here, self.table, self.checks.refusal
+        here, table, validate = self.here, self.table, self.validator.validate
         read, partition_of = here.storage.get, here.ring.map.partition_of
-        level = named_level(requests[0].r)
-        batchable_r = (level,) if level else here.quorum.usual_r
-        min_deadline_ms = least_deadline_ms(here, now)
-        grouper: Grouping[ClientGet, Record] = Grouping(here, self.slots, level=level, reads=True)
+        level = extract_level(requests[0].r)
+        batchable_r = (level,) if level else here.quorum.default_r_values
+        min_deadline_ms = min_batch_deadline_ms(here, now)
+        grouper: BatchGrouper[ClientGet, Record] = BatchGrouper(
+            here, self.planner, level=level, reads=True
+        )
         unbatched: list[ClientGet] = []
         for request in requests:
             key = request.key
@@ -98,7 +105,7 @@ class GetBatching(NamedTuple):
                 and validate(request, now) is None
             ):
                 partition = partition_of(key)
-                bucket = grouper.of(partition)
+                bucket = grouper.bucket_for(partition)
                 if bucket is not None:
                     try:
                         record = read(partition, key)
@@ -106,8 +113,8 @@ class GetBatching(NamedTuple):
                         record = None
                     if record is not None:
                         size_bytes = len(key) + OVERHEAD_BYTES
-                        bucket.members.append((request, partition, record, size_bytes))
+                        bucket.entries.append((request, partition, record, size_bytes))
                         continue
             unbatched.append(request)
-        parts = grouper.parts()
+        parts = grouper.batches()
         return [GetBatch(here, table, client, *part, now) for part in parts], unbatched

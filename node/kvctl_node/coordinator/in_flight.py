@@ -13,8 +13,8 @@ from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Any, Final, get_args
 
-from kvctl_node.coordinator.base import Origin, Reply, RequestCoordinator, Unfinished
-from kvctl_node.coordinator.parked_put import WaitingPut
+from kvctl_node.coordinator.base import Origin, Reply, RequestCoordinator, UnfinishedRequest
+from kvctl_node.coordinator.parked_put import ParkedPut
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut
 
@@ -31,12 +31,12 @@ receives it through anti-entropy.
 class RequestsInFlight:
     """The requests in flight on this node, indexed by the ID that peers reply to."""
 
-    def __init__(self, *, unanswered_max: int) -> None:
+    def __init__(self, *, backpressure_limit: int) -> None:
         self.coordinated: dict[int, RequestCoordinator] = {}
         """The coordinators by ID, oldest first."""
         self.unanswered = 0
         """The number of client requests that are waiting for a response."""
-        self.unanswered_max = unanswered_max
+        self.backpressure_limit = backpressure_limit
         """The number of unanswered requests at which new ones are rejected as `overloaded`."""
         self._deadlines: list[tuple[int, int]] = []
         """A heap of (monotonic deadline in ms, request ID), which may include finished requests."""
@@ -91,8 +91,8 @@ class RequestsInFlight:
         """Add a request to the table without changing the `unanswered` count."""
         self.coordinated[request.id] = request
         heappush(self._deadlines, (request.due_ms, request.id))
-        if len(self.coordinated) > COLLECTING_MAX + self.unanswered_max:
-            self._forget_oldest_answered()
+        if len(self.coordinated) > COLLECTING_MAX + self.backpressure_limit:
+            self._evict_oldest_answered()
 
     def step(
         self, request: RequestCoordinator, now: Instant, handler: Callable[..., None], *args: Any
@@ -110,30 +110,30 @@ class RequestsInFlight:
             self.coordinated[request.id] = request
             heappush(self._deadlines, (request.due_ms, request.id))
 
-    def take_back(self, now: Instant) -> list[Unfinished]:
+    def take_unfinished(self, now: Instant) -> list[UnfinishedRequest]:
         """Remove and return the unanswered local requests, to restart them after a ring change.
 
         Answered requests are finished, and hints are stored for replicas that have not acknowledged
         them. Forwarded requests stay in the table.
         """
-        unfinished: list[Unfinished] = []
+        unfinished: list[UnfinishedRequest] = []
         for request in list(self.coordinated.values()):
             if request.answered:  # This may detach batched requests, which are handled below.
                 self.step(request, now, request.on_deadline)
         forwarded = {}
         for request in self.coordinated.values():
-            if request.is_elsewhere:
+            if request.is_forwarded:
                 forwarded[request.id] = request
             elif not request.answered:
-                unfinished += request.unfinished()
+                unfinished += request.unfinished_requests()
                 request.done = True  # Stop its former batch from relaying replies to it.
         self.coordinated, self.unanswered = forwarded, len(forwarded)
         return unfinished
 
-    def take_waiting(self) -> list[tuple[ClientPut, Origin]]:
+    def take_parked(self) -> list[tuple[ClientPut, Origin]]:
         """Remove and return the puts that are waiting for a new replica to become reachable."""
         parked = [
-            request for request in self.coordinated.values() if isinstance(request, WaitingPut)
+            request for request in self.coordinated.values() if isinstance(request, ParkedPut)
         ]
         for request in parked:
             request.done = True
@@ -141,7 +141,7 @@ class RequestsInFlight:
             self.unanswered -= request.size
         return [(request.put, request.origin) for request in parked]
 
-    def _forget_oldest_answered(self) -> None:
+    def _evict_oldest_answered(self) -> None:
         for request_id, request in self.coordinated.items():
             if request.answered:
                 del self.coordinated[request_id]

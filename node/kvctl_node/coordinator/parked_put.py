@@ -12,13 +12,13 @@ from kvctl_node.coordinator.base import (
     Origin,
     Reply,
     RequestCoordinator,
-    Unfinished,
+    UnfinishedRequest,
 )
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut, Failed
 
 
-class WaitingPut(RequestCoordinator):
+class ParkedPut(RequestCoordinator):
     """A put that is waiting for a joining replica to become reachable and has not been stored."""
 
     def __init__(
@@ -27,12 +27,12 @@ class WaitingPut(RequestCoordinator):
         put: ClientPut,
         origin: Origin,
         now: Instant,
-        refusal: Failed,
+        rejection: Failed,
     ) -> None:
         """Park `put`. `rejection` is the response to send if its deadline passes first."""
         super().__init__(here, origin, put.deadline_ms, now)
         self.put = put
-        self._refusal = refusal
+        self._rejection = rejection
 
     def start(self, now: Instant) -> None:
         """Do nothing until the put is restarted or its deadline passes."""
@@ -44,7 +44,7 @@ class WaitingPut(RequestCoordinator):
         """Ignore the lost link, because a parked put awaits no replies."""
 
     def on_deadline(self, now: Instant) -> None:
-        self.refuse(self._refusal)
+        self.reject(self._rejection)
 
-    def unfinished(self) -> list[Unfinished]:
+    def unfinished_requests(self) -> list[UnfinishedRequest]:
         return [(self.put, self.origin)]

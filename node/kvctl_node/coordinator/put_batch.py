@@ -9,28 +9,28 @@ import msgspec
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.dvvset import encode_context
-from kvctl_node.causality.idempotency import fingerprint_of
+from kvctl_node.causality.idempotency import fingerprint_log
 from kvctl_node.coordinator.base import CoordinatingNode, Origin
 from kvctl_node.coordinator.batch import (
-    Gathering,
-    Grouping,
+    BatchGrouper,
+    ReplicaBucket,
     RequestBatch,
-    least_deadline_ms,
-    named_level,
+    extract_level,
+    min_batch_deadline_ms,
 )
-from kvctl_node.coordinator.fanout import keep_hints_here, spread
+from kvctl_node.coordinator.fanout import fan_out, store_local_hints
 from kvctl_node.coordinator.in_flight import RequestsInFlight
 from kvctl_node.coordinator.put import PutCoordinator
-from kvctl_node.coordinator.put_responses import tell_written
+from kvctl_node.coordinator.put_responses import record_write_event
 from kvctl_node.coordinator.read_before_write import as_retry
-from kvctl_node.coordinator.replica_plan import SlotChooser
-from kvctl_node.coordinator.validation import RequestChecks
+from kvctl_node.coordinator.replica_plan import ReplicaPlanner
+from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.errors import OverloadedError
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut, PutDone, PutKind, PutsDone, ReplyMessage
 from kvctl_node.protocol.peer_messages import ReplicaPutAck, ReplicaPuts
-from kvctl_node.replication.replica.bulk_insert import may_be_held, mint_new
-from kvctl_node.replication.replica.local_replica import Minted
+from kvctl_node.replication.replica.bulk_insert import find_maybe_existing, mint_new
+from kvctl_node.replication.replica.local_replica import MintedVersion
 from kvctl_node.ring.partitioner import PlacedKeys
 
 OVERHEAD_BYTES: Final = 64
@@ -39,57 +39,57 @@ OVERHEAD_BYTES: Final = 64
 _OVERWRITE, _BLIND = int(PutKind.OVERWRITE), int(PutKind.BLIND)
 
 
-class PutBatch(RequestBatch[ClientPut, Minted]):
+class PutBatch(RequestBatch[ClientPut, MintedVersion]):
     """Coordinator for a batch of first-attempt puts, either all overwrites or all blind."""
 
     op = "put"
-    agreement = ReplicaPutAck
+    ack_type = ReplicaPutAck
 
     @property
     def overwrites(self) -> bool:
         """Whether the puts in this batch are overwrites."""
         return self._requests[0].kind == _OVERWRITE
 
-    def _again(self, request: ClientPut) -> ClientPut:
+    def _prepare_restart(self, request: ClientPut) -> ClientPut:
         return as_retry(request)
 
     def start(self, now: Instant) -> None:
         quorum = self._defaults
         # An overwrite needs R replicas to confirm their previous record, which an ack does.
-        self._begin(max(quorum.w, quorum.r) if self.overwrites else quorum.w)
+        self._start_quorum(max(quorum.w, quorum.r) if self.overwrites else quorum.w)
         puts = []
-        for request, minted in zip(self._requests, self._done_here, strict=True):
+        for request, minted in zip(self._requests, self._local_results, strict=True):
             record, base = minted.record, minted.base
-            base_recent = fingerprint_of(base.recent)
+            base_recent = fingerprint_log(base.recent)
             puts.append((request.key, record.content, record.recent, base.digest, base_recent))
-        message = ReplicaPuts(self.id, puts, self._ends_ms, self.overwrites)
-        spread(self.here, self.slots, message)
-        if self.here.observer.active:
-            self.here.observer.on_stored(self.id)
-        if self.slots.only_far_centers_away:
-            self._leave_hints()
-        self._consider()
+        message = ReplicaPuts(self.id, puts, self._last_deadline_ms, self.overwrites)
+        fan_out(self.here, self.plan, message)
+        if self.here.tracer.active:
+            self.here.tracer.on_stored(self.id)
+        if self.plan.only_remote_dcs_down:
+            self._store_hints()
+        self._check_progress()
 
-    def _leave_hints(self) -> None:
+    def _store_hints(self) -> None:
         """Store hints for the replicas in unreachable remote data centers."""
-        here, available = self.here, self.slots.by_node
+        here, available = self.here, self.plan.by_node
         owners = here.ring.map.owners
         for request, partition in zip(self._requests, self._partitions, strict=True):
             missing = tuple([node for node in owners[partition] if node not in available])
-            keep_hints_here(here, missing, partition, request.key, self.began)
+            store_local_hints(here, missing, partition, request.key, self.began)
 
-    def _answer_all(self, acked: tuple[str, ...]) -> None:
+    def _respond_to_all(self, acked: tuple[str, ...]) -> None:
         """Respond to the puts. Consecutive puts with the same context share one reply.
 
         New keys that were stored together have the same context.
         """
-        detached, name, degraded = self._apart, self.here.name, self.slots.degraded
+        detached, name, degraded = self._detached, self.here.name, self.plan.degraded
         replies: list[ReplyMessage] = []
         context: CausalContext | None = None
         shared_ids: list[int] = []
         """The request IDs that share the last reply, or empty if it has only one."""
         for index, (request, minted) in enumerate(
-            zip(self._requests, self._done_here, strict=True)
+            zip(self._requests, self._local_results, strict=True)
         ):
             if index in detached:
                 continue
@@ -104,58 +104,58 @@ class PutBatch(RequestBatch[ClientPut, Minted]):
                 replies[-1] = PutsDone(shared_ids, done)
             shared_ids.append(request.id)
         self.here.outbox.reply_all(self.origin.client, replies)
-        self._tell_some(acked)
+        self._record_write_events(acked)
 
-    def _tell_some(self, acked: tuple[str, ...]) -> None:
+    def _record_write_events(self, acked: tuple[str, ...]) -> None:
         """Record events for the batch's writes up to the sampling limit, and count the rest."""
         outbox, began_s = self.here.outbox, self.began.monotonic_s
         for position, (request, minted) in enumerate(
-            zip(self._requests, self._done_here, strict=True)
+            zip(self._requests, self._local_results, strict=True)
         ):
-            if position in self._apart:
+            if position in self._detached:
                 continue
-            if not outbox.may_tell(began_s):
-                detached_count = sum(index > position for index in self._apart)
+            if not outbox.sample_write_event(began_s):
+                detached_count = sum(index > position for index in self._detached)
                 outbox.skipped_writes += len(self._requests) - position - detached_count
                 break
-            tell_written(outbox, request, minted, acked, self.slots)
+            record_write_event(outbox, request, minted, acked, self.plan)
 
-    def _consider(self) -> None:
-        super()._consider()
-        acked, plan = self._quorum.acked, self.slots
+    def _check_progress(self) -> None:
+        super()._check_progress()
+        acked, plan = self._quorum.acked, self.plan
         is_fully_replicated = len(acked) == len(plan.by_node) and not plan.degraded
-        if self.overwrites and is_fully_replicated and not plan.other_row:
-            note, detached = self.here.replica.shared.note, self._apart
-            for index, minted in enumerate(self._done_here):
+        if self.overwrites and is_fully_replicated and not plan.pending_groups:
+            note, detached = self.here.replica.stability.mark_stable, self._detached
+            for index, minted in enumerate(self._local_results):
                 if minted.may_shrink and index not in detached:
                     note(self._requests[index].key, minted.record)
 
     @property
-    def _matters(self) -> bool:
+    def _needs_replies(self) -> bool:
         """Whether any replica has yet to acknowledge, and so may need a hint."""
-        return not self._quorum.complete
+        return not self._quorum.is_complete
 
-    def _alone(self, at: int) -> PutCoordinator:
-        request = self._requests[at]
-        w = self._kept(request.w, self._defaults.w)
+    def _create_coordinator(self, index: int) -> PutCoordinator:
+        request = self._requests[index]
+        w = self._pin_quorum(request.w, self._defaults.w)
         request = msgspec.structs.replace(request, w=w, mode=self._default_mode)
         origin = Origin(self.origin.client, request.id)
         coordinator = PutCoordinator(
-            self.here, request, self._partitions[at], self.slots, origin, self.began
+            self.here, request, self._partitions[index], self.plan, origin, self.began
         )
-        coordinator.go_on(self._done_here[at], self._quorum, answered=self.answered)
+        coordinator.resume(self._local_results[index], self._quorum, answered=self.answered)
         return coordinator
 
 
-class PutBatching(NamedTuple):
+class PutBatcher(NamedTuple):
     """A factory that stores the puts of a frame locally and groups them into batches."""
 
     here: CoordinatingNode
-    slots: SlotChooser
-    checks: RequestChecks
+    planner: ReplicaPlanner
+    validator: RequestValidator
     table: RequestsInFlight
 
-    def batches_of(
+    def make_batches(
         self, client: bytes, requests: Sequence[ClientPut], now: Instant
     ) -> tuple[list[PutBatch], list[ClientPut]]:
         """Return the batches to start and the puts to coordinate individually. HOT PATH.
@@ -165,12 +165,12 @@ class PutBatching(NamedTuple):
         unreachable, or if the local record cannot be built on. The caller must ensure that local
         records are authoritative (`Replica.all_authoritative`).
         """
-        here, validate = self.here, self.checks.refusal
+        here, validate = self.here, self.validator.validate
         if not here.storage.accepts_writes():
             return [], list(requests)
-        level = named_level(requests[0].w)
-        batchable_w = (level,) if level else here.quorum.usual_w
-        min_deadline_ms = least_deadline_ms(here, now)
+        level = extract_level(requests[0].w)
+        batchable_w = (level,) if level else here.quorum.default_w_values
+        min_deadline_ms = min_batch_deadline_ms(here, now)
         # Store overwrites first, because a blind put may mark a record as unverified.
         by_kind: dict[int, list[ClientPut]] = {_OVERWRITE: [], _BLIND: []}
         unbatched: list[ClientPut] = []
@@ -187,18 +187,23 @@ class PutBatching(NamedTuple):
                 unbatched.append(request)
         batches: list[PutBatch] = []
         for same_kind in filter(None, by_kind.values()):
-            grouper: Grouping[ClientPut, Minted]
-            grouper = Grouping(here, self.slots, level=level, reads=False)
+            grouper: BatchGrouper[ClientPut, MintedVersion]
+            grouper = BatchGrouper(here, self.planner, level=level, reads=False)
             unbatched += self._store(same_kind, grouper, now)
-            batches += [PutBatch(here, self.table, client, *part, now) for part in grouper.parts()]
+            batches += [
+                PutBatch(here, self.table, client, *part, now) for part in grouper.batches()
+            ]
         return batches, unbatched
 
     def _store(
-        self, requests: Sequence[ClientPut], grouping: Grouping[ClientPut, Minted], now: Instant
+        self,
+        requests: Sequence[ClientPut],
+        grouper: BatchGrouper[ClientPut, MintedVersion],
+        now: Instant,
     ) -> list[ClientPut]:
         """Store puts of one kind and add them to `grouper`. Return those that were not stored."""
         placed = self.here.ring.map.placed([request.key for request in requests])
-        buckets = list(map(grouping.of, placed.partitions))
+        buckets = list(map(grouper.bucket_for, placed.partitions))
         minted_new = self._store_new(requests, placed, buckets, now)
         unstored: list[ClientPut] = []
         for index, (request, partition) in enumerate(zip(requests, placed.partitions, strict=True)):
@@ -212,28 +217,28 @@ class PutBatching(NamedTuple):
                 continue
             record = minted.record
             size_bytes = len(request.key) + len(record.content) + len(record.recent)
-            bucket.members.append((request, partition, minted, size_bytes + OVERHEAD_BYTES))
+            bucket.entries.append((request, partition, minted, size_bytes + OVERHEAD_BYTES))
         return unstored
 
     def _store_new(
         self,
         requests: Sequence[ClientPut],
         placed: PlacedKeys,
-        gatherings: Sequence[Gathering[ClientPut, Minted] | None],
+        buckets: Sequence[ReplicaBucket[ClientPut, MintedVersion] | None],
         now: Instant,
-    ) -> dict[int, Minted]:
+    ) -> dict[int, MintedVersion]:
         """Bulk-insert the keys that have no local record, and return their versions by index."""
         replica = self.here.replica
-        existing = may_be_held(replica, placed)
+        existing = find_maybe_existing(replica, placed)
         new = [
             index
-            for index, bucket in enumerate(gatherings)
+            for index, bucket in enumerate(buckets)
             if bucket is not None and index not in existing
         ]
         minted = mint_new(replica, placed.at(new), [requests[index] for index in new], now.wall_ms)
         return dict(zip(new, minted, strict=True))
 
-    def _store_one(self, request: ClientPut, partition: int, now: Instant) -> Minted | None:
+    def _store_one(self, request: ClientPut, partition: int, now: Instant) -> MintedVersion | None:
         """Store a put whose key may already exist. Return None if it cannot be batched."""
         replica = self.here.replica
         if request.kind == _OVERWRITE:

@@ -14,24 +14,24 @@ from kvctl_node.causality.causal_context import fold_dot, fold_gaps, fold_versio
 from kvctl_node.causality.dvvset import encode_context
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.replica_plan import (
-    WHO_IS_AWAY,
-    Slots,
-    what_is_needed,
-    who_is_silent,
-    who_is_there,
+    UNREACHABLE_HINT,
+    ReplicaPlan,
+    describe_reachable,
+    describe_required,
+    describe_unresponsive,
 )
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, Failed, PutDone, PutKind
-from kvctl_node.replication.replica.local_replica import Minted
+from kvctl_node.replication.replica.local_replica import MintedVersion
 
 
 def put_done(
     request_id: int,
-    minted: Minted,
+    minted: MintedVersion,
     coordinator: str,
     acked: list[str],
-    slots: Slots,
+    plan: ReplicaPlan,
 ) -> PutDone:
     """Return the success response for a put that has reached its write quorum."""
     return PutDone(
@@ -40,36 +40,36 @@ def put_done(
         minted.versions,
         coordinator,
         tuple(acked),
-        _stand_ins(slots, acked) if slots.degraded else {},
-        slots.degraded,
-        _keepers(slots, coordinator) if slots.degraded else {},
+        _acked_fallbacks(plan, acked) if plan.degraded else {},
+        plan.degraded,
+        _hint_holders(plan, coordinator) if plan.degraded else {},
     )
 
 
-def _stand_ins(slots: Slots, acked: Sequence[str]) -> dict[str, str]:
+def _acked_fallbacks(plan: ReplicaPlan, acked: Sequence[str]) -> dict[str, str]:
     """Map each fallback that acknowledged the put to the primary that it replaces."""
-    return {node: slots.stand_ins[node] for node in acked if node in slots.stand_ins}
+    return {node: plan.fallbacks[node] for node in acked if node in plan.fallbacks}
 
 
-def _keepers(slots: Slots, coordinator: str) -> dict[str, str]:
+def _hint_holders(plan: ReplicaPlan, coordinator: str) -> dict[str, str]:
     """Map each unreachable primary to the node chosen to store its hint."""
-    holders = {owner: node for node, owner in slots.stand_ins.items()}
-    return holders | dict.fromkeys(slots.missing, coordinator)
+    holders = {owner: node for node, owner in plan.fallbacks.items()}
+    return holders | dict.fromkeys(plan.missing, coordinator)
 
 
-def is_unsure(reply: ClientReply) -> bool:
+def is_indeterminate(reply: ClientReply) -> bool:
     """Return whether `reply` reports that the write's outcome is unknown."""
     return type(reply) is Failed and reply.kind is FailureKind.INDETERMINATE
 
 
-def tell_written(
+def record_write_event(
     outbox: Outbox,
     request: ClientPut,
-    minted: Minted,
+    minted: MintedVersion,
     acked: Sequence[str],
-    slots: Slots,
+    plan: ReplicaPlan,
     *,
-    is_sure: bool = True,
+    is_confirmed: bool = True,
 ) -> None:
     """Record a `key_written` event with the write's dot, context and acknowledging nodes.
 
@@ -86,25 +86,25 @@ def tell_written(
         **({"unseen": fold_gaps(seen)} if seen.detached else {}),
         siblings=minted.versions,
         acked=tuple(acked),
-        hinted=_stand_ins(slots, acked),
-        **({"away": slots.away} if slots.degraded else {}),
-        **({} if is_sure else {"sure": False}),
+        hinted=_acked_fallbacks(plan, acked),
+        **({"away": plan.unreachable} if plan.degraded else {}),
+        **({} if is_confirmed else {"sure": False}),
     )
 
 
-def too_few_reachable(request_id: int, slots: Slots, w: int) -> Failed:
+def too_few_reachable(request_id: int, plan: ReplicaPlan, w: int) -> Failed:
     """Return the failure for a put with fewer than W reachable nodes in either replica set."""
-    read_plan = slots.read_row
+    read_plan = plan.read_plan
     if read_plan.quorum(w).is_missed:
         return Failed(
             request_id,
             FailureKind.UNAVAILABLE,
-            f"write quorum not met: {who_is_there(read_plan)}, "
-            f"{what_is_needed(read_plan, 'W', w)}; nothing was stored",
-            WHO_IS_AWAY,
+            f"write quorum not met: {describe_reachable(read_plan)}, "
+            f"{describe_required(read_plan, 'W', w)}; nothing was stored",
+            UNREACHABLE_HINT,
         )
-    short = next(group for group in slots.other_row if group.is_short)
-    location = f" in data center {short.center}" if short.center else ""
+    short = next(group for group in plan.pending_groups if group.is_short)
+    location = f" in data center {short.dc}" if short.dc else ""
     return Failed(
         request_id,
         FailureKind.UNAVAILABLE,
@@ -115,7 +115,7 @@ def too_few_reachable(request_id: int, slots: Slots, w: int) -> Failed:
     )
 
 
-def takes_no_writes(request_id: int, node: str) -> Failed:
+def storage_backpressure(request_id: int, node: str) -> Failed:
     """Return the `overloaded` failure for a coordinator whose storage is not accepting writes."""
     return Failed(
         request_id,
@@ -125,18 +125,19 @@ def takes_no_writes(request_id: int, node: str) -> Failed:
     )
 
 
-def read_in_vain(request_id: int, reads: Quorum) -> Failed:
+def prior_read_failed(request_id: int, reads: Quorum) -> Failed:
     """Return the failure for a read-before-write that got fewer than R responses."""
     return Failed(
         request_id,
         FailureKind.UNAVAILABLE,
         f"cannot read the key before overwriting it: {len(reads.acked)} of R={reads.needed} "
-        f"required replicas responded{who_is_silent(reads)}; nothing was stored",
-        f"{WHO_IS_AWAY}; use --blind to write without reading first, which may create siblings",
+        f"required replicas responded{describe_unresponsive(reads)}; nothing was stored",
+        f"{UNREACHABLE_HINT}; use --blind to write without reading first, which may create "
+        "siblings",
     )
 
 
-def earlier_attempt_hidden(request_id: int) -> Failed:
+def idempotency_undecidable(request_id: int) -> Failed:
     """Return the failure for a retry whose idempotency record may have been evicted."""
     return Failed(
         request_id,
@@ -149,8 +150,8 @@ def earlier_attempt_hidden(request_id: int) -> Failed:
 
 def too_few_acknowledged(request_id: int, stored: Quorum, w: int) -> Failed:
     """Return the failure for a put that was stored but missed its write quorum."""
-    summary = f"{stored.filled} of W={w} required replicas acknowledged"
-    if short := stored.short_centers():
+    summary = f"{stored.min_acks} of W={w} required replicas acknowledged"
+    if short := stored.dcs_without_quorum():
         summary = ", ".join(
             f"{acked} of {size} replicas in data center {name} acknowledged"
             for name, (acked, size) in short.items()
@@ -161,7 +162,7 @@ def too_few_acknowledged(request_id: int, stored: Quorum, w: int) -> Failed:
     )
 
 
-def too_few_witnesses(request_id: int, reads: Quorum) -> Failed:
+def too_few_reports(request_id: int, reads: Quorum) -> Failed:
     """Return the failure for an overwrite with W acknowledgments but fewer than R reports.
 
     In strict mode, an overwrite must supersede everything that a read quorum held.
@@ -186,7 +187,7 @@ def not_replaced(request_id: int) -> Failed:
     )
 
 
-def too_few_stored_or_told(request_id: int, stored: Quorum, w: int, reads: Quorum | None) -> Failed:
+def replication_failure(request_id: int, stored: Quorum, w: int, reads: Quorum | None) -> Failed:
     """Return the appropriate `indeterminate` failure for a put that is stored locally.
 
     `reads` counts the version reports of an overwrite, and is None for other puts.
@@ -195,7 +196,7 @@ def too_few_stored_or_told(request_id: int, stored: Quorum, w: int, reads: Quoru
         return too_few_acknowledged(request_id, stored, w)
     if reads.is_reached:
         return not_replaced(request_id)
-    return too_few_witnesses(request_id, reads)
+    return too_few_reports(request_id, reads)
 
 
 def _indeterminate(request_id: int, message: str) -> Failed:

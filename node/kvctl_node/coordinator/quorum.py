@@ -16,7 +16,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple
 
 
-class Group(NamedTuple):
+class QuorumGroup(NamedTuple):
     """A set of nodes, and the number of them that must acknowledge."""
 
     needed: int
@@ -24,7 +24,7 @@ class Group(NamedTuple):
     """The nodes that are available to contact."""
     size: int
     """The number of preference-list entries, including those without an available node."""
-    center: str = ""
+    dc: str = ""
     """The data center to which the group is restricted, or "" if it is unrestricted."""
 
     @property
@@ -32,7 +32,7 @@ class Group(NamedTuple):
         """Whether fewer nodes are available than needed."""
         return len(self.nodes) < self.needed
 
-    def among(self, nodes: Collection[str]) -> int:
+    def count_members(self, nodes: Collection[str]) -> int:
         """Return how many of `nodes` belong to this group."""
         return sum(node in self.nodes for node in nodes)
 
@@ -40,54 +40,55 @@ class Group(NamedTuple):
 class Quorum:
     """A tally of replies, at most one per node, against the thresholds of its groups."""
 
-    def __init__(self, groups: Sequence[Group], nodes: Collection[str]) -> None:
+    def __init__(self, groups: Sequence[QuorumGroup], nodes: Collection[str]) -> None:
         """Create a tally for all contacted `nodes`. Nodes outside every group do not count."""
         self.groups = groups
         self.nodes = nodes
         self.acked: list[str] = []
         """The nodes that acknowledged, in order of arrival."""
-        self.lost: list[str] = []
+        self.failed: list[str] = []
         """The nodes that rejected the request, are unreachable or are not authoritative."""
         self.is_reached = False
         self.is_missed = False
         """Whether the quorum is unattainable even if all outstanding nodes acknowledge."""
-        self._lacking: list[int] = []
+        self._remaining: list[int] = []
         """The number of acknowledgments that each group still needs."""
         for group in groups:
-            self._lacking.append(group.needed)
+            self._remaining.append(group.needed)
             self.is_missed |= len(group.nodes) < group.needed
 
     def add_ack(self, node: str) -> bool:
         """Count an acknowledgment. Return False for a duplicate or an unknown node. HOT PATH."""
-        if node in self.acked or node in self.lost or node not in self.nodes:
+        if node in self.acked or node in self.failed or node not in self.nodes:
             return False
         self.acked.append(node)
         if not self.is_reached:
             for index, group in enumerate(self.groups):
                 if node in group.nodes:
-                    self._lacking[index] -= 1
-            self.is_reached = max(self._lacking) <= 0
+                    self._remaining[index] -= 1
+            self.is_reached = max(self._remaining) <= 0
         return True
 
     def add_failure(self, node: str) -> None:
         """Record that `node` rejected the request, is unreachable or is not authoritative."""
         if self.is_waiting_for(node):
-            self.lost.append(node)
+            self.failed.append(node)
             self.is_missed = any(
-                len(group.nodes) - group.among(self.lost) < group.needed for group in self.groups
+                len(group.nodes) - group.count_members(self.failed) < group.needed
+                for group in self.groups
             )
 
     def add_all(self, other: Quorum) -> Quorum:
         """Add the acknowledgments and failures of `other` to this quorum, and return `self`."""
         for node in other.acked:
             self.add_ack(node)
-        for node in other.lost:
+        for node in other.failed:
             self.add_failure(node)
         return self
 
     def is_waiting_for(self, node: str) -> bool:
         """Return whether the reply from `node` is still outstanding."""
-        return node in self.nodes and node not in self.acked and node not in self.lost
+        return node in self.nodes and node not in self.acked and node not in self.failed
 
     @property
     def needed(self) -> int:
@@ -95,25 +96,25 @@ class Quorum:
         return sum([group.needed for group in self.groups])
 
     @property
-    def filled(self) -> int:
+    def min_acks(self) -> int:
         """The lowest number of acknowledgments in any group."""
-        return min([group.among(self.acked) for group in self.groups])
+        return min([group.count_members(self.acked) for group in self.groups])
 
-    def short_centers(self) -> Mapping[str, tuple[int, int]]:
+    def dcs_without_quorum(self) -> Mapping[str, tuple[int, int]]:
         """Map each data center that lacks its quorum to (acknowledgments, replicas).
 
         The result is empty if the quorum has no per-data-center groups.
         """
         return {
-            group.center: (acked, group.size)
+            group.dc: (acked, group.size)
             for group in self.groups
-            if group.center and (acked := group.among(self.acked)) < group.needed
+            if group.dc and (acked := group.count_members(self.acked)) < group.needed
         }
 
     @property
-    def complete(self) -> bool:
+    def is_complete(self) -> bool:
         """Whether every node has acknowledged or failed."""
-        return len(self.acked) + len(self.lost) == len(self.nodes)
+        return len(self.acked) + len(self.failed) == len(self.nodes)
 
     @property
     def is_pending(self) -> bool:

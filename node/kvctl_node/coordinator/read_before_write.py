@@ -39,27 +39,27 @@ import msgspec
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.dvvset import StoredObject, decode_object
 from kvctl_node.coordinator.base import CoordinatingNode, Reply
-from kvctl_node.coordinator.read_resolver import ReadRound
-from kvctl_node.coordinator.replica_plan import Slots
+from kvctl_node.coordinator.read_resolver import ReadResolver
+from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientPut, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaGetReply, ReplicaSame
-from kvctl_node.replication.replica.local_replica import Minted
-from kvctl_node.replication.replica.overwrite_fixups import replace
+from kvctl_node.replication.replica.local_replica import MintedVersion
+from kvctl_node.replication.replica.overwrite_fixups import reissue_version
 
 
-def found_before(found: ReadRound, began_ms: int) -> frozenset[Dot]:
+def find_older_dots(resolver: ReadResolver, began_ms: int) -> frozenset[Dot]:
     """Return the dots of the replicas' versions, excluding those created since `began_ms`."""
     newer = {
         Dot(actor, counter)
-        for stamp_ms, _, _, actor, counter, *_ in found.recent.applied
+        for stamp_ms, _, _, actor, counter, *_ in resolver.idempotency_log.applied
         if stamp_ms >= began_ms
     }
-    return frozenset(sibling.dot for sibling in found.known.siblings) - newer
+    return frozenset(sibling.dot for sibling in resolver.merged.siblings) - newer
 
 
-def left_by_earlier_attempt(
-    found: ReadRound, stored: StoredObject, request: tuple[int, int]
+def find_dots_missed_by_attempt(
+    resolver: ReadResolver, stored: StoredObject, request: tuple[int, int]
 ) -> frozenset[Dot]:
     """Return the older versions in `stored` that an earlier attempt failed to supersede.
 
@@ -71,11 +71,13 @@ def left_by_earlier_attempt(
         for sibling in stored.siblings
     ):
         return frozenset()
-    first_ms = min(sibling[0] for sibling in found.recent.applied if sibling[1:3] == request)
-    return still_alive(found_before(found, first_ms), stored)
+    first_ms = min(
+        sibling[0] for sibling in resolver.idempotency_log.applied if sibling[1:3] == request
+    )
+    return filter_live_dots(find_older_dots(resolver, first_ms), stored)
 
 
-def still_alive(older: frozenset[Dot], stored: StoredObject) -> frozenset[Dot]:
+def filter_live_dots(older: frozenset[Dot], stored: StoredObject) -> frozenset[Dot]:
     """Return the dots in `older` that are still live in `stored`, which has seen the write.
 
     A lone remaining version must be the write or a successor, regardless of its timestamp.
@@ -93,14 +95,14 @@ def as_retry(request: ClientPut) -> ClientPut:
     return request if request.attempt else msgspec.structs.replace(request, attempt=1)
 
 
-class PriorRead(ReadRound):
+class PriorRead(ReadResolver):
     """A conditional read of the reachable replicas that precedes a put."""
 
     def __init__(
-        self, here: CoordinatingNode, request: ClientPut, partition: int, slots: Slots
+        self, here: CoordinatingNode, request: ClientPut, partition: int, plan: ReplicaPlan
     ) -> None:
-        local, is_authoritative = here.replica.witness(partition, request.key)
-        quorum = slots.quorum(here.quorum.r)
+        local, is_authoritative = here.replica.read_for_quorum(partition, request.key)
+        quorum = plan.quorum(here.quorum.r)
         if is_authoritative:
             quorum.add_ack(here.name)
         else:
@@ -109,11 +111,11 @@ class PriorRead(ReadRound):
         self._here = here
         self._request = request
         self._partition = partition
-        self._others = slots.others
+        self._others = plan.others
         # A retry also needs the idempotency logs, which replicas omit when the digest matches.
         self._digest = b"" if local is None or request.attempt else local.digest
 
-    def ask(self, message_id: int, deadline_ms: int) -> None:
+    def send(self, message_id: int, deadline_ms: int) -> None:
         """Request the key's record from the other replicas."""
         message = ReplicaGet(message_id, self._request.key, self._digest, deadline_ms)
         self._here.outbox.send_to_all(self._others, message)
@@ -127,17 +129,17 @@ class PriorRead(ReadRound):
         self.add(sender, message.state, message.content, message.recent)
         return True
 
-    def superseded(self) -> CausalContext | None:
+    def context_to_supersede(self) -> CausalContext | None:
         """Return the union of all contexts found, or None if every replica matches this node."""
-        if not self.differs:
+        if not self.has_mismatch:
             return None
-        known = self.known.context
-        local = self._here.replica.readable(self._partition, self._request.key)
+        known = self.merged.context
+        local = self._here.replica.read_or_none(self._partition, self._request.key)
         return known if local is None else known.union(decode_object(local.content).context)
 
     def adopt_earlier(
-        self, given: CausalContext, now: Instant, *, was_under_way: bool
-    ) -> Minted | None:
+        self, client_context: CausalContext, now: Instant, *, was_in_flight: bool
+    ) -> MintedVersion | None:
         """Return the version stored by an earlier attempt of this request, or None if none exists.
 
         The local record is first merged with everything that the replicas returned.
@@ -145,30 +147,33 @@ class PriorRead(ReadRound):
         stored the put and was still waiting for the replicas' reports.
         """
         request = self._request
-        dot = self.recent.find(request.client, request.sequence)
-        if dot is None or not self.known.siblings:
+        dot = self.idempotency_log.find(request.client, request.sequence)
+        if dot is None or not self.merged.siblings:
             return None
         replica = self._here.replica
-        record = replica.adopt(self._partition, request.key, self.known, self.recent)
+        record = replica.adopt(self._partition, request.key, self.merged, self.idempotency_log)
         stored = decode_object(record.content)
         if request.kind == _OVERWRITE and [sibling.dot for sibling in stored.siblings] == [dot]:
             reply_context = stored.context  # The write is the only version, so no later one exists.
         else:
-            reply_context = given.with_dot(dot.actor, dot.counter, 0)
-        adopted = Minted(record, dot, stored.versions_left, reply_context)
-        if not (was_under_way and request.kind == _OVERWRITE and len(stored.siblings) > 1):
+            reply_context = client_context.with_dot(dot.actor, dot.counter, 0)
+        adopted = MintedVersion(record, dot, stored.version_count, reply_context)
+        if not (was_in_flight and request.kind == _OVERWRITE and len(stored.siblings) > 1):
             return adopted
         if any(sibling.dot == dot and sibling.replaces for sibling in stored.siblings):
             return adopted  # The write already has a replacement dot.
-        if replica.identity.actor_of(record.my_actor) != dot.actor:
+        if replica.identity.actor_for(record.my_actor) != dot.actor:
             return adopted  # Only the node that created a dot may replace it.
         partition, key = self._partition, request.key
-        return replace(replica, partition, key, dot, self.known, reply_context, now) or adopted
+        return (
+            reissue_version(replica, partition, key, dot, self.merged, reply_context, now)
+            or adopted
+        )
 
-    def decides(self) -> bool:
+    def can_apply_retry(self) -> bool:
         """Return whether no earlier attempt can have been applied and the log has room."""
-        request, recent, here = self._request, self.recent, self._here
+        request, recent, here = self._request, self.idempotency_log, self._here
         skew_ms, entries_max = here.timing.clock_skew_ms, here.limits.recent_requests_max
-        return recent.has_room(entries_max=entries_max) and recent.decides(
+        return recent.has_room(entries_max=entries_max) and recent.proves_not_applied(
             request.client, request.sequence, request.started_ms, skew_ms
         )

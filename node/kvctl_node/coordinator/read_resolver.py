@@ -18,7 +18,11 @@ from kvctl_node.causality.dvvset import (
     merge_objects,
     supersedes,
 )
-from kvctl_node.causality.idempotency import NO_REQUESTS, RecentRequests, decode_recent
+from kvctl_node.causality.idempotency import (
+    EMPTY_IDEMPOTENCY_LOG,
+    IdempotencyLog,
+    decode_idempotency_log,
+)
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.ports import Record
 from kvctl_node.protocol.peer_messages import ReplicaState
@@ -26,39 +30,45 @@ from kvctl_node.protocol.peer_messages import ReplicaState
 # Use plain integers, because accessing an enum member costs as much as a small function call.
 _DIFFERENT, _ABSENT = int(ReplicaState.DIFFERENT), int(ReplicaState.ABSENT)
 _WITH_CONTENT = (_DIFFERENT, int(ReplicaState.UNPROVEN))
-_PROVING = (_DIFFERENT, _ABSENT)
+_AUTHORITATIVE = (_DIFFERENT, _ABSENT)
 
 
-class ReadRound:
+class ReadResolver:
     """The merge of the replicas' responses for one key, and the record that each replica holds."""
 
     def __init__(self, quorum: Quorum, local: Record | None, *, recent_max: int) -> None:
         """Start from `local`, which every node already acknowledged in `quorum` must hold."""
         self.quorum = quorum
         content = b"" if local is None else local.content
-        self.held: dict[str, bytes] = dict.fromkeys(quorum.acked, content)
+        self.contents: dict[str, bytes] = dict.fromkeys(quorum.acked, content)
         """The encoded object that each node holds, or b"" if it has none."""
-        self.unsure: list[str] = []
+        self.inconclusive: list[str] = []
         """The nodes that could neither return a record nor confirm its absence."""
-        self.known: StoredObject = EMPTY_OBJECT if local is None else decode_object(content)
+        self.merged: StoredObject = EMPTY_OBJECT if local is None else decode_object(content)
         """The merge of all objects received so far."""
-        self.recent: RecentRequests = NO_REQUESTS if local is None else decode_recent(local.recent)
+        self.idempotency_log: IdempotencyLog = (
+            EMPTY_IDEMPOTENCY_LOG if local is None else decode_idempotency_log(local.recent)
+        )
         """The union of the replicas' idempotency logs."""
-        self.differs = False
+        self.has_mismatch = False
         """Whether any response differed from the local record or was not authoritative."""
         self._recent_max = recent_max
 
     def add(self, node: str, state: int, content: bytes, recent: bytes) -> None:
         """Merge a differing or non-authoritative response. Raises `ProtocolError` if malformed."""
-        self.differs = True
+        self.has_mismatch = True
         if state in _WITH_CONTENT:
-            self.recent = self.recent.union(decode_recent(recent), entries_max=self._recent_max)
-            self.known = merge_objects(self.known, decode_object(content), self.recent.applied)
+            self.idempotency_log = self.idempotency_log.union(
+                decode_idempotency_log(recent), entries_max=self._recent_max
+            )
+            self.merged = merge_objects(
+                self.merged, decode_object(content), self.idempotency_log.applied
+            )
         if state in _WITH_CONTENT or state == _ABSENT:
-            self.held[node] = content
+            self.contents[node] = content
         else:
-            self.unsure.append(node)
-        if state in _PROVING:
+            self.inconclusive.append(node)
+        if state in _AUTHORITATIVE:
             self.quorum.add_ack(node)
         else:
             self.quorum.add_failure(node)
@@ -66,12 +76,12 @@ class ReadRound:
     @property
     def content(self) -> bytes:
         """The encoded merged object, or b"" if no replica has the key."""
-        return encode_object(self.known) if self.known.siblings else b""
+        return encode_object(self.merged) if self.merged.siblings else b""
 
-    def suffices(self, *, sloppy: bool) -> bool:
+    def has_enough_responses(self, *, sloppy: bool) -> bool:
         """Return whether a quorum has responded or, if `sloppy`, every reachable node has."""
         return self.quorum.is_reached or (sloppy and not self.quorum.is_pending)
 
-    def goes_beyond(self, stored: StoredObject) -> bool:
+    def has_versions_beyond(self, stored: StoredObject) -> bool:
         """Return whether a replica has a version that `stored` neither holds nor supersedes."""
-        return any(not supersedes(stored.context, sibling) for sibling in self.known.siblings)
+        return any(not supersedes(stored.context, sibling) for sibling in self.merged.siblings)

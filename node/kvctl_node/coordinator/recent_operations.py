@@ -11,13 +11,13 @@ from collections import deque
 from typing import NamedTuple
 
 from kvctl_node.causality.dvvset import decode_object
-from kvctl_node.coordinator.replica_plan import Slots
+from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import OperationRow, OperationsAnswer
 from kvctl_node.protocol.client_messages import ClientReply, Failed, GetDone, PutDone
 
-KEPT_MAX = 64
+ROWS_MAX = 64
 """Maximum number of rows buffered for the next poll."""
 BURST_MAX = 32
 """The burst size of each budget: one for normal operations, one for failed or degraded ones."""
@@ -26,25 +26,25 @@ KEY_BYTES_MAX = 128
 """Keys longer than this are truncated."""
 
 
-class Budget:
+class SampleBudget:
     """A token bucket that limits how many operations are sampled."""
 
     def __init__(self) -> None:
-        self.left = float(BURST_MAX)
+        self.tokens = float(BURST_MAX)
 
     def refill(self, elapsed_s: float) -> None:
         """Add the tokens earned in `elapsed_s` seconds, up to the burst size."""
-        self.left = min(float(BURST_MAX), self.left + elapsed_s * SAMPLES_PER_S)
+        self.tokens = min(float(BURST_MAX), self.tokens + elapsed_s * SAMPLES_PER_S)
 
     def take(self) -> bool:
         """Consume a token and return True, or return False if none is available."""
-        if self.left < 1.0:
+        if self.tokens < 1.0:
             return False
-        self.left -= 1.0
+        self.tokens -= 1.0
         return True
 
 
-class Subject(NamedTuple):
+class RequestSubject(NamedTuple):
     """The operation, key and replicas of a request, as shown in traces and the dashboard."""
 
     op: str
@@ -52,34 +52,34 @@ class Subject(NamedTuple):
     key: bytes
     """The key, or empty for a batch."""
     partition: int
-    slots: Slots
+    plan: ReplicaPlan
     """The nodes that the request was sent to."""
 
 
-class _Answered(NamedTuple):
+class _PendingRow(NamedTuple):
     """An operation answered in the current turn, whose duration is not known until the commit."""
 
-    subject: Subject
+    subject: RequestSubject
     began_s: float
     reply: PutDone | GetDone | Failed
 
 
-class OperationList:
+class RecentOperations:
     """A sample of one node's operations, collected only while a client is polling for it."""
 
     def __init__(self) -> None:
-        self._usual, self._unusual = Budget(), Budget()
+        self._normal_budget, self._problem_budget = SampleBudget(), SampleBudget()
         self._refilled_s = 0.0
         self._last = 0
         """The number of the newest row, which clients use as a cursor. Reset only by a restart."""
         self._answered = 0
         """The number of operations answered during sampling, including those not sampled."""
-        self._rows: deque[OperationRow] = deque(maxlen=KEPT_MAX)
-        self._this_turn: list[_Answered] = []
+        self._rows: deque[OperationRow] = deque(maxlen=ROWS_MAX)
+        self._this_turn: list[_PendingRow] = []
 
     def begin(self, now: Instant) -> None:
         """Start sampling with full budgets."""
-        self._usual, self._unusual = Budget(), Budget()
+        self._normal_budget, self._problem_budget = SampleBudget(), SampleBudget()
         self._refilled_s = now.monotonic_s
 
     def rows_after(self, number: int) -> OperationsAnswer:
@@ -92,27 +92,29 @@ class OperationList:
         rows = tuple(replicas for replicas in self._rows if replicas.number > cursor)
         return OperationsAnswer(operations=rows, last=self._last, answered=self._answered)
 
-    def on_answer(self, subject: Subject | None, began_s: float, reply: ClientReply) -> None:
+    def on_response(
+        self, subject: RequestSubject | None, began_s: float, reply: ClientReply
+    ) -> None:
         """Sample an answered request if the budget allows.
 
         `began_s` is the request's monotonic start time. `subject` is None for a multi-key request.
         """
         if isinstance(reply, PutDone | GetDone):
-            budget = self._unusual if reply.degraded else self._usual
+            budget = self._problem_budget if reply.degraded else self._normal_budget
         elif isinstance(reply, Failed):
-            budget = self._unusual
+            budget = self._problem_budget
         else:
             return
         self._answered += 1
         if budget.take() and subject is not None:
-            self._this_turn.append(_Answered(subject, began_s, reply))
+            self._this_turn.append(_PendingRow(subject, began_s, reply))
 
     def end_turn(self, now: Instant) -> None:
         """Add rows for the operations of the turn that just committed, and refill the budgets."""
         for answered in self._this_turn:
-            self._keep(answered, now)
+            self._add_row(answered, now)
         self._this_turn.clear()
-        for budget in (self._usual, self._unusual):
+        for budget in (self._normal_budget, self._problem_budget):
             budget.refill(now.monotonic_s - self._refilled_s)
         self._refilled_s = now.monotonic_s
 
@@ -120,7 +122,7 @@ class OperationList:
         """Discard the buffered rows when sampling stops."""
         self._rows.clear()
 
-    def _keep(self, answered: _Answered, now: Instant) -> None:
+    def _add_row(self, answered: _PendingRow, now: Instant) -> None:
         subject, began_s, reply = answered
         self._last += 1
         self._rows.append(
@@ -130,24 +132,24 @@ class OperationList:
                 op=subject.op,
                 key=subject.key[:KEY_BYTES_MAX].decode("utf-8", "backslashreplace"),
                 partition=subject.partition,
-                asked=tuple(subject.slots.by_node),
-                answered=tuple(answered_by(reply)),
-                hinted=dict(subject.slots.stand_ins),
-                missing=tuple(subject.slots.missing),
-                outcome=outcome_of(reply),
+                asked=tuple(subject.plan.by_node),
+                answered=tuple(acknowledging_nodes(reply)),
+                hinted=dict(subject.plan.fallbacks),
+                missing=tuple(subject.plan.missing),
+                outcome=describe_outcome(reply),
                 took_ms=round((now.monotonic_s - began_s) * 1000, 2),
             )
         )
 
 
-def answered_by(reply: PutDone | GetDone | Failed) -> tuple[str, ...]:
+def acknowledging_nodes(reply: PutDone | GetDone | Failed) -> tuple[str, ...]:
     """Return the nodes that had acknowledged at response time, or () for a failure."""
     if isinstance(reply, PutDone):
         return reply.acked
     return reply.replied if isinstance(reply, GetDone) else ()
 
 
-def outcome_of(reply: PutDone | GetDone | Failed) -> str:
+def describe_outcome(reply: PutDone | GetDone | Failed) -> str:
     """Return a short label for a response, such as `ok`, `conflict` or `not found`."""
     if isinstance(reply, Failed):
         return FailureKind(reply.kind).name.lower().replace("_", " ")

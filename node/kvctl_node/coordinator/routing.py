@@ -13,17 +13,17 @@ from typing import Any, Final
 
 import msgspec
 
-from kvctl_node.coordinator.base import CoordinatingNode, Origin, RequestCoordinator, send_answer
+from kvctl_node.coordinator.base import CoordinatingNode, Origin, RequestCoordinator, send_response
 from kvctl_node.coordinator.forwarding import ForwardedRequest
 from kvctl_node.coordinator.get import GetCoordinator
-from kvctl_node.coordinator.get_batch import GetBatching
+from kvctl_node.coordinator.get_batch import GetBatcher
 from kvctl_node.coordinator.in_flight import RequestsInFlight
-from kvctl_node.coordinator.parked_put import WaitingPut
+from kvctl_node.coordinator.parked_put import ParkedPut
 from kvctl_node.coordinator.put import PutCoordinator
-from kvctl_node.coordinator.put_batch import PutBatching
-from kvctl_node.coordinator.replica_plan import SlotChooser
+from kvctl_node.coordinator.put_batch import PutBatcher
+from kvctl_node.coordinator.replica_plan import ReplicaPlanner
 from kvctl_node.coordinator.scan import ScanCoordinator
-from kvctl_node.coordinator.validation import RequestChecks, too_late
+from kvctl_node.coordinator.validation import RequestValidator, deadline_exceeded
 from kvctl_node.errors import FailureKind
 from kvctl_node.membership.failure_detector import FailureDetector
 from kvctl_node.membership.identity import NodeIdentity
@@ -31,35 +31,35 @@ from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, Failed
 from kvctl_node.protocol.peer_messages import Forward, ForwardReply, ReplicaRefused
 
-FORWARDS_KNOWN_MAX: Final = 8192
+SEEN_FORWARDS_MAX: Final = 8192
 """Maximum number of forwarded puts remembered for duplicate detection."""
 
 
-class Routing:
+class RequestRouter:
     """The dispatcher for client requests and for requests that other nodes forward."""
 
     def __init__(
         self,
         here: CoordinatingNode,
         identity: NodeIdentity,
-        slots: SlotChooser,
-        checks: RequestChecks,
+        planner: ReplicaPlanner,
+        validator: RequestValidator,
         in_flight: RequestsInFlight,
         detector: FailureDetector,
         rng: random.Random,
     ) -> None:
         self._here = here
         self._identity = identity
-        self._slots = slots
-        self._checks = checks
+        self._planner = planner
+        self._validator = validator
         self._in_flight = in_flight
         self._detector = detector
         self._rng = rng
-        self.batching: dict[type, Any] = {
-            ClientPut: PutBatching(here, slots, checks, in_flight),
-            ClientGet: GetBatching(here, slots, checks, in_flight),
+        self.batchers: dict[type, Any] = {
+            ClientPut: PutBatcher(here, planner, validator, in_flight),
+            ClientGet: GetBatcher(here, planner, validator, in_flight),
         }
-        self._forwards_known: dict[tuple[str, int], None] = {}
+        self._seen_forwards: dict[tuple[str, int], None] = {}
         """The (sender, ID) of recently forwarded puts, oldest first."""
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
@@ -72,13 +72,13 @@ class Routing:
     ) -> None:
         """Coordinate either the puts or the gets of a frame, batching them where possible."""
         unbatched = requests
-        if len(requests) > 1 and self._may_share(requests):
-            batcher = self.batching[type(requests[0])]
-            batches, unbatched = batcher.batches_of(client, requests, now)
+        if len(requests) > 1 and self._can_batch(requests):
+            batcher = self.batchers[type(requests[0])]
+            batches, unbatched = batcher.make_batches(client, requests, now)
             for batch in batches:
                 self._in_flight.begin(batch, now)
         for request in unbatched:
-            rejection = self._checks.refusal(request, now)
+            rejection = self._validator.validate(request, now)
             if rejection is None:
                 self._route(request, Origin(client, request.id), now)
             else:
@@ -86,14 +86,14 @@ class Routing:
 
     def on_client_scan(self, client: bytes, request: ClientScan, now: Instant) -> None:
         """Coordinate one page of a scan."""
-        rejection = self._checks.refusal(request, now)
+        rejection = self._validator.validate(request, now)
         if rejection is not None:
             self._here.outbox.reply(client, rejection)
             return
         scan = ScanCoordinator(self._here, request, Origin(client, request.id), now)
         self._in_flight.begin(scan, now)
 
-    def _may_share(self, requests: Sequence[ClientPut | ClientGet]) -> bool:
+    def _can_batch(self, requests: Sequence[ClientPut | ClientGet]) -> bool:
         """Return whether batching is possible.
 
         Requests need individual handling while a client is tracing, when some would be rejected by
@@ -101,8 +101,8 @@ class Routing:
         """
         here, in_flight = self._here, self._in_flight
         return (
-            not here.observer.watched
-            and in_flight.unanswered + len(requests) <= in_flight.unanswered_max
+            not here.tracer.is_watched
+            and in_flight.unanswered + len(requests) <= in_flight.backpressure_limit
             and here.replica.all_authoritative
         )
 
@@ -118,14 +118,14 @@ class Routing:
         partition = here.ring.map.partition_of(request.key)
         reads = type(request) is ClientGet
         requested = request.r if type(request) is ClientGet else request.w
-        plan = self._slots.choose(partition, request.mode, requested, reads=reads)
-        if origin.stored or here.name in plan.read_row.by_node:
+        plan = self._planner.plan(partition, request.mode, requested, reads=reads)
+        if origin.stored or here.name in plan.read_plan.by_node:
             coordinator: RequestCoordinator
             if type(request) is ClientPut:
                 put = coordinator = PutCoordinator(here, request, partition, plan, origin, now)
-                if here.liveness.expected and put.counted.is_missed:
+                if here.liveness.grace_until_s and put.current_quorum.is_missed:
                     rejection = put.too_few_reachable()
-                    coordinator = WaitingPut(here, request, origin, now, rejection)
+                    coordinator = ParkedPut(here, request, origin, now, rejection)
             else:
                 coordinator = GetCoordinator(here, request, partition, plan, origin, now)
             self._in_flight.begin(coordinator, now)
@@ -134,14 +134,14 @@ class Routing:
             here.outbox.send(origin.forwarded_by, rejected)
         elif isinstance(request, ClientPut) and not request.may_forward:
             message = f"{here.name} is not a replica of the key; nothing was stored"
-            send_answer(here.outbox, origin, Failed(request.id, FailureKind.NOT_OWNER, message))
+            send_response(here.outbox, origin, Failed(request.id, FailureKind.NOT_OWNER, message))
         else:
             forwarded = ForwardedRequest(
                 here, request, plan, origin, now, self._detector, self._rng
             )
             self._in_flight.begin(forwarded, now)
 
-    def take_up(
+    def resume(
         self, request: ClientPut | ClientGet | ClientScan, origin: Origin, now: Instant
     ) -> None:
         """Restart a request that was in flight when the ring changed."""
@@ -159,26 +159,26 @@ class Routing:
                 "the key's replicas changed while the request was in flight",
                 "retry the request",
             )
-            send_answer(here.outbox, origin, failed)
+            send_response(here.outbox, origin, failed)
         else:
-            self._begin_again(request, origin, now)
+            self._restart(request, origin, now)
 
     def on_peer_reachable(self, now: Instant) -> None:
         """Restart the puts that were parked until a new replica became reachable."""
-        for request, origin in self._in_flight.take_waiting():
-            self._begin_again(request, origin, now)
+        for request, origin in self._in_flight.take_parked():
+            self._restart(request, origin, now)
 
-    def _begin_again(self, request: ClientPut | ClientGet, origin: Origin, now: Instant) -> None:
+    def _restart(self, request: ClientPut | ClientGet, origin: Origin, now: Instant) -> None:
         """Route the request again, or fail it if its deadline passed while the node was stalled."""
         if now.wall_ms > request.deadline_ms:
-            send_answer(self._here.outbox, origin, too_late(request, now))
+            send_response(self._here.outbox, origin, deadline_exceeded(request, now))
         else:
             self._route(request, origin, now)
 
     def on_forward(self, sender: str, message: Forward, now: Instant) -> None:
         """Coordinate a request that a peer forwarded. It is never forwarded a second time."""
         outbox, request = self._here.outbox, message.request
-        if isinstance(request, ClientPut) and self._is_repeated(sender, message.id):
+        if isinstance(request, ClientPut) and self._is_duplicate_forward(sender, message.id):
             return
         if message.target_generation not in (0, self._identity.generation):
             # This may be a duplicate of a request that this node answered before it restarted.
@@ -187,21 +187,21 @@ class Routing:
             )
             outbox.send(sender, rejected)
             return
-        rejection = self._checks.refusal(request, now)
+        rejection = self._validator.validate(request, now)
         if rejection is not None:
             outbox.send(sender, ForwardReply(message.id, rejection))
         else:
             self._route(request, Origin(b"", request.id, sender, message.id), now)
 
-    def _is_repeated(self, sender: str, forward_id: int) -> bool:
+    def _is_duplicate_forward(self, sender: str, forward_id: int) -> bool:
         """Remember a forwarded put, and return whether it was seen before.
 
         A duplicate message must not store a put that was already rejected.
         """
-        seen = self._forwards_known
+        seen = self._seen_forwards
         if (sender, forward_id) in seen:
             return True
         seen[sender, forward_id] = None
-        if len(seen) > FORWARDS_KNOWN_MAX:
+        if len(seen) > SEEN_FORWARDS_MAX:
             del seen[next(iter(seen))]
         return False

@@ -27,24 +27,24 @@ from kvctl_node.causality.dvvset import (
     encode_object,
     merge_objects,
 )
-from kvctl_node.causality.idempotency import decode_recent
-from kvctl_node.config.data_centers import Level, majority
+from kvctl_node.causality.idempotency import decode_idempotency_log
+from kvctl_node.config.data_centers import ConsistencyLevel, majority
 from kvctl_node.coordinator.base import (
     CoordinatingNode,
     Origin,
     Reply,
     RequestCoordinator,
-    Unfinished,
+    UnfinishedRequest,
 )
-from kvctl_node.coordinator.replica_plan import WHO_IS_AWAY
+from kvctl_node.coordinator.replica_plan import UNREACHABLE_HINT
 from kvctl_node.errors import CorruptRecordError, FailureKind
 from kvctl_node.ports import Instant, Position
 from kvctl_node.protocol.client_messages import ClientScan, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaRefused, ReplicaScan, ReplicaScanReply
-from kvctl_node.replication.replica.range_scan import PAGE_KEYS_MAX, THE_END, read_range
-from kvctl_node.ring.partition_map import Row
+from kvctl_node.replication.replica.range_scan import END_OF_SCAN, PAGE_KEYS_MAX, read_range
+from kvctl_node.ring.partition_map import ReplicaSet
 
-_Copy = tuple[bytes, bytes]
+_EncodedRecord = tuple[bytes, bytes]
 """(encoded object, encoded idempotency log)."""
 
 
@@ -74,7 +74,7 @@ class ScanCoordinator(RequestCoordinator):
             self.deadline_ms,
             request.conflicts_only,
         )
-        for node in here.liveness.reachable_of(self._asked(here.ring.map.members)):
+        for node in here.liveness.filter_reachable(self._nodes_to_query(here.ring.map.members)):
             if node != here.name:
                 self._waiting.add(node)
                 here.outbox.send(node, message)
@@ -82,9 +82,9 @@ class ScanCoordinator(RequestCoordinator):
             self._pages[here.name] = read_range(here.replica, message)
         except CorruptRecordError as error:
             here.outbox.record("scan_incomplete", reason=error.message)
-        self._consider()
+        self._check_progress()
 
-    def unfinished(self) -> list[Unfinished]:
+    def unfinished_requests(self) -> list[UnfinishedRequest]:
         return [(self._request, self.origin)]
 
     def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
@@ -93,18 +93,18 @@ class ScanCoordinator(RequestCoordinator):
         elif isinstance(message, ReplicaScanReply) and sender in self._waiting:
             self._waiting.remove(sender)
             self._pages[sender] = message
-            self._consider()
+            self._check_progress()
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
         if peer in self._waiting:
             self._waiting.remove(peer)
-            self._consider()
+            self._check_progress()
 
     def on_deadline(self, now: Instant) -> None:
         self._waiting.clear()
-        self._consider()
+        self._check_progress()
 
-    def _consider(self) -> None:
+    def _check_progress(self) -> None:
         if self._waiting or self.done:
             return
         horizon = self._horizon()
@@ -112,51 +112,52 @@ class ScanCoordinator(RequestCoordinator):
         if short is not None:
             self.fail(
                 FailureKind.UNAVAILABLE,
-                f"read quorum not met: fewer than R={self._r()} replicas of range {short} "
+                f"read quorum not met: fewer than R={self._read_quorum()} replicas of range "
+                f"{short} "
                 "responded",
-                hint=WHO_IS_AWAY,
+                hint=UNREACHABLE_HINT,
             )
             return
         entries, horizon = self._merged_page(horizon)
         self.done = True
-        page = (self.origin.request_id, tuple(entries), *(horizon or THE_END))
+        page = (self.origin.request_id, tuple(entries), *(horizon or END_OF_SCAN))
         if not self._request.partial:
-            self.answer(ScanDone(*page))
+            self.respond(ScanDone(*page))
             return
         name = self.here.name
         responded = (name, *sorted(self._pages.keys() - {name}))
-        queried = self._asked(self.here.ring.map.members)
+        queried = self._nodes_to_query(self.here.ring.map.members)
         unreachable = tuple(node for node in queried if node not in responded)
         without_quorum = tuple(self._ranges_without_quorum(horizon))
-        self.answer(ScanDone(*page, without_quorum, responded, unreachable))
+        self.respond(ScanDone(*page, without_quorum, responded, unreachable))
 
     @property
-    def _stays_near(self) -> bool:
+    def _is_dc_local(self) -> bool:
         """Whether the consistency level limits the scan to the local data center."""
-        return self.here.quorum.level_of(self._request.r) != Level.QUORUM
+        return self.here.quorum.resolve_level(self._request.r) != ConsistencyLevel.QUORUM
 
-    def _asked(self, row: Row) -> Row:
-        return self.here.ring.near(row) if self._stays_near else row
+    def _nodes_to_query(self, nodes: ReplicaSet) -> ReplicaSet:
+        return self.here.ring.in_local_dc(nodes) if self._is_dc_local else nodes
 
-    def _r(self) -> int:
+    def _read_quorum(self) -> int:
         requested = self._request.r
-        if self._stays_near:
-            return majority(len(self._asked(self.here.ring.map.owners[0])))
+        if self._is_dc_local:
+            return majority(len(self._nodes_to_query(self.here.ring.map.owners[0])))
         return requested if requested > 0 else self.here.quorum.r
 
     def _horizon(self) -> Position | None:
         """Return the position up to which all responses are complete (None: end of the ring)."""
         ends = [Position(page.next_partition, page.next_key) for page in self._pages.values()]
-        return min((end for end in ends if end != THE_END), default=None)
+        return min((end for end in ends if end != END_OF_SCAN), default=None)
 
     def _ranges_without_quorum(self, horizon: Position | None) -> Iterator[int]:
-        owners, needed = self.here.ring.map.owners, self._r()
+        owners, needed = self.here.ring.map.owners, self._read_quorum()
         unproven = {node: frozenset(page.unproven) for node, page in self._pages.items()}
         unverified = frozenset[int]().union(*unproven.values())
         last = len(owners) - 1 if horizon is None else horizon.partition
         satisfied: set[tuple[str, ...]] = set()
         for partition in range(self._request.partition, last + 1):
-            group = self._asked(owners[partition])
+            group = self._nodes_to_query(owners[partition])
             if partition in unverified:
                 if (
                     sum(
@@ -177,7 +178,7 @@ class ScanCoordinator(RequestCoordinator):
         self, horizon: Position | None
     ) -> tuple[list[tuple[bytes, bytes]], Position | None]:
         """Return up to `limit` merged keys before the horizon, and the start of the next page."""
-        records: dict[Position, set[_Copy]] = {}
+        records: dict[Position, set[_EncodedRecord]] = {}
         for response in self._pages.values():
             for partition, key, content, recent in response.entries:
                 position = Position(partition, key)
@@ -187,16 +188,18 @@ class ScanCoordinator(RequestCoordinator):
         for position in sorted(records):
             if len(page) == self._limit:
                 return page, position
-            content = self._shown(records[position])
+            content = self._merge_and_filter(records[position])
             if content:
                 page.append((position.key, content))
         return page, horizon
 
-    def _shown(self, copies: set[_Copy]) -> bytes:
+    def _merge_and_filter(self, records: set[_EncodedRecord]) -> bytes:
         """Merge and encode a key's records, or return b"" if the scan should omit the key."""
-        merged, *others = map(decode_object, {content for content, _ in copies})
+        merged, *others = map(decode_object, {content for content, _ in records})
         if others:
-            requests = [entry for _, recent in copies for entry in decode_recent(recent).applied]
+            requests = [
+                entry for _, recent in records for entry in decode_idempotency_log(recent).applied
+            ]
             for other in others:
                 merged = merge_objects(merged, other, requests)
         if merged.deleted:

@@ -25,13 +25,13 @@ from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple, Protocol
 
-from kvctl_node.coordinator.recent_operations import OperationList, Subject
+from kvctl_node.coordinator.recent_operations import RecentOperations, RequestSubject
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import OperationsAnswer, OperationsRequest
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, Failed
-from kvctl_node.protocol.otlp import Span, SpanKind, Value
+from kvctl_node.protocol.otlp import AttributeValue, Span, SpanKind
 from kvctl_node.protocol.peer_messages import (
     Forward,
     ForwardReply,
@@ -49,20 +49,20 @@ from kvctl_node.protocol.trace_messages import (
     TRACED,
     TraceAnswer,
     TraceRequest,
-    part_span,
-    request_span,
+    replica_span_id,
+    request_span_id,
     trace_id,
 )
 
 LEASE_S: Final = 5.0
 """How long tracing stays enabled after the last `operations` or `trace` command."""
-TOLD_MAX: Final = 512
+BUFFERED_SPANS_MAX: Final = 512
 """Maximum number of spans buffered for the next `trace` command."""
 REMEMBERED_MAX: Final = 1024
 """Maximum number of reads and hints remembered for linking later spans. The oldest are evicted."""
 
-_Asking = ReplicaPut | ReplicaPuts | ReplicaGet | ReplicaGets
-_ANSWERS = (ForwardReply, ReplicaRefused)
+_ReplicaRequest = ReplicaPut | ReplicaPuts | ReplicaGet | ReplicaGets
+_FORWARD_REPLIES = (ForwardReply, ReplicaRefused)
 """The possible replies to a forwarded request."""
 
 
@@ -71,7 +71,7 @@ def is_sampled(message_id: int, one_in: int) -> bool:
     return ((message_id * 0x9E3779B97F4A7C15 & 0xFFFFFFFFFFFFFFFF) >> 32) % one_in == 0
 
 
-class Request(Protocol):
+class TraceableRequest(Protocol):
     """The tracer's view of a `RequestCoordinator`, which may represent a batch."""
 
     id: int
@@ -80,13 +80,13 @@ class Request(Protocol):
     done: bool
 
     @property
-    def asker(self) -> tuple[str, int]: ...
+    def requester(self) -> tuple[str, int]: ...
     @property
     def is_operation(self) -> bool: ...
-    def subject(self) -> Subject | None: ...
+    def subject(self) -> RequestSubject | None: ...
 
 
-class Noted(NamedTuple):
+class RecordedSpan(NamedTuple):
     """A span recorded on this node, with the coordinator and message ID of its request."""
 
     coordinator: str
@@ -100,68 +100,70 @@ class Noted(NamedTuple):
         return trace_id(self.coordinator, self.message_id)
 
 
-class Observer:
+class RequestTracer:
     """The recorder of one node's spans and recent operations."""
 
     def __init__(self, name: str, outbox: Outbox, clock: ClusterClock, *, one_in: int = 0) -> None:
         self.active = one_in > 0
         """Whether tracing is enabled, either by the configuration or by a lease."""
-        self.watched = False
+        self.is_watched = False
         """Whether a recent `operations` or `trace` command holds a lease."""
         self.on_sampled: Callable[[Sequence[tuple[str, Span]]], None] = lambda _: None
         """Callback that receives each turn's sampled spans as (trace ID, span) pairs."""
         self._name, self._one_in = name, one_in
         self._outbox, self._clock = outbox, clock
-        self._until_s = 0.0
-        self._operations = OperationList()
-        self._told: deque[Span] = deque(maxlen=TOLD_MAX)
-        self._coordinated: deque[Request] = deque(maxlen=TOLD_MAX)
+        self._lease_ends_s = 0.0
+        self._operations = RecentOperations()
+        self._traced_spans: deque[Span] = deque(maxlen=BUFFERED_SPANS_MAX)
+        self._coordinated: deque[TraceableRequest] = deque(maxlen=BUFFERED_SPANS_MAX)
         """The traced requests that this node has started to coordinate."""
-        self._asked: dict[str, list[str]] = {}
+        self._contacted: dict[str, list[str]] = {}
         """The nodes contacted for each traced request, once per message, by span ID."""
-        self._done: list[Noted] = []
+        self._ending: list[RecordedSpan] = []
         """The spans that end with this turn."""
         self._stored: list[int] = []
         """The IDs of requests whose local write becomes durable in this turn."""
-        self._forwarded: dict[int, Noted] = {}
+        self._forwarded: dict[int, RecordedSpan] = {}
         """The spans of forwarded requests that await a reply, by message ID."""
         self._reads: dict[str, None] = {}
         """The IDs of read spans, to which a later read repair can link."""
-        self._hints: dict[tuple[str, bytes], Noted] = {}
+        self._hints: dict[tuple[str, bytes], RecordedSpan] = {}
         """The span of each write that stored a hint here, by (primary, key)."""
-        self._homeward: dict[tuple[str, int], Noted] = {}
+        self._handoffs: dict[tuple[str, int], RecordedSpan] = {}
         """The spans of hint deliveries in flight, by (primary, message ID)."""
 
     # ------------------------------------------------------------ admin commands
 
     def on_operations(self, arguments: OperationsRequest, now: Instant) -> OperationsAnswer:
         """Renew the lease and return the operations after row `arguments.after`."""
-        self._watch(now)
+        self._renew_lease(now)
         return self._operations.rows_after(arguments.after)
 
     def on_trace(self, _: TraceRequest, now: Instant) -> TraceAnswer:
         """Renew the lease and return the spans of all traced requests."""
-        self._watch(now)
-        return TraceAnswer(list(self._told), any(not request.done for request in self._coordinated))
+        self._renew_lease(now)
+        return TraceAnswer(
+            list(self._traced_spans), any(not request.done for request in self._coordinated)
+        )
 
-    def _watch(self, now: Instant) -> None:
-        if not self.watched:
-            self.watched = self.active = True
+    def _renew_lease(self, now: Instant) -> None:
+        if not self.is_watched:
+            self.is_watched = self.active = True
             self._operations.begin(now)
-        self._until_s = now.monotonic_s + LEASE_S
+        self._lease_ends_s = now.monotonic_s + LEASE_S
 
-    def _stop_watching(self) -> None:
-        self.watched, self.active = False, self._one_in > 0
+    def _end_lease(self) -> None:
+        self.is_watched, self.active = False, self._one_in > 0
         self._operations.clear()
-        for buffer in (self._told, self._coordinated, self._asked, self._forwarded):
+        for buffer in (self._traced_spans, self._coordinated, self._contacted, self._forwarded):
             buffer.clear()
         if not self.active:
-            for remembered in (self._reads, self._hints, self._homeward):
+            for remembered in (self._reads, self._hints, self._handoffs):
                 remembered.clear()
 
-    def _is_noted(self, message_id: int) -> bool:
+    def _should_record(self, message_id: int) -> bool:
         if message_id & TRACED:
-            return self.watched
+            return self.is_watched
         return self._one_in > 0 and is_sampled(message_id & ~ROUND_BITS, self._one_in)
 
     # ------------------------------------------------------------ hooks
@@ -170,58 +172,60 @@ class Observer:
         """Start spans for a peer's replica requests, and end those that its replies complete."""
         for message in messages:
             if isinstance(message, RelayedPut):
-                self._on_asked(message.origin, message.put, now)
-            elif isinstance(message, _Asking):
-                self._on_asked(sender, message, now)
-            elif isinstance(message, HandoffAck) and (sender, message.id) in self._homeward:
-                self._done.append(self._homeward.pop((sender, message.id)))
-            elif isinstance(message, _ANSWERS) and message.id in self._forwarded:
-                self._done.append(self._forwarded.pop(message.id))
+                self._on_replica_request(message.origin, message.put, now)
+            elif isinstance(message, _ReplicaRequest):
+                self._on_replica_request(sender, message, now)
+            elif isinstance(message, HandoffAck) and (sender, message.id) in self._handoffs:
+                self._ending.append(self._handoffs.pop((sender, message.id)))
+            elif isinstance(message, _FORWARD_REPLIES) and message.id in self._forwarded:
+                self._ending.append(self._forwarded.pop(message.id))
 
-    def _on_asked(self, coordinator: str, message: _Asking, now: Instant) -> None:
-        if not self._is_noted(message.id):
+    def _on_replica_request(self, coordinator: str, message: _ReplicaRequest, now: Instant) -> None:
+        if not self._should_record(message.id):
             return
-        parent = request_span(coordinator, message.id)
-        read_id = part_span(coordinator, message.id, self._name, "get")
+        parent = request_span_id(coordinator, message.id)
+        read_id = replica_span_id(coordinator, message.id, self._name, "get")
         if isinstance(message, ReplicaGet | ReplicaGets):
             _remember(self._reads, read_id, None)
-            span = self._span("read copy", read_id, parent, now)
+            span = self._new_span("read copy", read_id, parent, now)
         else:
-            span_id = part_span(coordinator, message.id, self._name, "put")
-            span = self._span("store copy", span_id, parent, now)
+            span_id = replica_span_id(coordinator, message.id, self._name, "put")
+            span = self._new_span("store copy", span_id, parent, now)
             span.links = [read_id] if read_id in self._reads else []
-        span.attributes |= _about(message)
-        recorded = Noted(coordinator, message.id, span)
-        self._done.append(recorded)
+        span.attributes |= _message_attributes(message)
+        recorded = RecordedSpan(coordinator, message.id, span)
+        self._ending.append(recorded)
         if isinstance(message, ReplicaPut) and message.stands_for:
             span.attributes["kvctl.hint_for"] = message.stands_for
             _remember(self._hints, (message.stands_for, message.key), recorded)
 
-    def on_begin(self, request: Request) -> None:
+    def on_begin(self, request: TraceableRequest) -> None:
         """Register a traced request that this node starts to coordinate."""
         self._coordinated.append(request)
 
     def on_stored(self, message_id: int) -> None:
         """Record that a put coordinated by this node has been stored locally."""
-        if self._is_noted(message_id):
+        if self._should_record(message_id):
             self._stored.append(message_id)
 
-    def on_answer(self, request: Request, reply: ClientReply | None) -> None:
+    def on_response(self, request: TraceableRequest, reply: ClientReply | None) -> None:
         """Record the coordinator's span for an answered request. `reply` is None for a batch."""
         subject = request.subject()
-        if self.watched and reply is not None and request.is_operation:
-            self._operations.on_answer(subject, request.began.monotonic_s, reply)
-        if subject is None or not self._is_noted(request.id):
+        if self.is_watched and reply is not None and request.is_operation:
+            self._operations.on_response(subject, request.began.monotonic_s, reply)
+        if subject is None or not self._should_record(request.id):
             return
-        span_id = request_span(self._name, request.id)
-        span = self._span(f"coordinate {subject.op}", span_id, "", request.began)
+        span_id = request_span_id(self._name, request.id)
+        span = self._new_span(f"coordinate {subject.op}", span_id, "", request.began)
         if request.id & TRACED:
-            span.parent = request_span(*request.asker)
-            span.asked = self._asked_of(span_id)
+            span.parent = request_span_id(*request.requester)
+            span.asked = self._contacted_list(span_id)
         is_single = bool(subject.key)
-        span.attributes |= _of_key(subject.key) if is_single else {"kvctl.requests": request.size}
+        span.attributes |= (
+            _key_attributes(subject.key) if is_single else {"kvctl.requests": request.size}
+        )
         span.error = reply.message if isinstance(reply, Failed) else ""
-        self._done.append(Noted(self._name, request.id, span))
+        self._ending.append(RecordedSpan(self._name, request.id, span))
 
     def commit(self, began: Instant, store: Callable[[], None], now: Callable[[], Instant]) -> None:
         """Commit the turn by calling `store`, then end its spans. Raises `StorageError`."""
@@ -231,11 +235,11 @@ class Observer:
         commit_began = now()
         store()
         ended = self._clock.read(now())
-        done = [*self._done, *self._commits(commit_began)]
-        self._done, self._stored = [], []
+        done = [*self._ending, *self._commit_spans(commit_began)]
+        self._ending, self._stored = [], []
         for recorded in done:
-            recorded.span.ended_ns = _ns(ended)
-        self._told += [recorded.span for recorded in done if recorded.message_id & TRACED]
+            recorded.span.ended_ns = _to_ns(ended)
+        self._traced_spans += [recorded.span for recorded in done if recorded.message_id & TRACED]
         sampled = [
             (recorded.trace_id, recorded.span)
             for recorded in done
@@ -243,94 +247,101 @@ class Observer:
         ]
         if sampled:
             self.on_sampled(sampled)
-        if self.watched:
+        if self.is_watched:
             self._operations.end_turn(ended)
-            if ended.monotonic_s >= self._until_s:
-                self._stop_watching()
+            if ended.monotonic_s >= self._lease_ends_s:
+                self._end_lease()
 
     # ------------------------------------------------------------ spans
 
     def _on_sent(self, peer: str, message: PeerMessage, began: Instant) -> None:
         """Update the spans of recorded requests for a message that this node is sending."""
-        if isinstance(message, _Asking):
-            self._note_asked(message.id, peer)
+        if isinstance(message, _ReplicaRequest):
+            self._add_contacted(message.id, peer)
         elif isinstance(message, RelayedPut) and message.origin == self._name:
-            self._note_asked(message.put.id, peer, *message.onward)
+            self._add_contacted(message.put.id, peer, *message.onward)
         elif isinstance(message, ReplicaRefused):
-            for coordinator, message_id, span in self._done:
+            for coordinator, message_id, span in self._ending:
                 if (coordinator, message_id) == (peer, message.id):
                     span.error = message.reason
         elif isinstance(message, HandoffPut) and (peer, message.key) in self._hints:
             coordinator, message_id, write_span = self._hints.pop((peer, message.key))
-            span_id = part_span(coordinator, message_id, self._name, "handoff")
-            handoff_span = self._span("bring hint home", span_id, write_span.parent, began)
+            span_id = replica_span_id(coordinator, message_id, self._name, "handoff")
+            handoff_span = self._new_span("bring hint home", span_id, write_span.parent, began)
             handoff_span.links = [write_span.id]
             _remember(
-                self._homeward, (peer, message.id), Noted(coordinator, message_id, handoff_span)
+                self._handoffs,
+                (peer, message.id),
+                RecordedSpan(coordinator, message_id, handoff_span),
             )
-        elif isinstance(message, Forward) and message.request.id & TRACED and self.watched:
+        elif isinstance(message, Forward) and message.request.id & TRACED and self.is_watched:
             request = message.request
             op = "put" if isinstance(request, ClientPut) else "get"
-            span_id, parent = request_span(self._name, message.id), request_span("", request.id)
-            span = self._span(f"forward {op}", span_id, parent, began)
+            span_id, parent = (
+                request_span_id(self._name, message.id),
+                request_span_id("", request.id),
+            )
+            span = self._new_span(f"forward {op}", span_id, parent, began)
             span.asked = [peer]
-            _remember(self._forwarded, message.id, Noted(self._name, request.id, span))
+            _remember(self._forwarded, message.id, RecordedSpan(self._name, request.id, span))
 
-    def _note_asked(self, message_id: int, *nodes: str) -> None:
-        if message_id & TRACED and self.watched:
-            self._asked_of(request_span(self._name, message_id)).extend(nodes)
+    def _add_contacted(self, message_id: int, *nodes: str) -> None:
+        if message_id & TRACED and self.is_watched:
+            self._contacted_list(request_span_id(self._name, message_id)).extend(nodes)
 
-    def _asked_of(self, own_id: str) -> list[str]:
+    def _contacted_list(self, span_id: str) -> list[str]:
         """Return a span's list of contacted nodes, which can still grow after the response."""
-        if own_id not in self._asked:
-            _remember(self._asked, own_id, [])
-        return self._asked[own_id]
+        if span_id not in self._contacted:
+            _remember(self._contacted, span_id, [])
+        return self._contacted[span_id]
 
-    def _commits(self, began: Instant) -> Iterator[Noted]:
+    def _commit_spans(self, began: Instant) -> Iterator[RecordedSpan]:
         """Yield a commit span for each recorded write of this turn."""
         for message_id in self._stored:
-            parent = request_span(self._name, message_id)
-            yield self._commit(self._name, message_id, parent, began)
-        for coordinator, message_id, span in self._done:
+            parent = request_span_id(self._name, message_id)
+            yield self._commit_span(self._name, message_id, parent, began)
+        for coordinator, message_id, span in self._ending:
             if span.name == "store copy" and not span.error:
-                yield self._commit(coordinator, message_id, span.id, began)
+                yield self._commit_span(coordinator, message_id, span.id, began)
 
-    def _commit(self, coordinator: str, message_id: int, parent: str, began: Instant) -> Noted:
-        span_id = part_span(coordinator, message_id, self._name, "commit")
-        span = self._span("commit", span_id, parent, began)
+    def _commit_span(
+        self, coordinator: str, message_id: int, parent: str, began: Instant
+    ) -> RecordedSpan:
+        span_id = replica_span_id(coordinator, message_id, self._name, "commit")
+        span = self._new_span("commit", span_id, parent, began)
         span.kind = SpanKind.INTERNAL
-        return Noted(coordinator, message_id, span)
+        return RecordedSpan(coordinator, message_id, span)
 
-    def _span(self, name: str, own_id: str, parent: str, began: Instant) -> Span:
+    def _new_span(self, name: str, span_id: str, parent: str, began: Instant) -> Span:
         return Span(
             process=self._name,
             name=name,
-            id=own_id,
+            id=span_id,
             parent=parent,
             kind=SpanKind.SERVER,
-            began_ns=_ns(began),
+            began_ns=_to_ns(began),
             ended_ns=0,
         )
 
 
-def _ns(moment: Instant) -> int:
-    return int(moment.monotonic_s * 1e9)
+def _to_ns(instant: Instant) -> int:
+    return int(instant.monotonic_s * 1e9)
 
 
-def _of_key(key: bytes) -> dict[str, Value]:
+def _key_attributes(key: bytes) -> dict[str, AttributeValue]:
     return {"kvctl.key": key.decode("utf-8", "replace")}
 
 
-def _about(message: _Asking) -> dict[str, Value]:
+def _message_attributes(message: _ReplicaRequest) -> dict[str, AttributeValue]:
     """Return a message's span attributes: its key, or the number of requests in a batch."""
     if isinstance(message, ReplicaPuts):
         return {"kvctl.requests": len(message.puts)}
     if isinstance(message, ReplicaGets):
         return {"kvctl.requests": len(message.gets)}
-    return _of_key(message.key)
+    return _key_attributes(message.key)
 
 
-def _remember(known: dict[Any, Any], key: object, value: object) -> None:
-    known[key] = value
-    if len(known) > REMEMBERED_MAX:
-        del known[next(iter(known))]
+def _remember(cache: dict[Any, Any], key: object, value: object) -> None:
+    cache[key] = value
+    if len(cache) > REMEMBERED_MAX:
+        del cache[next(iter(cache))]

@@ -6,7 +6,7 @@ These checks run before any work is done, so their failures are definite: nothin
 from __future__ import annotations
 
 from kvctl_node.config import QuorumMode
-from kvctl_node.config.data_centers import Level
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.coordinator.in_flight import RequestsInFlight
 from kvctl_node.errors import FailureKind
@@ -23,20 +23,20 @@ from kvctl_node.protocol.client_messages import (
 AnyRequest = ClientPut | ClientGet | ClientScan
 
 
-class RequestChecks:
+class RequestValidator:
     """The checks for overload, size limits, clock skew and quorum options."""
 
     def __init__(self, here: CoordinatingNode, in_flight: RequestsInFlight) -> None:
         self._here = here
         self._in_flight = in_flight
-        self._least = int(min(Level)) if here.ring.centers else 0
+        self._min_quorum = int(min(ConsistencyLevel)) if here.ring.dc_by_node else 0
         """The lowest valid R or W. Negative values are levels and need multiple data centers."""
 
-    def refusal(self, request: AnyRequest, now: Instant) -> Failed | None:
+    def validate(self, request: AnyRequest, now: Instant) -> Failed | None:
         """Return the failure with which to reject `request`, or None to admit it. HOT PATH."""
         here, limits = self._here, self._here.limits
-        if self._in_flight.unanswered >= self._in_flight.unanswered_max:
-            return _overloaded(request, here.name, self._in_flight.unanswered)
+        if self._in_flight.unanswered >= self._in_flight.backpressure_limit:
+            return _backpressure_rejection(request, here.name, self._in_flight.unanswered)
         if type(request) is ClientPut:  # `isinstance` is several times slower on a struct.
             letter, requested = "W", request.w
             if request.kind not in _PUT_KINDS:
@@ -47,25 +47,25 @@ class RequestChecks:
             if request.value is not None and len(request.value) > bytes_max:
                 return _too_large(request, "value", len(request.value), bytes_max)
             if request.started_ms - now.wall_ms > here.timing.clock_skew_ms:
-                return _too_early(request, now)
+                return _client_clock_ahead(request, now)
         else:
             letter, requested = "R", request.r
             if type(request) is ClientGet and request.repair not in _REPAIR_MODES:
                 return _invalid(request, f"unknown read repair mode {request.repair}")
         if now.wall_ms > request.deadline_ms:
-            return too_late(request, now)
+            return deadline_exceeded(request, now)
         if type(request) is not ClientScan:
             if not 0 < len(request.key) <= limits.key_bytes_max:
-                return _wrong_key(request, limits.key_bytes_max)
+                return _invalid_key(request, limits.key_bytes_max)
             if request.mode not in _MODES:
                 return _invalid(request, f"unknown quorum mode {request.mode}")
         n = here.quorum.n
-        if not self._least <= requested <= n:
+        if not self._min_quorum <= requested <= n:
             return _invalid(request, f"{letter} must be between 1 and N={n}, not {requested}")
         return None
 
 
-def _overloaded(request: AnyRequest, name: str, in_flight: int) -> Failed:
+def _backpressure_rejection(request: AnyRequest, name: str, in_flight: int) -> Failed:
     return Failed(
         request.id,
         FailureKind.OVERLOADED,
@@ -78,7 +78,7 @@ def _invalid(request: AnyRequest, message: str) -> Failed:
     return Failed(request.id, FailureKind.INVALID, message)
 
 
-def too_late(request: AnyRequest, now: Instant) -> Failed:
+def deadline_exceeded(request: AnyRequest, now: Instant) -> Failed:
     """Return the failure for a request that arrived after its deadline.
 
     The client has stopped waiting and may have retried, so applying the request could undo newer
@@ -94,7 +94,7 @@ def too_late(request: AnyRequest, now: Instant) -> Failed:
     )
 
 
-def _too_early(request: ClientPut, now: Instant) -> Failed:
+def _client_clock_ahead(request: ClientPut, now: Instant) -> Failed:
     """Return the failure for a put whose client clock is too far ahead.
 
     Such a put could be applied long after the client has given up on it.
@@ -109,14 +109,14 @@ def _too_early(request: ClientPut, now: Instant) -> Failed:
     )
 
 
-def _wrong_key(request: ClientPut | ClientGet, bytes_max: int) -> Failed:
+def _invalid_key(request: ClientPut | ClientGet, bytes_max: int) -> Failed:
     if not request.key:
         return _invalid(request, "the key must not be empty")
     return _too_large(request, "key", len(request.key), bytes_max)
 
 
 def _too_large(
-    request: ClientPut | ClientGet, what: str, size_bytes: int, bytes_max: int
+    request: ClientPut | ClientGet, field: str, size_bytes: int, bytes_max: int
 ) -> Failed:
     hints = {
         "key": "use a shorter key, such as a hash of the original",
@@ -126,8 +126,8 @@ def _too_large(
     return Failed(
         request.id,
         FailureKind.TOO_LARGE,
-        f"the {what} is too large: {size_bytes} bytes (the limit is {bytes_max})",
-        hints[what],
+        f"the {field} is too large: {size_bytes} bytes (the limit is {bytes_max})",
+        hints[field],
     )
 
 

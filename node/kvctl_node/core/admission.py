@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvctl_node.consensus.coordinator import Agreement
+from kvctl_node.consensus.coordinator import ConsensusCoordinator
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, Failed
 from kvctl_node.protocol.consensus_messages import MapMessage
@@ -37,15 +37,15 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaScan,
 )
 from kvctl_node.protocol.repair_messages import CoOwnerMessage, ScreenAnswer, ScreenQuestion
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 
-ASKING = ReplicaPut | ReplicaPuts | ReplicaGet | ReplicaGets | ReplicaScan | Forward
+PEER_REQUESTS = ReplicaPut | ReplicaPuts | ReplicaGet | ReplicaGets | ReplicaScan | Forward
 """Messages whose sender waits for a response."""
 FENCED = (
     ReplicaPut | ReplicaPuts | RelayedPut | ReplicaGet | ReplicaGets | ReplicaScan | CoOwnerMessage
 )
 """Messages that are valid only between nodes on the same ring epoch."""
-OF_PUTS_AND_GETS = frozenset(
+DATA_PATH_MESSAGES = frozenset(
     {ReplicaPut, ReplicaPuts, ReplicaPutAck, ReplicaPutReport}
     | {ReplicaGet, ReplicaGets, ReplicaGetReply, ReplicaSame}
 )
@@ -58,21 +58,21 @@ WITHOUT_DATA = (
 `Ping` is excluded so that the node appears to be down during the stale-disk scrub
 (`kvctl_node.replication.bootstrap.stale_disk_scrub`).
 """
-EARLY_FRAMES_MAX = 1024
+DEFERRED_FRAMES_MAX = 1024
 """Maximum number of frames buffered until this node catches up with the sender's topology."""
 DATA_REQUESTS = ClientPut | ClientGet | ClientScan
 
 
-class Fence:
+class EpochFence:
     """A filter that holds back ring-dependent messages from peers on a different ring epoch."""
 
-    def __init__(self, ring: RingInForce, agreement: Agreement) -> None:
+    def __init__(self, ring: ActiveRing, consensus: ConsensusCoordinator) -> None:
         self._ring = ring
-        self._agreement = agreement
-        self._early: list[PeerFrame] = []
+        self._agreement = consensus
+        self._deferred: list[PeerFrame] = []
         """Frames that require a newer ring than this node has."""
 
-    def let_through(self, frame: PeerFrame) -> Sequence[PeerMessage]:
+    def admit(self, frame: PeerFrame) -> Sequence[PeerMessage]:
         """Return the messages in `frame` that can be handled despite the epoch mismatch.
 
         If this node is behind, the other messages are deferred. If the sender is behind, they are
@@ -82,35 +82,42 @@ class Fence:
         allowed: list[PeerMessage] = []
         fenced: list[PeerMessage] = []
         for message in frame.messages:
-            needs_ring = isinstance(message, FENCED) or (is_behind and self._is_early(message))
+            needs_ring = isinstance(message, FENCED) or (
+                is_behind and self._is_premature_forward(message)
+            )
             (fenced if needs_ring else allowed).append(message)
         if fenced and is_behind:
             self._agreement.on_link(frame.sender)
-            if len(self._early) < EARLY_FRAMES_MAX:
-                self._early.append(PeerFrame(frame.sender, frame.ring_epoch, fenced))
+            if len(self._deferred) < DEFERRED_FRAMES_MAX:
+                self._deferred.append(PeerFrame(frame.sender, frame.ring_epoch, fenced))
         elif fenced:
             self._agreement.push(frame.sender)
         return allowed
 
-    def _is_early(self, message: PeerMessage) -> bool:
+    def _is_premature_forward(self, message: PeerMessage) -> bool:
         """Return whether `message` was forwarded for a range that this node does not own yet."""
         if not isinstance(message, Forward):
             return False
         return not self._ring.owns(self._ring.map.partition_of(message.request.key))
 
-    def take_early(self) -> list[PeerFrame]:
+    def take_deferred(self) -> list[PeerFrame]:
         """Remove and return the frames that were waiting for a ring change."""
-        deferred, self._early = self._early, []
+        deferred, self._deferred = self._deferred, []
         return deferred
 
 
-def refusal(request: DATA_REQUESTS, name: str, *, knows_ring: bool, outside: str) -> Failed:
+def admission_rejection(
+    request: DATA_REQUESTS, name: str, *, knows_ring: bool, non_member_reason: str
+) -> Failed:
     """Return the definite failure for a data request that node `name` cannot serve.
 
     `non_member_reason` explains why the node is not a member, and is empty if it is one.
     """
-    if outside:
-        message, hint = f"{name} {outside}", "send the request to a current member of the cluster"
+    if non_member_reason:
+        message, hint = (
+            f"{name} {non_member_reason}",
+            "send the request to a current member of the cluster",
+        )
     else:
         missing = "which keys were deleted" if knows_ring else "the current topology"
         message = f"{name} started from a stale disk and must first learn {missing} from its peers"

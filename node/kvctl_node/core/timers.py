@@ -39,62 +39,62 @@ class Timed(Protocol):
 class Timers:
     """The scheduler that polls the timers of all components of a node."""
 
-    def __init__(self, parts: NodeParts, lose: Callable[[str, str, Instant], None]) -> None:
+    def __init__(self, parts: NodeParts, on_peer_lost: Callable[[str, str, Instant], None]) -> None:
         """Create the scheduler. `on_peer_lost` receives each peer that times out, and a reason."""
-        self.wanted = True
+        self.poll_requested = True
         """Whether to poll the timers in this turn even if none is due."""
-        self.has_looked = True
+        self.has_polled = True
         """Whether the last turn polled the timers. If so, the runtime also does its upkeep."""
         self.knows_ring = False
         """Whether the ring is known. Until then, no background task touches the data."""
-        self.of_process: Sequence[Timed] = ()
+        self.runtime_timers: Sequence[Timed] = ()
         """Timers of runtime components, which are polled first."""
-        self.look_s = -math.inf
+        self.next_poll_s = -math.inf
         """Monotonic time of the next poll: when a timer is due, or after `INTERVAL_S`."""
-        self._lose = lose
-        self._agreement, self._membership = parts.agreement, parts.membership
-        self._requests, self._screening = parts.requests.in_flight, parts.screening
-        self._of_a_trusted_disk: Sequence[Timed] = (
+        self._on_peer_lost = on_peer_lost
+        self._consensus, self._membership = parts.consensus, parts.membership
+        self._requests, self._scrub = parts.requests.in_flight, parts.stale_disk_scrub
+        self._replication_tasks: Sequence[Timed] = (
             parts.anti_entropy,
-            parts.reaping,
-            parts.strays,
+            parts.tombstone_gc,
+            parts.cleanup,
             parts.handoff,
         )
-        self._shared, self._doubted = parts.replica.shared, parts.replica.doubted
+        self._stability, self._unverified = parts.replica.stability, parts.replica.unverified
 
     def on_tick(self, now: Instant, *, woken: bool = False) -> None:
         """Run the work that is due, if this turn needs to poll the timers. HOT PATH.
 
         `woken` is true if the turn has no input, which means that a timer woke the node.
         """
-        is_due = woken or now.monotonic_s >= self.look_s
-        self.has_looked = is_due or self.wanted or self._doubted.is_news
-        if not self.has_looked:
+        is_due = woken or now.monotonic_s >= self.next_poll_s
+        self.has_polled = is_due or self.poll_requested or self._unverified.has_new_keys
+        if not self.has_polled:
             return
-        self.wanted, self.look_s = False, now.monotonic_s + INTERVAL_S
-        for part in self.of_process:
+        self.poll_requested, self.next_poll_s = False, now.monotonic_s + INTERVAL_S
+        for part in self.runtime_timers:
             part.on_tick(now)
-        if now.monotonic_s >= self._agreement.next_s:
-            self._agreement.on_tick(now, self._membership.liveness.reachable)
+        if now.monotonic_s >= self._consensus.next_s:
+            self._consensus.on_tick(now, self._membership.liveness.reachable)
         if self.knows_ring:
             self._requests.on_tick(now)
-            if self._screening.active:
-                self._screening.on_tick(now)
-            if not self._screening.active:  # The scrub may have just finished.
-                for part in self._of_a_trusted_disk:
+            if self._scrub.active:
+                self._scrub.on_tick(now)
+            if not self._scrub.active:  # The scrub may have just finished.
+                for part in self._replication_tasks:
                     part.on_tick(now)
         if now.monotonic_s >= self._membership.next_s():
             for peer in self._membership.on_tick(now):
-                self._lose(peer, "silent", now)
-            self._shared.nobody_keeps_hints = self._membership.nobody_keeps_hints
+                self._on_peer_lost(peer, "silent", now)
+            self._stability.is_cluster_clean = self._membership.is_cluster_clean
 
     def next_s(self) -> float:
         """Return the monotonic time at which the earliest timer is due."""
-        parts = list(self.of_process)
+        parts = list(self.runtime_timers)
         if self.knows_ring:
             parts.append(self._requests)
-            parts += [self._screening] if self._screening.active else self._of_a_trusted_disk
+            parts += [self._scrub] if self._scrub.active else self._replication_tasks
         due_s = [part.next_s() for part in parts]
-        next_s = min(self._membership.next_s(), self._agreement.next_s, *due_s)
-        self.look_s = min(self.look_s, next_s)
+        next_s = min(self._membership.next_s(), self._consensus.next_s, *due_s)
+        self.next_poll_s = min(self.next_poll_s, next_s)
         return next_s

@@ -9,41 +9,41 @@ from __future__ import annotations
 import random
 
 from kvctl_node.config import ClusterConfig
-from kvctl_node.consensus.coordinator import Agreement
-from kvctl_node.consensus.topology_log import MapChain
+from kvctl_node.consensus.coordinator import ConsensusCoordinator
+from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.coordinator.base import CoordinatingNode
-from kvctl_node.coordinator.dc_replica_plan import CenterSlotChooser
+from kvctl_node.coordinator.dc_replica_plan import DcReplicaPlanner
 from kvctl_node.coordinator.in_flight import RequestsInFlight
-from kvctl_node.coordinator.replica_plan import SlotChooser
-from kvctl_node.coordinator.routing import Routing
-from kvctl_node.coordinator.tracer import Observer
-from kvctl_node.coordinator.validation import RequestChecks
-from kvctl_node.core.admin.status import belief_row
-from kvctl_node.core.admin.topology import ChangeRequests
+from kvctl_node.coordinator.replica_plan import ReplicaPlanner
+from kvctl_node.coordinator.routing import RequestRouter
+from kvctl_node.coordinator.tracer import RequestTracer
+from kvctl_node.coordinator.validation import RequestValidator
+from kvctl_node.core.admin.status import build_liveness_view
+from kvctl_node.core.admin.topology import TopologyHandlers
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.membership.peer_liveness import PeerLiveness
-from kvctl_node.membership.service import Membership
+from kvctl_node.membership.service import MembershipService
 from kvctl_node.ports import StorageEngine
 from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import GOSSIP, OPERATIONS
-from kvctl_node.protocol.event_clock import TraceClock
+from kvctl_node.protocol.event_clock import EventClock
 from kvctl_node.protocol.trace_messages import TRACE
 from kvctl_node.replication.anti_entropy.admin import AntiEntropyCommands
-from kvctl_node.replication.anti_entropy.scheduler import AntiEntropy
-from kvctl_node.replication.bootstrap.progress import OwnProgress
+from kvctl_node.replication.anti_entropy.scheduler import AntiEntropyScheduler
+from kvctl_node.replication.bootstrap.progress import StreamingProgress
 from kvctl_node.replication.bootstrap.quarantine import Quarantine
-from kvctl_node.replication.bootstrap.rebuild import Filling
-from kvctl_node.replication.bootstrap.stale_disk_scrub import DiskScreening
-from kvctl_node.replication.handoff.cleanup import StrayCopies
+from kvctl_node.replication.bootstrap.rebuild import BootstrapTracker
+from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
+from kvctl_node.replication.handoff.cleanup import StrayCleanup
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.service import ReplicaService
-from kvctl_node.replication.tombstone_gc import TombstoneReaping
-from kvctl_node.topology.active import QuorumDefaults, RingInForce
-from kvctl_node.topology.addresses import Addresses
-from kvctl_node.topology.initial import founding_map
+from kvctl_node.replication.tombstone_gc import TombstoneGC
+from kvctl_node.topology.active import ActiveRing, QuorumDefaults
+from kvctl_node.topology.addresses import AddressBook
+from kvctl_node.topology.initial import initial_topology
 
 
 class RequestParts:
@@ -52,16 +52,16 @@ class RequestParts:
     def __init__(
         self,
         here: CoordinatingNode,
-        membership: Membership,
+        membership: MembershipService,
         identity: NodeIdentity,
         rng: random.Random,
     ) -> None:
-        planner_class = CenterSlotChooser if here.ring.centers else SlotChooser
+        planner_class = DcReplicaPlanner if here.ring.dc_by_node else ReplicaPlanner
         planner = planner_class(here.ring, here.liveness, here.quorum)
-        self.observer = here.observer
-        self.in_flight = RequestsInFlight(unanswered_max=here.limits.requests_in_flight_max)
-        validator = RequestChecks(here, self.in_flight)
-        self.routing = Routing(
+        self.tracer = here.tracer
+        self.in_flight = RequestsInFlight(backpressure_limit=here.limits.requests_in_flight_max)
+        validator = RequestValidator(here, self.in_flight)
+        self.router = RequestRouter(
             here, identity, planner, validator, self.in_flight, membership.detector, rng
         )
 
@@ -77,24 +77,24 @@ class NodeParts:
         rng: random.Random,
     ) -> None:
         limits, timing = config.limits, config.timing
-        clock = TraceClock(identity.name, generation=identity.generation)
+        clock = EventClock(identity.name, generation=identity.generation)
         self.outbox = outbox = Outbox(
             clock,
             first_id=(identity.generation << 40) + 1,
-            told_per_s=limits.writes_told_per_s,
+            write_events_per_s=limits.writes_told_per_s,
         )
-        chain = MapChain(storage, founding_map(config), in_doubt=identity.forgot_votes)
-        self.ring = ring = RingInForce(identity.name, chain.newest.ring, config.centers)
+        chain = TopologyLog(storage, initial_topology(config), may_be_stale=identity.forgot_votes)
+        self.ring = ring = ActiveRing(identity.name, chain.newest.ring, config.centers)
         outbox.ring_epoch = ring.map.epoch
-        outbox.share_telling(len(ring.map.members))
-        self.addresses = Addresses(config)
+        outbox.scale_event_rate(len(ring.map.members))
+        self.addresses = AddressBook(config)
         self.quorum = quorum = QuorumDefaults(config.quorum, config.level)
         liveness = PeerLiveness(ring.name, ring.peers(), dead_after_ms=timing.link_dead_after_ms)
         self.handoff = handoff = HintedHandoff(ring, storage, liveness, outbox, limits, timing)
         merkle = MerkleTree(config.partitions)
         self.replica = replica = Replica(ring, storage, identity, limits, timing, outbox, merkle)
-        self.strays = cleanup = StrayCopies(ring, replica, handoff, liveness, outbox, timing)
-        self.membership = Membership(
+        self.cleanup = cleanup = StrayCleanup(ring, replica, handoff, liveness, outbox, timing)
+        self.membership = MembershipService(
             config,
             identity,
             storage,
@@ -102,44 +102,44 @@ class NodeParts:
             liveness,
             outbox,
             rng,
-            keeps_foreign=lambda: handoff.count > 0 or not cleanup.is_clean,
+            has_foreign_data=lambda: handoff.count > 0 or not cleanup.is_clean,
         )
-        self.filling = rebuild = Filling(ring, quorum, replica, outbox)
-        progress = OwnProgress(replica, rebuild, handoff, cleanup)
-        self.agreement = Agreement(identity, chain, storage, outbox, rng, progress)
+        self.rebuild = rebuild = BootstrapTracker(ring, quorum, replica, outbox)
+        progress = StreamingProgress(replica, rebuild, handoff, cleanup)
+        self.consensus = ConsensusCoordinator(identity, chain, storage, outbox, rng, progress)
         self.replica_service = ReplicaService(ring, replica, handoff, outbox, self.membership.clock)
-        self.reaping = TombstoneReaping(config, ring, replica, liveness, outbox, rng)
-        self.screening = DiskScreening(config, ring, replica, handoff, outbox)
-        self.anti_entropy = AntiEntropy(
+        self.tombstone_gc = TombstoneGC(config, ring, replica, liveness, outbox, rng)
+        self.stale_disk_scrub = StaleDiskScrub(config, ring, replica, handoff, outbox)
+        self.anti_entropy = AntiEntropyScheduler(
             config,
             ring,
             replica,
             liveness,
             outbox,
             rng,
-            filling=rebuild,
+            bootstrap=rebuild,
             quarantine=Quarantine(ring, replica, liveness, outbox, rebuild),
         )
-        tracer = Observer(
+        tracer = RequestTracer(
             identity.name, outbox, self.membership.clock, one_in=config.tracing.one_in
         )
         here = CoordinatingNode(config, ring, quorum, liveness, replica, handoff, outbox, tracer)
         self.requests = RequestParts(here, self.membership, identity, rng)
 
 
-def offer_commands(parts: NodeParts, admin: AdminCommands) -> None:
+def register_admin_commands(parts: NodeParts, admin: AdminCommands) -> None:
     """Register the gossip, tracing, topology and anti-entropy admin commands."""
     liveness = parts.membership.liveness
-    admin.register(GOSSIP, lambda _, now: belief_row(parts.membership, now))
-    admin.register(OPERATIONS, parts.requests.observer.on_operations)
-    admin.register(TRACE, parts.requests.observer.on_trace)
-    ChangeRequests(
-        parts.agreement,
+    admin.register(GOSSIP, lambda _, now: build_liveness_view(parts.membership, now))
+    admin.register(OPERATIONS, parts.requests.tracer.on_operations)
+    admin.register(TRACE, parts.requests.tracer.on_trace)
+    TopologyHandlers(
+        parts.consensus,
         parts.ring,
         parts.quorum,
         parts.replica,
         liveness,
-        parts.strays,
+        parts.cleanup,
         parts.addresses,
     ).register(admin)
     AntiEntropyCommands(parts.anti_entropy, parts.ring, parts.replica).register(admin)

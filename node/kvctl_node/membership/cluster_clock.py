@@ -25,7 +25,7 @@ import math
 
 from kvctl_node.ports import Instant
 
-STEP_S = 10.0
+STEP_GRACE_S = 10.0
 """How long after a local clock step the other members may still be using a different time."""
 
 
@@ -60,7 +60,7 @@ class ClusterClock:
             return Instant(now.monotonic_s, now.wall_ms + self.correction_ms)
         return now
 
-    def is_over(self, deadline_ms: int, now: Instant) -> bool:
+    def is_expired(self, deadline_ms: int, now: Instant) -> bool:
         """Return whether a deadline set by another node has certainly passed. HOT PATH.
 
         This allows for clock skew, and for a step that only one of the two nodes has followed.
@@ -70,13 +70,13 @@ class ClusterClock:
             return False
         step_ms = self._step_ms
         is_across_step = step_ms // 2 < late_ms <= step_ms
-        return not (is_across_step and now.monotonic_s - self._step_s < STEP_S)
+        return not (is_across_step and now.monotonic_s - self._step_s < STEP_GRACE_S)
 
     def on_ping(self, peer: str, sequence: int, now: Instant) -> None:
         """Record the send time of a ping."""
         self._sent[peer] = (sequence, now.monotonic_s)
 
-    def on_answer(self, peer: str, sequence: int, their_wall_ms: int, now: Instant) -> bool:
+    def on_ping_ack(self, peer: str, sequence: int, their_wall_ms: int, now: Instant) -> bool:
         """Update a peer's offset from its ping response. Return True if the correction changed."""
         sent = self._sent.get(peer)
         if sent is None or sent[0] != sequence:
@@ -85,14 +85,14 @@ class ClusterClock:
         if half_trip_ms > self._tolerance_ms and peer in self._offsets_ms:
             return False  # the existing measurement is more accurate
         self._offsets_ms[peer] = round(their_wall_ms - (self.wall_ms - half_trip_ms))
-        return self._follow()
+        return self._update_correction()
 
-    def keep_only(self, peers: tuple[str, ...]) -> None:
+    def retain_peers(self, peers: tuple[str, ...]) -> None:
         """Discard the offsets of members that have left."""
         for departed in self._offsets_ms.keys() - set(peers):
             del self._offsets_ms[departed]
 
-    def _follow(self) -> bool:
+    def _update_correction(self) -> bool:
         offsets_ms = sorted([0, *self._offsets_ms.values()])
         median_ms = offsets_ms[len(offsets_ms) // 2]
         if abs(median_ms) <= self._tolerance_ms:

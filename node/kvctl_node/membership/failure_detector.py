@@ -37,14 +37,14 @@ from kvctl_node.membership.phi_accrual import PhiAccrual
 from kvctl_node.ports import Instant
 
 WINDOW_MEMBERS = 10
-OBSERVER_PATIENCE = 2
+OBSERVER_GRACE_WINDOWS = 2
 """How many windows an observer may be silent before its report stops keeping a member DOWN.
 
 This prevents one late heartbeat from the observer from making the state flap.
 """
 
 
-class Belief(StrEnum):
+class Liveness(StrEnum):
     """A member's state in one node's liveness view."""
 
     UP = "up"
@@ -53,7 +53,7 @@ class Belief(StrEnum):
     LEFT = "left"
 
 
-class Watch(msgspec.Struct):
+class MemberHealth(msgspec.Struct):
     """The failure detector's state for one member."""
 
     id: int
@@ -61,7 +61,7 @@ class Watch(msgspec.Struct):
     """When the newest known heartbeat was emitted, whichever path it arrived by."""
     phi: PhiAccrual
     generation: int = 0
-    belief: Belief = Belief.SUSPECT
+    belief: Liveness = Liveness.SUSPECT
     stale: bool = False
     observers: tuple[str, ...] = ()
     """The other members that have a fresh observation that this member is unresponsive."""
@@ -79,72 +79,79 @@ class FailureDetector:
     """The liveness tracker for all other members. Times are in monotonic seconds."""
 
     def __init__(
-        self, own: str, records: Mapping[int, Member], *, suspect_after_ms: int, interval_ms: int
+        self,
+        own_name: str,
+        records: Mapping[int, Member],
+        *,
+        suspect_after_ms: int,
+        interval_ms: int,
     ) -> None:
         """Create a detector that reads `records`, the gossip records keyed by member ID."""
-        self.own = own
+        self.own_name = own_name
         self._records = records
         self._suspect_after_ms = suspect_after_ms
         self._interval_s = interval_ms / 1000
-        self.watched: dict[str, Watch] = {}
+        self.members: dict[str, MemberHealth] = {}
         self.left: dict[str, int] = {}
         """The last known generation of each member that has left the ring."""
         self.window_s = suspect_after_ms / 1000
 
     def set_members(self, names: Iterable[str], now: Instant) -> None:
         """Track exactly these members. New ones start as suspect and get a full window."""
-        others = set(names) - {self.own}
-        for departed in sorted(self.watched.keys() - others):
-            self.left[departed] = self.watched.pop(departed).generation
-        for name in sorted(others - self.watched.keys()):
+        others = set(names) - {self.own_name}
+        for departed in sorted(self.members.keys() - others):
+            self.left[departed] = self.members.pop(departed).generation
+        for name in sorted(others - self.members.keys()):
             self.left.pop(name, None)
             phi = PhiAccrual(self._interval_s)
-            self.watched[name] = Watch(member_id(name), now.monotonic_s, phi)
+            self.members[name] = MemberHealth(member_id(name), now.monotonic_s, phi)
         self.window_s = window_ms(self._suspect_after_ms, len(others) + 1) / 1000
 
-    def forgive(self, now: Instant) -> None:
+    def on_local_pause(self, now: Instant) -> None:
         """Restart every member's window, because this node was stalled."""
-        for health in self.watched.values():
+        for health in self.members.values():
             health.fresh_s = now.monotonic_s
-            health.phi.forgive(now.monotonic_s)
+            health.phi.on_local_pause(now.monotonic_s)
 
     # ------------------------------------------------------------ evaluation
 
-    def judge(
+    def evaluate(
         self, names: Iterable[str], reachable: Collection[str], now: Instant
     ) -> list[tuple[str, dict[str, Any]]]:
         """Update the liveness of the named members. Return the events as (kind, fields) pairs."""
-        for health in self.watched.values():
+        for health in self.members.values():
             record = self._records.get(health.id)
             if record is not None:
                 health.generation = record.generation
                 if record.heard_s > health.fresh_s:
                     health.fresh_s = record.heard_s
-                    health.phi.on_news(record.heard_s)
-        return [event for name in sorted(names) for event in self._judge(name, reachable, now)]
+                    health.phi.on_heartbeat(record.heard_s)
+        return [
+            event for name in sorted(names) for event in self._evaluate_member(name, reachable, now)
+        ]
 
-    def _judge(
+    def _evaluate_member(
         self, name: str, reachable: Collection[str], now: Instant
     ) -> Iterator[tuple[str, dict[str, Any]]]:
-        health = self.watched[name]
+        health = self.members[name]
         before, was_stale = health.belief, health.stale
         health.stale = now.monotonic_s - health.fresh_s >= self.window_s
         health.observers = self._observers(health, now) if health.stale else ()
         if health.observers:
-            health.belief = Belief.DOWN
+            health.belief = Liveness.DOWN
         elif health.stale or name not in reachable:
-            health.belief = Belief.SUSPECT
+            health.belief = Liveness.SUSPECT
         else:
-            health.belief = Belief.UP
+            health.belief = Liveness.UP
         fields = {"member": name, "member_generation": health.generation}
         refutes = was_stale and not health.stale
         if refutes:
             yield "member_refuted", fields
         if health.belief == before:
             return
-        if health.belief == Belief.DOWN:
-            yield "member_down", {**fields, "observers": [self.own, *health.observers]}
-        elif health.belief == Belief.UP:
+        if health.belief == Liveness.DOWN:
+            yield "member_down", {**fields, "observers": [self.own_name, *health.observers]}
+        elif health.belief == Liveness.UP:
             yield "member_alive", fields
         elif not refutes:
             reason = (
@@ -152,21 +159,21 @@ class FailureDetector:
                 if health.stale
                 else "no direct contact"
             )
-            if before == Belief.DOWN:
+            if before == Liveness.DOWN:
                 reason = "no other node still reports it as down"
             yield "member_suspected", {**fields, "because": reason}
 
-    def _observers(self, accused: Watch, now: Instant) -> tuple[str, ...]:
+    def _observers(self, suspect: MemberHealth, now: Instant) -> tuple[str, ...]:
         """Return the other members with a fresh observation of the suspect's current generation."""
-        windows = OBSERVER_PATIENCE if accused.belief == Belief.DOWN else 1
+        windows = OBSERVER_GRACE_WINDOWS if suspect.belief == Liveness.DOWN else 1
         oldest_s = now.monotonic_s - windows * self.window_s
         return tuple(
             name
-            for name, health in self.watched.items()
-            if health is not accused
+            for name, health in self.members.items()
+            if health is not suspect
             and health.fresh_s > oldest_s
             and health.id in self._records
-            and self._records[health.id].accused.get(accused.id) == accused.generation
+            and self._records[health.id].suspicions.get(suspect.id) == suspect.generation
         )
 
     # ------------------------------------------------------------ queries
@@ -174,29 +181,29 @@ class FailureDetector:
     @property
     def not_up(self) -> list[str]:
         """The members that are suspect or down, whose state can change at any moment."""
-        return [name for name, health in self.watched.items() if health.belief != Belief.UP]
+        return [name for name, health in self.members.items() if health.belief != Liveness.UP]
 
-    def accused(self) -> dict[str, int]:
+    def suspicions(self) -> dict[str, int]:
         """Return this node's observations: the generation of each stale member, by name."""
-        return {name: health.generation for name, health in self.watched.items() if health.stale}
+        return {name: health.generation for name, health in self.members.items() if health.stale}
 
     def probe_due(self, now: Instant) -> list[str]:
         """Return the members silent for half a window, which need a probe before it ends."""
         oldest_s = now.monotonic_s - self.window_s / 2
-        return [name for name, health in self.watched.items() if health.fresh_s <= oldest_s]
+        return [name for name, health in self.members.items() if health.fresh_s <= oldest_s]
 
     def observers_of(self, member: str) -> tuple[str, ...]:
         """Return the nodes that last found `member` unresponsive, listing this node first."""
-        health = self.watched[member]
-        return ((self.own,) if health.stale else ()) + health.observers
+        health = self.members[member]
+        return ((self.own_name,) if health.stale else ()) + health.observers
 
     def check_invariants(self) -> None:
         """Assert that every DOWN member has at least two observers."""
-        for name, health in self.watched.items():
-            if health.belief == Belief.DOWN:
+        for name, health in self.members.items():
+            if health.belief == Liveness.DOWN:
                 observers = self.observers_of(name)
                 assert len(set(observers)) >= 2, (
                     f"{name} is marked down with too few observers: {observers}"
                 )
-                assert self.own in observers and name not in observers
-        assert self.own not in self.watched and self.left.keys().isdisjoint(self.watched)
+                assert self.own_name in observers and name not in observers
+        assert self.own_name not in self.members and self.left.keys().isdisjoint(self.members)

@@ -49,7 +49,7 @@ class Gossip:
         """
         self.members: dict[int, Member] = {own.id: own}
 
-    def record_of(self, name: str) -> Member:
+    def get_member(self, name: str) -> Member:
         """Return the record of a member, or an empty record if the member is unknown."""
         identifier = member_id(name)
         return self.members.get(identifier) or Member(identifier)
@@ -77,9 +77,9 @@ class Gossip:
         wanted = [
             identifier
             for entry, identifier in pairs
-            if identifier is not self.own and knows_more(entry, identifier)
+            if identifier is not self.own and is_newer(entry, identifier)
         ]
-        deltas = self._ahead_of([*entries, *unlisted], now_s, rng)
+        deltas = self._deltas_since([*entries, *unlisted], now_s, rng)
         return GossipReply(deltas, encode_digest(wanted[:MEMBERS_MAX]))
 
     def on_wanted(self, data: bytes, now_s: float, rng: random.Random) -> GossipDeltas | None:
@@ -87,17 +87,17 @@ class Gossip:
 
         Raise `ProtocolError` if `data` is malformed.
         """
-        deltas = self._ahead_of(decode_digest(data), now_s, rng)
+        deltas = self._deltas_since(decode_digest(data), now_s, rng)
         return GossipDeltas(deltas) if deltas else None
 
-    def _ahead_of(
+    def _deltas_since(
         self, entries: Iterable[DigestEntry], now_s: float, rng: random.Random
     ) -> tuple[MemberDelta, ...]:
         """Return the deltas newer than `entries`, or a random sample if too many for a message."""
         deltas = []
         for entry in entries:
             member = self.members.get(entry.member)
-            if member is not None and knows_more(member, entry):
+            if member is not None and is_newer(member, entry):
                 deltas.append(member.delta_since(entry.generation, entry.version, now_s))
         return tuple(deltas if len(deltas) <= NODES_MAX else rng.sample(deltas, NODES_MAX))
 
@@ -132,8 +132,8 @@ class Gossip:
             assert member is self.own or member.storage_uuid not in self.removed
 
 
-def knows_more(one: Member | DigestEntry, other: Member | DigestEntry) -> bool:
+def is_newer(candidate: Member | DigestEntry, other: Member | DigestEntry) -> bool:
     """Return whether `candidate` has a newer generation, heartbeat or version than `other`."""
-    if one.generation != other.generation:
-        return one.generation > other.generation
-    return one.version > other.version or one.heartbeat > other.heartbeat
+    if candidate.generation != other.generation:
+        return candidate.generation > other.generation
+    return candidate.version > other.version or candidate.heartbeat > other.heartbeat

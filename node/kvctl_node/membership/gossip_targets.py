@@ -25,7 +25,7 @@ SEEDS = 3
 """The number of seed nodes. The seeds are the first members in the configuration."""
 
 
-def gossip_targets(
+def choose_gossip_targets(
     live: Sequence[str], unreachable: Sequence[str], seeds: Sequence[str], rng: random.Random
 ) -> list[str]:
     """Choose distinct peers to gossip with. The result is empty only if there are no peers."""

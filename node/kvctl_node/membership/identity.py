@@ -17,7 +17,7 @@ another. The exception is a cloned cluster, which adopts the disks of its source
 
 **Detecting a stale disk.** A disk is stale in any of these cases:
 
-1. It differs from the disk that was last used here (`disk_doubt`, reported by
+1. It differs from the disk that was last used here (`stale_disk_reason`, reported by
    `kvctl_node.storage.disk.commit_marker`).
 2. kvctl's registry or a peer remembers a higher generation.
 3. The host rebooted without a clean stop, under `os` durability.
@@ -45,17 +45,17 @@ from kvctl_node.causality.causal_context import actor_name, split_actor
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.ports import StorageEngine
 
-EPOCHS_UNSEEN = 1 << 20
+ACTOR_EPOCH_GAP = 1 << 20
 """An upper bound on the actor epochs that a node can start without being observed."""
 REBUILDING = "rebuilding"
 """Metadata key: the reason why the node must rebuild its data, or empty once it has."""
 REBUILDING_PARTITIONS = "rebuilding_partitions"
 """Metadata key: the encoded list of partitions to rebuild, or empty for all."""
-UNSCREENED = "unscreened"
+NEEDS_SCRUB = "unscreened"
 """Metadata key: b"1" while the disk may hold keys whose tombstones other nodes have reaped."""
 CLUSTER_MAP = "cluster_map"
 """Metadata key: the encoded newest topology known to this disk."""
-MAP_IN_DOUBT = "map_in_doubt"
+TOPOLOGY_MAY_BE_STALE = "map_in_doubt"
 """Metadata key: b"1" while this disk or its predecessor may have known a newer topology."""
 OWNER = "owner"
 """Metadata key: the owner of the disk, as `<cluster id> <node name>`."""
@@ -81,7 +81,7 @@ class NodeIdentity(msgspec.Struct):
         """The current actor ID, used for records that have no local actor of their own."""
         return actor_name(self.name, self.actor_epoch)
 
-    def actor_of(self, my_actor: str) -> str:
+    def actor_for(self, my_actor: str) -> str:
         """Return a record's `my_actor` if it can still mint safely, or else the current actor."""
         current = self.actor
         if not my_actor or my_actor == current:
@@ -93,21 +93,21 @@ class NodeIdentity(msgspec.Struct):
         self.actor_epoch = max(self.actor_epoch, above) + 1
         storage.set_metadata("actor_epoch", str(self.actor_epoch).encode())
 
-    def disown_actors(self, storage: StorageEngine, *, above: int) -> None:
+    def retire_actors(self, storage: StorageEngine, *, above: int) -> None:
         """Start a new actor epoch for all records, because the disk is stale.
 
         The epoch jumps far ahead, because the disk may have lost epochs that no other node saw.
         """
-        self.raise_actor_epoch(storage, above=max(above, self.actor_epoch) + EPOCHS_UNSEEN)
+        self.raise_actor_epoch(storage, above=max(above, self.actor_epoch) + ACTOR_EPOCH_GAP)
         self.least_actor_epoch = self.actor_epoch
         storage.set_metadata("least_actor_epoch", str(self.least_actor_epoch).encode())
 
-    def forget_votes(self, storage: StorageEngine, fresh_uuid: str) -> None:
+    def reset_storage_uuid(self, storage: StorageEngine, fresh_uuid: str) -> None:
         """Switch to a new UUID, because this is not the disk that voted under the current one."""
         self.storage_uuid, self.forgot_votes = fresh_uuid, True
         storage.set_metadata("storage_uuid", fresh_uuid.encode())
         # Commit this with the UUID, so that a restart cannot mistake the disk for a founder's.
-        storage.set_metadata(MAP_IN_DOUBT, b"1")
+        storage.set_metadata(TOPOLOGY_MAY_BE_STALE, b"1")
 
     def raise_generation(self, storage: StorageEngine, *, above: int) -> None:
         """Move to a generation higher than both the current one and `above`."""
@@ -136,7 +136,7 @@ def open_identity(
 
     * `boot_id` changes whenever the host boots.
     * `known_generation` and `known_actor_epoch` are the last values in kvctl's registry, or 0.
-    * `disk_doubt` is the reason why the disk may not be the one last used here, or "".
+    * `stale_disk_reason` is the reason why the disk may not be the one last used here, or "".
     * `founding_uuid` is this member's UUID in the initial topology, if it has one. Any later disk
       gets `fresh_uuid`.
     * `members_changed` says whether the membership has ever changed. If it has, an empty disk
@@ -147,7 +147,7 @@ def open_identity(
     identity cannot be committed.
     """
     is_new = storage.metadata("storage_uuid") is None
-    identity = _stored_identity(storage, name, fresh_uuid, nonce, pid)
+    identity = _load_identity(storage, name, fresh_uuid, nonce, pid)
     is_inherited = _is_inherited(storage, cluster_id, name, former_clusters)
     is_other_boot = storage.metadata("boot_id") != boot_id.encode()
     reason = ""
@@ -167,7 +167,7 @@ def open_identity(
         storage.set_metadata(REBUILDING_PARTITIONS, b"")
     _choose_uuid(storage, identity, reason, fresh_uuid, founding_uuid)
     if reason or is_inherited:
-        identity.disown_actors(storage, above=known_actor_epoch)
+        identity.retire_actors(storage, above=known_actor_epoch)
     elif is_new:
         identity.raise_actor_epoch(storage, above=known_actor_epoch)
     identity.raise_generation(storage, above=known_generation)
@@ -178,7 +178,7 @@ def open_identity(
     return identity
 
 
-def _stored_identity(
+def _load_identity(
     storage: StorageEngine, name: str, fresh_uuid: str, nonce: str, pid: int
 ) -> NodeIdentity:
     """Read the identity from storage. A new disk gets `fresh_uuid` and zero counters."""
@@ -200,10 +200,12 @@ def _choose_uuid(
     """Choose and store the UUID that the disk votes under. `reason` is the rebuild reason or ""."""
     # A host crash loses only unsynced commits, and votes are always synced.
     if reason not in ("", LOST_COMMITS):
-        identity.forget_votes(storage, fresh_uuid)
-        storage.set_metadata(UNSCREENED, b"1")
+        identity.reset_storage_uuid(storage, fresh_uuid)
+        storage.set_metadata(NEEDS_SCRUB, b"1")
         return
-    knows_no_map = storage.metadata(CLUSTER_MAP) is None and storage.metadata(MAP_IN_DOUBT) != b"1"
+    knows_no_map = (
+        storage.metadata(CLUSTER_MAP) is None and storage.metadata(TOPOLOGY_MAY_BE_STALE) != b"1"
+    )
     if founding_uuid and knows_no_map:
         identity.storage_uuid = founding_uuid
     storage.set_metadata("storage_uuid", identity.storage_uuid.encode())

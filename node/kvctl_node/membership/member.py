@@ -56,8 +56,8 @@ class StateKey(IntEnum):
     """1 if the member holds any hint or any record that belongs on another node, or else 0."""
 
 
-_OF_BYTES = (StateKey.NAME, StateKey.STORAGE_UUID, StateKey.RING_HASH, StateKey.ACCUSED)
-_TYPES: dict[int, type] = {key: bytes if key in _OF_BYTES else int for key in StateKey}
+_BYTES_KEYS = (StateKey.NAME, StateKey.STORAGE_UUID, StateKey.RING_HASH, StateKey.ACCUSED)
+_TYPES: dict[int, type] = {key: bytes if key in _BYTES_KEYS else int for key in StateKey}
 
 
 def member_id(name: str) -> int:
@@ -68,13 +68,15 @@ def member_id(name: str) -> int:
 _OBSERVATION = struct.Struct(">QI")
 
 
-def encode_accused(accused: Mapping[int, int]) -> bytes:
+def encode_suspicions(suspicions: Mapping[int, int]) -> bytes:
     """Encode (member ID, generation) pairs canonically: sorted by ID, at 12 bytes each."""
-    return b"".join([_OBSERVATION.pack(member, accused[member]) for member in sorted(accused)])
+    return b"".join(
+        [_OBSERVATION.pack(member, suspicions[member]) for member in sorted(suspicions)]
+    )
 
 
 @lru_cache(maxsize=NODES_MAX)
-def decode_accused(data: bytes) -> Mapping[int, int]:
+def decode_suspicions(data: bytes) -> Mapping[int, int]:
     """Decode the output of `encode_suspicions`. Raise `ProtocolError` if it is truncated."""
     if len(data) % _OBSERVATION.size:
         raise ProtocolError("list of suspected nodes is truncated")
@@ -138,23 +140,23 @@ class Member(msgspec.Struct):
                 return False
             self.generation, self.heartbeat, self.version = delta.generation, delta.heartbeat, 0
             self.heard_s, self.values = emitted_s, {}
-            self._take_values(delta)
+            self._apply_values(delta)
             return True
-        changed = self.hear(delta.heartbeat, emitted_s)
+        changed = self.apply_heartbeat(delta.heartbeat, emitted_s)
         if delta.since <= self.version < delta.version:
-            self._take_values(delta)
+            self._apply_values(delta)
             changed = True
         return changed
 
-    def hear(self, heartbeat: int, heard_s: float) -> bool:
+    def apply_heartbeat(self, heartbeat: int, emitted_s: float) -> bool:
         """Apply a heartbeat from the same generation. Return True if it is newer."""
         if heartbeat <= self.heartbeat:
             return False
         self.heartbeat = heartbeat
-        self.heard_s = max(self.heard_s, heard_s)
+        self.heard_s = max(self.heard_s, emitted_s)
         return True
 
-    def _take_values(self, delta: MemberDelta) -> None:
+    def _apply_values(self, delta: MemberDelta) -> None:
         for key, pair in delta.values.items():
             existing = self.values.get(key)
             if existing is None or existing[0] < pair[0]:
@@ -163,13 +165,13 @@ class Member(msgspec.Struct):
 
     # ------------------------------------------------------------ accessors
 
-    def number(self, key: StateKey, default: int = 0) -> int:
+    def get_int(self, key: StateKey, default: int = 0) -> int:
         """Return an integer value, or `default` if it is not known yet."""
         value = self.values.get(key, (0, default))[1]
         assert isinstance(value, int)
         return value
 
-    def data(self, key: StateKey) -> bytes:
+    def get_bytes(self, key: StateKey) -> bytes:
         """Return a bytes value, or b"" if it is not known yet."""
         value = self.values.get(key, (0, b""))[1]
         assert isinstance(value, bytes)
@@ -178,20 +180,20 @@ class Member(msgspec.Struct):
     @property
     def name(self) -> str:
         """The member's name, or "" if only its ID is known."""
-        return self.data(StateKey.NAME).decode()
+        return self.get_bytes(StateKey.NAME).decode()
 
     @property
     def storage_uuid(self) -> str:
         """The UUID of the member's disk, or "" if it is unknown."""
-        return self.data(StateKey.STORAGE_UUID).decode()
+        return self.get_bytes(StateKey.STORAGE_UUID).decode()
 
     @property
-    def accused(self) -> Mapping[int, int]:
+    def suspicions(self) -> Mapping[int, int]:
         """The generation of each member that this member suspects, by member ID.
 
         Raises `ProtocolError` if the value is malformed.
         """
-        return decode_accused(self.data(StateKey.ACCUSED))
+        return decode_suspicions(self.get_bytes(StateKey.ACCUSED))
 
     def check_invariants(self) -> None:
         """Assert that value versions are distinct and do not exceed the record's version."""
@@ -214,7 +216,7 @@ def check_delta(delta: MemberDelta) -> None:
             raise ProtocolError(f"gossip delta has a malformed value for key {key}")
     candidate = Member(delta.member, values=delta.values)
     try:
-        _, _, name = candidate.accused, candidate.storage_uuid, candidate.name
+        _, _, name = candidate.suspicions, candidate.storage_uuid, candidate.name
     except UnicodeDecodeError as error:
         raise ProtocolError("gossip delta has a name that is not valid UTF-8") from error
     if not delta.since and member_id(name) != delta.member:

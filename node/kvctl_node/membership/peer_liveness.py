@@ -31,19 +31,19 @@ class PeerLiveness:
         self._own_name = own_name
         self.peers: tuple[str, ...] = tuple(peers)
         self._dead_after_s = dead_after_ms / 1000
-        self.heard_s: dict[str, float] = {}
+        self.last_received_s: dict[str, float] = {}
         """When a message last arrived from each peer. This does not prove reachability."""
         self.connected: set[str] = set()
         """The peers to which this node has an open connection."""
         self.reachable: set[str] = set()
         """The peers currently considered reachable. Every request reads this set."""
-        self.owed_s: dict[str, float] = {}
+        self.awaiting_since_s: dict[str, float] = {}
         """When the oldest outstanding probe was sent, for each connected peer that has one."""
         self._probed_s: dict[str, float] = {}
         """When each peer was last probed."""
-        self._proof: dict[str, int] = {}
+        self._min_sequence: dict[str, int] = {}
         """The lowest probe sequence number whose response makes each peer reachable again."""
-        self.expected: dict[str, float] = {}
+        self.grace_until_s: dict[str, float] = {}
         """When the grace period ends for each newly joined peer that has not responded yet."""
 
     def set_peers(self, peers: Iterable[str], now: Instant) -> None:
@@ -55,12 +55,17 @@ class PeerLiveness:
         known = set(self.peers)
         self.reachable &= known
         for joined in known.difference(before):
-            self.expected[joined] = now.monotonic_s + self._dead_after_s
-        for times in (self.heard_s, self.owed_s, self._probed_s, self.expected):
+            self.grace_until_s[joined] = now.monotonic_s + self._dead_after_s
+        for times in (
+            self.last_received_s,
+            self.awaiting_since_s,
+            self._probed_s,
+            self.grace_until_s,
+        ):
             for departed in times.keys() - known:
                 del times[departed]
-        for departed in self._proof.keys() - known:
-            del self._proof[departed]
+        for departed in self._min_sequence.keys() - known:
+            del self._min_sequence[departed]
 
     # ------------------------------------------------------------ reachability
 
@@ -68,7 +73,7 @@ class PeerLiveness:
         """Return whether `node` is considered reachable. This node always is."""
         return node == self._own_name or node in self.reachable
 
-    def reachable_of(self, nodes: tuple[str, ...]) -> tuple[str, ...]:
+    def filter_reachable(self, nodes: tuple[str, ...]) -> tuple[str, ...]:
         """Return the reachable nodes among `nodes`, in the same order."""
         reachable = self.reachable
         own_name = self._own_name
@@ -81,7 +86,7 @@ class PeerLiveness:
 
     def on_link(self, peer: str, connected: bool, now: Instant) -> bool:
         """Record that a connection opened or closed. Return True if the peer was reachable."""
-        self.owed_s.pop(peer, None)
+        self.awaiting_since_s.pop(peer, None)
         if connected:
             self.connected.add(peer)
         else:
@@ -94,72 +99,74 @@ class PeerLiveness:
         """Record an outgoing probe. Sequence numbers must increase and are never reused."""
         self._probed_s[peer] = now.monotonic_s
         if peer in self.connected:
-            self.owed_s.setdefault(peer, now.monotonic_s)
+            self.awaiting_since_s.setdefault(peer, now.monotonic_s)
         if peer not in self.reachable:
-            self._proof.setdefault(peer, sequence)
+            self._min_sequence.setdefault(peer, sequence)
 
-    def on_answer(self, peer: str, sequence: int, now: Instant) -> bool:
+    def on_probe_response(self, peer: str, sequence: int, now: Instant) -> bool:
         """Record a probe response. Return True if it made the peer reachable again.
 
         The response does not count while the outgoing connection is down, because nothing more can
         be sent to the peer. Nor does it count if the probe predates the peer's failure.
         """
         if peer in self.reachable:
-            self.owed_s.pop(peer, None)
+            self.awaiting_since_s.pop(peer, None)
             return False
-        if peer not in self.connected or sequence < self._proof.get(peer, sequence + 1):
+        if peer not in self.connected or sequence < self._min_sequence.get(peer, sequence + 1):
             return False
-        self.owed_s.pop(peer, None)
-        self._proof.pop(peer, None)
-        self.expected.pop(peer, None)
+        self.awaiting_since_s.pop(peer, None)
+        self._min_sequence.pop(peer, None)
+        self.grace_until_s.pop(peer, None)
         self.reachable.add(peer)
         return True
 
     # ------------------------------------------------------------ timeouts
 
-    def overdue(self, now: Instant) -> list[str]:
+    def expire_overdue(self, now: Instant) -> list[str]:
         """Mark peers with a timed-out probe as unreachable, and return them."""
         oldest_s = now.monotonic_s - self._dead_after_s
         silent = [
             peer
-            for peer, since_s in self.owed_s.items()
+            for peer, since_s in self.awaiting_since_s.items()
             if since_s <= oldest_s and peer in self.reachable
         ]
         self.reachable.difference_update(silent)
-        if self.expected:
+        if self.grace_until_s:
             expired = [
-                name for name, until_s in self.expected.items() if until_s <= now.monotonic_s
+                name for name, until_s in self.grace_until_s.items() if until_s <= now.monotonic_s
             ]
             for peer in expired:
-                del self.expected[peer]
+                del self.grace_until_s[peer]
         return silent
 
-    def distrust(self, peer: str) -> bool:
+    def mark_unreachable(self, peer: str) -> bool:
         """Mark a peer unreachable until it responds again. Return True if it was reachable."""
         if peer not in self.reachable:
             return False
         self.reachable.remove(peer)
         return True
 
-    def forgive(self, now: Instant) -> None:
+    def on_local_pause(self, now: Instant) -> None:
         """Restart all probe timeouts, because this node was stalled."""
-        for peer in self.owed_s:
-            self.owed_s[peer] = now.monotonic_s
+        for peer in self.awaiting_since_s:
+            self.awaiting_since_s[peer] = now.monotonic_s
 
-    def wants_probe(self, peer: str, now: Instant, *, pause_s: float) -> bool:
+    def is_probe_due(self, peer: str, now: Instant, *, pause_s: float) -> bool:
         """Return whether the peer is connected and has not been probed in the last `pause_s`."""
         if peer not in self.connected:
             return False
         probed_s = self._probed_s.get(peer)
         return probed_s is None or now.monotonic_s - probed_s >= pause_s
 
-    def heard_ms(self, peer: str, now: Instant) -> int | None:
+    def ms_since_received(self, peer: str, now: Instant) -> int | None:
         """Return the milliseconds since the peer's last message, or None if there was none."""
-        received_s = self.heard_s.get(peer)
+        received_s = self.last_received_s.get(peer)
         return None if received_s is None else int((now.monotonic_s - received_s) * 1000)
 
     def check_invariants(self) -> None:
         """Assert that reachability is consistent with the connection and probe state."""
         assert self.reachable <= self.connected & set(self.peers)
-        assert set(self.owed_s) <= self.connected
-        assert self.reachable.isdisjoint(self._proof), "a reachable peer must have no pending proof"
+        assert set(self.awaiting_since_s) <= self.connected
+        assert self.reachable.isdisjoint(self._min_sequence), (
+            "a reachable peer must have no pending proof"
+        )

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import math
 
-WEIGHT_OF_LATEST = 0.1
+EWMA_WEIGHT = 0.1
 """The weight of the latest interval in the moving average, which spans about 20 intervals."""
 
 
@@ -24,13 +24,13 @@ class PhiAccrual:
         self._mean_s = expected_s
         self._last_s: float | None = None
 
-    def on_news(self, now_s: float) -> None:
+    def on_heartbeat(self, now_s: float) -> None:
         """Update the mean interval with a newer heartbeat."""
         if self._last_s is not None and now_s > self._last_s:
-            self._mean_s += WEIGHT_OF_LATEST * (now_s - self._last_s - self._mean_s)
+            self._mean_s += EWMA_WEIGHT * (now_s - self._last_s - self._mean_s)
         self._last_s = now_s
 
-    def forgive(self, now_s: float) -> None:
+    def on_local_pause(self, now_s: float) -> None:
         """Restart the current interval, so that a stall of this node is not counted."""
         self._last_s = now_s
 

@@ -22,19 +22,19 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.digest import DigestEntry, decode_digest
 from kvctl_node.membership.failure_detector import FailureDetector
-from kvctl_node.membership.gossip import Gossip, knows_more
-from kvctl_node.membership.gossip_targets import SEEDS, ProbeOrder, gossip_targets
+from kvctl_node.membership.gossip import Gossip, is_newer
+from kvctl_node.membership.gossip_targets import SEEDS, ProbeOrder, choose_gossip_targets
 from kvctl_node.membership.identity import NodeIdentity
-from kvctl_node.membership.member import Member, StateKey, encode_accused, member_id
+from kvctl_node.membership.member import Member, StateKey, encode_suspicions, member_id
 from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ports import Instant, StorageEngine
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.peer_messages import GossipDeltas, GossipDigest, GossipReply, Ping, PingAck
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 
-LOOKS_PER_ROUND = 4
+CHECKS_PER_ROUND = 4
 """The number of ticks per round while a probe is outstanding or a member is not UP."""
-ASK_AROUND = 3
+INDIRECT_CHECK_PEERS = 3
 """The number of live peers to query about a member that cannot be probed directly."""
 PUSH_TARGETS_MAX = 8
 """The most peers that a new observation is pushed to. The others learn it through gossip."""
@@ -42,7 +42,7 @@ PING_PAUSE_S = 0.001
 """The minimum delay between return pings, which limits them to one per turn."""
 
 
-class Membership:
+class MembershipService:
     """The gossip, health checks and failure detection of one node."""
 
     def __init__(
@@ -50,12 +50,12 @@ class Membership:
         config: ClusterConfig,
         identity: NodeIdentity,
         storage: StorageEngine,
-        ring: RingInForce,
+        ring: ActiveRing,
         liveness: PeerLiveness,
         outbox: Outbox,
         rng: random.Random,
         *,
-        keeps_foreign: Callable[[], bool],
+        has_foreign_data: Callable[[], bool],
     ) -> None:
         """Create the service.
 
@@ -66,7 +66,7 @@ class Membership:
         self._identity = identity
         self._storage = storage
         self._ring = ring
-        self._keeps_foreign = keeps_foreign
+        self._has_foreign_data = has_foreign_data
         self._outbox = outbox
         self._rng = rng
         self.liveness = liveness
@@ -82,19 +82,19 @@ class Membership:
         """The up, suspect or down state of each member."""
         self.clock = ClusterClock(skew_ms=timing.clock_skew_ms)
         """The wall-clock time that the members agree on."""
-        self.nobody_keeps_hints = False
+        self.is_cluster_clean = False
         """Whether no member holds a hint or a record that belongs on another node.
 
         This is true only if no range is moving, all members are reachable, and their latest reports
         are all for the current ring.
         """
         self._interval_s = timing.gossip_interval_ms / 1000
-        self._look_s = self._interval_s / LOOKS_PER_ROUND
+        self._check_interval_s = self._interval_s / CHECKS_PER_ROUND
         self._stall_s = self._interval_s + timing.link_dead_after_ms / 2000
         """A local pause longer than this could be enough to make a probe look overdue."""
         self._probes = ProbeOrder(rng)
-        self._followed: tuple[str, ...] = ()
-        self._round_s = self._looked_s = self._asked_around_s = 0.0
+        self._ring_members: tuple[str, ...] = ()
+        self._next_round_s = self._last_tick_s = self._last_indirect_check_s = 0.0
         self._epochs_seen: dict[int, int] = {}
         """The highest actor epoch seen for each member."""
         self._disks: dict[int, str] = {}
@@ -107,58 +107,60 @@ class Membership:
 
     def start(self, now: Instant) -> None:
         """Start tracking the members. The first round runs on the first tick."""
-        self.follow_ring(now)
-        self._round_s = self._looked_s = now.monotonic_s
+        self.sync_with_ring(now)
+        self._next_round_s = self._last_tick_s = now.monotonic_s
 
     def next_s(self) -> float:
         """Return the monotonic time at which `on_tick` is next due."""
-        if self.liveness.owed_s or self.detector.not_up:
-            return min(self._round_s, self._looked_s + self._look_s)
-        return self._round_s
+        if self.liveness.awaiting_since_s or self.detector.not_up:
+            return min(self._next_round_s, self._last_tick_s + self._check_interval_s)
+        return self._next_round_s
 
     def on_tick(self, now: Instant) -> list[str]:
         """Run any due round and health checks. Return the peers that became unreachable."""
-        stalled_s = now.monotonic_s - self._looked_s
+        stalled_s = now.monotonic_s - self._last_tick_s
         if stalled_s > self._stall_s:
             # Suspect no peer until this node has caught up.
             self._outbox.record("was_stalled", stalled_ms=int(stalled_s * 1000))
-            self.liveness.forgive(now)
-            self.detector.forgive(now)
-        self._looked_s = now.monotonic_s
-        lost = self.liveness.overdue(now)
-        if now.monotonic_s >= self._round_s:
-            self._round_s = now.monotonic_s + self._interval_s
-            self._round(now)
-        self._judge(self.detector.watched, now)
-        lost += [name for name in self.detector.accused() if self.liveness.distrust(name)]
-        self._probe_the_silent(now)
+            self.liveness.on_local_pause(now)
+            self.detector.on_local_pause(now)
+        self._last_tick_s = now.monotonic_s
+        lost = self.liveness.expire_overdue(now)
+        if now.monotonic_s >= self._next_round_s:
+            self._next_round_s = now.monotonic_s + self._interval_s
+            self._run_round(now)
+        self._evaluate(self.detector.members, now)
+        lost += [
+            name for name in self.detector.suspicions() if self.liveness.mark_unreachable(name)
+        ]
+        self._health_check_silent_peers(now)
         return lost
 
-    def _round(self, now: Instant) -> None:
-        self.follow_ring(now)
+    def _run_round(self, now: Instant) -> None:
+        self.sync_with_ring(now)
         self._publish()
-        self._read_records()
+        self._check_peer_records()
         self.gossip.own.beat(now.monotonic_s)
         for peer in self._probes.take():
-            self._probe(peer, now, pause_s=self._look_s)
-        peers, live = self.liveness.peers, self._live()
+            self._probe(peer, now, pause_s=self._check_interval_s)
+        peers, live = self.liveness.peers, self._live_peers()
         unreachable = [peer for peer in peers if peer not in self.liveness.reachable]
-        for target in gossip_targets(live, unreachable, peers[:SEEDS], self._rng):
+        for target in choose_gossip_targets(live, unreachable, peers[:SEEDS], self._rng):
             self.send_digest(target)
 
-    def _live(self, count_max: int | None = None) -> Sequence[str]:
+    def _live_peers(self, count_max: int | None = None) -> Sequence[str]:
         """Return the reachable peers, or a random sample of at most `count_max` of them."""
-        live = self.liveness.reachable_of(self.liveness.peers)
+        live = self.liveness.filter_reachable(self.liveness.peers)
         return live if count_max is None else self._rng.sample(live, min(len(live), count_max))
 
-    def _read_records(self) -> None:
+    def _check_peer_records(self) -> None:
         """Log any ring mismatch in the peers' records, and update `is_cluster_clean`."""
         ring = self._ring
-        is_clean = not (self._keeps_foreign() or ring.moving)
+        is_clean = not (self._has_foreign_data() or ring.moving)
         for peer in self.liveness.peers:
-            member = self.gossip.record_of(peer)
-            is_same_epoch = member.number(StateKey.RING_EPOCH) == ring.map.epoch
-            peer_hash = member.data(StateKey.RING_HASH)
+            member = self.gossip.get_member(peer)
+            is_same_epoch = member.get_int(StateKey.RING_EPOCH) == ring.map.epoch
+            peer_hash = member.get_bytes(StateKey.RING_HASH)
             if is_same_epoch and peer_hash != ring.map.hash:
                 fields = {"peer": peer, "epoch": ring.map.epoch, "ours": ring.map.hash.hex()}
                 self._report_once(
@@ -167,38 +169,38 @@ class Membership:
             is_clean &= (
                 is_same_epoch
                 and peer in self.liveness.reachable
-                and member.number(StateKey.KEEPS_HINTS, default=1) == 0
+                and member.get_int(StateKey.KEEPS_HINTS, default=1) == 0
             )
-        self.nobody_keeps_hints = is_clean
+        self.is_cluster_clean = is_clean
 
-    def _report_once(self, who: str, what: str, kind: str, **fields: Any) -> None:
-        if (who, what) not in self._reported:
-            self._reported.add((who, what))
+    def _report_once(self, peer: str, detail: str, kind: str, /, **fields: Any) -> None:
+        if (peer, detail) not in self._reported:
+            self._reported.add((peer, detail))
             self._outbox.record(kind, **fields)
 
-    def follow_ring(self, now: Instant) -> None:
+    def sync_with_ring(self, now: Instant) -> None:
         """Track the members of the active ring.
 
         New members are probed immediately, because writes may need them.
         """
-        if self._ring.map.members is self._followed:
+        if self._ring.map.members is self._ring_members:
             return
-        self._followed = self._ring.map.members
+        self._ring_members = self._ring.map.members
         before, peers = self.liveness.peers, self._ring.peers()
         for name in before:
             if name not in peers:
                 self.gossip.forget(member_id(name))
                 self._outbox.record("member_left", member=name)
         self.liveness.set_peers(peers, now)
-        self.clock.keep_only(peers)
+        self.clock.retain_peers(peers)
         self.detector.set_members(peers, now)
-        self._judge(self.detector.not_up, now)
+        self._evaluate(self.detector.not_up, now)
         self._probes.set_peers(peers)
         for peer in peers:
             if peer not in before and peer in self.liveness.connected:
                 self.on_link(peer, now)
 
-    def refuse(self, uuids: frozenset[str]) -> None:
+    def ban_disks(self, uuids: frozenset[str]) -> None:
         """Ignore these disks from now on, because the active topology lists them as removed."""
         new = uuids - self.gossip.removed
         self.gossip.removed = uuids
@@ -212,55 +214,57 @@ class Membership:
 
     def on_link(self, peer: str, now: Instant) -> None:
         """Probe a newly connected peer immediately and start a gossip exchange with it."""
-        if peer in self.detector.watched:
+        if peer in self.detector.members:
             self._probe(peer, now, pause_s=0.0)
             self.send_digest(peer)
 
-    def ask_all(self, now: Instant) -> None:
+    def probe_all(self, now: Instant) -> None:
         """Probe every peer to announce that this node now responds. Each peer probes back."""
         for peer in self.liveness.peers:
             self.on_link(peer, now)
 
-    def on_lost(self, peer: str, now: Instant) -> None:
+    def on_link_lost(self, peer: str, now: Instant) -> None:
         """Mark a member as suspect as soon as its link is lost."""
-        if peer in self.detector.watched:
-            self._judge([peer], now)
+        if peer in self.detector.members:
+            self._evaluate([peer], now)
 
-    def on_unproven(self, peer: str, now: Instant) -> None:
+    def on_message_from_unreachable(self, peer: str, now: Instant) -> None:
         """Probe a peer that sent a message while it was considered unreachable."""
-        self._probe(peer, now, pause_s=self._look_s / 5)
+        self._probe(peer, now, pause_s=self._check_interval_s / 5)
 
     def _probe(self, peer: str, now: Instant, *, pause_s: float) -> None:
         own = self.gossip.own
-        if self.liveness.wants_probe(peer, now, pause_s=pause_s):
+        if self.liveness.is_probe_due(peer, now, pause_s=pause_s):
             sequence = self._outbox.next_id()
             self.liveness.on_probe(peer, sequence, now)
             self.clock.on_ping(peer, sequence, now)
             uuid = self._identity.storage_uuid
             self._outbox.send(peer, Ping(sequence, own.generation, own.heartbeat, uuid))
 
-    def _probe_the_silent(self, now: Instant) -> None:
+    def _health_check_silent_peers(self, now: Instant) -> None:
         """Repeat outstanding probes, and query other peers about members that have gone silent.
 
         Gossip takes the place of SWIM's indirect probes: before suspecting a member that it cannot
         reach, a node asks other peers for that member's heartbeat.
         """
-        for peer, since_s in list(self.liveness.owed_s.items()):
+        for peer, since_s in list(self.liveness.awaiting_since_s.items()):
             is_recent = now.monotonic_s - since_s < self._interval_s
-            self._probe(peer, now, pause_s=self._look_s if is_recent else self._interval_s)
+            self._probe(
+                peer, now, pause_s=self._check_interval_s if is_recent else self._interval_s
+            )
         silent = self.detector.probe_due(now)
         for peer in silent:
             self._probe(peer, now, pause_s=self._interval_s)
-        reachable, health = self.liveness.reachable, self.detector.watched
-        is_due = now.monotonic_s - self._asked_around_s >= self._interval_s / 2
+        reachable, health = self.liveness.reachable, self.detector.members
+        is_due = now.monotonic_s - self._last_indirect_check_s >= self._interval_s / 2
         if is_due and any(name not in reachable and not health[name].stale for name in silent):
-            self._asked_around_s = now.monotonic_s
-            for peer in self._live(ASK_AROUND):
+            self._last_indirect_check_s = now.monotonic_s
+            for peer in self._live_peers(INDIRECT_CHECK_PEERS):
                 self.send_digest(peer)
 
     def on_ping(self, sender: str, message: Ping, now: Instant) -> None:
         """Respond to a ping with a new heartbeat."""
-        if self._is_ghost(sender, message.storage_uuid):
+        if self._is_removed_disk(sender, message.storage_uuid):
             return
         own = self.gossip.own
         own.beat(now.monotonic_s)
@@ -269,7 +273,7 @@ class Membership:
             sender,
             PingAck(message.sequence, own.generation, own.heartbeat, uuid, self.clock.wall_ms),
         )
-        self._hear(sender, message, now)
+        self._apply_heartbeat(sender, message, now)
         if sender not in self.liveness.reachable:
             # The sender's link to this node may be new, so its earlier responses may be lost.
             self._probe(sender, now, pause_s=PING_PAUSE_S)
@@ -279,31 +283,34 @@ class Membership:
 
         Return True if the sender has just become reachable.
         """
-        if self._is_ghost(sender, message.storage_uuid) or sender not in self.detector.watched:
+        if (
+            self._is_removed_disk(sender, message.storage_uuid)
+            or sender not in self.detector.members
+        ):
             return False
-        if self.clock.on_answer(sender, message.sequence, message.wall_ms, now):
+        if self.clock.on_ping_ack(sender, message.sequence, message.wall_ms, now):
             self._outbox.record("clock_corrected", by_ms=self.clock.correction_ms)
-        self._hear(sender, message, now)
+        self._apply_heartbeat(sender, message, now)
         if sender in self.detector.not_up:  # UP members are evaluated in `on_tick`
-            self._judge([sender], now)
-        if self.detector.watched[sender].stale:
+            self._evaluate([sender], now)
+        if self.detector.members[sender].stale:
             # The response is late, or is from a new generation whose record was just requested.
             return False
-        came_back = self.liveness.on_answer(sender, message.sequence, now)
+        came_back = self.liveness.on_probe_response(sender, message.sequence, now)
         if came_back:
             self.send_digest(sender)
-            self._judge([sender], now)
+            self._evaluate([sender], now)
         return came_back
 
-    def _hear(self, sender: str, message: Ping | PingAck, now: Instant) -> None:
+    def _apply_heartbeat(self, sender: str, message: Ping | PingAck, now: Instant) -> None:
         """Apply a direct heartbeat, or fetch the full record if its generation is different."""
-        member = self.gossip.record_of(sender)
+        member = self.gossip.get_member(sender)
         if member.generation != message.generation:
             self.send_digest(sender)
         else:
-            member.hear(message.heartbeat, now.monotonic_s)
+            member.apply_heartbeat(message.heartbeat, now.monotonic_s)
 
-    def _is_ghost(self, sender: str, uuid: str) -> bool:
+    def _is_removed_disk(self, sender: str, uuid: str) -> bool:
         if uuid not in self.gossip.removed:
             return False
         fields = {"peer": sender, "storage_uuid": uuid}
@@ -314,7 +321,7 @@ class Membership:
 
     def send_digest(self, peer: str) -> None:
         """Start a gossip exchange with a peer."""
-        member, entries = self.gossip.record_of(peer), self.gossip.digest()
+        member, entries = self.gossip.get_member(peer), self.gossip.digest()
         epoch, uuid = self._epochs_seen.get(member.id, 0), member.storage_uuid
         self._outbox.send(peer, GossipDigest(entries, True, member.generation, epoch, uuid))
 
@@ -322,7 +329,7 @@ class Membership:
         """Reply to a digest. Return True if it shows that this node's disk is stale."""
         entries = decode_digest(message.entries)
         own_entries = (entry for entry in entries if entry.member == self.gossip.own.id)
-        is_stale = self._learn_past(sender, message, next(own_entries, None))
+        is_stale = self._detect_stale_disk(sender, message, next(own_entries, None))
         reply = self.gossip.on_digest(entries, now.monotonic_s, self._rng)
         if reply.deltas or reply.wanted:
             self._outbox.send(sender, reply)
@@ -340,13 +347,13 @@ class Membership:
     ) -> None:
         """Apply deltas that a peer sent as part of an exchange or pushed unsolicited."""
         for member in self.gossip.on_deltas(message.deltas, now.monotonic_s):
-            epoch, uuid = member.number(StateKey.ACTOR_EPOCH), member.storage_uuid
+            epoch, uuid = member.get_int(StateKey.ACTOR_EPOCH), member.storage_uuid
             self._epochs_seen[member.id] = max(self._epochs_seen.get(member.id, 0), epoch)
             before = self._disks.get(member.id, uuid)
             if before != uuid:
                 self._outbox.record("member_new_disk", member=member.name, before=before, now=uuid)
             self._disks[member.id] = uuid
-        self._judge(self.detector.not_up, now)
+        self._evaluate(self.detector.not_up, now)
 
     # ------------------------------------------------------------ local record
 
@@ -358,9 +365,11 @@ class Membership:
         own.set(StateKey.RING_EPOCH, ring.map.epoch)
         own.set(StateKey.RING_HASH, ring.map.hash)
         own.set(StateKey.ACTOR_EPOCH, self._identity.actor_epoch)
-        own.set(StateKey.KEEPS_HINTS, int(self._keeps_foreign()))
+        own.set(StateKey.KEEPS_HINTS, int(self._has_foreign_data()))
 
-    def _learn_past(self, witness: str, message: GossipDigest, entry: DigestEntry | None) -> bool:
+    def _detect_stale_disk(
+        self, witness: str, message: GossipDigest, entry: DigestEntry | None
+    ) -> bool:
         """Return True if a peer remembers a later state of this node than its disk holds.
 
         A stale disk is almost always detected at startup (see `identity`). If it is only detected
@@ -376,12 +385,12 @@ class Membership:
         is_stale = (
             message.your_actor_epoch > identity.actor_epoch
             or (is_other_disk and message.your_generation == identity.generation)
-            or (entry is not None and knows_more(entry, own))
+            or (entry is not None and is_newer(entry, own))
         )
         if is_stale:
             if not identity.forgot_votes:
-                identity.forget_votes(self._storage, self._rng.randbytes(16).hex())
-            identity.disown_actors(self._storage, above=message.your_actor_epoch)
+                identity.reset_storage_uuid(self._storage, self._rng.randbytes(16).hex())
+            identity.retire_actors(self._storage, above=message.your_actor_epoch)
             identity.raise_generation(self._storage, above=message.your_generation)
             own.begin_generation(identity.generation)
             self._publish()
@@ -391,25 +400,25 @@ class Membership:
 
     # ------------------------------------------------------------ failure detection
 
-    def _judge(self, names: Iterable[str], now: Instant) -> None:
+    def _evaluate(self, names: Iterable[str], now: Instant) -> None:
         """Run the failure detector, log its events, and publish this node's observations."""
-        events = self.detector.judge(names, self.liveness.reachable, now)
+        events = self.detector.evaluate(names, self.liveness.reachable, now)
         for kind, fields in events:
             self._outbox.record(kind, **fields)
-        suspicions = self.detector.accused()
+        suspicions = self.detector.suspicions()
         if events or suspicions:
             self._publish_observations(suspicions, now)
 
-    def _publish_observations(self, accused: Mapping[str, int], now: Instant) -> None:
+    def _publish_observations(self, suspicions: Mapping[str, int], now: Instant) -> None:
         """Store the suspicions in this node's record, and push them to peers if they changed."""
         own = self.gossip.own
-        by_id = {member_id(name): generation for name, generation in accused.items()}
+        by_id = {member_id(name): generation for name, generation in suspicions.items()}
         version = own.version
-        if not own.set(StateKey.ACCUSED, encode_accused(by_id)):
+        if not own.set(StateKey.ACCUSED, encode_suspicions(by_id)):
             return
         own.beat(now.monotonic_s)
         update = GossipDeltas((own.delta_since(own.generation, version, now.monotonic_s),))
-        for peer in self._live(PUSH_TARGETS_MAX):
+        for peer in self._live_peers(PUSH_TARGETS_MAX):
             self._outbox.send(peer, update)
 
     def check_invariants(self) -> None:
@@ -418,4 +427,4 @@ class Membership:
         self.detector.check_invariants()
         self.liveness.check_invariants()
         for name in self.liveness.reachable:
-            assert not self.detector.watched[name].stale
+            assert not self.detector.members[name].stale

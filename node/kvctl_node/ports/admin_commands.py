@@ -19,10 +19,10 @@ from kvctl_node.protocol.admin_messages import AdminCommand
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin, Failed
 
 Arguments = TypeVar("Arguments")
-Answer = TypeVar("Answer")
+Result = TypeVar("Result")
 
 
-class _Registered(msgspec.Struct, frozen=True):
+class _Registration(msgspec.Struct, frozen=True):
     """An admin command and its handler."""
 
     command: AdminCommand[Any, Any]
@@ -33,16 +33,16 @@ class AdminCommands:
     """The admin commands that this node supports, indexed by name."""
 
     def __init__(self) -> None:
-        self._commands: dict[str, _Registered] = {}
+        self._commands: dict[str, _Registration] = {}
 
     def register(
         self,
-        command: AdminCommand[Arguments, Answer],
-        handler: Callable[[Arguments, Instant], Answer],
+        command: AdminCommand[Arguments, Result],
+        handler: Callable[[Arguments, Instant], Result],
     ) -> None:
         """Register the handler for `command`, which must not have one yet."""
         assert command.name not in self._commands, f"{command.name} is registered twice"
-        self._commands[command.name] = _Registered(command, handler)
+        self._commands[command.name] = _Registration(command, handler)
 
     def run(self, request: ClientAdmin, now: Instant) -> AdminDone | Failed:
         """Run a command and return its result, or `Failed` if it is unknown or rejected."""
@@ -56,7 +56,7 @@ class AdminCommands:
                 f"use one of: {known}",
             )
         try:
-            arguments = _read(registered.command, request.arguments)
+            arguments = _parse_arguments(registered.command, request.arguments)
             result = registered.handler(arguments, now)
             return AdminDone(request.id, msgspec.to_builtins(result, builtin_types=(bytes,)))
         except StoreError as error:
@@ -65,7 +65,7 @@ class AdminCommands:
             return Failed(request.id, kind, error.message, error.hint)
 
 
-def _read(command: AdminCommand[Arguments, Any], arguments: dict[str, Any]) -> Arguments:
+def _parse_arguments(command: AdminCommand[Arguments, Any], arguments: dict[str, Any]) -> Arguments:
     """Convert `arguments` to the command's argument type, or raise `InvalidRequestError`."""
     try:
         return msgspec.convert(arguments, command.arguments, builtin_types=(bytes,))

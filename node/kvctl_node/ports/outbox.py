@@ -13,11 +13,11 @@ from typing import Any, Final
 import msgspec
 
 from kvctl_node.protocol.client_messages import ReplyMessage
-from kvctl_node.protocol.event_clock import TraceClock
+from kvctl_node.protocol.event_clock import EventClock
 from kvctl_node.protocol.peer_messages import PeerMessage
 
 
-def names_of(keys: Sequence[bytes]) -> list[str]:
+def format_event_keys(keys: Sequence[bytes]) -> list[str]:
     """Return the first `KEYS_NAMED_MAX` keys as text, for use in an event."""
     return [key.decode("utf-8", "replace") for key in keys[:KEYS_NAMED_MAX]]
 
@@ -43,14 +43,14 @@ class Outbox:
     """The events and outgoing messages of a turn. Messages are queued in order per destination."""
 
     def __init__(
-        self, trace: TraceClock | None = None, *, first_id: int = 1, told_per_s: int = 16
+        self, trace: EventClock | None = None, *, first_id: int = 1, write_events_per_s: int = 16
     ) -> None:
         """Create an empty outbox.
 
         `write_events_per_s` limits the rate of per-write events after an initial burst. The limit
         is per node in a three-node cluster, and 0 disables it.
         """
-        self.trace = trace or TraceClock()
+        self.event_clock = trace or EventClock()
         """The vector clock of this node's events, which is attached to every peer frame."""
         self.ring_epoch = 0
         """The epoch of the active ring, which is attached to every peer frame."""
@@ -62,9 +62,9 @@ class Outbox:
         self.to_peers: dict[str, list[PeerMessage]] = {}
         self.to_clients: dict[bytes, list[ReplyMessage]] = {}
         self.events: list[Event] = []
-        self._told_per_s = self._own_told_per_s = float(told_per_s)
-        self._told_left, self._told_s = _BURST, 0.0
-        self._silent_until_s = 0.0
+        self._base_rate_per_s = self._rate_per_s = float(write_events_per_s)
+        self._tokens, self._refilled_s = _BURST, 0.0
+        self._throttled_until_s = 0.0
         """Monotonic time before which no per-write event is recorded, or 0 if not throttled."""
         self.skipped_writes = 0
         """Coordinated writes that got no `key_written` event and have not been reported yet."""
@@ -91,31 +91,31 @@ class Outbox:
 
     def record(self, kind: str, **fields: Any) -> None:
         """Queue an event. The runtime adds the time, node name and sequence number."""
-        self.events.append(Event(kind, fields, self.trace.advance()))
+        self.events.append(Event(kind, fields, self.event_clock.advance()))
 
-    def share_telling(self, nodes: int) -> None:
+    def scale_event_rate(self, nodes: int) -> None:
         """Scale this node's write event rate so that a large cluster logs no more than three nodes.
 
         Events are costly in large clusters because each one changes the clock that is sent to every
         peer.
         """
-        self._own_told_per_s = self._told_per_s * min(1.0, 3 / nodes)
-        self._silent_until_s = 0.0
+        self._rate_per_s = self._base_rate_per_s * min(1.0, 3 / nodes)
+        self._throttled_until_s = 0.0
 
-    def may_tell(self, now_s: float) -> bool:
+    def sample_write_event(self, now_s: float) -> bool:
         """Return whether to record an event for a write at monotonic time `now_s`.
 
         A token bucket admits every write of a short burst, but only a few per second under
         sustained load, which keeps events cheap. If the limit is disabled, all writes are admitted.
         """
-        if now_s < self._silent_until_s:
+        if now_s < self._throttled_until_s:
             return False
-        if not self._told_per_s:
+        if not self._base_rate_per_s:
             return True
-        tokens = self._told_left + max(0.0, now_s - self._told_s) * self._own_told_per_s
-        self._told_left, self._told_s = min(_BURST, tokens) - 1.0, max(now_s, self._told_s)
-        if self._told_left < 1.0:
-            self._silent_until_s = now_s + (1.0 - self._told_left) / self._own_told_per_s
+        tokens = self._tokens + max(0.0, now_s - self._refilled_s) * self._rate_per_s
+        self._tokens, self._refilled_s = min(_BURST, tokens) - 1.0, max(now_s, self._refilled_s)
+        if self._tokens < 1.0:
+            self._throttled_until_s = now_s + (1.0 - self._tokens) / self._rate_per_s
         return True
 
     def report_skipped_writes(self, now_s: float) -> None:
@@ -125,7 +125,7 @@ class Outbox:
         """
         if self.skipped_writes and now_s >= self.skip_report_s:
             self.record("writes_skipped", count=self.skipped_writes)
-            interval_s = _EVENTS_PER_SKIP_REPORT / self._own_told_per_s
+            interval_s = _EVENTS_PER_SKIP_REPORT / self._rate_per_s
             self.skipped_writes = 0
             self.skip_report_s = now_s + min(interval_s, _SKIP_REPORT_INTERVAL_MAX_S)
 

@@ -215,13 +215,13 @@ class StorageEngine(Protocol):
     def sync(self) -> None:
         """Force this turn's commit to be synced to disk, regardless of the durability setting."""
 
-    def holes(self) -> frozenset[int] | None:
+    def corrupt_partitions(self) -> frozenset[int] | None:
         """Return the partitions with unreadable data, or None while they are being determined.
 
         The unreadable data is in the SSTables listed in `stats().corrupt_sstables`.
         """
 
-    def forget_quarantined(self, partitions: Collection[int]) -> None:
+    def discard_quarantined(self, partitions: Collection[int]) -> None:
         """Discard corrupt data, so that its keys read as missing and scans can proceed.
 
         The caller must have raised the actor epoch and marked `partitions` as rebuilding, in this

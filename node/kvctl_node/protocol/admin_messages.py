@@ -345,7 +345,7 @@ class NewMember(msgspec.Struct, frozen=True, kw_only=True):
     """The client, peer and event ports."""
 
 
-ASK_AGAIN: Final = "ask again."
+RETRY_HINT: Final = "ask again."
 """The hint that marks a rejection as transient."""
 
 

@@ -76,7 +76,7 @@ def decode_replies(data: bytes) -> list[ReplyMessage]:
     return decode(_replies_decoder, data)
 
 
-def decode_each_reply(data: bytes) -> list[ClientReply]:
+def decode_expanded_replies(data: bytes) -> list[ClientReply]:
     """Decode a reply frame, expanding combined replies into one reply per request."""
     replies: list[ClientReply] = []
     for message in decode_replies(data):
@@ -106,7 +106,7 @@ def decode(
     try:
         return decoder.decode(data[1:] if size < _COPY_BELOW_BYTES else memoryview(data)[1:])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise _malformed(error) from error
+        raise _classify_error(error) from error
 
 
 def _wrong_version(data: bytes) -> MalformedFrameError:
@@ -119,7 +119,7 @@ def _wrong_version(data: bytes) -> MalformedFrameError:
     )
 
 
-def _malformed(error: Exception) -> MalformedFrameError:
+def _classify_error(error: Exception) -> MalformedFrameError:
     """Convert a msgspec error to a `MalformedFrameError`, using its text to pick the reason."""
     text = str(error)
     if isinstance(error, msgspec.ValidationError):

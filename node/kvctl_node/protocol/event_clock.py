@@ -37,13 +37,13 @@ FRAME_ENTRIES_MAX = 16
 ENTRIES_MAX = 512
 """Maximum entries in memory: twice the largest cluster, so departed nodes eventually age out."""
 ENCODED_BYTES_MAX = 2048
-EVENTS_PER_LIFE = 1 << 20
+EVENTS_PER_GENERATION = 1 << 20
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(dict[str, Annotated[int, msgspec.Meta(ge=0)]])
 
 
-class TraceClock:
+class EventClock:
     """A node's vector clock of events. A clock without a node name never advances."""
 
     def __init__(self, name: str = "", *, generation: int = 1) -> None:
@@ -51,20 +51,20 @@ class TraceClock:
         # Entries are ordered by last change, so a full frame omits the least recently changed.
         self._counters: dict[str, int] = {}
         if name:
-            self._counters[name] = (generation - 1) * EVENTS_PER_LIFE
-        self.encoded = self._as_carried()
+            self._counters[name] = (generation - 1) * EVENTS_PER_GENERATION
+        self.encoded = self._encode_for_frame()
         """The encoded clock, ready to attach to a frame."""
-        self._last_of: dict[str, bytes] = {}
+        self._last_merged: dict[str, bytes] = {}
         """The encoded clock most recently merged from each sender."""
 
     def advance(self) -> dict[str, int]:
         """Count a local event and return its vector timestamp."""
         if self.name:
             self._counters[self.name] += 1
-            self.encoded = self._as_carried()
+            self.encoded = self._encode_for_frame()
         return dict(self._counters)
 
-    def _as_carried(self) -> bytes:
+    def _encode_for_frame(self) -> bytes:
         carried = dict(islice(reversed(self._counters.items()), FRAME_ENTRIES_MAX))
         if self.name and self.name not in carried:
             carried.popitem()
@@ -76,21 +76,21 @@ class TraceClock:
 
         Raises `ProtocolError` if `encoded` is not a valid clock.
         """
-        if not encoded or self._last_of.get(sender) == encoded:
+        if not encoded or self._last_merged.get(sender) == encoded:
             return
         counters = self._counters
-        for name, count in decode_trace_clock(encoded).items():
+        for name, count in decode_event_clock(encoded).items():
             known = counters.get(name)
             if known is None or known < count:
                 if known is not None and name != self.name:
                     del counters[name]
                 counters[name] = count
-        self.encoded = self._as_carried()
-        self._last_of[sender] = encoded
+        self.encoded = self._encode_for_frame()
+        self._last_merged[sender] = encoded
         while len(counters) > ENTRIES_MAX:
             del counters[next(name for name in counters if name != self.name)]
-        if len(self._last_of) > ENTRIES_MAX:
-            del self._last_of[next(iter(self._last_of))]
+        if len(self._last_merged) > ENTRIES_MAX:
+            del self._last_merged[next(iter(self._last_merged))]
 
     def check_invariants(self) -> None:
         """Assert that the node's own entry exists and that all size limits hold."""
@@ -99,7 +99,7 @@ class TraceClock:
         assert len(self.encoded) <= ENCODED_BYTES_MAX
 
 
-def decode_trace_clock(encoded: bytes) -> dict[str, int]:
+def decode_event_clock(encoded: bytes) -> dict[str, int]:
     """Decode a clock to per-node event counts. Raises `ProtocolError` if invalid or too large."""
     if len(encoded) > ENCODED_BYTES_MAX:
         raise ProtocolError(

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import msgspec
 
-from kvctl_node.config.parsing import UNREADABLE
+from kvctl_node.config.parsing import DECODE_ERRORS
 
 _encode = msgspec.json.Encoder().encode
 
@@ -65,13 +65,13 @@ def read_event(line: bytes) -> NodeEvent | None:
         fields = msgspec.json.decode(line, type=dict[str, Any])
         common = {name: fields.pop(name) for name in _COMMON if name in fields}
         common["at_ms"] = common.pop("at", None)
-        common["clock"] = _counts(common.get("clock"))
+        common["clock"] = _sanitize_clock(common.get("clock"))
         return msgspec.convert({**common, "fields": fields}, NodeEvent)
-    except UNREADABLE:
+    except DECODE_ERRORS:
         return None
 
 
-def _counts(clock: object) -> dict[str, int]:
+def _sanitize_clock(clock: object) -> dict[str, int]:
     """Return the entries of a raw event clock that map a node name to a positive count."""
     if not isinstance(clock, dict):
         return {}

@@ -15,7 +15,7 @@ CLOCK_OFFSET_MAX_MS = 1 << 40
 COMMIT_DELAY_MAX_MS = 10_000
 """Maximum injected commit delay. A slower disk is effectively a failed one."""
 
-AFTER_A_COMMIT = "commit.noted"
+AFTER_COMMIT_CRASH_POINT = "commit.noted"
 """The crash point at which a turn is durable but none of its responses has been sent."""
 
 

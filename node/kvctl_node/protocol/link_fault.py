@@ -28,7 +28,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from kvctl_node.config.parsing import UNREADABLE, why_unreadable
+from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol import peer_messages as peer
 from kvctl_node.protocol import repair_messages as repair
@@ -168,27 +168,27 @@ def decode_faults(content: bytes) -> tuple[LinkFault, ...]:
     """Decode the contents of `faults.json`. Raises `InvalidRequestError` if they are invalid."""
     try:
         faults = msgspec.json.decode(content, type=FaultDocument).faults
-    except UNREADABLE as error:
-        reason = why_unreadable(error, content)
+    except DECODE_ERRORS as error:
+        reason = describe_decode_error(error, content)
         raise InvalidRequestError(f"invalid fault list: {reason}") from error
     for fault in faults:
         fault.validate()
     return faults
 
 
-def number_of(fault_id: str) -> int:
+def parse_fault_number(fault_id: str) -> int:
     """Return the number in a fault ID (7 for `f7`), or 0 if kvctl did not assign the ID."""
     digits = fault_id.removeprefix("f")
     return int(digits) if digits.isdecimal() else 0
 
 
-def united(parts: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
+def merge_fault_reports(reports: Iterable[LinkFault]) -> tuple[LinkFault, ...]:
     """Combine per-node fault reports into one fault per ID, sorted by ID."""
     by_id: dict[str, LinkFault] = {}
-    for report in parts:
+    for report in reports:
         merged = by_id.get(report.id, msgspec.structs.replace(report, links=(), hits=0))
         links = tuple(sorted({*merged.links, *report.links}))
         by_id[report.id] = msgspec.structs.replace(
             merged, links=links, hits=merged.hits + report.hits
         )
-    return tuple(sorted(by_id.values(), key=lambda fault: (number_of(fault.id), fault.id)))
+    return tuple(sorted(by_id.values(), key=lambda fault: (parse_fault_number(fault.id), fault.id)))

@@ -16,7 +16,7 @@ SCOPE = "kvctl"
 _ERROR = 2
 """`STATUS_CODE_ERROR`."""
 
-Value = str | bool | int | Sequence[str]
+AttributeValue = str | bool | int | Sequence[str]
 
 
 class SpanKind(IntEnum):
@@ -39,7 +39,7 @@ class Span(msgspec.Struct, kw_only=True):
     began_ns: int
     """Start time on Python's monotonic clock, which all processes on a host share."""
     ended_ns: int
-    attributes: dict[str, Value] = {}
+    attributes: dict[str, AttributeValue] = {}
     links: Sequence[str] = ()
     """The IDs of spans in the same trace that caused this span but did not wait for it."""
     error: str = ""
@@ -47,8 +47,8 @@ class Span(msgspec.Struct, kw_only=True):
     """The nodes contacted during the span, once per message. Not exported."""
 
 
-def trace_line(
-    trace_id: str, spans: Iterable[Span], resource: Mapping[str, Value], *, epoch_ns: int
+def encode_trace(
+    trace_id: str, spans: Iterable[Span], resource: Mapping[str, AttributeValue], *, epoch_ns: int
 ) -> bytes:
     """Encode the spans of one trace as a JSON line, without the trailing newline.
 
@@ -57,10 +57,10 @@ def trace_line(
     """
     by_process: dict[str, list[dict[str, Any]]] = {}
     for span in spans:
-        by_process.setdefault(span.process, []).append(_span(trace_id, span, epoch_ns))
+        by_process.setdefault(span.process, []).append(_encode_span(trace_id, span, epoch_ns))
     resource_spans = [
         {
-            "resource": {"attributes": _attributes({"service.name": process, **resource})},
+            "resource": {"attributes": _encode_attributes({"service.name": process, **resource})},
             "scopeSpans": [{"scope": {"name": SCOPE}, "spans": encoded}],
         }
         for process, encoded in by_process.items()
@@ -68,7 +68,7 @@ def trace_line(
     return msgspec.json.encode({"resourceSpans": resource_spans})
 
 
-def _span(trace_id: str, span: Span, epoch_ns: int) -> dict[str, Any]:
+def _encode_span(trace_id: str, span: Span, epoch_ns: int) -> dict[str, Any]:
     encoded: dict[str, Any] = {
         "traceId": trace_id,
         "spanId": span.id,
@@ -76,7 +76,7 @@ def _span(trace_id: str, span: Span, epoch_ns: int) -> dict[str, Any]:
         "kind": int(span.kind),
         "startTimeUnixNano": str(epoch_ns + span.began_ns),
         "endTimeUnixNano": str(epoch_ns + span.ended_ns),
-        "attributes": _attributes(span.attributes),
+        "attributes": _encode_attributes(span.attributes),
     }
     if span.parent:
         encoded["parentSpanId"] = span.parent
@@ -87,15 +87,15 @@ def _span(trace_id: str, span: Span, epoch_ns: int) -> dict[str, Any]:
     return encoded
 
 
-def _attributes(attributes: Mapping[str, Value]) -> list[dict[str, Any]]:
-    return [{"key": key, "value": _value(value)} for key, value in attributes.items()]
+def _encode_attributes(attributes: Mapping[str, AttributeValue]) -> list[dict[str, Any]]:
+    return [{"key": key, "value": _encode_value(value)} for key, value in attributes.items()]
 
 
-def _value(value: Value) -> dict[str, Any]:
+def _encode_value(value: AttributeValue) -> dict[str, Any]:
     if isinstance(value, str):
         return {"stringValue": value}
     if isinstance(value, bool):
         return {"boolValue": value}
     if isinstance(value, int):
         return {"intValue": str(value)}
-    return {"arrayValue": {"values": [_value(item) for item in value]}}
+    return {"arrayValue": {"values": [_encode_value(item) for item in value]}}

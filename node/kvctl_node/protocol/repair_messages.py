@@ -10,7 +10,7 @@ from typing import Annotated
 
 import msgspec
 
-SentCopy = tuple[bytes, bytes, bytes]
+RepairRecord = tuple[bytes, bytes, bytes]
 """A record as sent during repair: (key, content, encoded idempotency log)."""
 
 
@@ -130,7 +130,7 @@ class MerkleKeysReply(msgspec.Struct, array_like=True, frozen=True, gc=False, ta
     """The key at which to continue, or None if everything up to `stop` was compared."""
     unlisted: tuple[int, ...] = ()
     """The `sparse` partitions that kvctl 0.2.0 must query individually, which is all of them."""
-    copies: tuple[SentCopy, ...] = ()
+    copies: tuple[RepairRecord, ...] = ()
     """Some of the replier's records for keys that the requester lacks."""
 
 
@@ -141,7 +141,7 @@ class RepairKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=89)
     """
 
     id: int
-    copies: tuple[SentCopy, ...]
+    copies: tuple[RepairRecord, ...]
     deadline_ms: int
 
 
@@ -150,7 +150,7 @@ class RepairKeysReply(msgspec.Struct, array_like=True, frozen=True, gc=False, ta
 
     id: int
     state: int
-    copies: tuple[SentCopy, ...] = ()
+    copies: tuple[RepairRecord, ...] = ()
     deferred: tuple[bytes, ...] = ()
     """The keys whose records did not fit in the reply and must be requested again."""
     changed: tuple[int, ...] = ()
@@ -216,7 +216,7 @@ class ReapDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=94):
     dropped: tuple[bool, ...]
 
 
-RepairQuestion = (
+ExpiringRepairMessage = (
     HandoffPut | HomeCopies | MerkleQuery | MerkleKeys | RepairKeys | ReapQuestion | ReapOrder
 )
 """Repair requests that are ignored after their deadline.
@@ -225,7 +225,7 @@ By then the sender has stopped waiting, and a record in the message may have bee
 reaped.
 """
 CoOwnerMessage = (
-    RepairQuestion
+    ExpiringRepairMessage
     | HomeHeld
     | MerkleReply
     | MerkleKeysReply

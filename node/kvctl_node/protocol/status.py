@@ -16,7 +16,7 @@ from typing import Any, ClassVar
 import msgspec
 
 
-class Readable:
+class DictAccessMixin:
     """A mixin that adds dict-style access to a struct: `status["keys"]` is `status.keys`.
 
     It supports programs written for release 0.1.0, in which a snapshot was a dictionary.
@@ -48,7 +48,7 @@ class Readable:
         return [(name, self[name]) for name in self]
 
 
-class StorageStats(Readable, msgspec.Struct, frozen=True, kw_only=True):
+class StorageStats(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """Storage engine statistics for status, metrics and the dashboard."""
 
     keys_estimate: int = 0
@@ -76,7 +76,7 @@ class StorageStats(Readable, msgspec.Struct, frozen=True, kw_only=True):
     """The reason why flushing or compaction is failing, such as a full disk, or "" if it is not."""
 
 
-class QuorumSnapshot(Readable, msgspec.Struct, frozen=True):
+class QuorumSnapshot(DictAccessMixin, msgspec.Struct, frozen=True):
     """The node's default N, R, W and quorum mode."""
 
     n: int = 3
@@ -85,7 +85,7 @@ class QuorumSnapshot(Readable, msgspec.Struct, frozen=True):
     mode: str = "sloppy"
 
 
-class PeerSnapshot(Readable, msgspec.Struct, frozen=True, kw_only=True):
+class PeerSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """A node's view of its link to a peer."""
 
     reachable: bool = False
@@ -93,7 +93,7 @@ class PeerSnapshot(Readable, msgspec.Struct, frozen=True, kw_only=True):
     """Time since the last message from the peer, or None if none has been received."""
 
 
-class MemberBelief(Readable, msgspec.Struct, frozen=True, kw_only=True):
+class MemberBelief(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """A node's view of a member's liveness.
 
     For a member that has left, only `state` and `generation` are set.
@@ -115,7 +115,7 @@ class MemberBelief(Readable, msgspec.Struct, frozen=True, kw_only=True):
     """The members that also suspect this member."""
 
 
-class TrafficSnapshot(Readable, msgspec.Struct, frozen=True, kw_only=True):
+class TrafficSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """Peer or client traffic totals since the process started. Bytes exclude encryption."""
 
     frames_in: int = 0
@@ -130,7 +130,7 @@ class TrafficSnapshot(Readable, msgspec.Struct, frozen=True, kw_only=True):
     """Number of incoming frames that were discarded, by reason."""
 
 
-class LinkSnapshot(Readable, msgspec.Struct, frozen=True):
+class LinkSnapshot(DictAccessMixin, msgspec.Struct, frozen=True):
     """The state of the connection to a peer."""
 
     connected: bool = False
@@ -139,7 +139,7 @@ class LinkSnapshot(Readable, msgspec.Struct, frozen=True):
     sent_bytes: int = 0
 
 
-class TransportSnapshot(Readable, msgspec.Struct, frozen=True, kw_only=True):
+class TransportSnapshot(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """Statistics for a node's sockets and the injected faults that affect them."""
 
     peers: TrafficSnapshot = TrafficSnapshot()
@@ -160,7 +160,7 @@ class TransportSnapshot(Readable, msgspec.Struct, frozen=True, kw_only=True):
     delayed_bytes: int = 0
 
 
-class NodeSnapshot(Readable, msgspec.Struct, kw_only=True):
+class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     """A node's complete status. It is mutable only so that each component can fill it in."""
 
     name: str = ""

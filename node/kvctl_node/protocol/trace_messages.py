@@ -29,14 +29,14 @@ ROUND_BITS: Final = 7 * NEXT_ROUND
 """The ID bits that hold the round number. All are set in the last possible round."""
 
 
-def request_span(asker: str, message_id: int) -> str:
+def request_span_id(sender: str, message_id: int) -> str:
     """Return the span ID for the sender of the messages with this ID. The client's name is ""."""
-    return _digest(8, asker, message_id & ~ROUND_BITS)
+    return _digest(8, sender, message_id & ~ROUND_BITS)
 
 
-def part_span(asker: str, message_id: int, node: str, role: str) -> str:
+def replica_span_id(sender: str, message_id: int, node: str, role: str) -> str:
     """Return the span ID for the work that `node` does in response to a message from `sender`."""
-    return _digest(8, asker, message_id, node, role)
+    return _digest(8, sender, message_id, node, role)
 
 
 def trace_id(coordinator: str, message_id: int) -> str:

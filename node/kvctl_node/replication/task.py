@@ -21,21 +21,21 @@ from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 
 T = TypeVar("T")
-Story = Generator[float, None, T]
+Task = Generator[float, None, T]
 """A generator that yields the monotonic time at which it wants to resume."""
 
 
-class _Answer(Protocol):
+class _Response(Protocol):
     @property
     def id(self) -> int: ...
 
 
-A = TypeVar("A", bound=_Answer)
+A = TypeVar("A", bound=_Response)
 Awaited = tuple[str, int]
 """An expected response, as (node name, request ID)."""
 
 
-class Conversation:
+class TaskRunner:
     """A runner for one task at a time, which collects the responses that the task awaits."""
 
     def __init__(self, outbox: Outbox, timeout_ms: int) -> None:
@@ -46,14 +46,14 @@ class Conversation:
         """When the task resumes, unless its last response arrives earlier."""
         self._outbox = outbox
         self._timeout_s = timeout_ms / 1000
-        self._story: Iterator[float] = iter(())
+        self._task: Iterator[float] = iter(())
         self._awaited: set[Awaited] = set()
         self._expected: type = type(None)
-        self._answers: dict[Awaited, Any] = {}
+        self._responses: dict[Awaited, Any] = {}
 
-    def begin(self, story: Story[None]) -> None:
+    def start(self, task: Task[None]) -> None:
         """Run `task` from the next tick on, replacing any current task."""
-        self._story, self._awaited, self.next_s = story, set(), 0.0
+        self._task, self._awaited, self.next_s = task, set(), 0.0
 
     def wake(self) -> None:
         """End the task's sleep early. This has no effect while it is waiting for responses."""
@@ -63,33 +63,33 @@ class Conversation:
     def on_tick(self, now: Instant) -> None:
         """Resume the task if its sleep or timeout has elapsed."""
         if now.monotonic_s >= self.next_s:
-            self._go_on(now)
+            self._resume(now)
 
-    def on_answer(self, sender: str, message: _Answer, now: Instant) -> None:
+    def on_response(self, sender: str, message: _Response, now: Instant) -> None:
         """Record an awaited response, and resume the task if it is the last. Ignore any other."""
         key = (sender, message.id)
         if key in self._awaited and type(message) is self._expected:
             self._awaited.remove(key)
-            self._answers[key] = message
+            self._responses[key] = message
             if not self._awaited:
-                self._go_on(now)
+                self._resume(now)
 
-    def _go_on(self, now: Instant) -> None:
+    def _resume(self, now: Instant) -> None:
         self.now = now
-        self.next_s = next(self._story, math.inf)
+        self.next_s = next(self._task, math.inf)
 
-    def ask(self, questions: Mapping[str, Any], expected: type[A]) -> Story[dict[str, A]]:
+    def request(self, messages: Mapping[str, Any], expected: type[A]) -> Task[dict[str, A]]:
         """Send each node its message, and return the responses that arrive in time, by node."""
-        for node, message in questions.items():
+        for node, message in messages.items():
             self._outbox.send(node, message)
-        awaited = {(node, message.id) for node, message in questions.items()}
+        awaited = {(node, message.id) for node, message in messages.items()}
         responses = yield from self.wait_for(awaited, expected)
         return {node: responses[node, id_] for node, id_ in responses}
 
-    def wait_for(self, awaited: set[Awaited], expected: type[A]) -> Story[dict[Awaited, A]]:
+    def wait_for(self, awaited: set[Awaited], expected: type[A]) -> Task[dict[Awaited, A]]:
         """Wait for the `awaited` responses, and return those that arrive before the timeout."""
         responses: dict[Awaited, A] = {}
-        self._awaited, self._answers, self._expected = awaited, responses, expected
+        self._awaited, self._responses, self._expected = awaited, responses, expected
         if awaited:
             yield self.now.monotonic_s + self._timeout_s
         self._awaited = set()

@@ -42,13 +42,13 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ports import Instant, Position
-from kvctl_node.ports.outbox import Outbox, names_of
+from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.repair_messages import ReapAnswer, ReapDone, ReapOrder, ReapQuestion
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.replication.replica.paging import read_on
-from kvctl_node.replication.replica.reap_watermark import note_reaped, youngest_ms
-from kvctl_node.replication.task import Conversation, Story
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.replication.replica.paging import read_page
+from kvctl_node.replication.replica.reap_watermark import advance_reap_watermark, newest_stamp_ms
+from kvctl_node.replication.task import Task, TaskRunner
+from kvctl_node.topology.active import ActiveRing
 
 SLICE_KEYS = 128
 SLICE_BYTES_MAX = 1024 * 1024
@@ -65,20 +65,20 @@ class Tombstone(NamedTuple):
     digest: bytes
 
 
-def is_forgettable(stored: StoredObject, now: Instant, grace_ms: int) -> bool:
+def is_reapable(stored: StoredObject, now: Instant, grace_ms: int) -> bool:
     """Return whether the object has only tombstones and its last write is past the grace period."""
     if not stored.deleted or not stored.siblings:
         return False
-    return now.wall_ms - youngest_ms(stored.context) > grace_ms
+    return now.wall_ms - newest_stamp_ms(stored.context) > grace_ms
 
 
-class TombstoneReaping:
+class TombstoneGC:
     """The tombstone garbage collector, which sweeps the ranges whose first replica is this node."""
 
     def __init__(
         self,
         config: ClusterConfig,
-        ring: RingInForce,
+        ring: ActiveRing,
         replica: Replica,
         liveness: PeerLiveness,
         outbox: Outbox,
@@ -91,34 +91,34 @@ class TombstoneReaping:
         self._liveness = liveness
         self._outbox = outbox
         self._rng = rng
-        self._talk = Conversation(outbox, config.timing.replica_timeout_ms)
+        self._runner = TaskRunner(outbox, config.timing.replica_timeout_ms)
         self.on_new_ring()
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return {
             ReapQuestion: self.on_reap_question,
-            ReapAnswer: self._talk.on_answer,
+            ReapAnswer: self._runner.on_response,
             ReapOrder: self.on_reap_order,
-            ReapDone: self._talk.on_answer,
+            ReapDone: self._runner.on_response,
         }
 
     def next_s(self) -> float:
         """Return the monotonic time at which `on_tick` is next due."""
-        return self._talk.next_s
+        return self._runner.next_s
 
     def on_tick(self, now: Instant) -> None:
         """Resume the sweep if it is due."""
-        self._talk.on_tick(now)
+        self._runner.on_tick(now)
 
     def on_new_ring(self) -> None:
         """Restart the sweep, because confirmations under the previous ring may be incomplete."""
-        self._talk.begin(self._sweep())
+        self._runner.start(self._sweep())
 
     # ------------------------------------------------------------ initiator
 
-    def _sweep(self) -> Story[None]:
+    def _sweep(self) -> Task[None]:
         """Scan all local records periodically, and reap old tombstones in batches."""
-        runner, interval_s = self._talk, self._config.reap_interval_ms / 1000
+        runner, interval_s = self._runner, self._config.reap_interval_ms / 1000
         if not interval_s:
             return
         due_s = runner.now.monotonic_s + interval_s * (0.5 + self._rng.random())
@@ -127,51 +127,55 @@ class TombstoneReaping:
             due_s = runner.now.monotonic_s + interval_s
             batch: list[Tombstone] = []
             cursor: Position | None = Position(0, b"")
-            while cursor is not None and self._all_reachable():
-                cursor = self._look_on(cursor, batch)
+            while cursor is not None and self._can_reap():
+                cursor = self._scan_slice(cursor, batch)
                 if len(batch) >= BATCH_KEYS or cursor is None:
-                    yield from self._forget(batch)
+                    yield from self._reap(batch)
                     batch = []
                 yield runner.now.monotonic_s + SLICE_INTERVAL_S
 
-    def _look_on(self, cursor: Position, found: list[Tombstone]) -> Position | None:
+    def _scan_slice(self, cursor: Position, found: list[Tombstone]) -> Position | None:
         """Append the reapable tombstones in one slice to `found`, and return the next position."""
         stop = self._ring.map.partitions
-        page = read_on(self._storage, cursor, stop, keys_max=SLICE_KEYS, bytes_max=SLICE_BYTES_MAX)
+        page = read_page(
+            self._storage, cursor, stop, keys_max=SLICE_KEYS, bytes_max=SLICE_BYTES_MAX
+        )
         for partition, key, record in page.entries:
             if (
                 self._ring.map.owners[partition][0] == self._ring.name
                 and is_deleted(record.content)
-                and is_forgettable(
-                    decode_object(record.content), self._talk.now, self._config.reap_grace_ms
+                and is_reapable(
+                    decode_object(record.content), self._runner.now, self._config.reap_grace_ms
                 )
             ):
                 found.append(Tombstone(key, record.digest))
         return page.next
 
-    def _all_reachable(self) -> bool:
+    def _can_reap(self) -> bool:
         members = self._ring.map.members
         return not self._ring.moving and all(map(self._liveness.can_reach, members))
 
-    def _forget(self, tombstones: list[Tombstone]) -> Story[None]:
+    def _reap(self, tombstones: list[Tombstone]) -> Task[None]:
         """Reap these tombstones on every replica, skipping any that are not confirmed."""
-        tombstones = yield from self._agreed(ReapQuestion, tombstones)
-        yield self._talk.now.monotonic_s + self._message_life_s()
-        tombstones = yield from self._agreed(ReapQuestion, tombstones)
-        tombstones = yield from self._agreed(ReapOrder, tombstones)
-        self._drop(tombstones, self._talk.now)
+        tombstones = yield from self._run_round(ReapQuestion, tombstones)
+        yield self._runner.now.monotonic_s + self._message_lifetime_s()
+        tombstones = yield from self._run_round(ReapQuestion, tombstones)
+        tombstones = yield from self._run_round(ReapOrder, tombstones)
+        self._drop(tombstones, self._runner.now)
 
-    def _agreed(
+    def _run_round(
         self, kind: type[ReapQuestion | ReapOrder], tombstones: list[Tombstone]
-    ) -> Story[list[Tombstone]]:
+    ) -> Task[list[Tombstone]]:
         """Send one query or order to all members, and return the tombstones that were confirmed."""
-        tombstones = list(filter(self._is_clear, tombstones))
-        if not tombstones or not self._all_reachable():
+        tombstones = list(filter(self._is_safe_to_reap, tombstones))
+        if not tombstones or not self._can_reap():
             return []
-        deadline_ms = self._talk.now.wall_ms + self._timing.replica_timeout_ms
+        deadline_ms = self._runner.now.wall_ms + self._timing.replica_timeout_ms
         request = kind(self._outbox.next_id(), tuple(tombstones), deadline_ms)
         expected: type[ReapAnswer | ReapDone] = ReapAnswer if kind is ReapQuestion else ReapDone
-        responses = yield from self._talk.ask(dict.fromkeys(self._ring.peers(), request), expected)
+        responses = yield from self._runner.request(
+            dict.fromkeys(self._ring.peers(), request), expected
+        )
         confirmed = set[tuple[str, Tombstone]]()
         for node, response in responses.items():
             results = response.clear if isinstance(response, ReapAnswer) else response.dropped
@@ -181,15 +185,17 @@ class TombstoneReaping:
         return [
             tombstone
             for tombstone in tombstones
-            if all((node, tombstone) in confirmed for node in self._concerned(kind, tombstone.key))
+            if all(
+                (node, tombstone) in confirmed for node in self._required_nodes(kind, tombstone.key)
+            )
         ]
 
-    def _concerned(self, kind: type[ReapQuestion | ReapOrder], key: bytes) -> Iterable[str]:
+    def _required_nodes(self, kind: type[ReapQuestion | ReapOrder], key: bytes) -> Iterable[str]:
         """Return the peers that must confirm: members for a query, replicas for an order."""
-        nodes = self._ring.map.members if kind is ReapQuestion else self._owners_of(key)
+        nodes = self._ring.map.members if kind is ReapQuestion else self._replicas_for(key)
         return (node for node in nodes if node != self._ring.name)
 
-    def _message_life_s(self) -> float:
+    def _message_lifetime_s(self) -> float:
         """Return how long a record that was already read or sent can still arrive.
 
         This allows one replica timeout for a coordinator to collect responses, another for its
@@ -202,7 +208,7 @@ class TombstoneReaping:
 
     def on_reap_question(self, sender: str, message: ReapQuestion, now: Instant) -> None:
         """Report which of the tombstones this node confirms as safe to reap."""
-        clear = tuple(self._is_clear(Tombstone(*entry)) for entry in message.keys)
+        clear = tuple(self._is_safe_to_reap(Tombstone(*entry)) for entry in message.keys)
         self._outbox.send(sender, ReapAnswer(message.id, clear))
 
     def on_reap_order(self, sender: str, message: ReapOrder, now: Instant) -> None:
@@ -210,20 +216,20 @@ class TombstoneReaping:
         dropped = self._drop([Tombstone(*entry) for entry in message.keys], now)
         self._outbox.send(sender, ReapDone(message.id, tuple(dropped)))
 
-    def _is_clear(self, tombstone: Tombstone) -> bool:
+    def _is_safe_to_reap(self, tombstone: Tombstone) -> bool:
         """Return whether this node's state allows the tombstone to be reaped.
 
         A primary must hold exactly this tombstone, without hints. Any other node must have no
         record of the key.
         """
         key = tombstone.key
-        if self._replica.unproven or key in self._replica.doubted:
+        if self._replica.rebuilding or key in self._replica.unverified:
             return False
         try:
             record = self._storage.get(self._ring.map.partition_of(key), key)
         except CorruptRecordError:
             return False
-        if self._ring.name not in self._owners_of(key):
+        if self._ring.name not in self._replicas_for(key):
             return record is None
         return record is not None and record.digest == tombstone.digest and not record.hints
 
@@ -234,12 +240,14 @@ class TombstoneReaping:
         for tombstone in tombstones:
             partition = self._ring.map.partition_of(tombstone.key)
             was_dropped = False
-            if self._ring.name in self._owners_of(tombstone.key) and self._is_clear(tombstone):
+            if self._ring.name in self._replicas_for(tombstone.key) and self._is_safe_to_reap(
+                tombstone
+            ):
                 record = self._storage.get(partition, tombstone.key)
                 assert record is not None, "a primary replica that is clear must hold the record"
                 # Check locally as well, so that no order can drop anything but an old tombstone.
-                if is_forgettable(decode_object(record.content), now, grace_ms):
-                    self._replica.forget(partition, tombstone.key)
+                if is_reapable(decode_object(record.content), now, grace_ms):
+                    self._replica.drop(partition, tombstone.key)
                     was_dropped = True
             dropped.append(was_dropped)
         if any(dropped):
@@ -248,13 +256,13 @@ class TombstoneReaping:
                 for tombstone, was_dropped in zip(tombstones, dropped, strict=True)
                 if was_dropped
             ]
-            self._outbox.record("tombstone_reaped", count=len(keys), keys=names_of(keys))
-            note_reaped(self._storage, now.wall_ms - grace_ms)
+            self._outbox.record("tombstone_reaped", count=len(keys), keys=format_event_keys(keys))
+            advance_reap_watermark(self._storage, now.wall_ms - grace_ms)
         return dropped
 
-    def _owners_of(self, key: bytes) -> tuple[str, ...]:
+    def _replicas_for(self, key: bytes) -> tuple[str, ...]:
         return self._ring.map.owners[self._ring.map.partition_of(key)]
 
     def check_invariants(self) -> None:
         """Assert that this node is not waiting for a response from itself."""
-        self._talk.check_invariants(self._ring.name)
+        self._runner.check_invariants(self._ring.name)

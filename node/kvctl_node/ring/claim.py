@@ -26,21 +26,21 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from kvctl_node.ring.initial_assignment import spread
-from kvctl_node.ring.node_spec import Server
-from kvctl_node.ring.partition_map import Row
+from kvctl_node.ring.initial_assignment import assign_initial_replicas
+from kvctl_node.ring.node_spec import RingNode
+from kvctl_node.ring.partition_map import ReplicaSet
 from kvctl_node.ring.primaries import balance_primaries
-from kvctl_node.ring.quota import entitlements
+from kvctl_node.ring.quota import compute_quotas
 from kvctl_node.ring.rebalance import rebalance
 
 
-def share_out(
-    servers: Collection[Server],
+def claim_partitions(
+    servers: Collection[RingNode],
     replicas: Mapping[str, int],
     *,
     partitions: int,
-    previous: Mapping[str, Sequence[Row]] | None = None,
-) -> tuple[Row, ...]:
+    previous: Mapping[str, Sequence[ReplicaSet]] | None = None,
+) -> tuple[ReplicaSet, ...]:
     """Return the replica set of each partition. `partitions` must be a power of two.
 
     `replicas` maps each data center to its replication factor, in replica-set order. A cluster
@@ -49,10 +49,10 @@ def share_out(
     """
     parts = []
     for dc, n in replicas.items():
-        dc_nodes = [node for node in servers if node.center == dc]
-        quotas = entitlements(dc_nodes, partitions=partitions, n=n)
+        dc_nodes = [node for node in servers if node.dc == dc]
+        quotas = compute_quotas(dc_nodes, partitions=partitions, n=n)
         if previous is None:
-            numbered = spread(quotas, partitions=partitions, n=n)
+            numbered = assign_initial_replicas(quotas, partitions=partitions, n=n)
         else:
             numbered = rebalance(previous[dc], quotas, n=n)
         balance_primaries(numbered, len(quotas.names), n=n, keep=previous is not None)

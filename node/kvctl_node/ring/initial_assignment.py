@@ -29,24 +29,24 @@ from collections.abc import Sequence
 
 import mmh3
 
-from kvctl_node.ring.quota import Entitlements
+from kvctl_node.ring.quota import ReplicaQuotas
 
 _WORD = (1 << 64) - 1
 _MIXER = 0x9E3779B97F4A7C15
 """2^64 divided by the golden ratio, an odd multiplier that mixes low bits into high bits."""
 
 
-def spread(due: Entitlements, *, partitions: int, n: int) -> list[list[int]]:
+def assign_initial_replicas(targets: ReplicaQuotas, *, partitions: int, n: int) -> list[list[int]]:
     """Return the replicas of every partition as node indices, in pseudo-random order.
 
     Every node gets exactly its quota, and every partition gets `n` distinct replicas within the
     zone bounds. The cost is O(partitions · nodes · log nodes).
     """
-    remaining = list(due.quotas)
-    server_seeds = [mmh3.mmh3_x64_128_utupledigest(name.encode())[0] for name in due.names]
+    remaining = list(targets.quotas)
+    server_seeds = [mmh3.mmh3_x64_128_utupledigest(name.encode())[0] for name in targets.names]
     # Seed each zone from its first node, because a zone's label may be empty and renaming a zone
     # must not affect the result.
-    zone_seeds = [server_seeds[due.zone_of.index(zone)] for zone in due.zone_of]
+    zone_seeds = [server_seeds[targets.zone_of.index(zone)] for zone in targets.zone_of]
     rows: list[list[int]] = []
     for partition in range(partitions):
         salt, offset = mmh3.mmh3_x64_128_utupledigest(struct.pack(">Q", partition))
@@ -56,7 +56,7 @@ def spread(due: Entitlements, *, partitions: int, n: int) -> list[list[int]]:
         ]
         line.sort()
         order = [number for _, _, number in line]
-        row = _under_points(order, remaining, partitions - partition, offset)
+        row = _sample_systematically(order, remaining, partitions - partition, offset)
         assert len(row) == n, "the line must be N times as long as the number of remaining ranges"
         for server in row:
             remaining[server] -= 1
@@ -64,7 +64,7 @@ def spread(due: Entitlements, *, partitions: int, n: int) -> list[list[int]]:
     return rows
 
 
-def _under_points(
+def _sample_systematically(
     order: Sequence[int], lengths: Sequence[int], spacing: int, offset: int
 ) -> list[int]:
     """Lay the nodes end to end in `order` and return those hit by points `spacing` apart."""

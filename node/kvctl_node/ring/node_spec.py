@@ -7,7 +7,7 @@ from enum import IntEnum
 import msgspec
 
 
-class Standing(IntEnum):
+class MemberRole(IntEnum):
     """A member's stage in the join and decommission lifecycle."""
 
     VOTER = 1
@@ -17,7 +17,7 @@ class Standing(IntEnum):
     """The node is being decommissioned. It hands off its data and votes until it is removed."""
 
 
-class Server(msgspec.Struct, array_like=True, frozen=True, gc=False):
+class RingNode(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """A current or prospective cluster member, as listed in the topology."""
 
     name: str
@@ -25,14 +25,14 @@ class Server(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """The UUID of the node's disk. A wiped or restored disk gets a new one."""
     joined_epoch: int = 1
     """The epoch that first listed this disk."""
-    standing: Standing = Standing.VOTER
+    role: MemberRole = MemberRole.VOTER
     lost: bool = False
     """Whether an operator has declared the node's disk permanently lost."""
     capacity: float = 1.0
     """The positive relative weight. A node of capacity 2 gets twice the replicas of capacity 1."""
     zone: str = ""
     """The failure domain. With "", the node forms a zone of its own."""
-    center: str = ""
+    dc: str = ""
     """The data center, or "" if the cluster has none."""
     host: str = ""
     ports: tuple[int, int, int] = (0, 0, 0)
@@ -41,6 +41,6 @@ class Server(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """The node's public key."""
 
     @property
-    def votes(self) -> bool:
+    def is_voter(self) -> bool:
         """Whether the node votes on the next topology."""
-        return self.standing != Standing.JOINING and not self.lost
+        return self.role != MemberRole.JOINING and not self.lost

@@ -8,12 +8,12 @@ from fractions import Fraction
 from typing import NamedTuple
 
 from kvctl_node.errors import ConfigError
-from kvctl_node.ring.node_spec import Server
-from kvctl_node.ring.partition_map import PartitionMap, Row
-from kvctl_node.ring.quota import entitlements
+from kvctl_node.ring.node_spec import RingNode
+from kvctl_node.ring.partition_map import PartitionMap, ReplicaSet
+from kvctl_node.ring.quota import compute_quotas
 
 
-def shares_of(rows: Sequence[Row]) -> dict[str, float]:
+def replica_shares(rows: Sequence[ReplicaSet]) -> dict[str, float]:
     """Return each node's fraction of all replicas, from 0 to 1."""
     held = Counter(name for row in rows for name in row)
     return {name: count / held.total() for name, count in held.items()}
@@ -33,14 +33,14 @@ class OwnerShare(NamedTuple):
     """The fraction that the node's capacity entitles it to, within the placement constraints."""
 
 
-def ownership(partition_map: PartitionMap, servers: Sequence[Server]) -> list[OwnerShare]:
+def ownership(partition_map: PartitionMap, servers: Sequence[RingNode]) -> list[OwnerShare]:
     """Return the ring share of each member, sorted by name.
 
     `servers` supplies capacities and zones, and entries for non-members are ignored. Raise
     `ConfigError` if a member is missing from `servers`.
     """
     n, partitions, rows = partition_map.n, partition_map.partitions, partition_map.owners
-    dc_by_node = {node.name: node.center for node in servers if node.name in partition_map.members}
+    dc_by_node = {node.name: node.dc for node in servers if node.name in partition_map.members}
     missing = set(partition_map.members) - dc_by_node.keys()
     if missing:
         raise ConfigError(f"the ring has nodes of unknown capacity: {', '.join(sorted(missing))}")
@@ -50,9 +50,9 @@ def ownership(partition_map: PartitionMap, servers: Sequence[Server]) -> list[Ow
     target_shares: dict[str, Fraction] = {}
     for dc, dc_n in Counter(dcs).items():
         dc_nodes = [node for node in servers if dc_by_node.get(node.name) == dc]
-        target = entitlements(dc_nodes, partitions=partitions, n=dc_n)
-        target_shares.update(zip(target.names, target.dues, strict=True))
-    shares = shares_of(rows)
+        target = compute_quotas(dc_nodes, partitions=partitions, n=dc_n)
+        target_shares.update(zip(target.names, target.shares, strict=True))
+    shares = replica_shares(rows)
     return [
         OwnerShare(
             name,

@@ -39,7 +39,7 @@ import msgspec
 from kvctl_node.config import NAME_PATTERN
 from kvctl_node.errors import ProtocolError
 from kvctl_node.ring.partitioner import PlacedKeys, hash_of, partition_shift
-from kvctl_node.ring.preference_list import PreferenceList, clockwise
+from kvctl_node.ring.preference_list import PreferenceList, build_preference_list
 
 FORMAT_VERSION = 1
 NO_PREVIOUS = bytes(16)
@@ -53,7 +53,7 @@ This is ten times what 1024 partitions and 100 nodes need.
 _HEADER = struct.Struct(">BI16sBHB")
 _CHECKSUM = struct.Struct(">I")
 
-Row = tuple[str, ...]
+ReplicaSet = tuple[str, ...]
 """The names of one partition's replicas, in preference order."""
 
 
@@ -66,17 +66,17 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
     """The 16-byte hash of the previous map, or `NO_PREVIOUS` in epoch 1."""
     members: tuple[str, ...]
     """The sorted names of all nodes, including those that hold no replicas."""
-    owners: tuple[Row, ...]
+    owners: tuple[ReplicaSet, ...]
     """The N replicas of each partition, in preference order."""
 
     @classmethod
     def from_document(cls, document: bytes) -> PartitionMap:
         """Decode a map. Raise `ProtocolError` unless `document` is exactly one valid map."""
         if document[:1] != bytes([FORMAT_VERSION]):
-            raise _invalid(f"format version is not {FORMAT_VERSION}")
+            raise _invalid_document(f"format version is not {FORMAT_VERSION}")
         body, checksum = document[: -_CHECKSUM.size], document[-_CHECKSUM.size :]
         if checksum != _CHECKSUM.pack(mmh3.mmh3_32_uintdigest(body)):
-            raise _invalid("checksum mismatch")
+            raise _invalid_document("checksum mismatch")
         try:
             _, epoch, previous_hash, partition_bits, count, n_less_one = _HEADER.unpack_from(body)
             members, start = [], _HEADER.size
@@ -84,9 +84,9 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
                 end = start + 1 + body[start]
                 members.append(body[start + 1 : end].decode("ascii"))
                 start = end
-            owners = decode_rows(body[start:], members, n_less_one + 1)
+            owners = decode_replica_sets(body[start:], members, n_less_one + 1)
         except (struct.error, IndexError, UnicodeDecodeError) as error:
-            raise _invalid("malformed data") from error
+            raise _invalid_document("malformed data") from error
         is_valid = (
             (epoch > 1) == (previous_hash != NO_PREVIOUS)
             and epoch > 0
@@ -96,7 +96,7 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
             and all(len(set(row)) == n_less_one + 1 for row in set(owners))
         )
         if not is_valid:
-            raise _invalid("inconsistent contents")
+            raise _invalid_document("inconsistent contents")
         return cls(epoch, previous_hash, tuple(members), owners)
 
     def to_document(self) -> bytes:
@@ -114,7 +114,7 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
         )
         for name in self.members:
             body += bytes([len(name)]) + name.encode("ascii")
-        body += encode_rows(self.owners, self.members)
+        body += encode_replica_sets(self.owners, self.members)
         return body + _CHECKSUM.pack(mmh3.mmh3_32_uintdigest(body))
 
     @cached_property
@@ -149,7 +149,7 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
         shift, hashes = self._shift, list(map(hash_of, keys))
         return PlacedKeys(keys, hashes, [first >> shift for first, _ in hashes])
 
-    def owners_of(self, partition: int) -> Row:
+    def owners_of(self, partition: int) -> ReplicaSet:
         """Return the N replicas of a partition, in preference order."""
         return self.owners[partition]
 
@@ -161,16 +161,18 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
     def preference_list(self) -> Callable[[int], PreferenceList]:
         """A cached function that returns the preference list of a partition. HOT PATH."""
         count_max = PREFERENCE_CACHE_NAMES_MAX // len(self.members)
-        return lru_cache(count_max)(partial(clockwise, owners=self.owners, members=self.members))
+        return lru_cache(count_max)(
+            partial(build_preference_list, owners=self.owners, members=self.members)
+        )
 
 
-def encode_rows(rows: Iterable[Row], members: Sequence[str]) -> bytes:
+def encode_replica_sets(rows: Iterable[ReplicaSet], members: Sequence[str]) -> bytes:
     """Encode each replica of each partition as one byte, its index in `members`."""
     index = {name: position for position, name in enumerate(members)}
     return bytes([index[owner] for row in rows for owner in row])
 
 
-def decode_rows(table: bytes, members: Sequence[str], n: int) -> tuple[Row, ...]:
+def decode_replica_sets(table: bytes, members: Sequence[str], n: int) -> tuple[ReplicaSet, ...]:
     """Decode the output of `encode_replica_sets`. Equal replica sets share one tuple.
 
     Raise `IndexError` if an index is out of range.
@@ -180,5 +182,5 @@ def decode_rows(table: bytes, members: Sequence[str], n: int) -> tuple[Row, ...]
     return tuple(named[row] for row in rows)
 
 
-def _invalid(reason: str) -> ProtocolError:
+def _invalid_document(reason: str) -> ProtocolError:
     return ProtocolError(f"invalid ring document: {reason}")

@@ -29,7 +29,7 @@ from collections.abc import Collection, Mapping, Sequence
 from types import MappingProxyType
 from typing import NamedTuple
 
-ONE_CENTER: Mapping[str, str] = MappingProxyType({})
+SINGLE_DC: Mapping[str, str] = MappingProxyType({})
 """The node-to-data-center mapping of a cluster that has no named data centers."""
 
 
@@ -56,7 +56,7 @@ class Slot(NamedTuple):
         return self.node is not None and self.node != self.primary
 
 
-def clockwise(
+def build_preference_list(
     partition: int, owners: Sequence[tuple[str, ...]], members: Sequence[str]
 ) -> PreferenceList:
     """Build the preference list of a partition by walking the ring clockwise.
@@ -78,10 +78,10 @@ def clockwise(
     return PreferenceList(primaries, tuple(seen)[len(primaries) :])
 
 
-def walk(
+def assign_slots(
     preference: PreferenceList,
     unreachable: Collection[str],
-    centers: Mapping[str, str] = ONE_CENTER,
+    dc_by_node: Mapping[str, str] = SINGLE_DC,
 ) -> list[Slot]:
     """Assign a node to each of the N slots, replacing unreachable primaries with fallbacks.
 
@@ -93,9 +93,9 @@ def walk(
     for primary in preference.primaries:
         node: str | None = primary
         if primary in unreachable:
-            dc = centers.get(primary)
+            dc = dc_by_node.get(primary)
             node = next(
-                (candidate for candidate in available if centers.get(candidate) == dc), None
+                (candidate for candidate in available if dc_by_node.get(candidate) == dc), None
             )
             if node is not None:
                 available.remove(node)

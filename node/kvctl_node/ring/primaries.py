@@ -38,13 +38,13 @@ def balance_primaries(rows: list[list[int]], servers: int, *, n: int, keep: bool
 
     for server in range(servers):
         while len(led[server]) > high[server]:
-            was_transferred = _hand_on(rows, led, server, has_room)
+            was_transferred = _transfer_primary(rows, led, server, has_room)
             assert was_transferred, "primaries can always be balanced"
     for server in range(servers):
         while len(led[server]) < low[server]:
             donors = (donor for donor in range(servers) if len(led[donor]) > low[donor])
             was_transferred = any(
-                _hand_on(rows, led, donor, {server}.__contains__) for donor in donors
+                _transfer_primary(rows, led, donor, {server}.__contains__) for donor in donors
             )
             assert was_transferred, "primaries can always be balanced"
     for row, original in zip(rows, order, strict=True):
@@ -67,7 +67,7 @@ def _promote(row: list[int], primary: int) -> None:
     row.insert(0, primary)
 
 
-def _hand_on(
+def _transfer_primary(
     rows: list[list[int]], led: list[dict[int, None]], start: int, accepts: Callable[[int], bool]
 ) -> bool:
     """Move one primary role from `start` to a node that satisfies `accepts`.

@@ -34,7 +34,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from kvctl_node.errors import ConfigError
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 
 
 class ZoneBounds(NamedTuple):
@@ -44,7 +44,7 @@ class ZoneBounds(NamedTuple):
     high: int
 
 
-class Entitlements(NamedTuple):
+class ReplicaQuotas(NamedTuple):
     """The replica quota of every node.
 
     Nodes are indexed in name order, and zones in the order of their first node.
@@ -55,13 +55,13 @@ class Entitlements(NamedTuple):
     """The zone index of each node."""
     bounds: tuple[ZoneBounds, ...]
     """The bounds of each zone."""
-    dues: tuple[Fraction, ...]
+    shares: tuple[Fraction, ...]
     """Each node's average number of replicas per partition, from 0 to 1. The values sum to N."""
     quotas: tuple[int, ...]
     """The number of partitions that each node replicates. The values sum to N·Q."""
 
 
-def entitlements(servers: Sequence[Server], *, partitions: int, n: int) -> Entitlements:
+def compute_quotas(servers: Sequence[RingNode], *, partitions: int, n: int) -> ReplicaQuotas:
     """Compute each node's quota for `partitions` partitions with `n` replicas each.
 
     Raise `ConfigError` if a capacity is not positive and finite, or if there are fewer than `n`
@@ -84,13 +84,13 @@ def entitlements(servers: Sequence[Server], *, partitions: int, n: int) -> Entit
     zones = list(nodes_by_zone.values())
     zone_of = {server: zone for zone, zone_nodes in enumerate(zones) for server in zone_nodes}
     bounds = zone_bounds([len(zone_nodes) for zone_nodes in zones], n)
-    shares = _dues([Fraction(server.capacity) for server in ordered], zones, bounds, n)
-    return Entitlements(
+    shares = _target_shares([Fraction(server.capacity) for server in ordered], zones, bounds, n)
+    return ReplicaQuotas(
         names=tuple(server.name for server in ordered),
         zone_of=tuple(zone_of[number] for number in range(len(ordered))),
         bounds=tuple(bounds),
-        dues=tuple(shares),
-        quotas=tuple(_round(shares, zones, partitions)),
+        shares=tuple(shares),
+        quotas=tuple(_round_to_quotas(shares, zones, partitions)),
     )
 
 
@@ -106,16 +106,18 @@ def zone_bounds(sizes: Sequence[int], n: int) -> list[ZoneBounds]:
     return [ZoneBounds(min(rounds - 1, size), min(rounds, size)) for size in sizes]
 
 
-def largest_remainder(dues: Sequence[Fraction], total: int) -> list[int]:
+def largest_remainder(shares: Sequence[Fraction], total: int) -> list[int]:
     """Round each share up or down so that the results sum to `total`.
 
     Ties go to the earlier entry. `total` must lie between the sum of the floors and the sum of the
     ceilings.
     """
-    rounded = [math.floor(share) for share in dues]
+    rounded = [math.floor(share) for share in shares]
     missing = total - sum(rounded)
-    by_remainder = sorted(range(len(dues)), key=lambda index: (rounded[index] - dues[index], index))
-    assert 0 <= missing <= len(dues), (
+    by_remainder = sorted(
+        range(len(shares)), key=lambda index: (rounded[index] - shares[index], index)
+    )
+    assert 0 <= missing <= len(shares), (
         "the total must lie between the sums of the floors and the ceilings"
     )
     for index in by_remainder[:missing]:
@@ -123,7 +125,7 @@ def largest_remainder(dues: Sequence[Fraction], total: int) -> list[int]:
     return rounded
 
 
-def _dues(
+def _target_shares(
     weights: Sequence[Fraction],
     zones: Sequence[Sequence[int]],
     bounds: Sequence[ZoneBounds],
@@ -134,7 +136,7 @@ def _dues(
 
     def zone_shares(level: Fraction) -> list[Fraction]:
         return [
-            min(Fraction(bound.high), max(Fraction(bound.low), _filled(node_weights, level)))
+            min(Fraction(bound.high), max(Fraction(bound.low), _capped_sum(node_weights, level)))
             for node_weights, bound in zip(zone_weights, bounds, strict=True)
         ]
 
@@ -142,8 +144,8 @@ def _dues(
     breakpoints = {Fraction(0)} | {1 / weight for weight in weights}
     for node_weights, bound in zip(zone_weights, bounds, strict=True):
         breakpoints |= {
-            _level(node_weights, Fraction(bound.low)),
-            _level(node_weights, Fraction(bound.high)),
+            _solve_level(node_weights, Fraction(bound.low)),
+            _solve_level(node_weights, Fraction(bound.high)),
         }
     levels = sorted(breakpoints)
     after = bisect_left(levels, Fraction(n), key=lambda level: sum(zone_shares(level), Fraction(0)))
@@ -157,18 +159,18 @@ def _dues(
     for zone_nodes, node_weights, zone_share in zip(
         zones, zone_weights, zone_shares(level), strict=True
     ):
-        zone_level = _level(node_weights, zone_share)
+        zone_level = _solve_level(node_weights, zone_share)
         for server in zone_nodes:
             shares[server] = min(Fraction(1), zone_level * weights[server])
     return shares
 
 
-def _filled(weights: Sequence[Fraction], level: Fraction) -> Fraction:
+def _capped_sum(weights: Sequence[Fraction], level: Fraction) -> Fraction:
     """Return Σ min(1, level·w)."""
     return sum((min(Fraction(1), level * weight) for weight in weights), Fraction(0))
 
 
-def _level(weights: Sequence[Fraction], amount: Fraction) -> Fraction:
+def _solve_level(weights: Sequence[Fraction], amount: Fraction) -> Fraction:
     """Return the lowest level at which Σ min(1, level·w) = `amount`.
 
     Requires 0 <= amount <= len(weights).
@@ -182,14 +184,16 @@ def _level(weights: Sequence[Fraction], amount: Fraction) -> Fraction:
     raise AssertionError("a zone cannot be assigned more replicas than it has nodes")
 
 
-def _round(dues: Sequence[Fraction], zones: Sequence[Sequence[int]], partitions: int) -> list[int]:
+def _round_to_quotas(
+    shares: Sequence[Fraction], zones: Sequence[Sequence[int]], partitions: int
+) -> list[int]:
     """Round shares to integer quotas, keeping each zone and node within one of its target."""
-    exact = [fraction * partitions for fraction in dues]
+    exact = [fraction * partitions for fraction in shares]
     zone_exact = [
         sum((exact[server] for server in zone_nodes), Fraction(0)) for zone_nodes in zones
     ]
     zone_quotas = largest_remainder(zone_exact, int(sum(zone_exact)))
-    quotas = [0] * len(dues)
+    quotas = [0] * len(shares)
     for members, quota in zip(zones, zone_quotas, strict=True):
         rounded = largest_remainder([exact[server] for server in members], quota)
         for server, share in zip(members, rounded, strict=True):

@@ -27,25 +27,25 @@ from collections.abc import Collection, Sequence
 
 import mmh3
 
-from kvctl_node.ring.partition_map import Row
-from kvctl_node.ring.quota import Entitlements
+from kvctl_node.ring.partition_map import ReplicaSet
+from kvctl_node.ring.quota import ReplicaQuotas
 
 
-def rebalance(previous: Sequence[Row], due: Entitlements, *, n: int) -> list[list[int]]:
+def rebalance(previous: Sequence[ReplicaSet], targets: ReplicaQuotas, *, n: int) -> list[list[int]]:
     """Return each partition's replicas as node indices, meeting every quota.
 
     Replicas that stay keep their relative order.
     """
-    number = {name: index for index, name in enumerate(due.names)}
+    number = {name: index for index, name in enumerate(targets.names)}
     rows = [[number[name] for name in row if name in number] for row in previous]
-    quotas = list(due.quotas)
+    quotas = list(targets.quotas)
     held = Counter(server for row in rows for server in row)
     order = sorted(
         range(len(rows)), key=lambda position: mmh3.mmh3_x64_128_digest(struct.pack(">Q", position))
     )
     for remaining, partition in zip(range(len(rows) - 1, -1, -1), order, strict=True):
         before = rows[partition]
-        chosen = _owners(before, quotas, held, due, n=n, left=remaining)
+        chosen = _choose_replicas(before, quotas, held, targets, n=n, left=remaining)
         rows[partition] = [node for node in before if node in chosen]
         rows[partition] += [node for node in chosen if node not in before]
         held.subtract(before)
@@ -54,11 +54,11 @@ def rebalance(previous: Sequence[Row], due: Entitlements, *, n: int) -> list[lis
     return rows
 
 
-def _owners(
+def _choose_replicas(
     before: Collection[int],
     quotas: Sequence[int],
     held: Counter[int],
-    due: Entitlements,
+    targets: ReplicaQuotas,
     *,
     n: int,
     left: int,
@@ -80,16 +80,16 @@ def _owners(
     ranked = sorted((server for server, quota in enumerate(quotas) if quota), key=rank)
     zone_quotas: Counter[int] = Counter()
     for server, quota in enumerate(quotas):
-        zone_quotas[due.zone_of[server]] += quota
+        zone_quotas[targets.zone_of[server]] += quota
     bounds = [
         (max(low, zone_quotas[zone] - high * left), min(high, zone_quotas[zone] - low * left))
-        for zone, (low, high) in enumerate(due.bounds)
+        for zone, (low, high) in enumerate(targets.bounds)
     ]
     chosen: list[int] = []
     taken: Counter[int] = Counter()
     for limit in (0, 1):  # satisfy each zone's minimum, then fill up to its maximum
         for server in ranked:
-            zone = due.zone_of[server]
+            zone = targets.zone_of[server]
             if server not in chosen and len(chosen) < n and taken[zone] < bounds[zone][limit]:
                 chosen.append(server)
                 taken[zone] += 1

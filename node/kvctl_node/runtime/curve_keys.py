@@ -31,7 +31,7 @@ import zmq
 from zmq.utils import z85
 
 from kvctl_node.config import NAME_PATTERN
-from kvctl_node.config.parsing import UNREADABLE
+from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import ConfigError
 
 CLIENT_KEY_NAME = "client"
@@ -132,20 +132,20 @@ def load_public_key(path: Path) -> CurveKey:
     exposed = stat.S_IMODE(mode) & 0o077
     try:
         key = _DECODER.decode(document)
-    except UNREADABLE as error:
+    except DECODE_ERRORS as error:
         raise ConfigError(f"{path} is not a valid key file") from error
     if exposed and key.secret:
         raise ConfigError(
             f"secret key file {path} is accessible to other users",
             hint=f"run `chmod 600 {shlex.quote(str(path))}`",
         )
-    _check_half(path, key.public)
+    _validate_z85_key(path, key.public)
     if key.secret:
-        _check_half(path, key.secret)
+        _validate_z85_key(path, key.secret)
     return key
 
 
-def _check_half(path: Path, text: str) -> None:
+def _validate_z85_key(path: Path, text: str) -> None:
     """Raise `ConfigError` unless `text` is 32 bytes in Z85, so libzmq never sees a bad key."""
     try:
         if len(text) != _Z85_KEY_CHARS or len(z85.decode(text.encode("ascii"))) != 32:

@@ -26,7 +26,7 @@ from kvctl_node.ports import Clock, StorageEngine
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.runtime.logs.event_log import EventLog
 from kvctl_node.runtime.process_stats import resident_bytes
-from kvctl_node.runtime.python_gc import GarbageSchedule
+from kvctl_node.runtime.python_gc import GcScheduler
 from kvctl_node.runtime.stop_signal import StopSignal
 from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
 
@@ -48,7 +48,7 @@ class EventLoop:
         core: Node,
         storage: StorageEngine,
         transport: ZmqTransport,
-        journal: EventLog,
+        event_log: EventLog,
         clock: Clock,
     ) -> None:
         self.turns = 0
@@ -56,10 +56,10 @@ class EventLoop:
         self._core = core
         self._storage = storage
         self._transport = transport
-        self._journal = journal
+        self._event_log = event_log
         self._clock = clock
-        self._garbage = GarbageSchedule()
-        self._started = self._turn_began = clock.now()
+        self._gc_scheduler = GcScheduler()
+        self._started = self._turn_started = clock.now()
 
     def run(self, stop: StopSignal) -> None:
         """Serve until `stop` is requested, then shut down cleanly.
@@ -69,16 +69,16 @@ class EventLoop:
         """
         self._transport.watch(stop.descriptor)
         self.start()
-        self._garbage.begin()
+        self._gc_scheduler.begin()
         try:
             while not stop.requested:
                 idle = not self.turn(self.wait_ms())
-                if self._core.timers.has_looked:
-                    self._garbage.after_turn(idle=idle)
+                if self._core.timers.has_polled:
+                    self._gc_scheduler.after_turn(idle=idle)
             self._transport.unwatch(stop.descriptor)
             self.finish()
         finally:
-            self._garbage.end()
+            self._gc_scheduler.end()
 
     def start(self) -> None:
         """Start the core, and run a first turn to commit and send its startup work."""
@@ -93,26 +93,26 @@ class EventLoop:
         """
         core, outbox = self._core, self._core.outbox
         arrivals = self._transport.receive(timeout_ms)
-        self._turn_began = self._clock.now()
+        self._turn_started = self._clock.now()
         try:
-            now = core.turn(arrivals, self._turn_began)
-            if core.observer.active:
-                core.observer.commit(now, self._storage.commit, self._clock.now)
+            now = core.turn(arrivals, self._turn_started)
+            if core.tracer.active:
+                core.tracer.commit(now, self._storage.commit, self._clock.now)
             else:
                 self._storage.commit()
         except StorageError:
             outbox.clear()
             raise
         if outbox.skipped_writes:
-            outbox.report_skipped_writes(self._turn_began.monotonic_s)
+            outbox.report_skipped_writes(self._turn_started.monotonic_s)
         if outbox.events:
-            self._journal.write(outbox.events, now)
+            self._event_log.write(outbox.events, now)
         if outbox.to_peers or outbox.to_clients:
             self._transport.send(outbox)
         outbox.clear()
-        if core.timers.has_looked:
+        if core.timers.has_polled:
             # If maintenance has work left, the next turn starts immediately and continues it.
-            core.timers.wanted = self._storage.maintain()
+            core.timers.poll_requested = self._storage.maintain()
         self.turns += 1
         return any(arrivals)
 
@@ -129,7 +129,7 @@ class EventLoop:
         outbox, now = self._core.outbox, self._clock.now()
         if outbox.skipped_writes:
             outbox.report_skipped_writes(math.inf)
-            self._journal.write(outbox.events, now)
+            self._event_log.write(outbox.events, now)
             outbox.clear()
         mark_clean_stop(self._storage)
         self._storage.commit()
@@ -140,20 +140,20 @@ class EventLoop:
 
         If the last turn skipped the timers, the timeout ends at their next periodic check.
         """
-        if self._core.timers.wanted:
+        if self._core.timers.poll_requested:
             return 0
-        if self._core.timers.has_looked or self._transport.holds_frames:
+        if self._core.timers.has_polled or self._transport.has_delayed_frames:
             wait_s = self._core.timers.next_s() - self._clock.now().monotonic_s
         else:
-            wait_s = self._core.timers.look_s - self._turn_began.monotonic_s
+            wait_s = self._core.timers.next_poll_s - self._turn_started.monotonic_s
         if self._core.outbox.skipped_writes:
-            wait_s = min(wait_s, self._core.outbox.skip_report_s - self._turn_began.monotonic_s)
+            wait_s = min(wait_s, self._core.outbox.skip_report_s - self._turn_started.monotonic_s)
         if wait_s <= 0.0:
             return 0
         # Round up, because a poll that returns just before the timer would cause busy polling.
         return math.ceil(wait_s * 1000) if wait_s < WAIT_MAX_S else int(WAIT_MAX_S * 1000)
 
-    def fill_in(self, snapshot: NodeSnapshot) -> None:
+    def add_process_stats(self, snapshot: NodeSnapshot) -> None:
         """Add uptime, CPU, memory, turn and transport statistics to a node snapshot."""
         uptime_s = self._clock.now().monotonic_s - self._started.monotonic_s
         snapshot.uptime_s = round(uptime_s, 3)

@@ -13,19 +13,19 @@ from typing import NamedTuple
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import OpenFilesError
 
-_WISHED = 1 << 16
+_PREFERRED_SOFT_LIMIT = 1 << 16
 """The soft limit is raised to this value at most, unless the process needs more."""
 _CLIENTS = 64
 """Minimum number of client connections that a node reserves descriptors for."""
 _TIERS = 5
 """Number of SSTable tiers. With a fanout of 8 and 16 MiB memtables, the fifth starts at 64 GiB."""
-MERGE_PATIENCE = 3
+COMPACTION_BACKLOG_FACTOR = 3
 """A run of SSTables can grow to this multiple of the fanout before it is compacted (see
 `kvctl_node.storage.maintenance`).
 """
 
 
-class NodeFiles(NamedTuple):
+class NodeFdBudget(NamedTuple):
     """The maximum number of file descriptors that a node has open, by purpose."""
 
     own: int
@@ -41,22 +41,22 @@ class NodeFiles(NamedTuple):
         return sum(self)
 
 
-def node_files(config: ClusterConfig) -> NodeFiles:
+def node_fd_budget(config: ClusterConfig) -> NodeFdBudget:
     """Return the file descriptors that each node of the cluster needs."""
-    return NodeFiles(
+    return NodeFdBudget(
         own=32,
         peers=6 * (len(config.nodes) - 1),
-        tables=(MERGE_PATIENCE + _TIERS) * config.storage.compaction_fanout,
+        tables=(COMPACTION_BACKLOG_FACTOR + _TIERS) * config.storage.compaction_fanout,
         clients=_CLIENTS,
     )
 
 
-def client_files(nodes: int) -> int:
+def client_fd_budget(nodes: int) -> int:
     """Return the file descriptors that a client or command needs to connect to `nodes` nodes."""
     return 32 + 6 * nodes
 
 
-def check_hard_limit(needed: int, whom: str) -> None:
+def check_hard_limit(needed: int, subject: str) -> None:
     """Raise `OpenFilesError` if the hard limit, which child processes inherit, is below `needed`.
 
     `subject` names the process in the error message, for example "each of the 5 nodes".
@@ -66,23 +66,23 @@ def check_hard_limit(needed: int, whom: str) -> None:
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     if 0 <= hard < needed:  # RLIM_INFINITY is negative
         raise OpenFilesError(
-            f"{whom} needs up to {needed} open files, but the system limit is {hard}",
+            f"{subject} needs up to {needed} open files, but the system limit is {hard}",
             hint=f"raise the hard limit on open files (`ulimit -n`) to at least {needed}",
         )
 
 
-def allow_open_files(needed: int, whom: str) -> None:
+def ensure_fd_limit(needed: int, subject: str) -> None:
     """Increase this process's soft limit if it is below `needed`.
 
     Raises `OpenFilesError` if the hard limit is also too low.
     """
     if os.sysconf("SC_OPEN_MAX") >= needed:
         return
-    check_hard_limit(needed, whom)
+    check_hard_limit(needed, subject)
     raise_soft_limit(needed)
 
 
-def allow_connections(wished: int, own: int) -> int:
+def reserve_connection_fds(requested: int, own: int) -> int:
     """Increase the soft limit for `own` files plus connections. Return how many connections fit.
 
     The result is at least 1. A process that cannot open even its own files fails when it tries to.
@@ -90,7 +90,7 @@ def allow_connections(wished: int, own: int) -> int:
     import resource
 
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    allowed = wished if hard < 0 else max(1, min(wished, hard - own))
+    allowed = requested if hard < 0 else max(1, min(requested, hard - own))
     raise_soft_limit(own + allowed)
     return allowed
 
@@ -100,7 +100,7 @@ def raise_soft_limit(needed: int) -> None:
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    preferred = max(needed, _WISHED if hard < 0 else min(hard, _WISHED))
+    preferred = max(needed, _PREFERRED_SOFT_LIMIT if hard < 0 else min(hard, _PREFERRED_SOFT_LIMIT))
     for limit in (preferred, needed):
         if 0 <= soft < limit:
             try:

@@ -17,7 +17,7 @@ BUSY_OBJECTS_MAX = 100_000
 """A busy node collects the youngest generation once it has this many new tracked objects."""
 
 
-class GarbageSchedule:
+class GcScheduler:
     """Manual control of this process's garbage collection."""
 
     def begin(self) -> None:

@@ -11,7 +11,7 @@ import signal
 import socket
 from types import FrameType, TracebackType
 
-_STOPPING = (signal.SIGTERM, signal.SIGINT)
+_STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 
 class StopSignal:
@@ -30,7 +30,9 @@ class StopSignal:
 
     def __enter__(self) -> StopSignal:
         self._previous_descriptor = signal.set_wakeup_fd(self._writer.fileno())
-        self._previous_handlers = [signal.signal(signum, self._on_signal) for signum in _STOPPING]
+        self._previous_handlers = [
+            signal.signal(signum, self._on_signal) for signum in _STOP_SIGNALS
+        ]
         return self
 
     def __exit__(
@@ -39,7 +41,7 @@ class StopSignal:
         _error: BaseException | None,
         _trace: TracebackType | None,
     ) -> None:
-        for signum, handler in zip(_STOPPING, self._previous_handlers, strict=True):
+        for signum, handler in zip(_STOP_SIGNALS, self._previous_handlers, strict=True):
             signal.signal(signum, handler)
         signal.set_wakeup_fd(self._previous_descriptor)
         self._reader.close()

@@ -22,7 +22,7 @@ RETRY_S = 0.5
 Result = TypeVar("Result")
 
 
-class BackgroundThreads:
+class BackgroundJobs:
     """Tracker of running and failed jobs.
 
     Call every method except `raise_if_stopping` from the event loop thread.
@@ -31,49 +31,52 @@ class BackgroundThreads:
     def __init__(self) -> None:
         self.errors: dict[str, str] = {}
         """Latest error message of each failing job, by job name."""
-        self._under_way: dict[str, tuple[Future[Any], Callable[[Any], object]]] = {}
+        self._running: dict[str, tuple[Future[Any], Callable[[Any], object]]] = {}
         """Jobs whose results have not been delivered yet, each with its callback."""
         self._retry_at_s: dict[str, float] = {}
-        self._threads = ThreadPoolExecutor(thread_name_prefix="storage")
+        self._executor = ThreadPoolExecutor(thread_name_prefix="storage")
         self._stopping = False
 
-    def begin(
+    def submit(
         self, name: str, work: Callable[[], Result], deliver: Callable[[Result], object]
     ) -> None:
         """Run `work` in a background thread, and later pass its result to `deliver`.
 
         Does nothing if a job with this name is running or failed less than `RETRY_S` ago.
         """
-        if name not in self._under_way and self._may_try(name):
-            self._under_way[name] = self._threads.submit(work), deliver
+        if name not in self._running and self._is_retry_due(name):
+            self._running[name] = self._executor.submit(work), deliver
 
-    def is_under_way(self, name: str) -> bool:
+    def is_running(self, name: str) -> bool:
         """Return whether the named job has been submitted and its result not yet delivered."""
-        return name in self._under_way
+        return name in self._running
 
     def is_idle(self) -> bool:
         """Return whether no job is running or awaiting delivery."""
-        return not self._under_way
+        return not self._running
 
     def deliver_next(self) -> bool:
         """Deliver the result of one finished job. Return False if no job was completed.
 
         If the callback fails, the result is kept and delivered again later.
         """
-        for name, (future, deliver) in self._under_way.items():
+        for name, (future, deliver) in self._running.items():
             if not future.done():
                 continue
-            if self.attempt(name, partial(_hand_out, future, deliver)) or future.exception():
-                del self._under_way[name]
+            if (
+                self.run_inline(name, partial(_deliver_result, future, deliver))
+                or future.exception()
+            ):
+                del self._running[name]
                 return True
         return False
 
-    def attempt(self, name: str, work: Callable[[], object]) -> bool:
+    def run_inline(self, name: str, work: Callable[[], object]) -> bool:
         """Run a short job on this thread and return whether it succeeded.
 
         The job is skipped if it failed less than `RETRY_S` ago.
         """
-        if not self._may_try(name):
+        if not self._is_retry_due(name):
             return False
         try:
             work()
@@ -84,10 +87,10 @@ class BackgroundThreads:
         self.errors.pop(name, None)
         return True
 
-    def _may_try(self, name: str) -> bool:
+    def _is_retry_due(self, name: str) -> bool:
         return time.monotonic() >= self._retry_at_s.get(name, 0.0)
 
-    def check(self) -> None:
+    def raise_if_stopping(self) -> None:
         """Raise `StorageError` if the engine is shutting down. Jobs call this after each step."""
         if self._stopping:
             raise StorageError("the storage engine is shutting down")
@@ -95,8 +98,8 @@ class BackgroundThreads:
     def stop(self) -> None:
         """Abort all jobs after their current step, and wait for the threads to exit."""
         self._stopping = True
-        self._threads.shutdown()
+        self._executor.shutdown()
 
 
-def _hand_out(future: Future[Any], deliver: Callable[[Any], object]) -> None:
+def _deliver_result(future: Future[Any], deliver: Callable[[Any], object]) -> None:
     deliver(future.result())

@@ -41,7 +41,7 @@ Content = TypeVar("Content")
 
 _ENCODER = msgspec.msgpack.Encoder()
 _DECODER = msgspec.msgpack.Decoder(list[LogEntry])
-_PLACE = struct.Struct(">QQ")
+_LOG_POSITION = struct.Struct(">QQ")
 
 
 class CommitLog:
@@ -86,7 +86,7 @@ class CommitLog:
         self.pending.clear()
         self.last_sequence = sequence
         self.segment_bytes += len(batch)
-        self._database.wrote(len(batch))
+        self._database.count_write(len(batch))
 
     def release(self, through_sequence: int) -> None:
         """Record that an SSTable in the manifest covers the log up to `through_sequence`."""
@@ -94,7 +94,7 @@ class CommitLog:
         self.released_sequence = through_sequence
 
     @property
-    def has_garbage(self) -> bool:
+    def has_released_batches(self) -> bool:
         """Whether any released batches still need to be deleted."""
         return self._deleted_through < self.released_sequence
 
@@ -126,7 +126,7 @@ def read_log(database: Database, after: int) -> Iterator[tuple[int, int, bytes]]
 
 
 def _batch_checksum(segment: int, sequence: int, batch: bytes | bytearray) -> int:
-    return crc32(batch, crc32(_PLACE.pack(segment, sequence)))
+    return crc32(batch, crc32(_LOG_POSITION.pack(segment, sequence)))
 
 
 def decode_batch(batch: bytes, decoder: msgspec.msgpack.Decoder[Content]) -> Content:

@@ -31,15 +31,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 from kvctl_node.storage.crash_points import OnStep
-from kvctl_node.storage.memtable import Batch
+from kvctl_node.storage.memtable import EntryBatch
 from kvctl_node.storage.sstable.bloom_filter import BloomFilter
 from kvctl_node.storage.sstable.reader import SSTable
 from kvctl_node.storage.sstable.record_codec import DROPPED_PAYLOAD
-from kvctl_node.storage.sstable.scanner import TableReader
-from kvctl_node.storage.sstable.writer import Span, build_table
+from kvctl_node.storage.sstable.scanner import TableScanner
+from kvctl_node.storage.sstable.writer import SegmentSpan, build_table
 
 
-class Merged(NamedTuple):
+class CompactionResult(NamedTuple):
     """The SSTable that a compaction produced, and the run that it replaces."""
 
     run: Sequence[SSTable]
@@ -48,7 +48,7 @@ class Merged(NamedTuple):
     """Token ranges in which part of the run was unreadable."""
 
 
-def tier_of(file_bytes: int, base_bytes: int, fanout: int) -> int:
+def size_tier(file_bytes: int, base_bytes: int, fanout: int) -> int:
     """Return the tier of an SSTable: 0 up to `base_bytes`, 1 up to `fanout` times that, etc."""
     tier, bound = 0, base_bytes
     while file_bytes > bound:
@@ -57,7 +57,7 @@ def tier_of(file_bytes: int, base_bytes: int, fanout: int) -> int:
 
 
 def choose_run(
-    tables: Sequence[SSTable], *, base_bytes: int, fanout: int, patience: int = 1
+    tables: Sequence[SSTable], *, base_bytes: int, fanout: int, backlog_factor: int = 1
 ) -> Sequence[SSTable]:
     """Return the next run to compact, from the lowest tier that is due, or an empty list.
 
@@ -65,10 +65,10 @@ def choose_run(
     SSTables are skipped.
     """
     sizes = (table.description.file_bytes for table in tables)
-    tiers = accumulate((tier_of(size, base_bytes, fanout) for size in sizes), max)
+    tiers = accumulate((size_tier(size, base_bytes, fanout) for size in sizes), max)
     for _, adjacent in groupby(zip(tiers, tables, strict=True), key=itemgetter(0)):
         run = [table for _, table in adjacent]
-        if len(run) >= patience * fanout:
+        if len(run) >= backlog_factor * fanout:
             return run
     return []
 
@@ -76,47 +76,49 @@ def choose_run(
 def compact(
     directory: Path,
     run: Sequence[SSTable],
-    beneath: Sequence[SSTable],
+    older_tables: Sequence[SSTable],
     table_id: int,
     bloom_bits_per_key: int,
     on_step: OnStep,
-) -> Merged:
+) -> CompactionResult:
     """Merge a run of SSTables, ordered newest first, into a new SSTable.
 
     For a salvage, `older_tables` lists the SSTables that are older than the corrupt one. Raises
     `sqlite3.Error` or `OSError`.
     """
     newest, oldest = run[0].description, run[-1].description
-    span = Span(oldest.first_segment, newest.last_segment, newest.last_sequence)
+    span = SegmentSpan(oldest.first_segment, newest.last_segment, newest.last_sequence)
     bloom = BloomFilter.for_keys(
         sum(table.description.row_count for table in run), bloom_bits_per_key
     )
-    scanners = [TableReader(table) for table in reversed(run)]
-    older_scanners = [TableReader(table) for table in beneath]
+    scanners = [TableScanner(table) for table in reversed(run)]
+    older_scanners = [TableScanner(table) for table in older_tables]
     batches = merge(scanners, older_scanners, keep_markers=oldest.first_segment > 1)
     table = build_table(
-        directory, table_id, span, batches, bloom, work="compaction", on_step=on_step
+        directory, table_id, span, batches, bloom, job_name="compaction", on_step=on_step
     )
     lost = frozenset[int]().union(*(scanner.lost_partitions for scanner in scanners))
-    return Merged(run, table, lost)
+    return CompactionResult(run, table, lost)
 
 
 def merge(
-    readers: Sequence[TableReader], beneath: Sequence[TableReader], *, keep_markers: bool
-) -> Iterator[Batch]:
+    scanners: Sequence[TableScanner], older_scanners: Sequence[TableScanner], *, keep_markers: bool
+) -> Iterator[EntryBatch]:
     """Yield batches with the newest version of every key, in key order.
 
     `scanners` must be ordered oldest first. Keys of `older_scanners` that are hidden by a hole in
     `scanners[0]` get a removal marker.
     """
     while last_keys := [
-        scanner.places[-1] for scanner in (*beneath, *readers) if scanner.read_ahead()
+        scanner.sort_keys[-1] for scanner in (*older_scanners, *scanners) if scanner.read_ahead()
     ]:
         # Every scanner has buffered its entries up to the smallest of the last keys read.
         bound = min(last_keys)
-        older_keys = sorted(sort_key for scanner in beneath for sort_key, _ in scanner.take(bound))
-        newest = dict.fromkeys(filter(readers[0].hides, older_keys), DROPPED_PAYLOAD)
-        for scanner in readers:
+        older_keys = sorted(
+            sort_key for scanner in older_scanners for sort_key, _ in scanner.take(bound)
+        )
+        newest = dict.fromkeys(filter(scanners[0].may_have_lost, older_keys), DROPPED_PAYLOAD)
+        for scanner in scanners:
             newest.update(scanner.take(bound))
         sort_keys = sorted(newest)
         if not keep_markers:

@@ -46,7 +46,7 @@ WAL_SUFFIX = "-wal"
 WAL_BYTES_KEPT = 16 * 1024 * 1024
 TRANSACTION_OVERHEAD_BYTES = 2 * PAGE_BYTES
 """Approximate number of bytes that a transaction adds to the WAL in addition to its data."""
-_WRITE_VERSION_AT, _WRITE_VERSION = 18, 2
+_WRITE_VERSION_OFFSET, _WRITE_VERSION = 18, 2
 """Offset and value of the header's write version. SQLite treats a higher version as read-only."""
 
 STRICT_SINCE = (3, 37)
@@ -118,19 +118,19 @@ class Database:
         self.execute = self.connection.execute
         self.cursor = self.connection.cursor()
         """Cursor shared by all commits. Creating a cursor would add 10% to a small commit."""
-        self.unchecked_bytes = 0
+        self.uncheckpointed_bytes = 0
         """Estimated number of bytes written to the WAL since the last checkpoint."""
-        self.notes: list[tuple[str, Sequence[bytes | str | int]]] = []
+        self.pending_statements: list[tuple[str, Sequence[bytes | str | int]]] = []
         """(SQL, parameters) pairs queued in this turn, to be executed by the next commit."""
         with ExitStack() as cleanup:
             cleanup.callback(self.connection.close)
-            write_version = _write_version(path)  # Must precede the first statement's lock.
+            write_version = _read_write_version(path)  # Must precede the first statement's lock.
             self._configure(durability)
             _, frames, _ = self.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
-            self.lost_its_tail = frames >= 0 and has_unreplayed_commits(self.wal_path, frames)
+            self.has_lost_wal_tail = frames >= 0 and has_unreplayed_commits(self.wal_path, frames)
             """Whether the WAL was corrupt, so that SQLite replayed only part of it."""
             self.format: int = self.execute("PRAGMA user_version").fetchone()[0]
-            self._check(formats, write_version)
+            self._validate_or_create(formats, write_version)
             cleanup.pop_all()
 
     def _configure(self, durability: str) -> None:
@@ -150,7 +150,7 @@ class Database:
         ):
             self.execute(f"PRAGMA {pragma}")
 
-    def _check(self, formats: Collection[int], write_version: int) -> None:
+    def _validate_or_create(self, formats: Collection[int], write_version: int) -> None:
         is_new = not (
             self.format or self.execute("SELECT count(*) FROM sqlite_master").fetchone()[0]
         )
@@ -166,18 +166,18 @@ class Database:
         if write_version > _WRITE_VERSION:
             raise CorruptRecordError(f"{self.path} is corrupt: its header marks it as read-only")
         if is_new:
-            schema = table_sql(_SCHEMA)
+            schema = adapt_table_sql(_SCHEMA)
             self.connection.executescript(
                 f"BEGIN IMMEDIATE; {schema} PRAGMA user_version = {FORMAT_VERSION}; COMMIT;"
             )
 
-    def wrote(self, data_bytes: int) -> None:
+    def count_write(self, data_bytes: int) -> None:
         """Add a transaction of about `data_bytes` to the estimated size of the WAL."""
-        self.unchecked_bytes += data_bytes + TRANSACTION_OVERHEAD_BYTES
+        self.uncheckpointed_bytes += data_bytes + TRANSACTION_OVERHEAD_BYTES
 
-    def write_notes(self) -> None:
+    def run_pending_statements(self) -> None:
         """Execute the pending statements in order. The caller clears them after the commit."""
-        for sql, statements in groupby(self.notes, key=itemgetter(0)):
+        for sql, statements in groupby(self.pending_statements, key=itemgetter(0)):
             self.connection.executemany(sql, [values for _, values in statements])
 
     @contextmanager
@@ -186,12 +186,12 @@ class Database:
         with self.connection:
             self.execute("BEGIN IMMEDIATE")
             yield
-        self.wrote(data_bytes)
+        self.count_write(data_bytes)
 
     def checkpoint(self) -> None:
         """Copy the WAL into the database file. Raises `sqlite3.Error`."""
         self.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
-        self.unchecked_bytes = 0
+        self.uncheckpointed_bytes = 0
 
     def close(self) -> None:
         """Checkpoint and close the database, rolling back any open transaction."""
@@ -199,24 +199,24 @@ class Database:
             self.cursor.close()
             self.connection.close()
         except sqlite3.Error as error:
-            raise storage_error(error, f"closing {self.path}") from error
+            raise translate_error(error, f"closing {self.path}") from error
 
 
-def _write_version(path: Path) -> int:
+def _read_write_version(path: Path) -> int:
     """Return the write version from the file header, or 0 for a new file. Raises `OSError`."""
     with path.open("rb") as file:
-        file.seek(_WRITE_VERSION_AT)
+        file.seek(_WRITE_VERSION_OFFSET)
         return int.from_bytes(file.read(1))
 
 
-def table_sql(sql: str) -> str:
+def adapt_table_sql(sql: str) -> str:
     """Remove STRICT from CREATE TABLE statements if this SQLite version does not support it."""
     if sqlite3.sqlite_version_info >= STRICT_SINCE:
         return sql
     return sql.replace(", STRICT", "").replace(" STRICT", "")
 
 
-def opening_error(
+def translate_open_error(
     error: sqlite3.Error | UnicodeDecodeError | TypeError, path: Path
 ) -> StorageError:
     """Convert an error from opening a database or data directory to a `StorageError`.
@@ -241,26 +241,28 @@ def opening_error(
         )
     if getattr(error, "sqlite_errorcode", sqlite3.SQLITE_ERROR) == sqlite3.SQLITE_ERROR:
         return CorruptRecordError(f"corruption detected while opening {path}: {error}")
-    return storage_error(error, f"opening {path}")
+    return translate_error(error, f"opening {path}")
 
 
-def storage_error(error: sqlite3.Error | UnicodeDecodeError | OSError, doing: str) -> StorageError:
+def translate_error(
+    error: sqlite3.Error | UnicodeDecodeError | OSError, activity: str
+) -> StorageError:
     """Convert an SQLite or I/O error to the matching `StorageError` subclass."""
     code: Any = getattr(error, "sqlite_errorcode", None)
     primary = code & 0xFF if isinstance(code, int) else None
     if primary == sqlite3.SQLITE_FULL:
         return StorageFullError(
-            f"ran out of disk space while {doing}",
+            f"ran out of disk space while {activity}",
             hint="free some disk space, then restart the node; no acknowledged writes were lost",
         )
     if primary in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB) or isinstance(
         error, UnicodeDecodeError
     ):
-        return CorruptRecordError(f"corruption detected while {doing}: {error}")
+        return CorruptRecordError(f"corruption detected while {activity}: {error}")
     if primary in (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_BUSY):
         return DataDirectoryError(
-            f"cannot access the data directory while {doing}: {error}",
+            f"cannot access the data directory while {activity}: {error}",
             hint="check the directory's permissions, and make sure no other program has its "
             "files open",
         )
-    return StorageError(f"SQLite failed while {doing}: {error}")
+    return StorageError(f"SQLite failed while {activity}: {error}")

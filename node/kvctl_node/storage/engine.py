@@ -24,13 +24,13 @@ from kvctl_node.protocol.status import StorageStats
 from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.storage.commit_log import CommitLog
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
-from kvctl_node.storage.database import Database, opening_error, storage_error
-from kvctl_node.storage.disk.commit_marker import NOTED_INODE, DiskMark
+from kvctl_node.storage.database import Database, translate_error, translate_open_error
+from kvctl_node.storage.disk.commit_marker import MARKER_INODE_KEY, CommitMarker
 from kvctl_node.storage.disk.directory_lock import lock_directory
 from kvctl_node.storage.disk.durable_file import sync_directory, sync_file
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.hint_queues import SqliteHintQueues
-from kvctl_node.storage.maintenance import Housekeeping
+from kvctl_node.storage.maintenance import Maintenance
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.metadata import ConflictedKeys, Metadata
 from kvctl_node.storage.scan import scan_page
@@ -41,9 +41,9 @@ SEGMENT_BYTES_FACTOR = 4
 """A log segment is closed at this multiple of the memtable limit even if its memtable is small, so
 that repeatedly overwriting one key cannot make the log grow without bound.
 """
-PARTITIONS = "storage.partitions"
+PARTITIONS_KEY = "storage.partitions"
 """Metadata key for the number of token ranges that the directory was created with."""
-SETTLE_LOOK_S = 0.0005
+IDLE_POLL_INTERVAL_S = 0.0005
 
 
 class SqliteStorageEngine:
@@ -56,7 +56,7 @@ class SqliteStorageEngine:
         self,
         directory: Path,
         config: StorageConfig,
-        mark: DiskMark,
+        marker: CommitMarker,
         database: Database,
         *,
         free_bytes: Callable[[], int],
@@ -67,7 +67,7 @@ class SqliteStorageEngine:
         self._resources = ExitStack()
         """Resources to release when the engine closes."""
         self._free_bytes = free_bytes
-        self.mark = mark
+        self.commit_marker = marker
         """The commit marker, which also detects that the data directory was moved or deleted."""
         self.database = database
         self.on_step = on_step
@@ -75,42 +75,42 @@ class SqliteStorageEngine:
         self._failed = False
         metadata, conflicts = Metadata(database), ConflictedKeys(database)
         self.metadata, self.set_metadata = metadata.get, metadata.set
-        self.conflicted, self.note_conflict = conflicts.keys, conflicts.note
-        self._is_synced = False
+        self.conflicted, self.note_conflict = conflicts.keys, conflicts.update
+        self._needs_sync = False
         """Whether this turn's commit must survive a power failure."""
         self.hints = SqliteHintQueues(database)
         self.tables = TableSet(directory / TABLES_DIRECTORY, database)
         """The SSTables. Public, like `database` and `maintenance`, so that callers can inspect
         them.
         """
-        released_segment, released_sequence = self.tables.released
+        released_segment, released_sequence = self.tables.flushed_position
         self._log = CommitLog(database, released_sequence)
         self._pending = self._log.pending
-        self.housekeeping = Housekeeping(
+        self.maintenance = Maintenance(
             config,
             database,
             self._log,
             self.tables,
             free_bytes=free_bytes,
-            on_step=self._tell_step,
+            on_step=self._notify_step,
         )
-        self.holes = self.housekeeping.holes
-        self.forget_quarantined = self.housekeeping.forget_quarantined
-        self._frozen = self.housekeeping.frozen
+        self.corrupt_partitions = self.maintenance.corrupt_partitions
+        self.discard_quarantined = self.maintenance.discard_quarantined
+        self._frozen = self.maintenance.frozen
         self._active = Memtable(released_segment + 1)
         self._replay()
-        self._has_room = self._find_room()
+        self._has_space = self._check_space()
         """Whether the disk and the commit log had space at the last check."""
-        self.disk_doubt = mark.doubt(
-            self.metadata(NOTED_INODE),
+        self.stale_disk_reason = marker.stale_reason(
+            self.metadata(MARKER_INODE_KEY),
             self._log.last_sequence,
-            lost_its_tail=database.lost_its_tail,
+            has_lost_wal_tail=database.has_lost_wal_tail,
         )
         """Why the disk may be stale (`commit_marker`), or "" if it is current. The next commit
         marks the disk as current, so the caller must record any consequences, such as a rebuild, in
         that commit.
         """
-        self.set_metadata(NOTED_INODE, mark.inode)
+        self.set_metadata(MARKER_INODE_KEY, marker.inode)
 
     @classmethod
     def open(
@@ -141,7 +141,7 @@ class SqliteStorageEngine:
         with ExitStack() as resources:
             resources.callback(os.close, lock_directory(directory))
             try:
-                marker = DiskMark.open(directory)
+                marker = CommitMarker.open(directory)
                 resources.callback(marker.close)
                 database = Database(directory / DATABASE_FILE, config.durability)
                 resources.callback(database.close)
@@ -153,11 +153,11 @@ class SqliteStorageEngine:
                     free_bytes=free_bytes or (lambda: free_disk_bytes(directory)),
                     on_step=on_step,
                 )
-                engine._claim_partitions(partitions)
+                engine._check_partition_count(partitions)
                 engine.tables.remove_unlisted()
                 sync_directory(directory)
             except (sqlite3.Error, UnicodeDecodeError, TypeError) as error:
-                raise opening_error(error, directory) from error
+                raise translate_open_error(error, directory) from error
             except OSError as error:
                 raise StorageError(
                     f"cannot access data directory {directory}: {error.strerror}"
@@ -165,7 +165,7 @@ class SqliteStorageEngine:
             engine._resources = resources.pop_all()
         return engine
 
-    def _tell_step(self, point: CrashPoint) -> None:
+    def _notify_step(self, point: CrashPoint) -> None:
         if self.on_step is not None:
             self.on_step(point)
 
@@ -179,10 +179,12 @@ class SqliteStorageEngine:
             for partition, key, record in entries:
                 self._active.put(partition, key, record)
 
-    def _claim_partitions(self, partitions: int) -> None:
-        stored = self.metadata(PARTITIONS)
+    def _check_partition_count(self, partitions: int) -> None:
+        stored = self.metadata(PARTITIONS_KEY)
         if stored is None:
-            self.set_metadata(PARTITIONS, str(partitions).encode())  # Committed by the first turn.
+            self.set_metadata(
+                PARTITIONS_KEY, str(partitions).encode()
+            )  # Committed by the first turn.
         elif int(stored) != partitions:
             raise DataDirectoryError(
                 f"the data was written with partitions = {int(stored)}, but the configuration "
@@ -250,7 +252,7 @@ class SqliteStorageEngine:
         self._pending.append((partition, key, None))
 
     def sync(self) -> None:
-        self._is_synced = True
+        self._needs_sync = True
 
     def commit(self) -> None:
         """Make the turn's writes durable as one log row in one transaction.
@@ -258,7 +260,7 @@ class SqliteStorageEngine:
         Raises `StorageError` on failure. The engine then rejects further commits, because memory
         and disk have diverged and only a restart reconciles them.
         """
-        statements = self.database.notes
+        statements = self.database.pending_statements
         if not (self._pending or statements):
             return
         if self._failed:
@@ -271,21 +273,21 @@ class SqliteStorageEngine:
         try:
             if statements:
                 with self.database.transaction():
-                    self.database.write_notes()
+                    self.database.run_pending_statements()
                     self._log.write(self._active.segment)
                 statements.clear()
                 self.hints.on_committed()
             else:
                 self._log.write(self._active.segment)
-            if self._is_synced:
+            if self._needs_sync:
                 sync_file(self.database.wal_path)
-                self._is_synced = False
+                self._needs_sync = False
         except (sqlite3.Error, OSError) as error:
             self._failed = True
-            raise storage_error(error, "writing to the commit log") from error
+            raise translate_error(error, "writing to the commit log") from error
         if on_step is not None:
             on_step(CrashPoint.COMMITTED)
-        self.mark.write(self._log.last_sequence)
+        self.commit_marker.write(self._log.last_sequence)
         if on_step is not None:
             on_step(CrashPoint.COMMIT_NOTED)
         limit = self._config.memtable_bytes
@@ -299,12 +301,12 @@ class SqliteStorageEngine:
         full.last_sequence, full.log_bytes = last_sequence, self._log.segment_bytes
         self._active = Memtable(full.segment + 1)
         self._log.segment_bytes = 0
-        self.housekeeping.freeze(full)
+        self.maintenance.freeze(full)
 
     def accepts_writes(self) -> bool:
         """Return False to apply backpressure when space is low or flushes have fallen behind."""
         flush_backpressure = len(self._frozen) >= self._config.frozen_memtables_max
-        return self._has_room and not flush_backpressure
+        return self._has_space and not flush_backpressure
 
     # ------------------------------------------------------------ maintenance
 
@@ -314,10 +316,10 @@ class SqliteStorageEngine:
         A full disk does not raise an error. It is reported in `stats().background_error`, and the
         work is retried.
         """
-        self._has_room = self._find_room()
-        return self.housekeeping.run_slice()
+        self._has_space = self._check_space()
+        return self.maintenance.run_slice()
 
-    def _find_room(self) -> bool:
+    def _check_space(self) -> bool:
         """Return whether both the disk and the commit log have space for more writes."""
         try:
             is_full = self._free_bytes() < self._config.disk_reserve_bytes
@@ -336,18 +338,18 @@ class SqliteStorageEngine:
         if self._active.entries:
             self._rotate(self._log.last_sequence)
 
-    def settle(self, timeout_s: float) -> bool:
+    def wait_until_idle(self, timeout_s: float) -> bool:
         """Block until all maintenance is done. Return False if the timeout expires first.
 
         Compactions that would wait for a pause in writes start immediately. Do not call this from
         the event loop.
         """
         deadline_s = monotonic() + timeout_s
-        while not self.housekeeping.is_idle():
+        while not self.maintenance.is_idle():
             if monotonic() >= deadline_s:
                 return False
-            if not self.housekeeping.run_slice(hurry=True):
-                sleep(SETTLE_LOOK_S)
+            if not self.maintenance.run_slice(eager=True):
+                sleep(IDLE_POLL_INTERVAL_S)
         return True
 
     def stats(self) -> StorageStats:
@@ -373,12 +375,12 @@ class SqliteStorageEngine:
             bloom_negatives=tables.bloom_negatives,
             bloom_hits=tables.bloom_hits,
             bloom_false_positives=tables.bloom_false_positives,
-            flushes=self.housekeeping.flushes,
-            compactions=self.housekeeping.compactions,
-            compaction_due=self.housekeeping.compaction_due,
-            corrupt_sstables=tuple(table.path.name for table in tables.damaged()),
+            flushes=self.maintenance.flushes,
+            compactions=self.maintenance.compactions,
+            compaction_due=self.maintenance.compaction_due,
+            corrupt_sstables=tuple(table.path.name for table in tables.quarantined_tables()),
             corrupt_records=tables.corrupt_records,
-            background_error=next(iter(self.housekeeping.threads.errors.values()), ""),
+            background_error=next(iter(self.maintenance.jobs.errors.values()), ""),
         )
 
     def check_invariants(self) -> None:
@@ -398,6 +400,6 @@ class SqliteStorageEngine:
 
     def close(self) -> None:
         """Abort background jobs and close all files. Uncommitted writes are lost."""
-        self.housekeeping.threads.stop()
+        self.maintenance.jobs.stop()
         self.tables.close()
         self._resources.close()

@@ -18,23 +18,25 @@ class SqliteHintQueues:
     def __init__(self, database: Database) -> None:
         """Load the highest hint number in use. Raises `sqlite3.Error`."""
         self._execute = database.execute
-        self._notes = database.notes
-        self._last: int = self._execute("SELECT ifnull(max(number), 0) FROM hints").fetchone()[0]
+        self._statements = database.pending_statements
+        self._last_number: int = self._execute(
+            "SELECT ifnull(max(number), 0) FROM hints"
+        ).fetchone()[0]
         self._removed: set[tuple[str, int]] = set()
         """(target, number) of each hint removed in this turn."""
 
     def add(
         self, target: str, partition: int, key: bytes, *, size_bytes: int, since_ms: int
     ) -> int:
-        self._last += 1
-        row = (target, self._last, partition, key, size_bytes, since_ms)
-        self._notes.append(("INSERT INTO hints VALUES (?, ?, ?, ?, ?, ?)", row))
-        return self._last
+        self._last_number += 1
+        row = (target, self._last_number, partition, key, size_bytes, since_ms)
+        self._statements.append(("INSERT INTO hints VALUES (?, ?, ?, ?, ?, ?)", row))
+        return self._last_number
 
     def remove(self, target: str, number: int) -> None:
         hint_id = (target, number)
         self._removed.add(hint_id)
-        self._notes.append(("DELETE FROM hints WHERE target = ? AND number = ?", hint_id))
+        self._statements.append(("DELETE FROM hints WHERE target = ? AND number = ?", hint_id))
 
     def page(self, target: str, after: int, limit: int) -> Sequence[HintedKey]:
         rows = self._execute(

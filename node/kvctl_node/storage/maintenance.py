@@ -44,9 +44,9 @@ from pathlib import Path
 
 from kvctl_node.config import StorageConfig
 from kvctl_node.errors import StorageFullError
-from kvctl_node.storage.background_jobs import BackgroundThreads
+from kvctl_node.storage.background_jobs import BackgroundJobs
 from kvctl_node.storage.commit_log import CommitLog
-from kvctl_node.storage.compaction import Merged, choose_run, compact
+from kvctl_node.storage.compaction import CompactionResult, choose_run, compact
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
 from kvctl_node.storage.database import Database
 from kvctl_node.storage.disk.durable_file import sync_file
@@ -59,11 +59,11 @@ CHECKPOINT_BYTES = 8 * 1024 * 1024
 """A checkpoint of this size takes 4 ms of CPU time. Rarer, larger checkpoints stall for longer."""
 QUIET_S = 2.0
 """Compaction starts once no memtable has filled for this long."""
-PATIENCE = 3
+COMPACTION_BACKLOG_FACTOR = 3
 """A run with this multiple of the minimum number of SSTables is compacted even under write load."""
 
 
-class Housekeeping:
+class Maintenance:
     """Scheduler for the work that turns full memtables into a compact set of SSTables."""
 
     def __init__(
@@ -76,7 +76,7 @@ class Housekeeping:
         free_bytes: Callable[[], int],
         on_step: OnStep,
     ) -> None:
-        self.threads = BackgroundThreads()
+        self.jobs = BackgroundJobs()
         """Background jobs, which create and delete SSTable files."""
         self.frozen: list[Memtable] = []
         """Read-only memtables that are waiting to be flushed, oldest first."""
@@ -88,59 +88,59 @@ class Housekeeping:
         self._free_bytes = free_bytes
         self._on_step = on_step
         self._quiet_at_s = float("-inf")
-        self._unlisted: list[Path] = []
+        self._obsolete_files: list[Path] = []
         """SSTable files that are not in the manifest and are waiting to be deleted."""
 
     def is_idle(self) -> bool:
         """Return whether no maintenance is due or running."""
-        has_backlog = self.frozen or self._unlisted or self._log.has_garbage
-        return not has_backlog and not self.compaction_due and self.threads.is_idle()
+        has_backlog = self.frozen or self._obsolete_files or self._log.has_released_batches
+        return not has_backlog and not self.compaction_due and self.jobs.is_idle()
 
-    def run_slice(self, *, hurry: bool = False) -> bool:
+    def run_slice(self, *, eager: bool = False) -> bool:
         """Do one bounded piece of work. Return True if more work may be ready.
 
         With `eager`, start compactions without waiting for a pause in writes.
         """
-        self._begin_flush()
-        self._begin_sync()
-        self._begin_merge(hurry=hurry)
-        if self.threads.deliver_next():
+        self._start_flush()
+        self._start_sync()
+        self._start_merge(eager=eager)
+        if self.jobs.deliver_next():
             return True
-        if self._log.has_garbage:
-            return self.threads.attempt("commit log cleanup", self._delete_from_log)
+        if self._log.has_released_batches:
+            return self.jobs.run_inline("commit log cleanup", self._delete_from_log)
         return False
 
     def _delete_from_log(self) -> None:
         self._log.delete_slice()
         self._on_step(CrashPoint.LOG_SLICE_DELETED)
 
-    def _in_background(self, point: CrashPoint) -> None:
+    def _on_background_step(self, point: CrashPoint) -> None:
         """Abort the background job if the engine is stopping, and otherwise report the step."""
-        self.threads.check()
+        self.jobs.raise_if_stopping()
         self._on_step(point)
 
     # ------------------------------------------------------------ write-ahead log
 
-    def _begin_sync(self) -> None:
+    def _start_sync(self) -> None:
         """Sync a large write-ahead log in the background, so that the checkpoint does not stall.
 
         A sync also runs if there are obsolete SSTable files, which are deleted once the manifest
         that omits them is durable. Unlinking a large file takes milliseconds, so the job does that
         too.
         """
-        if self._unlisted or self._database.unchecked_bytes >= CHECKPOINT_BYTES:
-            self.threads.begin("sync", partial(self._sync, [*self._unlisted]), self._on_synced)
+        if self._obsolete_files or self._database.uncheckpointed_bytes >= CHECKPOINT_BYTES:
+            self.jobs.submit("sync", partial(self._sync, [*self._obsolete_files]), self._on_synced)
 
-    def _sync(self, unlisted: Sequence[Path]) -> int:
+    def _sync(self, obsolete_files: Sequence[Path]) -> int:
         sync_file(self._database.wal_path)
-        for file in unlisted:
+        for file in obsolete_files:
             file.unlink(missing_ok=True)
-            self._in_background(CrashPoint.TABLE_UNLINKED)
-        return len(unlisted)
+            self._on_background_step(CrashPoint.TABLE_UNLINKED)
+        return len(obsolete_files)
 
     def _on_synced(self, removed: int) -> None:
         self._database.checkpoint()
-        del self._unlisted[:removed]
+        del self._obsolete_files[:removed]
         self._on_step(CrashPoint.CHECKPOINTED)
 
     # ------------------------------------------------------------ flush
@@ -150,19 +150,21 @@ class Housekeeping:
         self.frozen.append(memtable)
         self._quiet_at_s = time.monotonic() + QUIET_S
 
-    def _begin_flush(self) -> None:
+    def _start_flush(self) -> None:
         """Start flushing the oldest frozen memtable. Flushes run one at a time, in order."""
         if self.frozen:
-            self.threads.begin("flush", partial(self._flush, self.frozen[0]), self._on_flushed)
+            self.jobs.submit("flush", partial(self._flush, self.frozen[0]), self._on_flushed)
 
     def _flush(self, memtable: Memtable) -> SSTable:
         tables, bits = self._tables, self._config.bloom_bits_per_key
-        return flush(tables.directory, memtable, next(tables.new_ids), bits, self._in_background)
+        return flush(
+            tables.directory, memtable, next(tables.new_ids), bits, self._on_background_step
+        )
 
     def _on_flushed(self, table: SSTable) -> None:
         self._tables.install(table, ())
         memtable = self.frozen.pop(0)
-        self._tables.answers.begin_with(memtable.entries)
+        self._tables.row_cache.replace_with(memtable.entries)
         self._log.release(memtable.last_sequence)
         self.flushes += 1
         self._on_step(CrashPoint.FLUSH_INSTALLED)
@@ -176,18 +178,18 @@ class Housekeeping:
 
     @property
     def _is_merging(self) -> bool:
-        return self.threads.is_under_way("compaction") or self.threads.is_under_way("salvage")
+        return self.jobs.is_running("compaction") or self.jobs.is_running("salvage")
 
-    def _due_run(self, patience: int) -> Sequence[SSTable]:
+    def _due_run(self, backlog_factor: int) -> Sequence[SSTable]:
         """Return the next run of SSTables to compact, or an empty sequence."""
         return choose_run(
-            list(takewhile(lambda table: not table.damage, self._tables.newest_first)),
+            list(takewhile(lambda table: not table.corruption, self._tables.newest_first)),
             base_bytes=self._config.memtable_bytes,
             fanout=self._config.compaction_fanout,
-            patience=patience,
+            backlog_factor=backlog_factor,
         )
 
-    def _begin_merge(self, *, hurry: bool) -> None:
+    def _start_merge(self, *, eager: bool) -> None:
         """Start a salvage or a compaction, unless either is already running.
 
         A salvage has priority, but intact SSTables are compacted between failed attempts.
@@ -195,15 +197,17 @@ class Housekeeping:
         corrupt = self._due_salvage()
         if corrupt is not None and not self._is_merging:
             tables = self._tables.newest_first
-            older_tables = tables[tables.index(corrupt) + 1 :] if corrupt.given_up else []
+            older_tables = (
+                tables[tables.index(corrupt) + 1 :] if corrupt.abandoned_partitions else []
+            )
             salvage = partial(self._merge, [corrupt], older_tables)
-            self.threads.begin("salvage", salvage, self._on_salvaged)
-        is_quiet = hurry or time.monotonic() >= self._quiet_at_s
-        run = self._due_run(1 if is_quiet else PATIENCE)
+            self.jobs.submit("salvage", salvage, self._on_salvaged)
+        is_quiet = eager or time.monotonic() >= self._quiet_at_s
+        run = self._due_run(1 if is_quiet else COMPACTION_BACKLOG_FACTOR)
         if run and not self._is_merging:
-            self.threads.begin("compaction", partial(self._merge, run, []), self._on_merged)
+            self.jobs.submit("compaction", partial(self._merge, run, []), self._on_merged)
 
-    def _merge(self, run: Sequence[SSTable], beneath: Sequence[SSTable]) -> Merged:
+    def _merge(self, run: Sequence[SSTable], older_tables: Sequence[SSTable]) -> CompactionResult:
         """Merge SSTables if the disk has space for the output. Runs in a background thread."""
         needed_bytes = sum(table.description.file_bytes for table in run)
         if self._free_bytes() - self._config.disk_reserve_bytes < needed_bytes:
@@ -212,61 +216,68 @@ class Housekeeping:
             )
         tables, bits = self._tables, self._config.bloom_bits_per_key
         table_id = next(tables.new_ids)
-        return compact(tables.directory, run, beneath, table_id, bits, self._in_background)
+        return compact(
+            tables.directory, run, older_tables, table_id, bits, self._on_background_step
+        )
 
-    def _on_merged(self, merged: Merged) -> None:
+    def _on_merged(self, merged: CompactionResult) -> None:
         """Install the output of a compaction, or discard it if an input was partly unreadable."""
         if merged.lost_partitions:
-            self._unlisted.append(merged.table.path)
+            self._obsolete_files.append(merged.table.path)
         else:
-            self._take(merged)
+            self._install(merged)
 
-    def _take(self, merged: Merged) -> None:
+    def _install(self, merged: CompactionResult) -> None:
         self._tables.install(merged.table, merged.run)
-        self._unlisted += [table.path for table in merged.run]
+        self._obsolete_files += [table.path for table in merged.run]
         self.compactions += 1
         if merged.lost_partitions:
-            self._tables.answers.clear()
+            self._tables.row_cache.clear()
         self._on_step(CrashPoint.COMPACTION_INSTALLED)
 
     # ------------------------------------------------------------ corruption
 
     def _due_salvage(self) -> SSTable | None:
         """Return a corrupt SSTable whose holes are still unknown or have been abandoned, if any."""
-        for table in self._tables.damaged():
-            if not table.holes or self._is_given_up(table):
+        for table in self._tables.quarantined_tables():
+            if not table.corrupt_partitions or self._is_abandoned(table):
                 return table
         return None
 
-    def _is_given_up(self, damaged: SSTable) -> bool:
+    def _is_abandoned(self, table: SSTable) -> bool:
         """Return whether a corrupt SSTable's holes are abandoned and it is the oldest such table.
 
         The oldest is salvaged first, because a hole can hide only those older keys that are
         readable.
         """
-        return damaged.holes <= damaged.given_up and damaged is self._tables.damaged()[0]
+        return (
+            table.corrupt_partitions <= table.abandoned_partitions
+            and table is self._tables.quarantined_tables()[0]
+        )
 
-    def _on_salvaged(self, merged: Merged) -> None:
+    def _on_salvaged(self, merged: CompactionResult) -> None:
         [corrupt] = merged.run
-        corrupt.holes = merged.lost_partitions
-        if not corrupt.holes or self._is_given_up(corrupt):
-            self._take(merged)
+        corrupt.corrupt_partitions = merged.lost_partitions
+        if not corrupt.corrupt_partitions or self._is_abandoned(corrupt):
+            self._install(merged)
         else:
-            self._unlisted.append(merged.table.path)
+            self._obsolete_files.append(merged.table.path)
 
-    def holes(self) -> frozenset[int] | None:
+    def corrupt_partitions(self) -> frozenset[int] | None:
         """Return the token ranges with unreadable data, or None while they are being determined."""
-        holes = [table.holes for table in self._tables.damaged()]
+        holes = [table.corrupt_partitions for table in self._tables.quarantined_tables()]
         return frozenset[int]().union(*holes) if all(holes) else None
 
-    def forget_quarantined(self, partitions: Collection[int]) -> None:
+    def discard_quarantined(self, partitions: Collection[int]) -> None:
         """Abandon unreadable data, provided that all of it lies within `partitions`.
 
         Takes effect after the turn's commit. It does not apply to SSTables that are found to be
         corrupt later, because they may contain writes made after this call.
         """
         abandoned = frozenset(partitions)
-        examined = [table for table in self._tables.damaged() if table.holes]
-        if all(table.holes <= abandoned for table in examined):
+        examined = [
+            table for table in self._tables.quarantined_tables() if table.corrupt_partitions
+        ]
+        if all(table.corrupt_partitions <= abandoned for table in examined):
             for table in examined:
-                table.given_up = abandoned
+                table.abandoned_partitions = abandoned

@@ -24,7 +24,7 @@ from collections.abc import Iterator, Sequence
 
 from kvctl_node.ports import Record
 from kvctl_node.ring.partitioner import PlacedKeys
-from kvctl_node.storage.sstable.block import place_of, places_of, position_of
+from kvctl_node.storage.sstable.block import decode_sort_key, encode_sort_key, encode_sort_keys
 from kvctl_node.storage.sstable.record_codec import ABSENT, encode_payload
 
 ENTRY_OVERHEAD_BYTES = 320
@@ -35,7 +35,7 @@ BATCH_ROWS = 128
 BATCH_BYTES = 256 * 1024
 """Target size of each batch that is written to an SSTable."""
 
-Batch = tuple[list[bytes], list[bytes]]
+EntryBatch = tuple[list[bytes], list[bytes]]
 """Sort keys in ascending order, and their payloads."""
 
 
@@ -52,9 +52,9 @@ class Memtable:
         """Records and removal markers by key, in insertion order."""
         self._partitions = array("I")
         """Token range of each key, in the same order as `entries`."""
-        self._in_order: dict[int, list[bytes]] = {}
+        self._sorted_by_partition: dict[int, list[bytes]] = {}
         """Sorted keys of each token range, for scans. Covers the first `_sorted_count` entries."""
-        self._ordered = 0
+        self._sorted_count = 0
         self.memory_bytes = 0
         """Estimated memory use."""
 
@@ -86,7 +86,7 @@ class Memtable:
             return set()
         return {index for index, key in enumerate(keys) if key in entries}
 
-    def may_have(self, partition: int, prefix: bytes) -> bool:
+    def may_contain_prefix(self, partition: int, prefix: bytes) -> bool:
         """Return whether the token range has a key with `prefix`. Event loop thread only."""
         keys = self._sorted_keys(partition)
         index = bisect_left(keys, prefix)
@@ -94,17 +94,17 @@ class Memtable:
 
     def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, Record | None]]:
         """Yield (sort key, record) for the keys in [start, stop). Event loop thread only."""
-        first, last = position_of(start), position_of(stop)
+        first, last = decode_sort_key(start), decode_sort_key(stop)
         for partition in range(first.partition, last.partition + 1):
             keys = self._sorted_keys(partition)
             begin = bisect_left(keys, first.key) if partition == first.partition else 0
             end = bisect_left(keys, last.key) if partition == last.partition else len(keys)
             for key in keys[begin:end]:
-                yield place_of(partition, key), self.entries[key]
+                yield encode_sort_key(partition, key), self.entries[key]
 
-    def batches(self) -> Iterator[Batch]:
+    def batches(self) -> Iterator[EntryBatch]:
         """Yield all entries in key order, encoded. Safe on any thread once frozen."""
-        keys_by_partition = self._by_partition(0)
+        keys_by_partition = self._group_by_partition(0)
         mean_bytes = self.memory_bytes // max(len(self.entries), 1) + 1
         rows = max(1, min(BATCH_ROWS, BATCH_BYTES // mean_bytes))
         sort_keys: list[bytes] = []
@@ -113,7 +113,7 @@ class Memtable:
             keys = sorted(keys_by_partition.pop(partition))
             for offset in range(0, len(keys), rows):
                 chunk = keys[offset : offset + rows]
-                sort_keys += places_of(partition, chunk)
+                sort_keys += encode_sort_keys(partition, chunk)
                 payloads += map(encode_payload, map(self.entries.__getitem__, chunk))
                 if len(sort_keys) >= rows:
                     yield sort_keys, payloads
@@ -122,19 +122,19 @@ class Memtable:
 
     def _sorted_keys(self, partition: int) -> list[bytes]:
         """Return a token range's keys in order. Sorting newly added keys costs 0.5 µs each."""
-        if self._ordered < len(self.entries):
-            for other, new_keys in self._by_partition(self._ordered).items():
-                keys = self._in_order.setdefault(other, [])
+        if self._sorted_count < len(self.entries):
+            for other, new_keys in self._group_by_partition(self._sorted_count).items():
+                keys = self._sorted_by_partition.setdefault(other, [])
                 keys += new_keys
                 keys.sort()
-            self._ordered = len(self.entries)
-        return self._in_order.get(partition, [])
+            self._sorted_count = len(self.entries)
+        return self._sorted_by_partition.get(partition, [])
 
-    def _by_partition(self, first: int) -> dict[int, list[bytes]]:
+    def _group_by_partition(self, skip: int) -> dict[int, list[bytes]]:
         """Group the keys by token range, omitting the `skip` keys that were inserted first."""
         groups: defaultdict[int, list[bytes]] = defaultdict(list)
         for partition, key in zip(
-            reversed(self._partitions[first:]), reversed(self.entries), strict=False
+            reversed(self._partitions[skip:]), reversed(self.entries), strict=False
         ):
             groups[partition].append(key)
         return groups

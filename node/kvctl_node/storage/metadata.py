@@ -12,7 +12,7 @@ from __future__ import annotations
 from zlib import crc32
 
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.storage.database import Database, table_sql
+from kvctl_node.storage.database import Database, adapt_table_sql
 
 
 class Metadata:
@@ -20,10 +20,10 @@ class Metadata:
 
     def __init__(self, database: Database) -> None:
         """Load all values. Raises `CorruptRecordError` or `sqlite3.Error`."""
-        self._notes = database.notes
+        self._statements = database.pending_statements
         self._values: dict[str, bytes] = {}
         for name, value, checksum in database.execute("SELECT name, value, checksum FROM metadata"):
-            if not isinstance(value, bytes) or checksum_of(name, value) != checksum:
+            if not isinstance(value, bytes) or metadata_checksum(name, value) != checksum:
                 raise CorruptRecordError(f"checksum mismatch in metadata value {name}")
             self._values[name] = value
 
@@ -35,8 +35,8 @@ class Metadata:
         """Set a value. The change becomes durable with the turn's commit."""
         if self._values.get(name) != value:
             self._values[name] = value
-            row = (name, value, checksum_of(name, value))
-            self._notes.append(("INSERT OR REPLACE INTO metadata VALUES (?, ?, ?)", row))
+            row = (name, value, metadata_checksum(name, value))
+            self._statements.append(("INSERT OR REPLACE INTO metadata VALUES (?, ?, ?)", row))
 
 
 class ConflictedKeys:
@@ -48,23 +48,23 @@ class ConflictedKeys:
     def __init__(self, database: Database) -> None:
         """Load the keys, creating the table if it does not exist. Raises `sqlite3.Error`."""
         database.execute(
-            table_sql(
+            adapt_table_sql(
                 "CREATE TABLE IF NOT EXISTS conflicts (key BLOB PRIMARY KEY) WITHOUT ROWID, STRICT"
             )
         )
-        self._notes = database.notes
+        self._statements = database.pending_statements
         self.keys: set[bytes] = {key for (key,) in database.execute("SELECT key FROM conflicts")}
 
-    def note(self, key: bytes, *, conflicted: bool) -> None:
+    def update(self, key: bytes, *, conflicted: bool) -> None:
         """Record that a key has gained siblings or that its conflict was resolved."""
         if conflicted:
             self.keys.add(key)
-            self._notes.append(("INSERT OR IGNORE INTO conflicts VALUES (?)", (key,)))
+            self._statements.append(("INSERT OR IGNORE INTO conflicts VALUES (?)", (key,)))
         else:
             self.keys.discard(key)
-            self._notes.append(("DELETE FROM conflicts WHERE key = ?", (key,)))
+            self._statements.append(("DELETE FROM conflicts WHERE key = ?", (key,)))
 
 
-def checksum_of(name: str, value: bytes) -> int:
+def metadata_checksum(name: str, value: bytes) -> int:
     """Return the checksum of a metadata entry."""
     return crc32(value, crc32(name.encode()))

@@ -16,23 +16,23 @@ import msgspec
 from kvctl_node.config.node_layout import DATABASE_FILE
 
 
-class PastIdentity(msgspec.Struct, frozen=True):
+class OfflineIdentity(msgspec.Struct, frozen=True):
     """The highest generation and actor epoch that a node has stored on its disk."""
 
     generation: int = 0
     actor_epoch: int = 0
 
 
-def read_past_identity(home: Path) -> PastIdentity | None:
+def read_offline_identity(home: Path) -> OfflineIdentity | None:
     """Return a stopped node's identity: zeros if none was stored, or None if it is unreadable."""
     if not (home / DATABASE_FILE).exists():
-        return PastIdentity()
+        return OfflineIdentity()
     try:
         metadata = read_metadata(home)
         numbers = {name: int(metadata.get(name, 0)) for name in ("generation", "actor_epoch")}
     except (sqlite3.Error, OSError, ValueError, TypeError):
         return None
-    return PastIdentity(**numbers)
+    return OfflineIdentity(**numbers)
 
 
 def read_metadata(home: Path) -> dict[str, bytes]:

@@ -23,16 +23,16 @@ from operator import itemgetter
 from typing import Protocol
 
 from kvctl_node.ports import Position, Record, ScanPage, StoredEntry
-from kvctl_node.storage.sstable.block import place_of, position_of
+from kvctl_node.storage.sstable.block import decode_sort_key, encode_sort_key
 from kvctl_node.storage.sstable.record_codec import decode_payload
 
 EXAMINED_MIN = 1024
 
 
-class Source(Protocol):
+class ScanSource(Protocol):
     """A memtable or an SSTable."""
 
-    def may_have(self, partition: int, prefix: bytes) -> bool:
+    def may_contain_prefix(self, partition: int, prefix: bytes) -> bool:
         """Return False if the token range definitely has no key that starts with `prefix`."""
 
     def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, Record | bytes | None]]:
@@ -40,7 +40,7 @@ class Source(Protocol):
 
 
 def scan_page(
-    sources: Sequence[Source],
+    sources: Sequence[ScanSource],
     start: Position,
     stop_partition: int,
     *,
@@ -56,9 +56,11 @@ def scan_page(
     entries: list[StoredEntry] = []
     content_bytes = examined = 0
     examined_max = max(EXAMINED_MIN, 4 * limit)
-    for first, stop, candidates in _ranges(sources, place_of(*start), stop_partition, prefix):
+    for first, stop, candidates in _prefix_spans(
+        sources, encode_sort_key(*start), stop_partition, prefix
+    ):
         if examined >= examined_max:
-            return ScanPage(entries, position_of(first))
+            return ScanPage(entries, decode_sort_key(first))
         previous = b""
         iterators = [source.scan(first, stop) for source in candidates]
         # For equal sort keys, `merge` yields the entry of the first (newest) source first.
@@ -67,30 +69,32 @@ def scan_page(
             if sort_key == previous:
                 continue
             if len(entries) >= limit or examined > examined_max:
-                return ScanPage(entries, position_of(sort_key))
+                return ScanPage(entries, decode_sort_key(sort_key))
             previous = sort_key
             record = decode_payload(value) if isinstance(value, bytes) else value
             if record is None:
                 continue
             content_bytes += len(record.content)
             if entries and content_bytes > bytes_max:
-                return ScanPage(entries, position_of(sort_key))
-            entries.append(StoredEntry(*position_of(sort_key), record))
+                return ScanPage(entries, decode_sort_key(sort_key))
+            entries.append(StoredEntry(*decode_sort_key(sort_key), record))
         examined += len(candidates) or 1
     return ScanPage(entries, None)
 
 
-def _ranges(
-    sources: Sequence[Source], start: bytes, stop_partition: int, prefix: bytes
-) -> Iterator[tuple[bytes, bytes, Sequence[Source]]]:
+def _prefix_spans(
+    sources: Sequence[ScanSource], start: bytes, stop_partition: int, prefix: bytes
+) -> Iterator[tuple[bytes, bytes, Sequence[ScanSource]]]:
     """Yield (start, exclusive stop, sources to read) for each span that can contain `prefix`."""
     if not prefix:
-        yield start, place_of(stop_partition, b""), sources
+        yield start, encode_sort_key(stop_partition, b""), sources
         return
-    for partition in range(position_of(start).partition, stop_partition):
-        first = place_of(partition, prefix)
+    for partition in range(decode_sort_key(start).partition, stop_partition):
+        first = encode_sort_key(partition, prefix)
         last = first.rstrip(b"\xff")
         stop = last[:-1] + bytes([last[-1] + 1])
         if start < stop:
-            candidates = [source for source in sources if source.may_have(partition, prefix)]
+            candidates = [
+                source for source in sources if source.may_contain_prefix(partition, prefix)
+            ]
             yield max(start, first), stop, candidates

@@ -19,23 +19,23 @@ from collections.abc import Mapping, Set
 import msgspec
 
 from kvctl_node.config import QuorumConfig, QuorumMode
-from kvctl_node.config.data_centers import Level
-from kvctl_node.ring.node_spec import Standing
-from kvctl_node.ring.partition_map import PartitionMap, Row
-from kvctl_node.ring.preference_list import ONE_CENTER
+from kvctl_node.config.data_centers import ConsistencyLevel
+from kvctl_node.ring.node_spec import MemberRole
+from kvctl_node.ring.partition_map import PartitionMap, ReplicaSet
+from kvctl_node.ring.preference_list import SINGLE_DC
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
-from kvctl_node.topology.placement import Placement, is_thinner
+from kvctl_node.topology.placement import ReplicaPlacement, needs_full_catch_up
 
 
-class RingInForce:
+class ActiveRing:
     """The active topology from the point of view of one node."""
 
     def __init__(
-        self, name: str, partition_map: PartitionMap, centers: Mapping[str, str] = ONE_CENTER
+        self, name: str, partition_map: PartitionMap, dc_by_node: Mapping[str, str] = SINGLE_DC
     ) -> None:
         self.name = name
         """This node's name."""
-        self.guests: frozenset[str] = frozenset()
+        self.transitional: frozenset[str] = frozenset()
         """Joining and leaving members, which are never fallbacks because they may soon be gone."""
         self.lost: frozenset[str] = frozenset()
         """Members whose disks are permanently lost."""
@@ -43,90 +43,95 @@ class RingInForce:
         """The UUIDs of disks that have been permanently removed from the cluster."""
         self.read_w = 0
         """W for the replica sets that serve reads, or 0 until a topology is activated."""
-        self.centers = centers
+        self.dc_by_node = dc_by_node
         """The data center of each member, or an empty mapping if the cluster has none.
 
         This node is included even before it joins and after it leaves.
         """
-        self._rest(partition_map)
+        self._reset(partition_map)
 
-    def _rest(self, partition_map: PartitionMap) -> None:
+    def _reset(self, partition_map: PartitionMap) -> None:
         self.map = partition_map
         """The partition map. Replace it only between turns, so that each turn uses one map."""
-        self.for_clients = partition_map
+        self.client_map = partition_map
         """The partition map that clients receive for routing their requests."""
-        self.moving: Mapping[int, Row] = {}
+        self.moving: Mapping[int, ReplicaSet] = {}
         """The second replica set of each moving partition. Empty if no change is in progress."""
         self.moving_r = self.moving_w = 0
         """R and W for the second replica sets."""
-        self.held: tuple[Row, ...] = partition_map.owners
+        self.write_replicas: tuple[ReplicaSet, ...] = partition_map.owners
         """For each partition, all nodes that receive writes."""
-        self.final: tuple[Row, ...] = partition_map.owners
+        self.final_replicas: tuple[ReplicaSet, ...] = partition_map.owners
         """For each partition, the replicas after the current change completes."""
-        self.gained: frozenset[int] = frozenset()
+        self.pending: frozenset[int] = frozenset()
         """Partitions that this node is bootstrapping and does not serve reads for yet."""
-        self.to_compare: Mapping[int, str] = {}
+        self.stream_sources: Mapping[int, str] = {}
         """Partitions in which this node must catch up before reads switch over.
 
         Each maps to the outgoing replica that this node replaces, or to "" if there is none.
         """
-        self.drains = False
+        self.is_decommissioning = False
         """Whether this node is being decommissioned and must hand off all its data now."""
 
-    def follow(self, cluster_map: ClusterMap) -> None:
+    def activate(self, cluster_map: ClusterMap) -> None:
         """Make `cluster_map` the active topology."""
-        self._rest(cluster_map.ring)
+        self._reset(cluster_map.ring)
         members = cluster_map.members
-        self.guests = frozenset(
-            member.name for member in members if member.standing != Standing.VOTER
+        self.transitional = frozenset(
+            member.name for member in members if member.role != MemberRole.VOTER
         )
         self.lost = cluster_map.lost
         self.removed = frozenset(cluster_map.removed)
-        if self.centers:
-            self.centers = {self.name: self.centers[self.name], **cluster_map.centers}
-        self.read_w = cluster_map.read.w
+        if self.dc_by_node:
+            self.dc_by_node = {self.name: self.dc_by_node[self.name], **cluster_map.dc_by_node}
+        self.read_w = cluster_map.read_placement.w
         if cluster_map.goal is not None:
             staying = {server.name for server in cluster_map.goal.servers}
-            self.for_clients = _with_last(cluster_map.by_name.keys() - staying, self.map)
+            self.client_map = _deprioritize(cluster_map.by_name.keys() - staying, self.map)
         if cluster_map.new is not None:
-            self._move(cluster_map, cluster_map.old, cluster_map.new)
+            self._apply_change(cluster_map, cluster_map.old, cluster_map.new)
 
-    def _move(self, cluster_map: ClusterMap, old: Placement, new: Placement) -> None:
+    def _apply_change(
+        self, cluster_map: ClusterMap, old: ReplicaPlacement, new: ReplicaPlacement
+    ) -> None:
         """Derive the state for the membership change that is in progress."""
         has_switched = cluster_map.phase == Phase.SWITCHED
         second = old if has_switched else new
-        changes = cluster_map.read.changes_to(second)
+        changes = cluster_map.read_placement.changes_to(second)
         self.moving = {change.partition: second.rows[change.partition] for change in changes}
         self.moving_r, self.moving_w = second.r, second.w
-        self.final = new.rows
-        write_replicas = list(self.held)
+        self.final_replicas = new.rows
+        write_replicas = list(self.write_replicas)
         for change in changes:
             write_replicas[change.partition] += change.gainers
-        self.held = tuple(write_replicas)
+        self.write_replicas = tuple(write_replicas)
         if has_switched:
             member = cluster_map.by_name.get(self.name)
-            self.drains = member is not None and member.standing == Standing.LEAVING
+            self.is_decommissioning = member is not None and member.role == MemberRole.LEAVING
             return
         pending = [change.partition for change in changes if self.name in change.gainers]
-        self.gained = frozenset(pending)
-        self.to_compare = {
+        self.pending = frozenset(pending)
+        self.stream_sources = {
             change.partition: change.replaced_by(self.name)
             for change in changes
-            if change.partition in self.gained
-            or (self.name in self.final[change.partition] and is_thinner(old, new, change))
+            if change.partition in self.pending
+            or (
+                self.name in self.final_replicas[change.partition]
+                and needs_full_catch_up(old, new, change)
+            )
         }
 
     def owns(self, partition: int) -> bool:
         """Return whether this node is a primary replica that serves reads for the partition."""
         return self.name in self.map.owners[partition]
 
-    def holds(self, partition: int) -> bool:
+    def receives_writes(self, partition: int) -> bool:
         """Return whether this node receives writes for the partition."""
-        return self.name in self.held[partition]
+        return self.name in self.write_replicas[partition]
 
-    def near(self, row: Row) -> Row:
+    def in_local_dc(self, row: ReplicaSet) -> ReplicaSet:
         """Return the replicas that are in this node's data center (all, if there is only one)."""
-        dc_by_node = self.centers
+        dc_by_node = self.dc_by_node
         if not dc_by_node:
             return row
         return tuple(name for name in row if dc_by_node[name] == dc_by_node[self.name])
@@ -136,7 +141,7 @@ class RingInForce:
         return tuple(name for name in self.map.members if name != self.name)
 
 
-def _with_last(names: Set[str], partition_map: PartitionMap) -> PartitionMap:
+def _deprioritize(names: Set[str], partition_map: PartitionMap) -> PartitionMap:
     """Return the map with `names` moved to the end of every replica set.
 
     A leaving node streams all its data to the remaining nodes. With a full share of requests as
@@ -150,7 +155,7 @@ class QuorumDefaults:
     """The default N, R, W and quorum mode. Requests in flight keep the values they began with."""
 
     def __init__(self, config: QuorumConfig, level: str = "quorum") -> None:
-        self.level = int(Level.parse(level))
+        self.level = int(ConsistencyLevel.parse(level))
         """The default consistency level in a cluster with several data centers."""
         self.set(config)
 
@@ -159,26 +164,26 @@ class QuorumDefaults:
         self.config = config
         self.n, self.r, self.w = config.n, config.r, config.w
         self.mode = QuorumMode.parse(config.mode)
-        is_global_quorum = self.level == Level.QUORUM
-        self.usual_r: tuple[int, ...] = (0, config.r) if is_global_quorum else (0,)
+        is_global_quorum = self.level == ConsistencyLevel.QUORUM
+        self.default_r_values: tuple[int, ...] = (0, config.r) if is_global_quorum else (0,)
         """The values of R in a request that are equivalent to the default."""
-        self.usual_w: tuple[int, ...] = (0, config.w) if is_global_quorum else (0,)
+        self.default_w_values: tuple[int, ...] = (0, config.w) if is_global_quorum else (0,)
 
-    def follow(self, placement: Placement) -> None:
+    def adopt_placement(self, placement: ReplicaPlacement) -> None:
         """Adopt N, R and W from the placement that serves reads, if its N is different."""
         if placement.n != self.n:
             mode = self.config.mode
             self.set(QuorumConfig(placement.n, placement.r, placement.w, mode))
 
-    def level_of(self, wanted: int) -> int:
+    def resolve_level(self, requested: int) -> int:
         """Return the consistency level of a request, given its R or W.
 
         `requested` is a replica count if positive, a level if negative, and the default if 0.
         """
-        if wanted > 0:
-            return int(Level.QUORUM)
-        return wanted or self.level
+        if requested > 0:
+            return int(ConsistencyLevel.QUORUM)
+        return requested or self.level
 
-    def mode_of(self, requested: int) -> QuorumMode:
+    def resolve_mode(self, requested: int) -> QuorumMode:
         """Return the requested quorum mode, or the default if `requested` is 0."""
         return QuorumMode(requested) if requested else self.mode

@@ -10,31 +10,31 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from kvctl_node.config import ClusterConfig, NodeSpec
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.topology.cluster_map import ClusterMap
 
 
-class Addresses:
+class AddressBook:
     """The address of every member, by name. Each change replaces `specs` with a new dict."""
 
     def __init__(self, config: ClusterConfig) -> None:
         self.specs: dict[str, NodeSpec] = {spec.name: spec for spec in config.nodes}
         self._members: frozenset[str] | None = None
 
-    def follow(self, cluster_map: ClusterMap) -> None:
+    def update(self, cluster_map: ClusterMap) -> None:
         """Add the addresses of members that joined, and remove those of members that left."""
         names = frozenset(cluster_map.by_name)
         before, self._members = self._members, names
         new = names - self.specs.keys() if before is None else names - before
-        joined = {node: _spec_of(cluster_map.by_name[node]) for node in sorted(new)}
+        joined = {node: _to_node_spec(cluster_map.by_name[node]) for node in sorted(new)}
         left = (before or names) - names
         if joined or left:
             specs = {**self.specs, **joined}
             self.specs = {name: spec for name, spec in specs.items() if name not in left}
 
-    def expect(self, joiners: Iterable[Server]) -> None:
+    def add_joining(self, joiners: Iterable[RingNode]) -> None:
         """Add the addresses of nodes about to join, so that links are open by the time they do."""
-        known = {node.name: _spec_of(node) for node in joiners if all(node.ports)}
+        known = {node.name: _to_node_spec(node) for node in joiners if all(node.ports)}
         if known.items() - self.specs.items():
             self.specs = {**self.specs, **known}
 
@@ -43,5 +43,5 @@ class Addresses:
         return {name: self.specs[name].client_endpoint for name in members if name in self.specs}
 
 
-def _spec_of(member: Server) -> NodeSpec:
+def _to_node_spec(member: RingNode) -> NodeSpec:
     return NodeSpec(member.name, member.capacity, member.zone, member.host, *member.ports)

@@ -39,11 +39,16 @@ import mmh3
 import msgspec
 from msgspec import structs
 
-from kvctl_node.config.parsing import UNREADABLE
+from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import ProtocolError
-from kvctl_node.ring.node_spec import Server
-from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap, decode_rows, encode_rows
-from kvctl_node.topology.placement import Change, Move, Placement, moves
+from kvctl_node.ring.node_spec import RingNode
+from kvctl_node.ring.partition_map import (
+    NO_PREVIOUS,
+    PartitionMap,
+    decode_replica_sets,
+    encode_replica_sets,
+)
+from kvctl_node.topology.placement import Move, ReplicaChange, ReplicaPlacement, moves_by_scope
 
 FORMAT_VERSION = 1
 
@@ -56,7 +61,7 @@ class Phase(IntEnum):
     SWITCHED = 3
 
 
-class GoalServer(msgspec.Struct, frozen=True, array_like=True):
+class GoalNode(msgspec.Struct, frozen=True, array_like=True):
     """A member's name, capacity and zone once the goal is reached."""
 
     name: str
@@ -71,25 +76,25 @@ class Goal(msgspec.Struct, frozen=True):
     goal is stored in the topology so that any node can start the next change.
     """
 
-    servers: tuple[GoalServer, ...]
+    servers: tuple[GoalNode, ...]
     """The final members, sorted by name."""
-    placement: Placement
+    placement: ReplicaPlacement
 
     @classmethod
-    def of(cls, servers: Iterable[Server], placement: Placement) -> Goal:
+    def from_nodes(cls, servers: Iterable[RingNode], placement: ReplicaPlacement) -> Goal:
         """Create the goal in which `servers` have the given placement."""
         ordered = sorted(servers, key=attrgetter("name"))
-        nodes = tuple(GoalServer(node.name, float(node.capacity), node.zone) for node in ordered)
+        nodes = tuple(GoalNode(node.name, float(node.capacity), node.zone) for node in ordered)
         return cls(nodes, placement)
 
 
 class ClusterMap(msgspec.Struct, frozen=True, dict=True):
     """The cluster topology at one epoch. Equal topologies have equal encodings and hashes."""
 
-    members: tuple[Server, ...]
+    members: tuple[RingNode, ...]
     """The members, sorted by name."""
-    old: Placement
-    new: Placement | None = None
+    old: ReplicaPlacement
+    new: ReplicaPlacement | None = None
     """The placement being moved to, or None in the STABLE phase."""
     phase: Phase = Phase.STABLE
     epoch: int = 1
@@ -113,23 +118,25 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
         """Decode a topology. Raise `ProtocolError` if `document` is invalid or not canonical."""
         try:
             decoded = _decoder.decode(document)
-        except UNREADABLE as error:
-            raise _invalid(str(error)) from error
+        except DECODE_ERRORS as error:
+            raise _invalid_document(str(error)) from error
         fields = structs.asdict(decoded)
         if fields.pop("version") != FORMAT_VERSION:
-            raise _invalid(f"format version is {decoded.version}, expected {FORMAT_VERSION}")
+            raise _invalid_document(
+                f"format version is {decoded.version}, expected {FORMAT_VERSION}"
+            )
         names = [member.name for member in decoded.members]
-        fields["old"] = _placement_of(decoded.old, names)
-        fields["new"] = _placement_of(decoded.new, names) if decoded.new else None
+        fields["old"] = _decode_placement(decoded.old, names)
+        fields["new"] = _decode_placement(decoded.new, names) if decoded.new else None
         if decoded.goal is not None:
             servers, tables = decoded.goal
-            fields["goal"] = Goal(servers, _placement_of(tables, names))
+            fields["goal"] = Goal(servers, _decode_placement(tables, names))
         cluster_map = cls(**fields)
-        problem = next(cluster_map.contradictions(), "")
+        problem = next(cluster_map.validation_errors(), "")
         if problem:
-            raise _invalid(problem)
+            raise _invalid_document(problem)
         if cluster_map.document != document:
-            raise _invalid("encoding is not canonical")
+            raise _invalid_document("encoding is not canonical")
         return cluster_map
 
     @cached_property
@@ -137,12 +144,16 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
         """The canonical encoding."""
         names = [member.name for member in self.members]
 
-        def tables(placement: Placement | None) -> tuple[_Table, ...]:
+        def tables(placement: ReplicaPlacement | None) -> tuple[_Table, ...]:
             if placement is None:
                 return ()
             return (
                 _Table(
-                    "", placement.n, placement.r, placement.w, encode_rows(placement.rows, names)
+                    "",
+                    placement.n,
+                    placement.r,
+                    placement.w,
+                    encode_replica_sets(placement.rows, names),
                 ),
             )
 
@@ -158,19 +169,19 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
         return mmh3.mmh3_x64_128_digest(self.document)
 
     @cached_property
-    def by_name(self) -> dict[str, Server]:
+    def by_name(self) -> dict[str, RingNode]:
         """The members, keyed by name."""
         return {member.name: member for member in self.members}
 
     @cached_property
-    def centers(self) -> Mapping[str, str]:
+    def dc_by_node(self) -> Mapping[str, str]:
         """The data center of each member, or an empty mapping if the cluster has none."""
-        return {member.name: member.center for member in self.members if member.center}
+        return {member.name: member.dc for member in self.members if member.dc}
 
     @cached_property
-    def voters(self) -> tuple[Server, ...]:
+    def voters(self) -> tuple[RingNode, ...]:
         """The members that vote on the next topology, sorted by name."""
-        return tuple(member for member in self.members if member.votes)
+        return tuple(member for member in self.members if member.is_voter)
 
     @cached_property
     def lost(self) -> frozenset[str]:
@@ -183,30 +194,32 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
 
         Empty in the STABLE phase.
         """
-        return () if self.new is None else tuple(moves(self.old, self.new, self.centers))
+        return (
+            () if self.new is None else tuple(moves_by_scope(self.old, self.new, self.dc_by_node))
+        )
 
     @property
-    def changes(self) -> tuple[Change, ...]:
+    def changes(self) -> tuple[ReplicaChange, ...]:
         """The replica changes of the moving partitions. Empty in the STABLE phase."""
         return self.moves[0].changes if self.moves else ()
 
     @cached_property
-    def gainers(self) -> frozenset[str]:
+    def incoming_nodes(self) -> frozenset[str]:
         """The nodes that gain at least one partition in the current change."""
         return frozenset(name for change in self.changes for name in change.gainers)
 
     @property
-    def has_work(self) -> bool:
+    def is_changing(self) -> bool:
         """Whether another topology must follow, because a change or a goal is unfinished."""
         return self.phase != Phase.STABLE or self.goal is not None
 
     @property
-    def read(self) -> Placement:
+    def read_placement(self) -> ReplicaPlacement:
         """The placement that serves reads."""
         return self.new if self.new is not None and self.phase == Phase.SWITCHED else self.old
 
     @property
-    def written(self) -> tuple[Placement, ...]:
+    def write_placements(self) -> tuple[ReplicaPlacement, ...]:
         """The placements in which a write needs W acknowledgments. The last outlives the change."""
         return (self.old,) if self.new is None else (self.old, self.new)
 
@@ -214,14 +227,14 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
     def ring(self) -> PartitionMap:
         """The read placement as a `PartitionMap`, for the data path and for clients."""
         names = tuple(member.name for member in self.members)
-        return PartitionMap(self.ring_epoch, self.ring_previous, names, self.read.rows)
+        return PartitionMap(self.ring_epoch, self.ring_previous, names, self.read_placement.rows)
 
-    def lists(self, name: str, uuid: str) -> bool:
+    def has_disk(self, name: str, uuid: str) -> bool:
         """Return whether member `name` exists and has the disk `uuid`."""
         member = self.by_name.get(name)
         return member is not None and member.uuid == uuid
 
-    def contradictions(self) -> Iterator[str]:
+    def validation_errors(self) -> Iterator[str]:
         """Yield a message for each way in which the topology is malformed."""
         for epoch, previous in (
             (self.epoch, self.previous_hash),
@@ -238,21 +251,23 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
             yield "a member's disk ID is missing, duplicated or belongs to a removed node"
         if not self.voters:
             yield "no member is a voter"
-        if len(self.centers) not in (0, len(names)):
+        if len(self.dc_by_node) not in (0, len(names)):
             yield "only some of the members are assigned to a data center"
         if (self.new is None) != (self.phase == Phase.STABLE):
             yield "pending replicas must exist if and only if a membership change is in progress"
-        for placement in self.written:
-            yield from self._contradictions_of(placement, frozenset(names))
+        for placement in self.write_placements:
+            yield from self._placement_errors(placement, frozenset(names))
         if self.goal is not None:
             servers = frozenset(server.name for server in self.goal.servers)
-            yield from self._contradictions_of(self.goal.placement, servers.intersection(names))
+            yield from self._placement_errors(self.goal.placement, servers.intersection(names))
 
-    def _contradictions_of(self, placement: Placement, owners: frozenset[str]) -> Iterator[str]:
-        yield from placement.contradictions(owners)
+    def _placement_errors(
+        self, placement: ReplicaPlacement, owners: frozenset[str]
+    ) -> Iterator[str]:
+        yield from placement.validation_errors(owners)
         if len(placement.rows) != len(self.old.rows):
             yield "the number of token ranges has changed"
-        if len({tuple(map(self.centers.get, row)) for row in frozenset(placement.rows)}) > 1:
+        if len({tuple(map(self.dc_by_node.get, row)) for row in frozenset(placement.rows)}) > 1:
             yield "replica sets differ in their number of replicas per data center"
 
 
@@ -286,10 +301,10 @@ class _Document(msgspec.Struct, array_like=True, frozen=True, gc=False):
     epoch: int
     previous_hash: bytes
     phase: Phase
-    members: tuple[Server, ...]
+    members: tuple[RingNode, ...]
     old: tuple[_Table, ...]
     new: tuple[_Table, ...]
-    goal: tuple[tuple[GoalServer, ...], tuple[_Table, ...]] | None
+    goal: tuple[tuple[GoalNode, ...], tuple[_Table, ...]] | None
     removed: tuple[str, ...]
     ring_epoch: int
     ring_previous: bytes
@@ -298,16 +313,16 @@ class _Document(msgspec.Struct, array_like=True, frozen=True, gc=False):
 _decoder = msgspec.msgpack.Decoder(_Document)
 
 
-def _placement_of(tables: tuple[_Table, ...], names: Sequence[str]) -> Placement:
+def _decode_placement(tables: tuple[_Table, ...], names: Sequence[str]) -> ReplicaPlacement:
     """Decode a placement from a list of exactly one table, or raise `ProtocolError`."""
     if len(tables) != 1 or tables[0].unused:
-        raise _invalid("expected exactly one placement")
+        raise _invalid_document("expected exactly one placement")
     [table] = tables
     try:
-        return Placement(table.r, table.w, decode_rows(table.owners, names, table.n))
+        return ReplicaPlacement(table.r, table.w, decode_replica_sets(table.owners, names, table.n))
     except (IndexError, ValueError) as error:
-        raise _invalid("a replica table entry is out of range") from error
+        raise _invalid_document("a replica table entry is out of range") from error
 
 
-def _invalid(reason: str) -> ProtocolError:
+def _invalid_document(reason: str) -> ProtocolError:
     return ProtocolError(f"invalid topology document: {reason}")

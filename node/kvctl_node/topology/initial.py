@@ -13,11 +13,11 @@ from operator import attrgetter
 import mmh3
 
 from kvctl_node.config import ClusterConfig
-from kvctl_node.ring.claim import share_out
-from kvctl_node.ring.node_spec import Server
-from kvctl_node.ring.partition_map import Row
+from kvctl_node.ring.claim import claim_partitions
+from kvctl_node.ring.node_spec import RingNode
+from kvctl_node.ring.partition_map import ReplicaSet
 from kvctl_node.topology.cluster_map import ClusterMap
-from kvctl_node.topology.placement import Placement
+from kvctl_node.topology.placement import ReplicaPlacement
 
 
 def founding_uuid(cluster_id: str, name: str) -> str:
@@ -25,33 +25,33 @@ def founding_uuid(cluster_id: str, name: str) -> str:
     return mmh3.mmh3_x64_128_digest(f"{cluster_id} {name}".encode()).hex()
 
 
-def servers_of(config: ClusterConfig) -> tuple[Server, ...]:
+def configured_members(config: ClusterConfig) -> tuple[RingNode, ...]:
     """Return the configured nodes as members, sorted by name.
 
     Addresses are omitted and stay in the configuration, because ports can change without a new
     topology.
     """
     return tuple(
-        Server(
+        RingNode(
             spec.name,
             founding_uuid(config.cluster_id, spec.name),
             capacity=float(spec.capacity),
             zone=spec.zone,
-            center=spec.dc,
+            dc=spec.dc,
         )
         for spec in sorted(config.nodes, key=attrgetter("name"))
     )
 
 
-def founding_map(config: ClusterConfig) -> ClusterMap:
+def initial_topology(config: ClusterConfig) -> ClusterMap:
     """Return the topology for epoch 1, with the ring divided among the configured nodes."""
-    members, replicas = servers_of(config), config.replicas or {"": config.quorum.n}
-    rows = _first_rows(members, tuple(replicas.items()), config.partitions)
-    return ClusterMap(members, Placement(config.quorum.r, config.quorum.w, rows))
+    members, replicas = configured_members(config), config.replicas or {"": config.quorum.n}
+    rows = _initial_replica_sets(members, tuple(replicas.items()), config.partitions)
+    return ClusterMap(members, ReplicaPlacement(config.quorum.r, config.quorum.w, rows))
 
 
 @lru_cache(maxsize=8)
-def _first_rows(
-    servers: tuple[Server, ...], replicas: tuple[tuple[str, int], ...], partitions: int
-) -> tuple[Row, ...]:
-    return share_out(servers, dict(replicas), partitions=partitions)
+def _initial_replica_sets(
+    servers: tuple[RingNode, ...], replicas: tuple[tuple[str, int], ...], partitions: int
+) -> tuple[ReplicaSet, ...]:
+    return claim_partitions(servers, dict(replicas), partitions=partitions)

@@ -24,34 +24,34 @@ from typing import NamedTuple
 import msgspec
 
 from kvctl_node.config.data_centers import majority
-from kvctl_node.ring.partition_map import Row
+from kvctl_node.ring.partition_map import ReplicaSet
 
 
-class Change(msgspec.Struct, frozen=True):
+class ReplicaChange(msgspec.Struct, frozen=True):
     """The incoming and outgoing replicas of one partition between two placements."""
 
     partition: int
-    gainers: Row
-    losers: Row
+    gainers: ReplicaSet
+    losers: ReplicaSet
 
-    def replaced_by(self, gainer: str) -> str:
+    def replaced_by(self, incoming: str) -> str:
         """Return the outgoing replica that `incoming` replaces, or "" if there is none."""
-        return dict(zip(self.gainers, self.losers, strict=False)).get(gainer, "")
+        return dict(zip(self.gainers, self.losers, strict=False)).get(incoming, "")
 
 
-class Placement(msgspec.Struct, frozen=True):
+class ReplicaPlacement(msgspec.Struct, frozen=True):
     """The replica sets of all partitions, with quorum sizes 1 <= R, W <= N."""
 
     r: int
     w: int
-    rows: tuple[Row, ...]
+    rows: tuple[ReplicaSet, ...]
 
     @property
     def n(self) -> int:
         """The replication factor, N."""
         return len(self.rows[0])
 
-    def changes_to(self, new: Placement) -> tuple[Change, ...]:
+    def changes_to(self, new: ReplicaPlacement) -> tuple[ReplicaChange, ...]:
         """Return the partitions whose replicas or quorum sizes differ, ignoring replica order."""
         changes = []
         quorums_differ = (self.r, self.w) != (new.r, new.w)
@@ -59,14 +59,14 @@ class Placement(msgspec.Struct, frozen=True):
             incoming = tuple(name for name in after if name not in before)
             outgoing = tuple(name for name in before if name not in after)
             if incoming or outgoing or quorums_differ:
-                changes.append(Change(partition, incoming, outgoing))
+                changes.append(ReplicaChange(partition, incoming, outgoing))
         return tuple(changes)
 
     def owners(self) -> frozenset[str]:
         """Return the nodes that replicate at least one partition."""
         return frozenset(name for row in frozenset(self.rows) for name in row)
 
-    def contradictions(self, members: frozenset[str]) -> Iterator[str]:
+    def validation_errors(self, members: frozenset[str]) -> Iterator[str]:
         """Yield a message for each problem, given that only `members` may hold replicas."""
         if not self.rows:
             yield "the placement has no token ranges"
@@ -83,42 +83,50 @@ class Placement(msgspec.Struct, frozen=True):
 class Move(NamedTuple):
     """A placement change, covering either all replicas or those in one data center."""
 
-    old: Placement
-    new: Placement
-    changes: tuple[Change, ...]
+    old: ReplicaPlacement
+    new: ReplicaPlacement
+    changes: tuple[ReplicaChange, ...]
 
 
-def by_center(placement: Placement, centers: Mapping[str, str]) -> dict[str, Placement]:
+def split_by_dc(
+    placement: ReplicaPlacement, dc_by_node: Mapping[str, str]
+) -> dict[str, ReplicaPlacement]:
     """Split a placement into one placement per data center, in replica-set order.
 
     A cluster without data centers has a single one named "". All replica sets must have the same
     number of replicas in a given data center.
     """
-    dcs = [centers.get(name, "") for name in placement.rows[0]]
+    dcs = [dc_by_node.get(name, "") for name in placement.rows[0]]
     parts = {}
     for dc in dict.fromkeys(dcs):
         start, n = dcs.index(dc), dcs.count(dc)
         rows = tuple([row[start : start + n] for row in placement.rows])
-        parts[dc] = Placement(majority(n), majority(n), rows)
+        parts[dc] = ReplicaPlacement(majority(n), majority(n), rows)
     return parts
 
 
-def all_centers(parts: Iterable[Placement], r: int, w: int) -> Placement:
+def join_dcs(parts: Iterable[ReplicaPlacement], r: int, w: int) -> ReplicaPlacement:
     """Combine per-data-center placements into one. This is the inverse of `split_by_dc`."""
     rows = zip(*(part.rows for part in parts), strict=True)
-    return Placement(r, w, tuple(tuple(name for part in row for name in part) for row in rows))
+    return ReplicaPlacement(
+        r, w, tuple(tuple(name for part in row for name in part) for row in rows)
+    )
 
 
-def moves(old: Placement, new: Placement, centers: Mapping[str, str]) -> Iterator[Move]:
+def moves_by_scope(
+    old: ReplicaPlacement, new: ReplicaPlacement, dc_by_node: Mapping[str, str]
+) -> Iterator[Move]:
     """Yield the change for each quorum scope: all replicas, then each data center."""
     yield Move(old, new, old.changes_to(new))
-    if centers:
-        after = by_center(new, centers)
-        for dc, before in by_center(old, centers).items():
+    if dc_by_node:
+        after = split_by_dc(new, dc_by_node)
+        for dc, before in split_by_dc(old, dc_by_node).items():
             yield Move(before, after[dc], before.changes_to(after[dc]))
 
 
-def is_thinner(old: Placement, new: Placement, change: Change) -> bool:
+def needs_full_catch_up(
+    old: ReplicaPlacement, new: ReplicaPlacement, change: ReplicaChange
+) -> bool:
     """Return whether the replicas that stay must catch up, as well as the incoming ones.
 
     This is the case if the set loses more replicas than it gains: when c leaves {a, b, c}, only b
@@ -128,7 +136,7 @@ def is_thinner(old: Placement, new: Placement, change: Change) -> bool:
     return len(change.losers) > len(change.gainers) or old.w + new.r <= new.n
 
 
-def gainers_at_once(n: int, w: int) -> int:
+def max_incoming_replicas(n: int, w: int) -> int:
     """Return how many of a partition's N replicas may be new in one change.
 
     The replicas that stay can then reach W on their own, so a joining node that fails blocks no

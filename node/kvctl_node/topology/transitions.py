@@ -22,34 +22,34 @@ from typing import Final
 
 from msgspec import structs
 
-from kvctl_node.ring.node_spec import Server, Standing
+from kvctl_node.ring.node_spec import MemberRole, RingNode
 from kvctl_node.topology.cluster_map import ClusterMap, Goal, Phase
-from kvctl_node.topology.next_change import toward
-from kvctl_node.topology.placement import Placement
+from kvctl_node.topology.next_change import next_placement
+from kvctl_node.topology.placement import ReplicaPlacement
 
-FORCED_EPOCHS: Final = 1 << 20
+FORCED_EPOCH_GAP: Final = 1 << 20
 """The epoch jump of a forced topology, far larger than any cluster reaches through consensus."""
 
 
-def begin(current: ClusterMap, goal: Goal, joiners: Iterable[Server] = ()) -> ClusterMap:
+def begin_change(current: ClusterMap, goal: Goal, joiners: Iterable[RingNode] = ()) -> ClusterMap:
     """Start the first or next change toward `goal` (STABLE → PENDING).
 
     `joiners` are the nodes in the goal that are not members yet, and they begin to bootstrap.
     Members that are not in the goal and own nothing after this change are decommissioned.
     """
     epoch, joiners = current.epoch + 1, tuple(joiners)
-    old = _weakest(current.old, goal.placement)
-    dc_by_node = {**current.centers, **{node.name: node.center for node in joiners if node.center}}
-    new = toward(old, goal.placement, current.lost, dc_by_node)
+    old = _with_weakest_quorums(current.old, goal.placement)
+    dc_by_node = {**current.dc_by_node, **{node.name: node.dc for node in joiners if node.dc}}
+    new = next_placement(old, goal.placement, current.lost, dc_by_node)
     staying = new.owners() | {server.name for server in goal.servers}
     members = [
-        member if member.name in staying else structs.replace(member, standing=Standing.LEAVING)
+        member if member.name in staying else structs.replace(member, role=MemberRole.LEAVING)
         for member in current.members
     ]
     members += [
-        structs.replace(node, standing=Standing.JOINING, joined_epoch=epoch) for node in joiners
+        structs.replace(node, role=MemberRole.JOINING, joined_epoch=epoch) for node in joiners
     ]
-    return _ring_after(
+    return _next_ring_epoch(
         current,
         phase=Phase.PENDING,
         members=tuple(sorted(members, key=attrgetter("name"))),
@@ -59,7 +59,7 @@ def begin(current: ClusterMap, goal: Goal, joiners: Iterable[Server] = ()) -> Cl
     )
 
 
-def _weakest(old: Placement, goal: Placement) -> Placement:
+def _with_weakest_quorums(old: ReplicaPlacement, goal: ReplicaPlacement) -> ReplicaPlacement:
     """Return the old placement with the smallest R and W that may have been in use.
 
     An operator can change R and W at run time, and the topology records the new values only with
@@ -71,18 +71,18 @@ def _weakest(old: Placement, goal: Placement) -> Placement:
     return structs.replace(old, r=min(old.r, goal.r), w=min(old.w, goal.w))
 
 
-def cancel(current: ClusterMap) -> ClusterMap:
+def cancel_change(current: ClusterMap) -> ClusterMap:
     """Roll back a PENDING change and drop its joining nodes, or clear the goal if STABLE."""
-    members = _without(current, Standing.JOINING)
-    return _ring_after(current, phase=Phase.STABLE, members=members, new=None, goal=None)
+    members = _voters_without(current, MemberRole.JOINING)
+    return _next_ring_epoch(current, phase=Phase.STABLE, members=members, new=None, goal=None)
 
 
-def switch(current: ClusterMap) -> ClusterMap:
+def switch_reads(current: ClusterMap) -> ClusterMap:
     """Switch reads to the new replica sets (PENDING → SWITCHED)."""
-    return _ring_after(current, phase=Phase.SWITCHED)
+    return _next_ring_epoch(current, phase=Phase.SWITCHED)
 
 
-def finish(current: ClusterMap) -> ClusterMap:
+def finish_change(current: ClusterMap) -> ClusterMap:
     """Complete the change (SWITCHED → STABLE): joiners become voters and leavers are removed.
 
     The goal stays in the topology until it is reached. At that point the members take their
@@ -92,7 +92,7 @@ def finish(current: ClusterMap) -> ClusterMap:
     assert new is not None and goal is not None, (
         "a switched topology must have pending replicas and a goal"
     )
-    members = _without(current, Standing.LEAVING)
+    members = _voters_without(current, MemberRole.LEAVING)
     if new == goal.placement:
         goal_nodes = {server.name: server for server in goal.servers}
         members = tuple(
@@ -102,15 +102,17 @@ def finish(current: ClusterMap) -> ClusterMap:
             for member in members
         )
         goal = None
-    return _ring_after(current, phase=Phase.STABLE, members=members, old=new, new=None, goal=goal)
+    return _next_ring_epoch(
+        current, phase=Phase.STABLE, members=members, old=new, new=None, goal=goal
+    )
 
 
-def _without(current: ClusterMap, gone: Standing) -> tuple[Server, ...]:
+def _voters_without(current: ClusterMap, removed_role: MemberRole) -> tuple[RingNode, ...]:
     """Return the members that do not have `removed_role`, all as voters."""
     return tuple(
-        structs.replace(member, standing=Standing.VOTER)
+        structs.replace(member, role=MemberRole.VOTER)
         for member in current.members
-        if member.standing != gone
+        if member.role != removed_role
     )
 
 
@@ -124,7 +126,7 @@ def declare_lost(current: ClusterMap, names: Collection[str]) -> ClusterMap:
         structs.replace(member, lost=member.lost or member.name in names)
         for member in current.members
     ]
-    return _after(current, members=tuple(members))
+    return _next_epoch(current, members=tuple(members))
 
 
 def force_lost(
@@ -137,7 +139,7 @@ def force_lost(
     forced = declare_lost(current, names)
     for name, uuid in sorted(new_disks.items()):
         forced = admit_disk(forced, name, uuid)
-    return structs.replace(forced, epoch=current.epoch + FORCED_EPOCHS)
+    return structs.replace(forced, epoch=current.epoch + FORCED_EPOCH_GAP)
 
 
 def admit_disk(current: ClusterMap, name: str, uuid: str) -> ClusterMap:
@@ -146,17 +148,17 @@ def admit_disk(current: ClusterMap, name: str, uuid: str) -> ClusterMap:
         current.by_name[name], uuid=uuid, joined_epoch=current.epoch + 1, lost=False
     )
     members = [admitted if member.name == name else member for member in current.members]
-    return _after(current, members=tuple(members))
+    return _next_epoch(current, members=tuple(members))
 
 
-def why_illegal(current: ClusterMap, proposed: ClusterMap) -> str:
+def transition_error(current: ClusterMap, proposed: ClusterMap) -> str:
     """Return the reason why `proposed` may not follow `current`, or "" if it may."""
     if proposed.epoch != current.epoch + 1:
         return f"epoch {proposed.epoch} does not follow {current.epoch}"
     if proposed.previous_hash != current.hash:
         return "it is based on a different topology"
     if any(proposed == candidate for candidate in _successors(current, proposed)):
-        return next(proposed.contradictions(), "")
+        return next(proposed.validation_errors(), "")
     return f"it is not a valid transition from phase {current.phase.name}"
 
 
@@ -168,16 +170,16 @@ def _successors(current: ClusterMap, proposed: ClusterMap) -> Iterator[ClusterMa
             joiners = [member for member in proposed.members if member.name not in known]
             is_allowed = all(member.uuid not in current.removed for member in joiners)
             if is_allowed and goal is not None and current.goal in (None, goal):
-                yield begin(current, goal, joiners)
+                yield begin_change(current, goal, joiners)
         case Phase.PENDING, Phase.SWITCHED:
-            yield switch(current)
+            yield switch_reads(current)
         case Phase.SWITCHED, Phase.STABLE:
-            yield finish(current)
+            yield finish_change(current)
         case Phase.PENDING, Phase.STABLE:
-            yield cancel(current)
+            yield cancel_change(current)
         case before, after if before == after:
             if before == Phase.STABLE and current.goal is not None:
-                yield cancel(current)
+                yield cancel_change(current)
             if proposed.lost - current.lost:
                 yield declare_lost(current, proposed.lost)
             for member in proposed.members:
@@ -186,12 +188,12 @@ def _successors(current: ClusterMap, proposed: ClusterMap) -> Iterator[ClusterMa
                     yield admit_disk(current, member.name, member.uuid)
 
 
-def _ring_after(current: ClusterMap, **changes: object) -> ClusterMap:
+def _next_ring_epoch(current: ClusterMap, **changes: object) -> ClusterMap:
     """Return the next topology for a transition that changes how reads or writes are routed."""
-    return _after(current, ring_epoch=current.epoch + 1, ring_previous=current.hash, **changes)
+    return _next_epoch(current, ring_epoch=current.epoch + 1, ring_previous=current.hash, **changes)
 
 
-def _after(current: ClusterMap, **changes: object) -> ClusterMap:
+def _next_epoch(current: ClusterMap, **changes: object) -> ClusterMap:
     """Return the next topology, with `changes` applied and departed disks marked as removed."""
     after = structs.replace(current, epoch=current.epoch + 1, previous_hash=current.hash, **changes)
     departed = {member.uuid for member in current.members} - {

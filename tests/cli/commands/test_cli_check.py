@@ -12,7 +12,7 @@ import msgspec
 import pytest
 
 from kvctl.check import check
-from kvctl.cli.commands.check import FirstInterrupt
+from kvctl.cli.commands.check import GracefulInterrupt
 from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import Plan
 from kvctl.schemas.reports import VerdictDocument
@@ -37,11 +37,11 @@ def without_reports(monkeypatch: pytest.MonkeyPatch) -> None:
 def recorded(tmp_path: Path) -> Path:
     """A run whose store promised no recency, and gave none."""
     directory = RunDirectory(tmp_path / "run")
-    directory.make(Plan(workload="register", seed=1))
+    directory.create(Plan(workload="register", seed=1))
     history = told(*STALE, "1 invoke read -", "1 ok read a")
-    directory.keep_history(history)
+    directory.write_history(history)
     verdict = check(history, "register", promised=["refusals"])
-    directory.keep_verdict(history, verdict, title="", commands=())
+    directory.write_verdict(history, verdict, title="", commands=())
     return directory.path
 
 
@@ -173,12 +173,12 @@ def test_an_option_that_would_do_nothing_is_refused(
 
 
 def test_the_first_interrupt_under_load_waits_for_the_verdict_and_all_others_are_raised() -> None:
-    with FirstInterrupt() as interrupt:
+    with GracefulInterrupt() as interrupt:
         with pytest.raises(KeyboardInterrupt):  # nothing has been done yet
             signal.raise_signal(signal.SIGINT)
-        assert not interrupt.ends_load()
+        assert not interrupt.should_stop()
         signal.raise_signal(signal.SIGINT)
-        assert interrupt.ends_load()
+        assert interrupt.should_stop()
         with pytest.raises(KeyboardInterrupt):
             signal.raise_signal(signal.SIGINT)
     assert signal.getsignal(signal.SIGINT) is signal.default_int_handler

@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.api import Cluster
-from kvctl.cluster.config.explain import explain, leaves_out_earlier_writes
+from kvctl.cluster.config.explain import explain, may_miss_earlier_writes
 from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.loader import load_config
@@ -176,7 +176,7 @@ def test_set_passes_r_w_and_mode_on_and_reports_who_confirmed(
 def test_a_promise_about_reads_may_leave_out_earlier_writes(
     before: QuorumConfig, after: QuorumConfig, leaves_out: bool
 ) -> None:
-    assert leaves_out_earlier_writes(before, after) == leaves_out
+    assert may_miss_earlier_writes(before, after) == leaves_out
 
 
 def test_get_prints_single_settings(kvctl: Command) -> None:

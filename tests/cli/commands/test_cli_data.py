@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from kvctl.cli.render.versions import dot_in_words, explain_read
+from kvctl.cli.render.versions import describe_dot, explain_read
 from kvctl.client import GetResult
-from kvctl.cluster.config.quorum_overlap import overlap
+from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored
@@ -187,7 +187,7 @@ def test_conflicts_prints_a_table_on_a_terminal(
 
 @pytest.mark.parametrize("ordinal", ["1st", "2nd", "3rd", "4th", "11th", "22nd", "113th"])
 def test_a_version_is_described_by_its_ordinal(ordinal: str) -> None:
-    assert f" the {ordinal} write " in dot_in_words(f"n1:{ordinal[:-2]}")
+    assert f" the {ordinal} write " in describe_dot(f"n1:{ordinal[:-2]}")
 
 
 def test_lists_in_json_are_lines(kvctl: Command, store: FakeClient) -> None:
@@ -272,6 +272,6 @@ def test_explain_tells_a_stand_in_from_an_owner_and_what_its_answer_is_worth() -
     told = " ".join(explained(quorum, answers={"n1": answer, "n5": answer}, stand_ins=stand_ins))
     assert "n5, the fallback node for n3, returned version {n1:1}" in told
     assert "it counts primary replicas, and only n1 responded in time" in told
-    assert overlap(3, 2, 2, quorum.mode) not in told
+    assert describe_overlap(3, 2, 2, quorum.mode) not in told
     told = " ".join(explained(quorum, answers={"n1": answer, "n2": answer}, stand_ins=stand_ins))
-    assert overlap(3, 2, 2, quorum.mode) in told
+    assert describe_overlap(3, 2, 2, quorum.mode) in told

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.text.escaping import quoted
+from kvctl.text.escaping import shell_quote
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
 
@@ -186,7 +186,7 @@ def test_a_file_that_is_no_json_at_all_is_one_sentence_and_the_way_to_load_it(
     file = tmp_path / "it's.jsonl"
     file.write_bytes(content * 100)
     for outcome, named in (
-        (kvctl("load", str(file)), quoted(str(file))),
+        (kvctl("load", str(file)), shell_quote(str(file))),
         (kvctl("load", stdin=content * 100), ""),
     ):
         told, hint = outcome.stderr.splitlines()

@@ -206,7 +206,7 @@ def test_status_and_doctor_name_faults_in_force_and_what_should_run_beside_the_n
     supervised: Supervised, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     status = status_of(node_status("n1", "up", pid=7))
-    monkeypatch.setattr("kvctl.cluster.manager.observe", lambda *_, **__: status)
+    monkeypatch.setattr("kvctl.cluster.manager.run_health_check", lambda *_, **__: status)
     document = kvctl("status", "-o", "json").document
     assert (document["faults"], document["missing"]) == ([], [])
     assert kvctl("isolate", "n1").code == 0

@@ -13,7 +13,7 @@ import pytest
 
 from kvctl.cli.commands import logs
 from kvctl.cluster.monitoring import logs as node_files
-from kvctl.cluster.monitoring.log_tail import RotatedLines
+from kvctl.cluster.monitoring.log_tail import LogTail
 from kvctl.paths import ClusterDirectory, open_cluster
 from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
@@ -101,8 +101,8 @@ def test_whoever_follows_hears_of_nodes_that_join_and_of_the_end_of_the_cluster(
         (nodes / "n6" / "node.log").write_text("2026-01-01T00:00:02.000Z n6 serves\n")
 
     steps = iter((join, lambda: None, directory.remove))
-    monkeypatch.setattr(node_files, "LOOK_EVERY_S", 0.0)
-    monkeypatch.setattr(logs, "pause_while_read", lambda _: next(steps)())
+    monkeypatch.setattr(node_files, "MEMBERSHIP_POLL_INTERVAL_S", 0.0)
+    monkeypatch.setattr(logs, "sleep_while_stdout_open", lambda _: next(steps)())
     outcome = kvctl("logs", "-f")
     assert outcome.code == 0
     assert outcome.text.endswith("n6 serves\n")
@@ -180,7 +180,7 @@ def test_following_prints_what_comes_until_it_is_interrupted(
         with path.open("ab") as file:
             file.write(following)
 
-    monkeypatch.setattr(logs, "pause_while_read", instead_of_sleeping)
+    monkeypatch.setattr(logs, "sleep_while_stdout_open", instead_of_sleeping)
     outcome = kvctl("events", "-f", "--tail", "0", "-o", "jsonl")
     assert outcome.code == 130
     assert [line["kind"] for line in outcome.lines] == ["new", "newer"]
@@ -189,7 +189,7 @@ def test_following_prints_what_comes_until_it_is_interrupted(
 def test_a_follower_loses_and_repeats_no_line_over_rotations(tmp_path: Path) -> None:
     path = tmp_path / "events.jsonl"
     file = RotatingFile(path, bytes_max=50, files_kept=3)
-    reader = RotatedLines(path)
+    reader = LogTail(path)
     seen: list[bytes] = []
     for number in range(60):
         file.append(b"line %04d\n" % number)
@@ -204,7 +204,7 @@ def test_a_follower_loses_and_repeats_no_line_over_rotations(tmp_path: Path) -> 
 def test_a_follower_that_was_overtaken_goes_on_with_the_oldest_it_can_find(tmp_path: Path) -> None:
     path = tmp_path / "events.jsonl"
     file = RotatingFile(path, bytes_max=20, files_kept=2)
-    reader = RotatedLines(path)
+    reader = LogTail(path)
     file.append(b"line 0\n")
     assert list(reader.new_lines()) == [b"line 0"]
     for number in range(1, 20):
@@ -220,7 +220,7 @@ def test_a_follower_that_was_overtaken_goes_on_with_the_oldest_it_can_find(tmp_p
 def test_a_line_still_being_written_waits_until_it_is_whole(tmp_path: Path) -> None:
     path = tmp_path / "events.jsonl"
     path.write_bytes(b"whole\nhal")
-    reader = RotatedLines(path)
+    reader = LogTail(path)
     assert list(reader.new_lines()) == [b"whole"]
     with path.open("ab") as file:
         file.write(b"f\n")
@@ -231,7 +231,7 @@ def test_a_line_still_being_written_waits_until_it_is_whole(tmp_path: Path) -> N
 def test_a_file_that_is_wiped_and_begun_again_is_read_from_its_beginning(tmp_path: Path) -> None:
     path = tmp_path / "events.jsonl"
     path.write_bytes(b"before, and long\n")
-    reader = RotatedLines(path)
+    reader = LogTail(path)
     assert list(reader.new_lines()) == [b"before, and long"]
     path.unlink()
     assert list(reader.new_lines()) == []

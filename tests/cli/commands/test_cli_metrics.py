@@ -16,12 +16,18 @@ import msgspec
 import pytest
 
 from kvctl.cluster.monitoring.models import ClusterStatus
-from kvctl.metrics.exposition import CLUSTER_METRICS, COUNTER, NODE_METRICS, TextFormat, exposition
-from kvctl.metrics.server import Collect, ScrapeServer, format_for, parse_address
+from kvctl.metrics.exposition import (
+    CLUSTER_METRICS,
+    COUNTER,
+    NODE_METRICS,
+    TextFormat,
+    format_metrics,
+)
+from kvctl.metrics.server import Collect, ScrapeServer, negotiate_format, parse_address
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.runtime.fd_limits import allow_connections
+from kvctl_node.runtime.fd_limits import reserve_connection_fds
 from tests.cli.cli_run import Command
 from tests.cli.stopped_cluster import make_cluster
 from tests.node_statuses import node_status
@@ -67,7 +73,7 @@ OLDER_TYPES = {"counter", "gauge", "histogram", "summary", "untyped"}
 )
 def test_the_parsers_of_prometheus_accept_the_text(form: TextFormat, parser_name: str) -> None:
     parser = pytest.importorskip(parser_name, reason="a dev dependency: pip install -e .[dev]")
-    text = exposition(STATUS, form)
+    text = format_metrics(STATUS, form)
     families = {one.name: one for one in parser.text_string_to_metric_families(text)}
     assert families.keys() == {one.name for one in NODE_METRICS} | set(CLUSTER_METRICS)
     [keys] = families["kvctl_keys"].samples
@@ -92,7 +98,7 @@ def test_the_parsers_of_prometheus_accept_the_text(form: TextFormat, parser_name
     ],
 )
 def test_each_reader_gets_the_format_it_asks_for(accept: str, form: TextFormat) -> None:
-    assert format_for(accept) is form
+    assert negotiate_format(accept) is form
 
 
 def test_an_address_that_is_not_ours_is_refused(kvctl: Command) -> None:
@@ -202,7 +208,7 @@ def test_pages_of_other_sites_and_bad_requests_learn_nothing(
     with socket.create_connection(server.server_address[:2]) as stranger:
         stranger.sendall(b"\x16\x03\x01\x02\r\n\r\n")
         assert "400" in stranger.makefile().read()
-    assert allow_connections(2 * CROWD, 100) == 2 * CROWD
+    assert reserve_connection_fds(2 * CROWD, 100) == 2 * CROWD
     with ExitStack() as crowd:
         for _ in range(CROWD // 50):  # who finds the backlog full tries again only after a second
             for _ in range(50):

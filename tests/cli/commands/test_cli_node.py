@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cluster.membership.data_loss import Cost
+from kvctl.cluster.membership.data_loss import DataLossEstimate
 from kvctl.cluster.membership.manager import Members
 from kvctl_node.protocol.admin_messages import ChangesAnswer, PlanAnswer, ShareChange
 from tests.cli.cli_run import Command
@@ -65,7 +65,7 @@ def test_a_pipe_gets_the_rows_and_stderr_the_rest(
 
 
 PLAN = PlanAnswer(version="1-a", epoch=1, moves=4, keys=9, bytes=0, shares={}, quorum=(2, 2, 2))
-LAST_COPIES = Cost(partitions=4, of=16, keys=70)
+LAST_COPIES = DataLossEstimate(partitions=4, of=16, keys=70)
 GIVE_UP = ("node", "rm", "n1", "n3", "--lost")
 
 
@@ -132,7 +132,7 @@ def test_a_person_is_asked_before_the_last_copies_are_given_up(
 def test_a_node_that_runs_is_given_up_only_by_force(
     begun: list[str | None], kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Members, "cost", lambda *_: Cost(running=("n1",)))
+    monkeypatch.setattr(Members, "cost", lambda *_: DataLossEstimate(running=("n1",)))
     refused = kvctl(*GIVE_UP)
     assert refused.code == 2
     assert "n1 is still running; without --lost, its data would be streamed" in refused.stderr

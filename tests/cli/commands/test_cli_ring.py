@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.errors import ClusterUnreachableError
-from kvctl.terminal.output import one_line
+from kvctl.terminal.output import escape_line
 from tests.cli.cli_run import Command
 from tests.cli.hostile_keys import ESCAPES, NEW_LINE, assert_harmless
 
@@ -60,8 +60,8 @@ def test_several_keys_are_one_line_each_whatever_is_in_them(kvctl: Command) -> N
         outcome = kvctl("where", *keys, "--no-color", terminal=terminal)
         assert_harmless(outcome)
         first, second = outcome.text.splitlines()[1 if terminal else 0 :]
-        assert first.startswith(one_line(NEW_LINE.encode()))
-        assert second.startswith(one_line(ESCAPES.encode()))
+        assert first.startswith(escape_line(NEW_LINE.encode()))
+        assert second.startswith(escape_line(ESCAPES.encode()))
 
 
 def test_a_node_nobody_has_is_refused(kvctl: Command) -> None:

@@ -15,7 +15,7 @@ from kvctl.client import GetResult
 from kvctl.errors import ClusterUnreachableError
 from kvctl.transfer import jsonl
 from kvctl.transfer.jsonl import parse_record, read_lines, record_document
-from kvctl.transfer.loader import REFUSALS_NAMED_MAX
+from kvctl.transfer.loader import REPORTED_REJECTIONS_MAX
 from kvctl_node.causality.dvvset import encode_object
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, UnavailableError
 from kvctl_node.ring.partitioner import partition_of
@@ -138,7 +138,7 @@ def test_refusals_beyond_twenty_are_counted_and_not_printed(
     store.failures["k"] = IndeterminateError("nobody knows.")
     outcome = kvctl("load", "-o", "json", stdin=b"nonsense\n" * 100 + records("k") * 100)
     assert outcome.code == 1
-    assert outcome.stderr.count('{"error"') == REFUSALS_NAMED_MAX
+    assert outcome.stderr.count('{"error"') == REPORTED_REJECTIONS_MAX
     assert outcome.document.items() >= {"refused": 100, "indeterminate": 100}.items()
     assert [problem.partition(":")[0] for problem in outcome.document["problems"]] == [
         "100 lines (1, 2, 3, 4, 5, ...)",

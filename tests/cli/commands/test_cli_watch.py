@@ -44,7 +44,7 @@ class Told:
 
 @pytest.fixture
 def told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Told:
-    monkeypatch.setattr(logs, "LOOK_EVERY_S", 0.0)
+    monkeypatch.setattr(logs, "MEMBERSHIP_POLL_INTERVAL_S", 0.0)
     monkeypatch.setattr(watch, "POLL_INTERVAL_S", 0.0)
     return Told(tmp_path)
 

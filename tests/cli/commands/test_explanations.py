@@ -5,31 +5,35 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.diagrams.space_time import clock_time
-from kvctl.cli.commands.gossip import causes_of, doubts_told, since_when
+from kvctl.analysis.diagrams.space_time import format_local_time
+from kvctl.cli.commands.gossip import (
+    describe_suspicion_times,
+    explain_suspicion_causes,
+    read_suspicion_events,
+)
 from kvctl.cli.render.explain import (
+    explain_exchanges,
     explain_gossip,
-    explain_pairs,
-    explain_place,
+    explain_placement,
     explain_ring,
     explain_siblings,
 )
-from kvctl.cli.render.versions import clock_in_words, dot_in_words
+from kvctl.cli.render.versions import describe_clock, describe_dot
 from kvctl.cluster.config.explain import explain_levels
-from kvctl.cluster.config.quorum_overlap import overlap
+from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl.cluster.config.up_options import UpOptions, new_config
 from kvctl.paths import cluster_directory
 from kvctl.schemas.cluster import (
-    Belief,
     BeliefDocument,
     GossipDocument,
+    LivenessState,
     OwnerDocument,
     RingDocument,
 )
 from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
-from kvctl_node.topology.initial import founding_map
+from kvctl_node.topology.initial import initial_topology
 from tests.cli.commands.test_cli_lifecycle import status_of
 from tests.node_statuses import node_status
 
@@ -43,7 +47,7 @@ from tests.node_statuses import node_status
     ],
 )
 def test_a_silent_node_is_never_said_to_be_there(
-    seen: Belief, silent: tuple[str, ...], last: str
+    seen: LivenessState, silent: tuple[str, ...], last: str
 ) -> None:
     belief = BeliefDocument(state=seen, generation=1)
     told = list(explain_gossip(GossipDocument(views={"n1": {"n3": belief}}), 4000, silent))
@@ -72,10 +76,12 @@ def test_a_suspicion_says_since_when_and_what_kvctl_sees_of_the_reason() -> None
     ]
     lines = b"".join(event.to_line() + b"\n" for event in events)
     (cluster.node("n1") / "events.jsonl").write_bytes(lines)
-    since = since_when(["n3"], ["n1", "n2"], doubts_told(cluster, ["n1", "n2"]))
+    since = describe_suspicion_times(
+        ["n3"], ["n1", "n2"], read_suspicion_events(cluster, ["n1", "n2"])
+    )
     assert since == (
-        f"suspected since {clock_time(3_000)} (no direct contact) "
-        f"and down since {clock_time(4_500)}"
+        f"suspected since {format_local_time(3_000)} (no direct contact) "
+        f"and down since {format_local_time(4_500)}"
     )
 
 
@@ -94,8 +100,10 @@ def test_a_suspicion_says_since_when_and_what_kvctl_sees_of_the_reason() -> None
 def test_the_cause_of_a_suspicion_is_a_process_or_a_fault(state: str, cause: str) -> None:
     status = status_of(node_status("n1", "up"), node_status("n3", state, reason="it was killed"))
     faults = [LinkFault(id="f7", kind="link", links=(("n1", "n3"),), drop=True)]
-    assert list(causes_of(["n3"], ["n1"], status, faults)) == [cause]
-    [elsewhere] = causes_of(["n3"], ["n2"], status_of(node_status("n3", "up")), faults)
+    assert list(explain_suspicion_causes(["n3"], ["n1"], status, faults)) == [cause]
+    [elsewhere] = explain_suspicion_causes(
+        ["n3"], ["n2"], status_of(node_status("n3", "up")), faults
+    )
     assert "no injected fault affects these links" in elsewhere
 
 
@@ -110,7 +118,7 @@ def test_the_cause_of_a_suspicion_is_a_process_or_a_fault(state: str, cause: str
     ],
 )
 def test_overlap_is_said_for_the_setting_in_force(r: int, w: int, mode: str, told: str) -> None:
-    assert told in overlap(3, r, w, mode)
+    assert told in describe_overlap(3, r, w, mode)
 
 
 def test_data_centers_that_stop_the_same_requests_are_named_together() -> None:
@@ -120,10 +128,10 @@ def test_data_centers_that_stop_the_same_requests_are_named_together() -> None:
 
 
 def test_the_numbers_of_a_clock_and_the_ring_are_read_out() -> None:
-    assert clock_in_words([("n1", 3), ("n2", 1)]) == (
+    assert describe_clock([("n1", 3), ("n2", 1)]) == (
         "Vector clock {n1:3, n2:1} records 3 writes coordinated by n1 and 1 by n2."
     )
-    assert dot_in_words("n1:3") == "version n1:3 is the 3rd write to its key coordinated by n1"
+    assert describe_dot("n1:3") == "version n1:3 is the 3rd write to its key coordinated by n1"
     owners = [OwnerDocument("n1", 20, 7, 0.41, 0.4), OwnerDocument("n2", 28, 9, 0.59, 0.6)]
     told = list(explain_ring(RingDocument(4, "ab", 16, owners), 3))
     assert "16 equal token ranges" in told[0] and "48 range replicas" in told[2]
@@ -162,7 +170,7 @@ def test_a_pair_says_who_mended_what_differed(
     state: str, leaves: int, keys: int, repaired: int, expected: str
 ) -> None:
     differing = {"leaves_differing": leaves, "keys_differing": keys, "keys_repaired": repaired}
-    told = " ".join(explain_pairs([replace(PAIR, state=state, **differing)]))
+    told = " ".join(explain_exchanges([replace(PAIR, state=state, **differing)]))
     assert expected in told
     assert told.endswith("99.1% less than a full copy (10,000 bytes).")
 
@@ -181,7 +189,7 @@ def test_a_few_small_keys_that_cost_much_are_explained(
     keys: int, size_bytes: int, full_copy_bytes: int, explained: bool
 ) -> None:
     row = replace(PAIR, leaves_differing=keys, keys_differing=keys)
-    *_, told = explain_pairs([replace(row, bytes=size_bytes, full_copy_bytes=full_copy_bytes)])
+    *_, told = explain_exchanges([replace(row, bytes=size_bytes, full_copy_bytes=full_copy_bytes)])
     assert told.startswith("Finding one differing leaf takes") == explained
 
 
@@ -190,7 +198,7 @@ def test_a_few_small_keys_that_cost_much_are_explained(
 )
 def test_a_place_in_a_data_center_is_taken_by_a_node_of_the_same(level: str, waits: str) -> None:
     config, _ = new_config("far", UpOptions(dc={"a": 3, "b": 3}, replicas=2, level=level))
-    told = list(explain_place(founding_map(config).ring, b"k", config.quorum, config.level))
+    told = list(explain_placement(initial_topology(config).ring, b"k", config.quorum, config.level))
     steps = {line[0]: line for line in told}
     assert waits in steps["5"]
     assert "the first fallback node in its data center takes its place" in steps["6"]

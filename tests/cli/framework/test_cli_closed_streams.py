@@ -84,7 +84,7 @@ def test_no_closed_stdout_hides_what_a_change_came_to(kvctl: Command, store: Fak
 def test_a_demo_that_lost_its_audience_before_the_verdict_is_undecided(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr("kvctl.cli.commands.demo.perform", Mock(side_effect=ReaderGoneError))
+    monkeypatch.setattr("kvctl.cli.commands.demo.run_scenario", Mock(side_effect=ReaderGoneError))
     scenario = tmp_path / "short.toml"
     scenario.write_text(SCENARIO)
     assert kvctl("run", str(scenario))[::2] == (7, "")
@@ -100,7 +100,7 @@ class Terminal(io.StringIO):
 def test_sentences_are_said_beside_a_progress_bar(monkeypatch: pytest.MonkeyPatch) -> None:
     terminal = Terminal()
     monkeypatch.setattr(sys, "stderr", terminal)
-    with Progress("load", total=10, wanted=True) as progress:
+    with Progress("load", total=10, enabled=True) as progress:
         print_error("line 1: no record \x1b[2J.")
         progress.advance(5)
     print_error("1 refused.")
@@ -115,7 +115,7 @@ def test_a_progress_bar_whose_terminal_is_gone_ends_no_work(
     with without_reader() as stderr:
         monkeypatch.setattr(stderr, "isatty", lambda: True, raising=False)
         monkeypatch.setattr(sys, "stderr", stderr)
-        with Progress("load", total=10, wanted=True) as progress:
+        with Progress("load", total=10, enabled=True) as progress:
             print_error("line 1: no record.")
             progress.advance(5)
         assert progress.records == 1

@@ -162,5 +162,5 @@ def test_where_only_certain_words_fit_no_files_are_offered() -> None:
     for command in all_commands():
         for one in command.parameters:
             is_text = one.kind in (str, bytes, list[str], list[bytes], tuple[str, ...])
-            if is_text and one.value not in FREE and command.path != "node add":
-                assert one.known, (command.path, one.name)
+            if is_text and one.metavar not in FREE and command.path != "node add":
+                assert one.completer, (command.path, one.name)

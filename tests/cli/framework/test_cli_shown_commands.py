@@ -8,8 +8,8 @@ import subprocess
 import pytest
 
 from kvctl.cli.registry import COMMANDS
-from kvctl.text.command_hints import CLUSTERLESS, for_cluster, kvctl_command
-from kvctl.text.wrap import rows_of
+from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, add_cluster_option, kvctl_command
+from kvctl.text.wrap import wrap_text
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored
 from tests.cli.hostile_keys import HOSTILE_KEYS, OTHER_COMMAND
@@ -27,7 +27,7 @@ BASH = shutil.which("bash")
 def test_every_shown_command_exists_with_its_options_and_arguments() -> None:
     shown = list(shown_commands("kvctl", "node"))
     names = {one.words[0] for one in shown if one.words}
-    assert names >= set(COMMANDS) - CLUSTERLESS, "the search finds nothing any more"
+    assert names >= set(COMMANDS) - CLUSTERLESS_COMMANDS, "the search finds nothing any more"
     problems = [(one, one.problem) for one in shown]
     assert [f"{one.source}: {why}: {one.text!r}" for one, why in problems if why] == []
 
@@ -86,7 +86,7 @@ def test_a_hint_about_any_key_pasted_does_what_it_says(
         stderr = kvctl(*command).stderr
         hint = IN_BACKTICKS.search(stderr, stderr.index("\nhint: "))
         assert hint is not None
-        rows = rows_of(stderr.splitlines()[-1], 20)
+        rows = wrap_text(stderr.splitlines()[-1], 20)
         assert any(hint[0] in row for row in rows), "a narrow terminal does not break the command"
         words = pasted(hint[1])
         store.connected = {}
@@ -105,22 +105,22 @@ def test_a_named_cluster_is_named_in_every_command() -> None:
     text = (
         "kvctl status shows why; `kvctl up` starts it. this kvctl keeps kvctl -c a down, kvctl ls."
     )
-    assert for_cluster(text, None, known) == text
-    assert for_cluster(text, "shop", known) == (
+    assert add_cluster_option(text, None, known) == text
+    assert add_cluster_option(text, "shop", known) == (
         "kvctl -c shop status shows why; `kvctl -c shop up` starts it. "
         "this kvctl keeps kvctl -c a down, kvctl ls."
     )
-    assert set(known) > CLUSTERLESS
+    assert set(known) > CLUSTERLESS_COMMANDS
 
 
 def test_apostrophes_do_not_hide_a_command_from_the_cluster_option() -> None:
     text = "the node's disk is full; run `kvctl status` to see the other nodes' disks"
-    assert "`kvctl -c shop status`" in for_cluster(text, "shop", list(COMMANDS))
+    assert "`kvctl -c shop status`" in add_cluster_option(text, "shop", list(COMMANDS))
 
 
 def test_a_key_that_reads_like_a_command_is_left_alone() -> None:
     for key in (OTHER_COMMAND, f"it's {OTHER_COMMAND}", f"\n{OTHER_COMMAND}", f"`{OTHER_COMMAND}`"):
         line = kvctl_command("resolve", key, options=("--pick", "n1:1"))
-        named = for_cluster(f"it's safe to run `{line}`", "shop", list(COMMANDS))
+        named = add_cluster_option(f"it's safe to run `{line}`", "shop", list(COMMANDS))
         (shown,) = IN_BACKTICKS.findall(named)
         assert pasted(shown) == ["-c", "shop", *pasted(line)]

@@ -9,8 +9,8 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.cluster.faults.injection import Healed, Network
 from kvctl.paths import ClusterDirectory
-from kvctl.terminal.output import VALUE_SHOWN_CHARS, Output, OutputFormat, Table
-from kvctl.text.escaping import printable
+from kvctl.terminal.output import VALUE_PREVIEW_CHARS, Output, OutputFormat, Table
+from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.cli.cli_run import Command
@@ -62,7 +62,7 @@ def test_no_key_or_value_drives_a_terminal(
 def test_no_failure_that_names_a_key_drives_a_terminal(
     key: str, kvctl: Command, store: FakeClient
 ) -> None:
-    assert f"error: key '{printable(key)}' not found" in kvctl("get", "--", key).stderr
+    assert f"error: key '{escape_unprintable(key)}' not found" in kvctl("get", "--", key).stderr
     store.failures[key] = UnavailableError(f"{key} is away.", hint=f"ask {key}.")
     for options in ((), ("-o", "json"), ("--debug",)):
         outcome = kvctl("put", *options, "--", key, "v", terminal=True)
@@ -139,9 +139,9 @@ def test_a_shortened_value_holds_whole_characters(
     letter: str, kvctl: Command, store: FakeClient
 ) -> None:
     for more, end in ((1, "...("), (0, "kn1:2")):
-        store.objects = {"k": stored(letter.encode() * (VALUE_SHOWN_CHARS + more), b"b")}
+        store.objects = {"k": stored(letter.encode() * (VALUE_PREVIEW_CHARS + more), b"b")}
         cells = "".join(kvctl("conflicts", terminal=True).text.split())  # a long cell is folded
-        assert f"n1:1{letter * VALUE_SHOWN_CHARS}{end}" in cells
+        assert f"n1:1{letter * VALUE_PREVIEW_CHARS}{end}" in cells
 
 
 @pytest.mark.parametrize("is_terminal", [True, False])

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cli.context import GlobalOptions, all_commands, fields_of
+from kvctl.cli.context import GlobalOptions, all_commands, group_parameters
 from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.cli.suggestions import equivalents, hint_for_command
 from kvctl_node import VERSION
@@ -28,8 +28,8 @@ def test_every_command_explains_itself_and_each_of_its_options(kvctl: Command) -
         outcome = kvctl(*command.path.split(), "--help")
         assert outcome.code == 0 and f"Usage: kvctl {command.path}" in outcome.text
         assert "<class" not in outcome.text, "a required option has no default to show"
-        assert [one.name for one in command.parameters if not one.about] == []
-        for one in set(command.parameters) - set(fields_of(GlobalOptions)):
+        assert [one.name for one in command.parameters if not one.help] == []
+        for one in set(command.parameters) - set(group_parameters(GlobalOptions)):
             assert not one.flags or ", ".join(one.flags) in outcome.text
     summaries = {one.path: one.summary for one in found if " " not in one.path}
     assert summaries == {
@@ -39,7 +39,7 @@ def test_every_command_explains_itself_and_each_of_its_options(kvctl: Command) -
 
 def test_global_options_are_listed_only_in_the_root_help(kvctl: Command) -> None:
     root = kvctl("--help").text
-    for option in fields_of(GlobalOptions):
+    for option in group_parameters(GlobalOptions):
         assert f"\n  {', '.join(option.flags)}" in root
     assert all(name in root for name in ("KVCTL_HOME", "KVCTL_CLUSTER", "NO_COLOR"))
     for line in ("get", "node", "node add"):

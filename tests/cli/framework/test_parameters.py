@@ -14,12 +14,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.cli.context import GlobalOptions, all_commands
-from kvctl.cli.parameters import MAY_BE_EMPTY, Between, Milliseconds, Parameter, Seconds, Share
+from kvctl.cli.parameters import MAY_BE_EMPTY, Between, Milliseconds, Parameter, Percentage, Seconds
 from kvctl.cluster.state.lock import hold_lock, read_holder
 from kvctl.errors import HomeError, NodeStartError
-from kvctl.terminal.output import one_line
+from kvctl.terminal.output import escape_line
 from kvctl.text.durations import format_duration, parse_duration
-from kvctl.text.escaping import printable
+from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
@@ -42,14 +42,14 @@ DIGITS = "9" * 5000
         (Seconds, ["1h30m"], 5400.0),
         (Seconds, [" 2D "], 172_800.0),
         (Milliseconds, ["50ms"], 50),
-        (Share, ["2.5%"], 0.025),
+        (Percentage, ["2.5%"], 0.025),
         (list[str], ["n1,n2", "n1"], ["n1,n2", "n1"]),
         (tuple[str, ...], ["n1,n2", "n3", "n1", " n4 "], ("n1", "n2", "n3", "n4")),
         (dict[str, float], ["n1=2,n2=1", "n3=0.5"], {"n1": 2.0, "n2": 1.0, "n3": 0.5}),
     ],
 )
 def test_the_type_says_how_words_are_read(kind: Any, words: list[str], value: object) -> None:
-    assert Parameter("x", Annotated[kind, "x"], None).read(words) == value
+    assert Parameter("x", Annotated[kind, "x"], None).parse(words) == value
 
 
 @pytest.mark.parametrize(
@@ -60,20 +60,20 @@ def test_the_type_says_how_words_are_read(kind: Any, words: list[str], value: ob
         *((Literal["a", "b"], word) for word in ("c", NOT_UTF_8)),
         *((Seconds, word) for word in ("s", "5x", "-5s", "0s", "5 s", "1m-3s", "inf", "999d")),
         *((Milliseconds, word) for word in ("50", "soon")),
-        *((Share, word) for word in ("10", "0.1", "0%", "101%", "-5%", "much", "%")),
+        *((Percentage, word) for word in ("10", "0.1", "0%", "101%", "-5%", "much", "%")),
         *((tuple[str, ...], word) for word in (" ", ",", "n1,", "n1,,n2")),
         *((dict[str, int], word) for word in ("a", "a=", "=1", "a=x", "a=1,a=2")),
     ],
 )
 def test_what_cannot_be_meant_is_refused(kind: Any, word: str) -> None:
     with pytest.raises(InvalidRequestError, match=r"--x|empty name"):
-        Parameter("x", Annotated[kind, "x", Between(1, 10)], None).read([word])
+        Parameter("x", Annotated[kind, "x", Between(1, 10)], None).parse([word])
 
 
 def test_a_count_beyond_64_bits_means_the_largest_that_fits_and_a_seed_stays() -> None:
     huge = [str(10**30)]
-    assert Parameter("limit", Annotated[int, "x", Between(1)], None).read(huge) == 2**63 - 1
-    assert Parameter("seed", Annotated[int, "x"], None).read(huge) == 10**30
+    assert Parameter("limit", Annotated[int, "x", Between(1)], None).parse(huge) == 2**63 - 1
+    assert Parameter("seed", Annotated[int, "x"], None).parse(huge) == 10**30
 
 
 @given(st.integers(min_value=1, max_value=86_400 * 30))
@@ -86,10 +86,10 @@ def test_no_parameter_takes_an_empty_text_unless_that_means_something() -> None:
     refused = 0
     for one in (one for command in all_commands() for one in command.parameters):
         if one.kind is bool or one.name in MAY_BE_EMPTY:
-            one.read([""])
+            one.parse([""])
             continue
         with pytest.raises(InvalidRequestError, match="must not be empty"):
-            one.read([""])
+            one.parse([""])
         refused += 1
     assert refused > 200
 
@@ -210,12 +210,14 @@ def test_a_value_on_a_line_can_be_read_back_and_breaks_nothing(value: bytes) -> 
         mark = match[1]
         return bytes.fromhex(mark[1:].decode()) if mark.startswith(b"x") else letters[mark]
 
-    shown = one_line(value)
+    shown = escape_line(value)
     assert not any(ord(c) < 0x20 or 0x7F <= ord(c) < 0xA0 for c in shown)
     assert re.sub(rb"\\(x[0-9a-f]{2}|[tnr\\])", unescape, shown.encode("utf-8")) == value
 
 
 def test_ordinary_text_stays_and_controls_are_shown_as_in_messages() -> None:
-    assert one_line("grüße, 世界 🙂".encode()) == "grüße, 世界 🙂"
+    assert escape_line("grüße, 世界 🙂".encode()) == "grüße, 世界 🙂"
     controls = [chr(code) for code in (*range(0x20), *range(0x7F, 0xA0))]
-    assert [one_line(one.encode()) for one in controls] == [printable(one) for one in controls]
+    assert [escape_line(one.encode()) for one in controls] == [
+        escape_unprintable(one) for one in controls
+    ]

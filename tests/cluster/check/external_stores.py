@@ -91,7 +91,7 @@ def etcd_cluster(directory: Path, members: int = 3) -> Iterator[str]:
         ]
         for number, (client, peer) in enumerate(zip(clients, peers, strict=True))
     ]
-    from kvctl.stores.etcd import ask
+    from kvctl.stores.etcd import request_server
     from kvctl.stores.url import parse_url
     from kvctl_node.errors import UnavailableError
 
@@ -99,7 +99,7 @@ def etcd_cluster(directory: Path, members: int = 3) -> Iterator[str]:
 
     def is_up(port: int) -> bool:
         try:
-            status = ask(f"127.0.0.1:{port}", "maintenance/status", {}, parse_url(url))
+            status = request_server(f"127.0.0.1:{port}", "maintenance/status", {}, parse_url(url))
             return "leader" in status
         except UnavailableError:
             return False

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from kvctl_node.coordinator.get import GetCoordinator
-from kvctl_node.replication.handoff.cleanup import StrayCopies
+from kvctl_node.replication.handoff.cleanup import StrayCleanup
 from tests.simulation.mutants import hint_is_deleted_when_sent
 
 ROOT = Path(__file__).parents[3]
@@ -39,11 +39,11 @@ def reads_ask_one_replica(patch: pytest.MonkeyPatch) -> None:
 def hints_are_deleted_when_sent(patch: pytest.MonkeyPatch) -> None:
     """...and the copies beside them with them, which alone would lose nothing."""
 
-    def drop_copy(self: StrayCopies, partition: int, key: bytes) -> None:
-        self._replica.forget(partition, key)
+    def drop_copy(self: StrayCleanup, partition: int, key: bytes) -> None:
+        self._replica.drop(partition, key)
 
     hint_is_deleted_when_sent(patch)
-    patch.setattr(StrayCopies, "bring_home", drop_copy)
+    patch.setattr(StrayCleanup, "enqueue", drop_copy)
 
 
 def plant(

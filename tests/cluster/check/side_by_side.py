@@ -29,7 +29,7 @@ from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.runner import remove_keys
 from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.client import Client
-from kvctl.stores.client_adapter import StoreClient, connect_to
+from kvctl.stores.client_adapter import StoreClient, connect_external
 from tests.cluster.check.cassandra_nodes import cassandra_cluster
 from tests.cluster.check.external_stores import working_in
 
@@ -119,8 +119,8 @@ def started(stack: ExitStack, heap_mb: int) -> list[Side]:
     client = stack.enter_context(cluster.client(timeout_s=30.0))
     place = Path(tempfile.mkdtemp(prefix="side-by-side-")) / "nodes"
     url = stack.enter_context(cassandra_cluster(place, 3, heap_mb=heap_mb, quick=False))
-    other = stack.enter_context(connect_to(url))
-    cast(StoreClient, other).target.define()
+    other = stack.enter_context(connect_external(url))
+    cast(StoreClient, other).target.create_schema()
     return [
         Side("kvctl", client, [psutil.Process(pid) for pid in cluster.running_pids().values()]),
         Side("Cassandra", other, list(working_in(place))),

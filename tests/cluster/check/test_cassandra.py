@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from kvctl.bench.runner import run_bench
-from kvctl.bench.worker import WorkerOrder
+from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
 from kvctl.check import Guarantee, Result
 from kvctl.harness.options import Plan
 from kvctl.harness.runner import run_check
-from kvctl.stores.client_adapter import connect_to
+from kvctl.stores.client_adapter import connect_external
 from kvctl.stores.fault_schedule import FaultKind
 from tests.cli.cli_run import Command
 from tests.cluster.check.cassandra_nodes import cassandra_cluster, why_none
@@ -100,7 +100,7 @@ def test_siblings_are_refused_by_key_or_decided_by_a_rule(
 def test_a_value_that_a_clock_ahead_has_written_is_named_after_a_load(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with connect_to(f"{url}/ahead") as client:
+    with connect_external(f"{url}/ahead") as client:
         client.target.define()
         client.target.session.execute(
             "INSERT INTO ahead.records (key, value) VALUES (0x61, 0x62) "
@@ -164,7 +164,7 @@ def test_a_check_shows_what_the_last_writer_costs(
     )
     verdict = run_check(plan, out=tmp_path / "run").verdict
     assert verdict.result is result, verdict.why
-    with connect_to(url) as client:
+    with connect_external(url) as client:
         assert not list(client.scan("check-"))
     if workload == "set":
         assert verdict.violations[0].guarantee is Guarantee.DURABILITY
@@ -173,7 +173,7 @@ def test_a_check_shows_what_the_last_writer_costs(
 
 def test_it_is_measured_and_left_as_it_was(url: str) -> None:
     options = WorkloadOptions(workload="mixed", seconds=0.5, in_flight=16, keys=50)
-    report = run_bench(WorkerOrder(options, target=url, r=1, w=1))
+    report = run_bench(WorkerConfig(options, target=url, r=1, w=1))
     assert report.ops > 0
     assert (report.errors, report.removed) == (0, 50)
 
@@ -199,7 +199,7 @@ def test_a_system_keyspace_is_rejected(url: str, monkeypatch: pytest.MonkeyPatch
 def test_a_table_without_a_value_column_is_rejected(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with connect_to(url) as client:
+    with connect_external(url) as client:
         client.target.session.execute(
             'CREATE KEYSPACE "Shop" '
             "WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}"

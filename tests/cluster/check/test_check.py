@@ -13,8 +13,8 @@ import pytest
 
 from kvctl.api import Cluster
 from kvctl.check import Result, Verdict
-from kvctl.stores.fault_schedule import DiskHarm, FaultKind, PlannedFault
-from kvctl.stores.native_faults import course_of
+from kvctl.stores.fault_schedule import DiskFault, FaultKind, PlannedFault
+from kvctl.stores.native_faults import fault_lifecycle
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 from tests.cluster.command_process import start_kvctl
@@ -92,8 +92,8 @@ def test_a_node_whose_disk_forgot_its_last_writes_has_them_again(three_nodes: Cl
     keys = [f"kept{number}" for number in range(100)]
     for key in keys:
         client.put(key, b"x" * 1000, w=3)
-    fault = PlannedFault(4, FaultKind.DISK, 0.0, 1.0, ("n2",), harm=DiskHarm.TAIL)
-    assert [*course_of(three_nodes, fault)] == [0, 1]
+    fault = PlannedFault(4, FaultKind.DISK, 0.0, 1.0, ("n2",), disk_fault=DiskFault.TAIL)
+    assert [*fault_lifecycle(three_nodes, fault)] == [0, 1]
     three_nodes.wait("converged")
     assert client.status("n2").actor_epoch > 1, "its disk was not doubted"
     for key in keys:
@@ -147,7 +147,7 @@ def test_a_pause_ends_though_another_fault_has_killed_one_of_its_nodes(
 ) -> None:
     """Damage is always done to the same disk, whatever else befalls its node."""
     three_nodes.reset()
-    course = course_of(three_nodes, PlannedFault(0, FaultKind.PAUSE, 0.0, 1.0, ("n1", "n2")))
+    course = fault_lifecycle(three_nodes, PlannedFault(0, FaultKind.PAUSE, 0.0, 1.0, ("n1", "n2")))
     next(course)
     three_nodes.kill("n1")
     assert next(course) == 2

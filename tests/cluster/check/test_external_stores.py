@@ -11,14 +11,14 @@ import pytest
 import redis
 
 from kvctl.bench.runner import run_bench
-from kvctl.bench.worker import WorkerOrder
+from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
 from kvctl.check import Guarantee, Result
 from kvctl.harness.options import Plan
 from kvctl.harness.runner import run_check
-from kvctl.stores.client_adapter import connect_to
+from kvctl.stores.client_adapter import connect_external
 from kvctl.stores.fault_schedule import FaultKind
-from kvctl.stores.registry import target_at
+from kvctl.stores.registry import open_target
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 from tests.cluster.check.external_stores import etcd_cluster, free_ports, redis_server, wait_until
@@ -36,7 +36,7 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 def answers(url: str) -> bool:
     try:
-        return bool(target_at(url))
+        return bool(open_target(url))
     except UnavailableError:
         return False
 
@@ -108,15 +108,15 @@ def test_what_is_dumped_can_be_loaded_into_another_store_and_back(
 
 def test_another_store_is_measured_by_the_same_load_and_left_as_it_was(url: str) -> None:
     options = WorkloadOptions(workload="mixed", seconds=0.3, in_flight=8, keys=50)
-    report = run_bench(WorkerOrder(options, target=url), clients=2)
+    report = run_bench(WorkerConfig(options, target=url), clients=2)
     assert report.ops > 0
     assert (report.errors, report.removed) == (0, 100)
-    with connect_to(url) as client:
+    with connect_external(url) as client:
         assert not list(client.scan("bench/"))
 
 
 def test_a_check_deletes_its_own_keys_and_no_others(url: str) -> None:
-    with connect_to(url) as client:
+    with connect_external(url) as client:
         with client.batch() as batch:
             batch.put("check-mine", b"1")
         verdict = run_check(Plan(workload="set", seed=1, seconds=0.5, target=url)).verdict
@@ -170,9 +170,9 @@ def test_what_redis_refuses_was_not_stored(tmp_path: Path) -> None:
     with redis_server(tmp_path / "redis", LOCKED) as server:
         url = server.replace("//", "//:s3cr:t@")
         with pytest.raises(UnavailableError) as caught:
-            target_at(server)
+            open_target(server)
         assert "REDISCLI_AUTH" in caught.value.hint
-        store = target_at(url).open_store()
+        store = open_target(url).open_store()
         store.write("a", b"1")
         with pytest.raises(UnavailableError, match="maxmemory"):
             for number in range(40):
@@ -185,7 +185,7 @@ def test_what_redis_refuses_was_not_stored(tmp_path: Path) -> None:
 @ETCD
 def test_what_etcd_refuses_was_not_stored(tmp_path: Path) -> None:
     with etcd_cluster(tmp_path / "etcd", members=1) as url:
-        store = target_at(url).open_store()
+        store = open_target(url).open_store()
         with pytest.raises(UnavailableError, match=r"too large|larger than max"):
             store.write("large", bytes(3_000_000))
         assert store.read("large").values == ()

@@ -13,7 +13,7 @@ from kvctl.check import Guarantee, Result
 from kvctl.harness.options import Plan
 from kvctl.harness.runner import run_check
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.process_faults import LocalServers
+from kvctl.stores.process_faults import ExternalTarget
 from tests.cluster.check.external_stores import redis_cluster, wait_until
 
 A_REPLICA_RETURNS_WHILE_ITS_MASTER_IS_GONE = 38356
@@ -25,9 +25,9 @@ before the replicas return: one of them takes over with what it knew."""
 def test_redis_cluster_loses_acknowledged_writes_when_a_master_is_killed_at_the_wrong_moment(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    course_of = LocalServers.course_of
+    course_of = ExternalTarget.fault_lifecycle
 
-    def until_replaced(target: LocalServers, fault: PlannedFault) -> Iterator[int]:
+    def until_replaced(target: ExternalTarget, fault: PlannedFault) -> Iterator[int]:
         """On a busy machine the master would be back before its replica has taken over."""
         course = course_of(target, fault)
         yield next(course)
@@ -36,7 +36,7 @@ def test_redis_cluster_loses_acknowledged_writes_when_a_master_is_killed_at_the_
                 wait_until(lambda: replica.info("replication")["role"] == "master")
         yield from course
 
-    monkeypatch.setattr(LocalServers, "course_of", until_replaced)
+    monkeypatch.setattr(ExternalTarget, "fault_lifecycle", until_replaced)
     with redis_cluster(tmp_path / "redis") as url:
         plan = Plan(
             workload="set",

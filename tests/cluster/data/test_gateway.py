@@ -19,7 +19,7 @@ from kvctl.cluster.home import Home
 from kvctl.cluster.lifecycle.sidecars import find_gateway
 from kvctl.errors import NodeStartError, PortTakenError
 from kvctl.gateway.settings import GatewaySettings, read_settings, write_settings
-from kvctl_node.runtime.fd_limits import allow_connections
+from kvctl_node.runtime.fd_limits import reserve_connection_fds
 from tests.ports import free_ports
 
 CONNECTIONS = 1100
@@ -93,7 +93,7 @@ def test_a_crowd_of_strangers_reads_nothing_and_writes_nothing(
     port: int, client: redis.Redis
 ) -> None:
     client.set("mine", "kept")
-    assert allow_connections(CONNECTIONS, 200) == CONNECTIONS
+    assert reserve_connection_fds(CONNECTIONS, 200) == CONNECTIONS
     with ExitStack() as crowd:
         for _ in range(CONNECTIONS):
             stranger = crowd.enter_context(socket.create_connection(("127.0.0.1", port)))

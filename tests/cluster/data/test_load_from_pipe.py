@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.transfer.entries import Entry, LoadedRecord
+from kvctl.transfer.entries import InputEntry, LoadedRecord
 from kvctl.transfer.loader import Loader
 from tests.cluster.command_process import start_kvctl
 
@@ -42,14 +42,14 @@ def test_an_interrupted_load_accounts_for_every_write(
     client, prefix = two_nodes.client(), f"interrupted:{is_repeated}:"
     loader = Loader(lambda *_: None, in_flight=64)
 
-    def entries() -> Iterator[Entry]:
+    def entries() -> Iterator[InputEntry]:
         for number in range(200):
             if number == 100:
                 assert loader.interrupt()
                 if is_repeated:
                     assert not loader.interrupt()
                     raise KeyboardInterrupt
-            yield Entry(number, 0, LoadedRecord(f"{prefix}{number}", (b"x",)))
+            yield InputEntry(number, 0, LoadedRecord(f"{prefix}{number}", (b"x",)))
 
     with pytest.raises(KeyboardInterrupt):
         loader.load(client, entries(), lambda _: None)

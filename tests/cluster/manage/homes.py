@@ -7,7 +7,7 @@ from pathlib import Path
 from kvctl.api import Cluster
 from kvctl.client import Client, connect
 from kvctl.cluster.config.up_options import UpOptions
-from kvctl.cluster.processes.discovery import FoundNode, find_nodes
+from kvctl.cluster.processes.discovery import NodeProcess, find_nodes
 
 
 class Home:
@@ -26,7 +26,7 @@ class Home:
     def connect(self) -> Client:
         return connect("shop", home=self.path)
 
-    def processes(self) -> list[FoundNode]:
+    def processes(self) -> list[NodeProcess]:
         """Those that were started for this place."""
         return [node for node in find_nodes() if node.directory == self.cluster]
 

@@ -12,11 +12,11 @@ import kvctl
 from kvctl.autoscaler import daemon, policy, sampler
 from kvctl.autoscaler.daemon import Worker
 from kvctl.cluster.config.up_options import UpOptions
-from kvctl.cluster.membership.change_request import joining
-from kvctl.cluster.membership.propose import start_new_servers
+from kvctl.cluster.membership.change_request import bootstrap_request
+from kvctl.cluster.membership.propose import start_new_nodes
 from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
 from kvctl.cluster.state.lock import hold_lock
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.locked_state import LockedState
 from tests.cluster.fast_timing import quick
 
 Eventually = Callable[[Callable[[], object]], None]
@@ -30,7 +30,7 @@ def hurried(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(policy, "WINDOWS_OUT", 2)
     monkeypatch.setattr(policy, "WINDOWS_IN", 4)
     monkeypatch.setattr(policy, "COOLDOWN_S", 1.0)
-    monkeypatch.setattr(daemon, "SAMPLE_S", 0.3)
+    monkeypatch.setattr(daemon, "SAMPLE_INTERVAL_S", 0.3)
     monkeypatch.setattr(sampler, "HOST_BUSY", 101.0)
 
 
@@ -38,7 +38,7 @@ def hurried(monkeypatch: pytest.MonkeyPatch) -> None:
 def autoscaling(cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """A worker as its watcher starts it, in a thread."""
     ended = threading.Event()
-    monkeypatch.setattr(daemon, "is_wanted", lambda *_: not ended.is_set())
+    monkeypatch.setattr(daemon, "is_enabled", lambda *_: not ended.is_set())
     thread = threading.Thread(target=Worker(cluster).run)
     thread.start()
     try:
@@ -89,5 +89,5 @@ def _be_killed_amid_adding(cluster: kvctl.Cluster) -> None:
     """What a worker leaves behind that has started a server, and not asked the members yet."""
     write_state(cluster.directory, AutoscaleState(added=("n4",)))
     with hold_lock(cluster.directory.lock_path, wait_s=10):
-        held = HeldState(cluster.directory, cluster.config)
-        start_new_servers(held, joining(cluster.config).joining, timeout_s=30)
+        held = LockedState(cluster.directory, cluster.config)
+        start_new_nodes(held, bootstrap_request(cluster.config).joining, timeout_s=30)

@@ -20,9 +20,9 @@ from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
 from kvctl.cluster.lifecycle import nodes as single_nodes
 from kvctl.cluster.lifecycle import up_down
-from kvctl.cluster.processes.discovery import find_deferred, find_nodes
+from kvctl.cluster.processes.discovery import find_background_processes, find_nodes
 from kvctl.cluster.processes.ports import choose_ports
-from kvctl.cluster.state.registry import DeferredAction, Registry
+from kvctl.cluster.state.registry import Registry, ScheduledAction
 from kvctl.errors import ClusterNotFoundError, PortTakenError, WaitTimeoutError
 from kvctl_node.config import NodeSpec
 
@@ -32,7 +32,7 @@ Eventually = Callable[[Callable[[], object]], None]
 def process_count(directory: Path) -> int:
     """Processes of a cluster, helpers included."""
     nodes = [node for node in find_nodes() if node.directory == directory]
-    return len(nodes) + len(find_deferred(directory))
+    return len(nodes) + len(find_background_processes(directory))
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ def test_down_leaves_no_process_and_purge_no_file(shop: Cluster) -> None:
     shop.pause("n1", for_s=60)
     assert process_count(directory.path) == 2
     # Nothing that kvctl wrote down is needed to find them.
-    Registry(shop.home).forget("shop")
+    Registry(shop.home).delete("shop")
     config = directory.config_path.read_bytes()
     directory.config_path.write_bytes(b"{")
     report = shop.down()
@@ -87,7 +87,7 @@ def test_after_a_reboot_up_sees_to_an_end_that_is_ahead_and_forgets_one_that_is_
     shop: Cluster, left_s: int
 ) -> None:
     shop.up(UpOptions(nodes=1), wait=False)
-    orphaned = DeferredAction("its process is gone", "down", round((time.time() + left_s) * 1000))
+    orphaned = ScheduledAction("its process is gone", "down", round((time.time() + left_s) * 1000))
     Registry(shop.home).update("shop", lambda run: replace(run, expiry=orphaned))
     ends_in_s = shop.up(wait=False).ends_in_s
     expiry = Registry(shop.home).read("shop").expiry

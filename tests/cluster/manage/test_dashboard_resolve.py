@@ -9,8 +9,8 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.dashboard.actions.key_requests import (
     ChangedMeanwhileError,
-    settle_versions,
-    unsettle_versions,
+    resolve_siblings,
+    restore_siblings,
 )
 
 
@@ -31,13 +31,13 @@ def test_the_versions_of_a_settled_key_come_back_unless_it_was_written_since(
         client.delete(key, blind=True)
         shown = client.get(key).siblings
         dots = [version.dot for version in shown]
-        settled = settle_versions(cluster, key, dots, lambda _: chosen)
+        settled = resolve_siblings(cluster, key, dots, lambda _: chosen)
         assert client.get(key).value == chosen
 
-        unsettle_versions(cluster, key, settled)
+        restore_siblings(cluster, key, settled)
         again = client.get(key).siblings
         assert {version.value for version in again} == {b"red", b"blue", None}
 
         with pytest.raises(ChangedMeanwhileError, match="nothing was undone"):
-            unsettle_versions(cluster, key, settled)
+            restore_siblings(cluster, key, settled)
         assert client.get(key).siblings == again

@@ -15,9 +15,13 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.lifecycle import nodes as single_nodes
-from kvctl.cluster.monitoring.admin_client import NodeCommands
-from kvctl.cluster.processes.discovery import ProcessIdentity, end_processes, find_deferred
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.processes.discovery import (
+    ProcessIdentity,
+    find_background_processes,
+    terminate_processes,
+)
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.registry import Registry
 from kvctl.errors import ContradictionError, WaitTimeoutError
 from kvctl_node.errors import ConfigError
@@ -117,7 +121,7 @@ def test_a_pause_for_a_time_is_lifted_by_itself(
 ) -> None:
     assert three_nodes.pause("n1", for_s=0.3) == ("n1",)
     eventually(lambda: states(three_nodes)["n1"] == "up")
-    eventually(lambda: find_deferred(three_nodes.directory.path) == [])
+    eventually(lambda: find_background_processes(three_nodes.directory.path) == [])
 
 
 def test_what_was_deferred_is_off_when_another_command_came_first(
@@ -125,7 +129,7 @@ def test_what_was_deferred_is_off_when_another_command_came_first(
 ) -> None:
     three_nodes.kill("n2", for_s=0.3)
     three_nodes.stop("n2")
-    eventually(lambda: find_deferred(three_nodes.directory.path) == [])
+    eventually(lambda: find_background_processes(three_nodes.directory.path) == [])
     assert states(three_nodes) == {"n1": "up", "n2": "stopped", "n3": "up"}
     assert three_nodes.up().started == ("n2",)
 
@@ -134,11 +138,11 @@ def test_only_the_action_that_was_deferred_last_is_done(three_nodes: Cluster) ->
     three_nodes.kill("n2", for_s=600)
     meant = Registry(three_nodes.home).read("local").node("n2").deferred
     assert meant is not None
-    three_nodes.run_deferred("an earlier one")
+    three_nodes.run_scheduled_action("an earlier one")
     assert states(three_nodes)["n2"] == "dead"
-    three_nodes.run_deferred(meant.id)
+    three_nodes.run_scheduled_action(meant.id)
     assert three_nodes.start("n2") == (), "it was started already"
-    end_processes(find_deferred(three_nodes.directory.path), grace_s=5)
+    terminate_processes(find_background_processes(three_nodes.directory.path), grace_s=5)
 
 
 @pytest.mark.parametrize("verb", ["pause", "stop"])
@@ -148,7 +152,7 @@ def test_a_node_that_is_away_for_a_time_returns_though_that_was_asked_for_twice(
     assert getattr(three_nodes, verb)("n2", for_s=600) == ("n2",)
     assert getattr(three_nodes, verb)("n2", for_s=600) == ()
     meant = Registry(three_nodes.home).read("local").node("n2").deferred
-    end_processes(find_deferred(three_nodes.directory.path), grace_s=5)
+    terminate_processes(find_background_processes(three_nodes.directory.path), grace_s=5)
     three_nodes.up()
     assert meant is not None
 
@@ -171,17 +175,17 @@ def test_a_node_that_dies_just_when_it_is_started_is_started(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """SIGKILL takes a moment, in which the process is still there."""
-    locate = HeldState.processes
+    locate = LockedState.processes
     killed: list[int] = []
 
-    def processes(held: HeldState, names: Iterable[str] | None = None) -> Located:
+    def processes(held: LockedState, names: Iterable[str] | None = None) -> Located:
         found = locate(held, names)
         if not killed:
             killed.append(found["n2"].pid)
             os.kill(found["n2"].pid, signal.SIGKILL)
         return found
 
-    monkeypatch.setattr(HeldState, "processes", processes)
+    monkeypatch.setattr(LockedState, "processes", processes)
     assert three_nodes.start("n1", "n2") == ("n2",)
     assert states(three_nodes)["n2"] == "up"
     assert three_nodes.running_pids()["n2"] not in killed
@@ -203,7 +207,7 @@ def test_a_node_wiped_after_a_crash_and_a_lost_registry_still_gets_higher_number
 ) -> None:
     old = three_nodes.status().node("n2").snapshot
     three_nodes.kill("n2")
-    Registry(three_nodes.home).forget("local")
+    Registry(three_nodes.home).delete("local")
     three_nodes.wipe("n2")
     assert old is not None
     remembered = Registry(three_nodes.home).read("local").node("n2")
@@ -221,7 +225,7 @@ def test_a_node_wiped_after_a_crash_and_a_lost_registry_still_gets_higher_number
 
 def test_nodes_are_found_again_when_the_registry_is_lost(three_nodes: Cluster) -> None:
     before = three_nodes.running_pids()
-    Registry(three_nodes.home).forget("local")
+    Registry(three_nodes.home).delete("local")
     assert three_nodes.running_pids() == before
     assert states(three_nodes) == dict.fromkeys(("n1", "n2", "n3"), "up")
     assert three_nodes.up().started == ()
@@ -273,8 +277,8 @@ def test_a_reset_waits_until_a_wiped_node_knows_what_it_holds(three_nodes: Clust
 
 
 def test_a_reset_lets_hints_go_home_that_a_test_held_back(three_nodes: Cluster) -> None:
-    with NodeCommands(three_nodes.directory, three_nodes.config) as nodes:
-        nodes.ask_all(HINTS_HOLD, HoldHints(True))
+    with AdminClient(three_nodes.directory, three_nodes.config) as nodes:
+        nodes.query_all(HINTS_HOLD, HoldHints(True))
     three_nodes.kill("n3")
     with three_nodes.client() as client:
         client.put("k", "v")

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import kvctl
-from kvctl.cluster.processes.discovery import end_processes
+from kvctl.cluster.processes.discovery import terminate_processes
 from tests.cluster.manage.homes import Home
 
 Eventually = Callable[[Callable[[], object]], None]
@@ -30,7 +30,7 @@ def home(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Home]:
         home.up()
         yield home
     finally:
-        end_processes([node.identity for node in home.processes()], grace_s=5)
+        terminate_processes([node.identity for node in home.processes()], grace_s=5)
 
 
 @pytest.mark.parametrize("home", [2], indirect=True)

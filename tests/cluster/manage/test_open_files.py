@@ -12,7 +12,7 @@ import psutil
 
 from kvctl.api import Cluster
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
-from kvctl_node.runtime.fd_limits import client_files, node_files
+from kvctl_node.runtime.fd_limits import client_fd_budget, node_fd_budget
 
 
 def open_files(cluster: Cluster) -> list[int]:
@@ -21,14 +21,14 @@ def open_files(cluster: Cluster) -> list[int]:
 
 
 def test_a_node_opens_no_more_than_is_reckoned_for_its_cluster(three_nodes: Cluster) -> None:
-    files = node_files(three_nodes.config)
+    files = node_fd_budget(three_nodes.config)
     before = psutil.Process().num_fds()
     clients = [three_nodes.client() for _ in range(5)]
     for client in clients:
         client.describe()
         client.put("k", "v")
     used = psutil.Process().num_fds() - before
-    assert used <= len(clients) * client_files(3)
+    assert used <= len(clients) * client_fd_budget(3)
     connected = len(three_nodes.clients)  # other tests have theirs
     assert max(open_files(three_nodes)) <= files.own + files.peers + connected + 1
     for client in clients:
@@ -52,7 +52,7 @@ def test_a_node_with_many_tables_stays_within_the_reckoning() -> None:
             assert node.snapshot is not None
             flushes = node.snapshot.storage.flushes
             most = max(most, *open_files(cluster))
-        assert most <= node_files(cluster.config).total
+        assert most <= node_fd_budget(cluster.config).total
 
 
 def kvctl(home: Path, limit: int, *arguments: str) -> subprocess.CompletedProcess[str]:

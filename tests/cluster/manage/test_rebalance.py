@@ -10,11 +10,11 @@ import pytest
 import kvctl
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
-from kvctl.cluster.membership.change_request import joining, leaving
-from kvctl.cluster.membership.propose import declare_lost, start_new_servers
-from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.membership.change_request import bootstrap_request, decommission_request
+from kvctl.cluster.membership.propose import declare_lost, start_new_nodes
+from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.lock import Caller, hold_lock
-from kvctl.cluster.state.locked_state import HeldState, hold
+from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl_node.errors import UnavailableError
 from tests.cluster.fast_timing import quick
 
@@ -56,8 +56,8 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
         waiting.result()  # not for who left meanwhile
 
         cluster.kill("n2")  # it had the casting vote, so n4 cannot decide
-        by_force = leaving(cluster.config, ["n2"], gives_up=True, by_force=True)
-        cluster.members.carry_out(by_force, timeout_s=30)
+        by_force = decommission_request(cluster.config, ["n2"], gives_up=True, by_force=True)
+        cluster.members.execute(by_force, timeout_s=30)
         assert cluster.nodes == ("n4",)
         assert cluster.client().get("0-0").found
 
@@ -65,7 +65,10 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
 def test_the_disk_of_a_lost_node_is_kept_though_it_was_started_again() -> None:
     with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
         directory = cluster.directory
-        with hold(directory, Caller()) as held, NodeCommands(directory, held.config) as nodes:
+        with (
+            lock_cluster(directory, Caller()) as held,
+            AdminClient(directory, held.config) as nodes,
+        ):
             declare_lost(held, nodes, ["n3"], timeout_s=30)  # and the command was killed
         cluster.start("n3")
         cluster.remove_node("n3")
@@ -78,7 +81,7 @@ def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() 
         cluster.wipe("n1", "n2")
         cluster.wait("converged")
         with pytest.raises(UnavailableError, match="too many nodes have replaced disks"):
-            cluster.members.plan(leaving(cluster.config, ["n3"]))
+            cluster.members.plan(decommission_request(cluster.config, ["n3"]))
         assert cluster.members.changes().epoch == 1
         cluster.remove_node("n3")
         assert cluster.client().get("k").value == b"v"
@@ -86,8 +89,8 @@ def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() 
 
 def test_the_doctor_takes_away_a_server_that_a_killed_command_had_started() -> None:
     with kvctl.Cluster(config=quick(UpOptions(nodes=1))) as cluster:
-        with hold(cluster.directory, Caller()) as held:
-            start_new_servers(held, joining(cluster.config).joining, timeout_s=30)
+        with lock_cluster(cluster.directory, Caller()) as held:
+            start_new_nodes(held, bootstrap_request(cluster.config).joining, timeout_s=30)
         found = [one for one in Home(cluster.home).doctor(fix=True) if one.fixed]
         assert [(one.kind, one.subject) for one in found] == [("no_member", "n2")]
         assert cluster.nodes == ("n1",)
@@ -95,17 +98,17 @@ def test_the_doctor_takes_away_a_server_that_a_killed_command_had_started() -> N
 
 def test_up_tidies_up_after_commands_that_were_killed_amid_a_change() -> None:
     with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
-        new = joining(cluster.config).joining
+        new = bootstrap_request(cluster.config).joining
         with hold_lock(cluster.directory.lock_path, wait_s=10):
-            held = HeldState(cluster.directory, cluster.config)
-            start_new_servers(held, new, timeout_s=30)
+            held = LockedState(cluster.directory, cluster.config)
+            start_new_nodes(held, new, timeout_s=30)
         assert cluster.nodes == ("n1", "n2", "n3", "n4")
         report = cluster.up()
         assert cluster.nodes == ("n1", "n2", "n3")
         assert report.announcements == (), "nothing about those who are gone"
 
         members = cluster.members
-        members.begin(leaving(cluster.config, ["n1"]))
+        members.begin(decommission_request(cluster.config, ["n1"]))
         cluster.up()
         cluster.wait("converged")
         assert cluster.nodes == ("n2", "n3")

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
-from kvctl.cluster.membership.change_request import joining
+from kvctl.cluster.membership.change_request import bootstrap_request
 from tests.cluster.fast_timing import quick
 
 
 def test_the_epoch_and_active_faults_are_reported_across_a_restart() -> None:
     with Cluster(config=quick(UpOptions(nodes=1))) as cluster:
-        cluster.members.carry_out(joining(cluster.config), timeout_s=30)
+        cluster.members.execute(bootstrap_request(cluster.config), timeout_s=30)
         epoch = cluster.status().epoch
         assert epoch > 1
         assert cluster.up().faults == ()

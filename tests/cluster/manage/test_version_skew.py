@@ -8,8 +8,8 @@ from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes import spawn, version_skew
-from kvctl.cluster.processes.discovery import end_processes, find_deferred
-from kvctl.cluster.processes.version_skew import THIS, Release
+from kvctl.cluster.processes.discovery import find_background_processes, terminate_processes
+from kvctl.cluster.processes.version_skew import CURRENT_RELEASE, Release
 from kvctl.errors import ClusterUnreachableError
 from kvctl.paths import ClusterDirectory
 from kvctl_node import VERSION
@@ -22,15 +22,15 @@ def restart_with(
 ) -> None:
     """Restart nodes (default: all) as another version would."""
     with monkeypatch.context() as earlier:
-        earlier.setattr(spawn, "THIS", release)
-        earlier.setattr(version_skew, "THIS", release)
+        earlier.setattr(spawn, "CURRENT_RELEASE", release)
+        earlier.setattr(version_skew, "CURRENT_RELEASE", release)
         cluster.restart(*nodes)
 
 
 def test_nodes_of_another_version_are_named_until_they_are_restarted(
     two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    restart_with(Release(EARLIER, THIS.protocol), two_nodes, monkeypatch, "n2")
+    restart_with(Release(EARLIER, CURRENT_RELEASE.protocol), two_nodes, monkeypatch, "n2")
     assert [node.state for node in two_nodes.status().nodes] == ["up"] * 2
     assert [node.reason for node in two_nodes.status().nodes] == [
         "",
@@ -49,12 +49,12 @@ def test_the_first_write_replaces_what_an_earlier_version_left_waiting(
 ) -> None:
     """It could not open the cluster any more, and so would never stop it."""
     two_nodes.up(UpOptions(ttl_s=600))
-    [earlier] = find_deferred(two_nodes.directory.path)
+    [earlier] = find_background_processes(two_nodes.directory.path)
     monkeypatch.setattr(ClusterDirectory, "written_by", lambda _: EARLIER)
-    monkeypatch.setattr(ClusterDirectory, "is_of_earlier_layout", lambda _: True)
+    monkeypatch.setattr(ClusterDirectory, "has_older_layout", lambda _: True)
     two_nodes.restart("n1")
-    [waiting] = find_deferred(two_nodes.directory.path)
-    end_processes([waiting])
+    [waiting] = find_background_processes(two_nodes.directory.path)
+    terminate_processes([waiting])
     assert waiting.pid != earlier.pid and waiting.nonce == earlier.nonce
 
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from textual.widgets import Button
 
 from kvctl.analysis.model.observation import Observation
-from kvctl.cluster.membership.change_request import WantedChange
+from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.dashboard.actions.members import change_members
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl_node.config import ClusterConfig, NodeSpec
@@ -176,12 +176,12 @@ def test_members_change_after_the_plan_was_shown_and_who_takes_something_away_ty
 
 def test_a_plan_names_nodes_with_equal_shares_together() -> None:
     class ManyNodes(FakeCluster):
-        def plan(self, wanted: WantedChange) -> PlanAnswer:
+        def plan(self, wanted: MembershipChange) -> PlanAnswer:
             shares = {f"n{at}": ShareChange(before=1 / 30, after=1 / 31) for at in range(1, 31)}
             shares["n31"] = ShareChange(before=0.0, after=1 / 31)
             return replace(super().plan(wanted), shares=shares)
 
-    planned = change_members().perform(ManyNodes()).then
+    planned = change_members().perform(ManyNodes()).follow_up
     assert planned is not None
     assert planned.preview[2:] == ("n1..n30   3.3% ->   3.2%", "n31       0.0% ->   3.2%")
 

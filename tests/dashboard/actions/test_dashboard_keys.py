@@ -7,11 +7,11 @@ from pathlib import Path
 from rich.style import Style
 
 from kvctl.analysis.feeds.base import STALE_AFTER_MS
-from kvctl.analysis.feeds.recorder import Recorder
+from kvctl.analysis.feeds.recorder import FeedRecorder
 from kvctl.analysis.feeds.replay import ReplayFeed, read_recording
 from kvctl.dashboard.dialogs.common import HelpDialog
 from kvctl.dashboard.dialogs.help_text import help_text
-from kvctl.dashboard.keymap import keys_for, keys_lines
+from kvctl.dashboard.keymap import active_keys, footer_lines
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.conflicts import ConflictsPage
 from kvctl.dashboard.pages.overview import OverviewPage
@@ -51,10 +51,10 @@ def test_every_key_works_by_itself_and_by_a_click_on_its_name() -> None:
 def test_help_and_a_wide_screen_name_every_key_and_mark() -> None:
     signs = help_text(OverviewPage()).plain.partition("Legend")[2]
     assert all(f"  {sign}" in signs for sign, _ in MARKS.values())
-    keys = keys_for(ConflictsPage(), can_act=True)
-    lines = keys_lines(tuple(PAGES.items()), "conflicts", keys, (200, 60))
+    keys = active_keys(ConflictsPage(), can_act=True)
+    lines = footer_lines(tuple(PAGES.items()), "conflicts", keys, (200, 60))
     shown = " ".join(line.plain for line in lines)
-    assert all(f" {key.name} {key.what}" in shown for key in keys)
+    assert all(f" {key.name} {key.label}" in shown for key in keys)
     spans = [span.style for line in lines for span in line.spans if isinstance(span.style, Style)]
     pressed = {style.meta["@click"].split("'")[1] for style in spans if style.meta}
     assert {"left", "right", "space", "escape", "slash", "V"} <= pressed, "two in one name are two"
@@ -118,7 +118,7 @@ def test_a_filter_belongs_to_its_page_and_escape_goes_back_step_by_step() -> Non
         assert "demo › nodes › n2" in dashboard.header
         await dashboard.press("escape")
         page = dashboard.app.query_one(OverviewPage)
-        assert "demo › overview › n3" in dashboard.header and page.walked_key == "user:42"
+        assert "demo › overview › n3" in dashboard.header and page.located_key == "user:42"
         await dashboard.press("escape")
         assert page.walked_key == ""
 
@@ -132,7 +132,7 @@ def test_what_was_watched_can_be_recorded_and_replayed(tmp_path: Path) -> None:
         assert "REC" in dashboard.header
         await dashboard.tell(silent("n1", BEGAN_MS + 60_000))
 
-    with Recorder(path, cluster="demo", began_ms=BEGAN_MS) as recorder:
+    with FeedRecorder(path, cluster="demo", began_ms=BEGAN_MS) as recorder:
         run_dashboard(watch, *busy_cluster(), recorder=recorder)
 
     async def replay(dashboard: Dashboard) -> None:

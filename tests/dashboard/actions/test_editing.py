@@ -8,14 +8,14 @@ from hypothesis import strategies as st
 from textual.document._document import Document
 from textual.events import Paste
 
-from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, VersionSeen
+from kvctl.analysis.model.observation import ConflictScan, KeyConflict, SiblingVersion
 from kvctl.dashboard.dialogs.edit import (
     EditDialog,
     SteadyTextArea,
     WrittenFormError,
-    meant,
-    needs_written_form,
-    written,
+    escape_text,
+    needs_escaping,
+    unescape_text,
 )
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import KEYS, flaws
@@ -28,10 +28,10 @@ texts = st.lists(
 
 @given(texts)
 def test_what_an_editor_holds_of_any_text_is_that_text(text: str) -> None:
-    if needs_written_form(text):
-        form = written(text)
-        assert not needs_written_form(form)
-        assert meant(Document(form).text) == text
+    if needs_escaping(text):
+        form = escape_text(text)
+        assert not needs_escaping(form)
+        assert unescape_text(Document(form).text) == text
     else:
         assert Document(text).text == text
 
@@ -52,12 +52,12 @@ def test_only_what_is_changed_is_changed() -> None:
         dashboard.cluster.stored = {("n1", 1): b"", ("n2", 1): None}
         await dashboard.press("3")
         for number, (name, (before, keys, after)) in enumerate(EDITS.items()):
-            versions = (VersionSeen(("n1", 1), before), VersionSeen(("n2", 1), None))
+            versions = (SiblingVersion(("n1", 1), before), SiblingVersion(("n2", 1), None))
             conflict = KeyConflict("k", (("n1", 1), ("n2", 1)), versions)
-            await dashboard.tell(ConflictsSeen(NOW_MS + number, (conflict,)))
+            await dashboard.tell(ConflictScan(NOW_MS + number, (conflict,)))
             await dashboard.press("e")
             area = dashboard.app.screen.query_one(SteadyTextArea)
-            assert area.text == (written(before) if needs_written_form(before) else before)
+            assert area.text == (escape_text(before) if needs_escaping(before) else before)
             if keys.startswith("paste:"):
                 dashboard.app.post_message(Paste(keys.removeprefix("paste:")))
                 await dashboard.pilot.pause()
@@ -81,4 +81,4 @@ def test_only_what_is_changed_is_changed() -> None:
 @pytest.mark.parametrize("form", ["\\", "\\q", "\\x1", "\\u12", "\\Uffffffff", "\\ud800", "a\\\nb"])
 def test_half_a_code_means_nothing(form: str) -> None:
     with pytest.raises(WrittenFormError, match="invalid escape sequence"):
-        meant(form)
+        unescape_text(form)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from textual.events import Key
 
-from kvctl.analysis.model.observation import KeyConflict, ProcessWord, VersionSeen
+from kvctl.analysis.model.observation import KeyConflict, ProcessStatus, SiblingVersion
 from kvctl.dashboard.lookups import LogLine
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from tests.dashboard.dashboard_pilot import (
@@ -19,7 +19,7 @@ from tests.unit.analysis.model.scripted_cluster import all_up, event, put_seen, 
 
 
 def test_enter_shows_what_can_be_done_and_a_letter_or_a_click_does_it() -> None:
-    versions = (VersionSeen(("n1", 4), "a"), VersionSeen(("n2", 2), "b"))
+    versions = (SiblingVersion(("n1", 4), "a"), SiblingVersion(("n2", 2), "b"))
     reader = FakeReader(KeyConflict("cart", (("n1", 4), ("n2", 2)), versions))
 
     async def scenario(dashboard: Dashboard) -> None:
@@ -98,7 +98,7 @@ def test_a_cursor_stays_where_it_was_put_and_says_when_it_moved_by_itself() -> N
 
         await dashboard.press("2", "1", "G", "slash")
         await dashboard.type("up")
-        await dashboard.tell(silent("n5", NOW_MS, ProcessWord.PAUSED))
+        await dashboard.tell(silent("n5", NOW_MS, ProcessStatus.PAUSED))
         await dashboard.play(("K", None, "the selection moved to n4  press the key again"))
         await dashboard.press("K")
         assert "kvctl kill n4" in dashboard.text, "with two nodes away, it asks"

@@ -15,21 +15,21 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 from textual.widgets import Input
 
-from kvctl.analysis.model.observation import KeyConflict, VersionSeen
-from kvctl.analysis.partition_plan import whole
-from kvctl.cli.app import find
+from kvctl.analysis.model.observation import KeyConflict, SiblingVersion
+from kvctl.analysis.partition_plan import connected_plan
+from kvctl.cli.app import find_command
 from kvctl.cli.context import Command
-from kvctl.cli.parameters import Given
+from kvctl.cli.parameters import RawValues
 from kvctl.cli.registry import COMMANDS as CLI_COMMANDS
 from kvctl.dashboard.actions import resolve
 from kvctl.dashboard.actions.action import Action
-from kvctl.dashboard.actions.commands import COMMANDS, meaning
-from kvctl.dashboard.command_line import IN_A_SHELL, parse_command
+from kvctl.dashboard.actions.commands import COMMANDS, resolve_command
+from kvctl.dashboard.command_line import SHELL_ONLY_COMMANDS, parse_command
 from kvctl.dashboard.pages import PAGES
 from kvctl.text.command_hints import command_line
-from kvctl.text.shell_split import words_of
-from kvctl.text.width import width_of
-from kvctl.text.wrap import command_rows
+from kvctl.text.shell_split import split_command_line
+from kvctl.text.width import cell_width
+from kvctl.text.wrap import wrap_command
 from kvctl_node.errors import InvalidRequestError
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import KEYS
@@ -44,10 +44,10 @@ words = st.text(st.characters(codec="utf-8", exclude_characters="\0"), min_size=
 
 def taken_by_kvctl(line: Sequence[str]) -> dict[str, Any]:
     """What kvctl reads the words after its name as; raises what it would say."""
-    given: Given = {}
-    command, rest = find(line, given)
+    given: RawValues = {}
+    command, rest = find_command(line, given)
     assert isinstance(command, Command)
-    values = command.read(command.take(rest, given), given)
+    values = command.parse_values(command.parse_options(rest, given), given)
     return {**{name: as_text(one) for name, one in values.items()}, "command": command.path}
 
 
@@ -59,14 +59,14 @@ def as_text(value: Any) -> Any:
 
 
 def done_by(name: str, *arguments: str) -> Action:
-    action = meaning(VIEW, name, *arguments)
+    action = resolve_command(VIEW, name, *arguments)
     assert isinstance(action, Action)
     return action
 
 
 def actions_about_a_key(key: str, value: str) -> list[tuple[Action, dict[str, object]]]:
     """Each with what kvctl has to take its command for."""
-    versions = (VersionSeen(("n1", 1), value), VersionSeen(("n2", 1), f"{value}\n"))
+    versions = (SiblingVersion(("n1", 1), value), SiblingVersion(("n2", 1), f"{value}\n"))
     two = KeyConflict(key, (("n1", 1), ("n2", 1)), versions)
     settled = {"command": "resolve", "key": key}
     put = done_by("put", key, f"{value}.")  # a dash alone is standard input
@@ -74,9 +74,9 @@ def actions_about_a_key(key: str, value: str) -> list[tuple[Action, dict[str, ob
         (put, {"command": "put", "key": key, "value": f"{value}."}),
         (done_by("get", key), {"command": "get", "keys": [key]}),
         (done_by("del", key), {"command": "del", "key": key}),
-        (resolve.take(two, ("n2", 1)), {**settled, "pick": "n2:1"}),
-        (resolve.merge(two), {**settled, "value": resolve.joined_text(two)}),
-        (resolve.settle(two, value), {**settled, "value": value}),
+        (resolve.keep_sibling(two, ("n2", 1)), {**settled, "pick": "n2:1"}),
+        (resolve.merge_siblings(two), {**settled, "value": resolve.merged_text(two)}),
+        (resolve.replace_siblings(two, value), {**settled, "value": value}),
     ]
 
 
@@ -92,7 +92,7 @@ def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str 
         action = parse_command(line, VIEW, ())
         assert isinstance(action, Action)
         shown = command_line(action.words, cluster or "")
-        taken = taken_by_kvctl(words_of(shown)[1:])
+        taken = taken_by_kvctl(split_command_line(shown)[1:])
         assert line.startswith(taken["command"]) and taken["cluster"] == cluster
         again = parse_command(shown, VIEW, ())
         assert isinstance(again, Action) and again.words == action.words
@@ -115,7 +115,7 @@ def test_a_word_for_many_nodes_means_them_behind_the_colon_too(line: str, same: 
     view = view_after(replace(seen, nodes=nodes))
     one, other = (parse_command(text, view, ()) for text in (line, same))
     assert isinstance(one, Action) and isinstance(other, Action)
-    assert (one.takes_nodes, one.takes_links) == (other.takes_nodes, other.takes_links)
+    assert (one.downed_nodes, one.cut_links) == (other.downed_nodes, other.cut_links)
 
 
 @given(words, words)
@@ -125,7 +125,7 @@ def test_a_word_for_many_nodes_means_them_behind_the_colon_too(line: str, same: 
 def test_a_command_about_any_key_is_taken_as_that_key(key: str, value: str) -> None:
     for action, meant in actions_about_a_key(key, value):
         shown = command_line(action.words)
-        taken = taken_by_kvctl(words_of(shown)[1:])
+        taken = taken_by_kvctl(split_command_line(shown)[1:])
         assert {name: taken[name] for name in meant} == meant
         if action.words[0] != "resolve":
             again = parse_command(shown, VIEW, ())
@@ -140,7 +140,7 @@ def test_a_shell_gives_kvctl_the_very_arguments() -> None:
     for key in KEYS:
         for action, _ in actions_about_a_key(key, f"{key}'$(touch pwned)`id`\\"):
             script += "\n".join([command_line(action.words, "demo"), ""])
-            script += "\n".join([*command_rows(action.words, "demo", width=30), ""])
+            script += "\n".join([*wrap_command(action.words, "demo", width=30), ""])
             expected += [*("-c", "demo", *action.words, "END") * 2]
     told = subprocess.run([BASH], input=script.encode(), check=True, capture_output=True)
     assert told.stdout.decode().split("\0")[:-1] == expected
@@ -149,8 +149,8 @@ def test_a_shell_gives_kvctl_the_very_arguments() -> None:
 def test_no_command_is_shown_that_no_shell_can_pass() -> None:
     for action, _ in actions_about_a_key("a\0b", "v"):
         assert command_line(action.words) == ""
-    versions = (VersionSeen(("n1", 1), "a", is_cut=True), VersionSeen(("n2", 1), "b"))
-    assert resolve.merge(KeyConflict("k", (("n1", 1), ("n2", 1)), versions)).words == ()
+    versions = (SiblingVersion(("n1", 1), "a", is_cut=True), SiblingVersion(("n2", 1), "b"))
+    assert resolve.merge_siblings(KeyConflict("k", (("n1", 1), ("n2", 1)), versions)).words == ()
 
 
 @pytest.mark.parametrize(
@@ -174,7 +174,7 @@ def test_what_cannot_be_done_behind_the_colon_is_said(line: str, refusal: str) -
 
 def test_every_command_of_kvctl_does_something_behind_the_colon_or_is_said_not_to() -> None:
     pages = tuple(PAGES.values())
-    assert CLI_COMMANDS.keys() - COMMANDS.keys() - set(pages) == IN_A_SHELL
+    assert CLI_COMMANDS.keys() - COMMANDS.keys() - set(pages) == SHELL_ONLY_COMMANDS
     for name, page in (("status", "nodes"), ("events", "timeline"), ("status -o json", "nodes")):
         assert parse_command(name, VIEW, pages) == f"app.show_page('{page}')"
     assert parse_command("logs n2", VIEW, pages) == "app.show_node('logs', 'n2')"
@@ -186,7 +186,7 @@ def test_every_usage_is_one_that_kvctl_takes_and_a_shell_reads_as_words() -> Non
         bare = re.sub(r"\[[^]]*\]", "", line)
         choices = [one for each in re.findall(r"\[([^]]*)\]", line) for one in each.split("|")]
         for shown in (bare, *(bare + one for one in choices)):
-            taken_by_kvctl(words_of(shown))
+            taken_by_kvctl(split_command_line(shown))
             unquoted = re.sub(r"'[^']*'", "", shown)
             assert not set("<>|&;()$`*?!#") & set(unquoted), f"a shell would act on {shown}"
 
@@ -214,11 +214,11 @@ def test_commands_on_the_screen_are_whole_and_name_the_cluster_that_was_named() 
 
 
 def test_a_cut_of_many_links_is_shown_in_rows_that_a_shell_joins() -> None:
-    plan = whole(tuple(f"node-{place}" for place in range(8)))
+    plan = connected_plan(tuple(f"node-{place}" for place in range(8)))
     for place in range(7):
-        plan = plan.with_turned((f"node-{place}", f"node-{place + 1}"))
-    for words in (plan.words(), ("resolve", "👧" * 10, "--value", "x")):
-        rows = command_rows(words, width=40)
-        assert len(rows) > 1 and all(width_of(row) <= 40 for row in rows)
+        plan = plan.with_link_toggled((f"node-{place}", f"node-{place + 1}"))
+    for words in (plan.command(), ("resolve", "👧" * 10, "--value", "x")):
+        rows = wrap_command(words, width=40)
+        assert len(rows) > 1 and all(cell_width(row) <= 40 for row in rows)
         assert all(row.endswith(" \\") for row in rows[:-1])
-        assert words_of("\n".join(rows).replace("\\\n", "")) == ["kvctl", *words]
+        assert split_command_line("\n".join(rows).replace("\\\n", "")) == ["kvctl", *words]

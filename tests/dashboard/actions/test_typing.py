@@ -7,7 +7,7 @@ import threading
 import pytest
 from textual.widgets import Input
 
-from kvctl.dashboard.command_line import completed
+from kvctl.dashboard.command_line import complete_line
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.overview import OverviewPage
@@ -28,7 +28,7 @@ def test_a_field_keeps_the_keys_completes_and_remembers() -> None:
         await dashboard.press("colon", *"whe", "tab", *"K1", "tab", "shift+tab", "K")
         assert prompt(dashboard).value == "where K1K"
         await dashboard.press("enter")
-        assert dashboard.app.query_one(OverviewPage).walked_key == "K1K"
+        assert dashboard.app.query_one(OverviewPage).located_key == "K1K"
         await dashboard.press("colon")
         await dashboard.type("where b")
         await dashboard.press("slash", "up")
@@ -65,7 +65,7 @@ def test_a_field_keeps_the_keys_completes_and_remembers() -> None:
     ],
 )
 def test_what_completes_a_command(typed: str, whole: str) -> None:
-    assert completed(typed, TWELVE, tuple(PAGES.values())) == whole
+    assert complete_line(typed, TWELVE, tuple(PAGES.values())) == whole
 
 
 def test_above_a_dialog_text_presses_no_key_and_ctrl_c_leaves(

@@ -15,7 +15,7 @@ from types import SimpleNamespace
 import pyte
 import pytest
 
-from kvctl.analysis.feeds.recorder import Recorder
+from kvctl.analysis.feeds.recorder import FeedRecorder
 from kvctl.api import Cluster
 from kvctl.cli.app import main
 from kvctl.cluster.monitoring.models import DEAD, UP
@@ -90,7 +90,7 @@ def test_a_dashboard_that_is_killed_leaves_the_cluster_as_it_was(cluster: Cluste
 def recording(tmp_path: Path) -> Path:
     """A recording of a cluster that does not exist. It begins when all nodes have answered."""
     path = tmp_path / "recording"
-    with Recorder(path, cluster="demo", began_ms=BEGAN_MS + 2000) as recorder:
+    with FeedRecorder(path, cluster="demo", began_ms=BEGAN_MS + 2000) as recorder:
         for observation in busy_cluster():
             recorder.record(observation)
     return path

@@ -32,7 +32,7 @@ DEADLINE_S = 30.0
     ],
 )
 def test_only_this_very_page_may_ask(host: str, origin: str | None, is_own: bool) -> None:
-    assert origin_policy.is_own_request(host, origin, 8765) is is_own
+    assert origin_policy.is_same_origin(host, origin, 8765) is is_own
 
 
 def test_dashboards_behind_a_browser_are_read_only_unless_asked_otherwise() -> None:
@@ -57,7 +57,7 @@ def test_the_page_has_a_title_and_fetches_nothing_from_other_servers() -> None:
         '<link rel="stylesheet" href="http://127.0.0.1:8765/static/css/xterm.css" />\n'
         '<link\n  rel="stylesheet"\n  href="https://fonts.example.com/css?family=Mono"\n/>'
     )
-    kept = origin_policy.own_page(page, "of <demo>")
+    kept = origin_policy.rewrite_page(page, "of <demo>")
     assert "<title>of &lt;demo&gt;</title>" in kept
     assert "xterm.css" in kept and "fonts.example.com" not in kept
 
@@ -67,7 +67,7 @@ def test_without_textual_serve_one_is_told_what_to_install(
 ) -> None:
     monkeypatch.setattr(launch, "find_spec", lambda _: None)
     with pytest.raises(launch.WebServerError) as caught:
-        launch.serve("true", port=8765, title="kvctl", tell=print)
+        launch.serve("true", port=8765, title="kvctl", announce=print)
     assert "pip install textual-serve" in caught.value.hint
 
 
@@ -77,7 +77,7 @@ def test_a_port_that_is_taken_is_said_before_anything_is_served() -> None:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
         with pytest.raises(launch.WebServerError) as caught:
-            launch.serve("true", port=taken.getsockname()[1], title="kvctl", tell=print)
+            launch.serve("true", port=taken.getsockname()[1], title="kvctl", announce=print)
     assert "--port" in caught.value.hint
 
 

@@ -13,11 +13,11 @@ import msgspec
 import pytest
 
 from kvctl.analysis.feeds.base import FeedError
-from kvctl.analysis.feeds.live import LiveFeed, ProcessSeen
+from kvctl.analysis.feeds.live import LiveFeed, ProcessInfo
 from kvctl.analysis.feeds.process_lookup import ProcessLookup
-from kvctl.analysis.feeds.refresh_rate import Pace
-from kvctl.analysis.model.connectivity import conditions_of
-from kvctl.analysis.model.observation import NodeAnswered, NodeSilent, Observation, ProcessWord
+from kvctl.analysis.feeds.refresh_rate import PollSchedule
+from kvctl.analysis.model.connectivity import node_conditions
+from kvctl.analysis.model.observation import NodeResponse, NodeSilent, Observation, ProcessStatus
 from kvctl.analysis.model.reducer import reduce
 from kvctl.analysis.model.state import ClusterView, Condition
 from kvctl.api import Cluster
@@ -54,7 +54,7 @@ class Watcher:
 
     def answers_of(self, node: str) -> int:
         """How often a node has answered."""
-        return sum(isinstance(one, NodeAnswered) and one.node == node for one in self.observed)
+        return sum(isinstance(one, NodeResponse) and one.node == node for one in self.observed)
 
 
 @pytest.fixture
@@ -90,7 +90,7 @@ def watch(cluster: Cluster, scenario: Callable[[Watcher], Awaitable[None]]) -> N
 
 def is_all_up(view: ClusterView) -> bool:
     """Three nodes, all up."""
-    return len(view.nodes) == 3 and set(conditions_of(view).values()) == {Condition.UP}
+    return len(view.nodes) == 3 and set(node_conditions(view).values()) == {Condition.UP}
 
 
 def test_operations_of_other_clients_are_seen_once_with_their_replicas(cluster: Cluster) -> None:
@@ -117,7 +117,7 @@ def test_operations_of_other_clients_are_seen_once_with_their_replicas(cluster: 
 def test_a_running_node_is_not_called_silent_before_it_was_asked_twice(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ask = LiveFeed._ask
+    ask = LiveFeed._poll
     asked: set[str] = set()
 
     async def too_late_at_first(
@@ -128,7 +128,7 @@ def test_a_running_node_is_not_called_silent_before_it_was_asked_twice(
             return {}
         return await ask(feed, socket, first_id, node, **how)
 
-    monkeypatch.setattr(LiveFeed, "_ask", too_late_at_first)
+    monkeypatch.setattr(LiveFeed, "_poll", too_late_at_first)
 
     async def scenario(watcher: Watcher) -> None:
         await watcher.until(is_all_up)
@@ -141,12 +141,12 @@ def test_a_running_node_is_not_called_silent_before_it_was_asked_twice(
 def test_a_node_is_dead_stopped_or_paused_and_the_others_are_asked_on(cluster: Cluster) -> None:
     async def scenario(watcher: Watcher) -> None:
         await asyncio.to_thread(cluster.kill, "n3")
-        await watcher.until(lambda view: view.nodes["n3"].process is ProcessWord.DEAD)
+        await watcher.until(lambda view: view.nodes["n3"].process is ProcessStatus.DEAD)
         await asyncio.to_thread(cluster.start, "n3")
         await watcher.until(is_all_up)
-        assert watcher.view.nodes["n3"].said.generation >= 2
+        assert watcher.view.nodes["n3"].snapshot.generation >= 2
         await asyncio.to_thread(cluster.stop, "n3")
-        await watcher.until(lambda view: view.nodes["n3"].process is ProcessWord.STOPPED)
+        await watcher.until(lambda view: view.nodes["n3"].process is ProcessStatus.STOPPED)
         await asyncio.to_thread(cluster.start, "n3")
         await watcher.until(is_all_up)
         kinds = {one.kind for one in watcher.observed if isinstance(one, NodeEvent)}
@@ -160,14 +160,14 @@ def test_a_node_is_dead_stopped_or_paused_and_the_others_are_asked_on(cluster: C
 def test_events_have_nodes_asked_before_the_next_round(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Pace, "until_next_round_s", lambda *_: 3600.0)
+    monkeypatch.setattr(PollSchedule, "next_poll_delay_s", lambda *_: 3600.0)
 
     async def scenario(watcher: Watcher) -> None:
         await asyncio.to_thread(cluster.kill, "n2")
-        await watcher.until(lambda view: view.nodes["n2"].process is ProcessWord.DEAD)
+        await watcher.until(lambda view: view.nodes["n2"].process is ProcessStatus.DEAD)
         await asyncio.to_thread(cluster.start, "n2")
         await watcher.until(is_all_up)
-        monkeypatch.setattr(Pace, "is_quiet", lambda *_: True)
+        monkeypatch.setattr(PollSchedule, "is_idle", lambda *_: True)
         before = {name: watcher.answers_of(name) for name in cluster.nodes}
         await asyncio.to_thread(lambda: cluster.set_quorum(r=1))
         await watcher.until(
@@ -201,7 +201,7 @@ def test_hints_and_quorum_of_the_nodes_are_seen(cluster: Cluster) -> None:
 
     async def scenario(watcher: Watcher) -> None:
         await asyncio.to_thread(cluster.kill, "n1")
-        await watcher.until(lambda view: conditions_of(view)["n1"] is Condition.DOWN)
+        await watcher.until(lambda view: node_conditions(view)["n1"] is Condition.DOWN)
         for number in range(5):
             await asyncio.to_thread(client.put, f"key{number}", b"v")
         await watcher.until(lambda view: view.hints_total > 0)
@@ -219,12 +219,12 @@ def test_hints_and_quorum_of_the_nodes_are_seen(cluster: Cluster) -> None:
 def test_nodes_that_still_run_another_version_are_told(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(version_skew, "THIS", version_skew.Release("99.0.0", "5"))
+    monkeypatch.setattr(version_skew, "CURRENT_RELEASE", version_skew.Release("99.0.0", "5"))
 
     async def scenario(watcher: Watcher) -> None:
         await watcher.until(lambda view: {one.version for one in view.nodes.values()} == {VERSION})
         await asyncio.to_thread(cluster.pause, "n2")
-        await watcher.until(lambda view: conditions_of(view)["n2"] is Condition.PAUSED)
+        await watcher.until(lambda view: node_conditions(view)["n2"] is Condition.PAUSED)
         assert watcher.view.nodes["n2"].version == VERSION
         before = watcher.answers_of("n1")
         await watcher.until(lambda view: watcher.answers_of("n1") >= before + 2)
@@ -238,7 +238,7 @@ def test_a_cluster_that_does_not_exist_is_told(cluster: Cluster) -> None:
     feed = LiveFeed(
         "nosuch",
         clock=wall_clock_ms,
-        look_up=lambda node: ProcessSeen(ProcessWord.DEAD),
+        look_up=lambda node: ProcessInfo(ProcessStatus.DEAD),
         home=cluster.home,
     )
     with pytest.raises(FeedError, match="nosuch"):

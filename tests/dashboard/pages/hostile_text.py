@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from wcwidth import wcswidth
 
-from kvctl.text.width import steady
+from kvctl.text.width import stabilize_width
 
 FAMILY = "fam\U0001f468\u200d\U0001f469\u200d\U0001f467"
 CLEARS = "a\x1b[2J\x1b]0;pwned\a"
@@ -27,4 +27,4 @@ KEYS = (
 
 def flaws(lines: list[str], width: int) -> list[str]:
     """The lines that a terminal would not show as they were laid out."""
-    return [line for line in lines if steady(line) != line or wcswidth(line) > width]
+    return [line for line in lines if stabilize_width(line) != line or wcswidth(line) > width]

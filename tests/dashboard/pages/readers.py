@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from kvctl.analysis.merkle_diff import Child, KeySeen, Level, LevelSeen, TreePosition
-from kvctl.analysis.model.observation import KeyConflict, Observation, VersionSeen
+from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, SubtreeDiff, TreeLevel, TreePosition
+from kvctl.analysis.model.observation import KeyConflict, Observation, SiblingVersion
 from kvctl.dashboard.lookups import LogLine
 from tests.dashboard.dashboard_pilot import FakeReader
 from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, event
@@ -13,12 +13,12 @@ from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, event
 CART = KeyConflict(
     "cart:7",
     (("n1", 4), ("n2", 2), ("n4", 1)),
-    (VersionSeen(("n1", 4), "apple\nbread\n"), VersionSeen(("n2", 2), "apple\nmilk\n")),
+    (SiblingVersion(("n1", 4), "apple\nbread\n"), SiblingVersion(("n2", 2), "apple\nmilk\n")),
 )
 GONE = KeyConflict(
     "user:1",
     (("n3", 2), ("n5", 1)),
-    (VersionSeen(("n3", 2), None), VersionSeen(("n5", 1), "Ada")),
+    (SiblingVersion(("n3", 2), None), SiblingVersion(("n5", 1), "Ada")),
 )
 STORED = {("n1", 4): b"apple\nbread\n", ("n2", 2): b"apple\nmilk\n"}
 """The versions of the cart."""
@@ -32,18 +32,22 @@ def compared(state: str, **more: Any) -> dict[str, Any]:
 def tree(*conflicts: KeyConflict) -> FakeReader:
     """n1 and n2 differ in one key of leaf 17 of partition 3."""
     pair = ("n1", "n2")
-    ways = ((Level.ROOT, 0, 1, 0), (Level.GROUPS, 0, 2, 0), (Level.PARTITIONS, 0, 20, 3))
+    ways = (
+        (TreeLevel.ROOT, 0, 1, 0),
+        (TreeLevel.GROUPS, 0, 2, 0),
+        (TreeLevel.PARTITIONS, 0, 20, 3),
+    )
     reader = FakeReader(*conflicts)
-    for level, parent, count, differs in (*ways, (Level.LEAVES, 3, 64, 17)):
+    for level, parent, count, differs in (*ways, (TreeLevel.LEAVES, 3, 64, 17)):
         place = TreePosition(pair, level, parent)
         hashes = (("a" * 32, "b" * 32 if n == differs else "a" * 32) for n in range(count))
         first = parent * 64
-        children = tuple(Child(first + n, both) for n, both in enumerate(hashes))
-        reader.levels[place] = LevelSeen(place, children)
-    keys = TreePosition(pair, Level.KEYS, 3 * 64 + 17)
-    seen = KeySeen("user:1", ("1", None), ("n1:2 n2:1", None))
-    same = KeySeen("user:9", ("2", "2"), ("n4:1", "n4:1"))
-    reader.levels[keys] = LevelSeen(keys, keys=(seen, same))
+        children = tuple(SubtreeDiff(first + n, both) for n, both in enumerate(hashes))
+        reader.levels[place] = LevelDiff(place, children)
+    keys = TreePosition(pair, TreeLevel.KEYS, 3 * 64 + 17)
+    seen = KeyDiff("user:1", ("1", None), ("n1:2 n2:1", None))
+    same = KeyDiff("user:9", ("2", "2"), ("n4:1", "n4:1"))
+    reader.levels[keys] = LevelDiff(keys, keys=(seen, same))
     return reader
 
 

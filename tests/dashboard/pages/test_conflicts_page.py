@@ -6,7 +6,7 @@ import re
 
 from msgspec.structs import replace
 
-from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, VersionSeen
+from kvctl.analysis.model.observation import ConflictScan, KeyConflict, SiblingVersion
 from kvctl.dashboard.actions import resolve
 from kvctl.dashboard.pages.conflicts import RETRY_AFTER_MS
 from kvctl_node.errors import UnavailableError
@@ -76,14 +76,14 @@ def test_a_key_is_settled_after_a_preview_unless_it_has_changed_and_no_edit_is_l
 
 def test_what_the_list_shows_decides_what_can_be_settled() -> None:
     known = (written(CART, NOW_MS - 2000, NOW_MS - 1000), written(GONE, NOW_MS - 1, NOW_MS - 2))
-    versions = (VersionSeen(("n1", 1), "/w==", "base64"), VersionSeen(("n2", 1), "text"))
+    versions = (SiblingVersion(("n1", 1), "/w==", "base64"), SiblingVersion(("n2", 1), "text"))
     binary = KeyConflict("blob", (("n1", 1), ("n2", 1)), versions)
 
     async def scenario(dashboard: Dashboard) -> None:
         at_ms = iter(range(NOW_MS, NOW_MS + 9))
 
         async def show(*keys: KeyConflict) -> None:
-            await dashboard.tell(ConflictsSeen(next(at_ms), keys))
+            await dashboard.tell(ConflictScan(next(at_ms), keys))
 
         dashboard.cluster.stored = dict(STORED)
         await dashboard.press("3")
@@ -126,10 +126,10 @@ def test_what_the_list_shows_decides_what_can_be_settled() -> None:
 def test_many_keys_that_were_settled_at_once_have_their_versions_again_at_once() -> None:
     cluster = FakeCluster()
     cluster.stored = dict(STORED)
-    parts = {key: resolve.settle(CART, "milk") for key in "ab"}
-    done = resolve.settle_each(parts).perform(cluster)
+    parts = {key: resolve.replace_siblings(CART, "milk") for key in "ab"}
+    done = resolve.resolve_all(parts).perform(cluster)
     assert done.undo is not None
-    assert done.undo.perform(cluster).sentence == "restored the siblings of 2 of 2 keys"
+    assert done.undo.perform(cluster).message == "restored the siblings of 2 of 2 keys"
     assert [key for _, key, _ in cluster.calls] == [CART.key] * 6, "two settled, two versions each"
 
 
@@ -137,7 +137,7 @@ def test_failed_and_partial_scans_are_shown_on_this_page_only_until_they_recover
     class FaultyReader(FakeReader):
         fails, gaps = True, "no read quorum for 3 of 8 ranges"
 
-        def conflicts(self) -> ConflictsSeen:
+        def conflicts(self) -> ConflictScan:
             if self.fails:
                 raise UnavailableError("n3 timed out")
             return replace(super().conflicts(), gaps=self.gaps)

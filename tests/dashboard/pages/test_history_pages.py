@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from textual.events import MouseScrollDown, MouseScrollUp
 
-from kvctl.analysis.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHead
+from kvctl.analysis.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHeader
 from kvctl.analysis.feeds.replay import Recording, ReplayFeed
 from kvctl.dashboard.lookups import LogLine
 from kvctl.dashboard.widgets.replay_control import ReplayBar
@@ -192,7 +192,7 @@ def test_the_bar_of_a_replay_marks_what_happened_and_a_click_jumps_there() -> No
         answered("n1", BEGAN_MS + 46_000, faults=[cut], conflicts=1),
         event("n1", 9, "node_started", at_ms=BEGAN_MS + 60_000),
     ]
-    head = RecordingHead(FORMAT_NAME, FORMAT_VERSION, "demo", BEGAN_MS)
+    head = RecordingHeader(FORMAT_NAME, FORMAT_VERSION, "demo", BEGAN_MS)
     feed = ReplayFeed(Recording(head, told), clock=lambda: 0)
 
     async def scenario(dashboard: Dashboard) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from kvctl.analysis.feeds.recorder import Recorder
-from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, VersionSeen
+from kvctl.analysis.feeds.recorder import FeedRecorder
+from kvctl.analysis.model.observation import ConflictScan, KeyConflict, SiblingVersion
 from tests.dashboard.dashboard_pilot import NOW_MS, busy_cluster
 from tests.dashboard.end_to_end.terminal import Terminal
 from tests.dashboard.pages.hostile_text import CLEARS, FAMILY, KEYS
@@ -14,10 +14,10 @@ from tests.unit.analysis.model.scripted_cluster import BEGAN_MS
 
 def evil_recording(directory: Path) -> Path:
     path = directory / "evil.kvrec"
-    versions = (VersionSeen(("n1", 4), CLEARS), VersionSeen(("n2", 2), FAMILY))
+    versions = (SiblingVersion(("n1", 4), CLEARS), SiblingVersion(("n2", 2), FAMILY))
     keys = tuple(KeyConflict(key, (("n1", 4), ("n2", 2)), versions) for key in KEYS)
-    with Recorder(path, cluster=CLEARS, began_ms=BEGAN_MS) as recorder:
-        for observation in (*busy_cluster(), ConflictsSeen(NOW_MS, keys)):
+    with FeedRecorder(path, cluster=CLEARS, began_ms=BEGAN_MS) as recorder:
+        for observation in (*busy_cluster(), ConflictScan(NOW_MS, keys)):
             recorder.record(observation)
     return path
 

@@ -12,8 +12,8 @@ from rich.text import Text
 from textual.widgets import Input
 from wcwidth import wcswidth
 
-from kvctl.analysis.merkle_diff import KeySeen, Level, LevelSeen, TreePosition
-from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, Observation, VersionSeen
+from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, TreeLevel, TreePosition
+from kvctl.analysis.model.observation import ConflictScan, KeyConflict, Observation, SiblingVersion
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.dialogs.edit import EditDialog
 from kvctl.dashboard.lookups import LogLine
@@ -21,11 +21,11 @@ from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.merkle import MerklePage
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.widgets.glyphs import LINE, SEPARATOR
-from kvctl.dashboard.widgets.prompt import in_signs
-from kvctl.dashboard.widgets.sibling_panes import brief, sibling_lines
-from kvctl.dashboard.widgets.status_bar import COMMAND_IS_LONG, notice_lines
-from kvctl.dashboard.widgets.wrapped_text import steady_text
-from kvctl.text.width import cut, steady
+from kvctl.dashboard.widgets.prompt import mask_undrawable
+from kvctl.dashboard.widgets.sibling_panes import sibling_lines, summarize_value
+from kvctl.dashboard.widgets.status_bar import COMMAND_IS_LONG, status_lines
+from kvctl.dashboard.widgets.wrapped_text import escape_line
+from kvctl.text.width import stabilize_width, truncate
 from kvctl_node.errors import UnavailableError
 from tests.dashboard.dashboard_pilot import (
     NOW_MS,
@@ -39,13 +39,13 @@ from tests.unit.analysis.model.scripted_cluster import event, put_seen
 
 SIZES = [(80, 24), (120, 35)]
 CLOCK = (("n1", 1), ("n2", 1))
-LEAF = TreePosition(("n1", "n2"), Level.KEYS, 0)
+LEAF = TreePosition(("n1", "n2"), TreeLevel.KEYS, 0)
 texts = st.lists(st.one_of(st.text(max_size=6), st.sampled_from(KEYS)), max_size=4).map("".join)
 
 
 def conflict(key: str, *values: str | None) -> KeyConflict:
     versions = tuple(
-        VersionSeen((f"n{place}", 1), value) for place, value in enumerate(values, start=1)
+        SiblingVersion((f"n{place}", 1), value) for place, value in enumerate(values, start=1)
     )
     return KeyConflict(key, CLOCK, versions)
 
@@ -61,8 +61,8 @@ def evil_cluster() -> list[Observation]:
 def evil_reader() -> FakeReader:
     reader = FakeReader(*(conflict(key, f"{key}\n{key}", key) for key in KEYS))
     reader.lines = [LogLine("n1", place, "", f"INFO {key}") for place, key in enumerate(KEYS)]
-    seen = tuple(KeySeen(key, ("a", "b"), ("n1:1", None)) for key in KEYS)
-    reader.levels = {LEAF: LevelSeen(LEAF, keys=seen)}
+    seen = tuple(KeyDiff(key, ("a", "b"), ("n1:1", None)) for key in KEYS)
+    reader.levels = {LEAF: LevelDiff(LEAF, keys=seen)}
     return reader
 
 
@@ -74,13 +74,13 @@ def test_every_page_shows_evil_text_by_its_codes(size: tuple[int, int]) -> None:
             await dashboard.look_up()
             assert flaws(dashboard.lines, size[0]) == [], name
         await dashboard.press("5")
-        dashboard.app.query_one(MerklePage)._go(LEAF)
+        dashboard.app.query_one(MerklePage)._navigate_to(LEAF)
         await dashboard.look_up()
         assert r"line1\nline2" in dashboard.text
         assert flaws(dashboard.lines, size[0]) == []
         await dashboard.press("3")
         for key in KEYS:
-            assert cut(steady(key), 20, "") in dashboard.text
+            assert truncate(stabilize_width(key), 20, "") in dashboard.text
             await dashboard.press("down")
             assert flaws(dashboard.lines, size[0]) == []
 
@@ -90,7 +90,7 @@ def test_every_page_shows_evil_text_by_its_codes(size: tuple[int, int]) -> None:
 def walk(dashboard: Dashboard, key: str) -> None:
     """Show the way of a key."""
     dashboard.app.action_show_page(OverviewPage.NAME)
-    dashboard.app.query_one(OverviewPage).walk(key)
+    dashboard.app.query_one(OverviewPage).locate(key)
 
 
 def test_walks_dialogs_and_notices_show_evil_text_by_its_codes() -> None:
@@ -106,14 +106,14 @@ def test_walks_dialogs_and_notices_show_evil_text_by_its_codes() -> None:
             app.filters[app.page.NAME] = key
             await shows_it()
             app.filters[app.page.NAME] = ""
-            app.notify_line(key, "", key, ("put", key, key))
+            app.show_status(key, "", key, ("put", key, key))
             await shows_it()
             app.action_walk()
             app.query_one("#prompt-input", Input).value = key
             await shows_it()
             await dashboard.press("escape", "3")
             values = (key, f"{key}\r\n{key}")
-            await dashboard.tell(ConflictsSeen(NOW_MS + number, (conflict(key, *values),)))
+            await dashboard.tell(ConflictScan(NOW_MS + number, (conflict(key, *values),)))
             await dashboard.press("e")
             assert isinstance(app.screen, EditDialog)
             await shows_it()
@@ -157,7 +157,7 @@ def test_what_is_exported_is_free_of_control_characters_and_stays_in_its_directo
 def test_a_value_that_has_no_room_says_how_large_it_is() -> None:
     long = conflict("long", "0" * 4000, "short")
     assert "more lines (3.9K total)" in sibling_lines(long, 0, 80, 12)[-1].plain
-    assert brief(long.versions[0]) == f"{'0' * 23}…3.9K"
+    assert summarize_value(long.versions[0]) == f"{'0' * 23}…3.9K"
 
 
 @given(texts, st.lists(texts, min_size=2, max_size=3), st.integers(26, 130))
@@ -165,15 +165,15 @@ def test_every_line_of_siblings_is_as_wide_as_the_screen_and_no_character_is_mis
     key: str, values: list[str], width: int
 ) -> None:
     head, *rows = sibling_lines(conflict(key or "k", *values), 0, width, 10_000)
-    assert steady_text(head) == head
+    assert escape_line(head) == head
     for row in rows:
-        assert steady(row.plain) == row.plain
+        assert stabilize_width(row.plain) == row.plain
         assert wcswidth(row.plain) <= width
     fitting = len(rows[0].plain.split(SEPARATOR))
     column = (width - fitting + 1) // fitting
     rule = next(y for y, row in enumerate(rows) if row.plain.startswith(LINE * column))
     shown = "".join(_first_cells(row.plain, column) for row in rows[rule + 1 :])
-    whole = "".join(steady(line) for line in values[0].split("\n"))
+    whole = "".join(stabilize_width(line) for line in values[0].split("\n"))
     assert shown.replace(" ", "") == whole.replace(" ", "")
 
 
@@ -190,9 +190,9 @@ def _first_cells(text: str, cells: int) -> str:
 def test_a_notice_fits_and_holds_its_command_whole_or_not_at_all(
     sentence: str, hint: str, word: str, width: int
 ) -> None:
-    command = f"kvctl get {steady(word)}"
-    told = notice_lines(sentence, "", hint, command, width=width)
-    lines = [steady(line.plain) for line in told]
+    command = f"kvctl get {stabilize_width(word)}"
+    told = status_lines(sentence, "", hint, command, width=width)
+    lines = [stabilize_width(line.plain) for line in told]
     named = [line for line in lines if f"[{command}]" in line or COMMAND_IS_LONG in line]
     assert flaws(named, max(width, wcswidth(COMMAND_IS_LONG))) == []
     assert named
@@ -204,15 +204,19 @@ def test_styles_stay_where_they_were(text: str, places: list[tuple[int, int]]) -
     text = line.plain  # rich leaves out some control characters by itself
     for start, end in places:
         line.stylize("bold", start, end)
-    shown = steady_text(line)
+    shown = escape_line(line)
     for before, after in zip(line.spans, shown.spans, strict=True):
-        assert steady(text)[after.start : after.end].endswith(
-            steady(text)[len(steady(text[: before.start])) : len(steady(text[: before.end]))]
+        assert stabilize_width(text)[after.start : after.end].endswith(
+            stabilize_width(text)[
+                len(stabilize_width(text[: before.start])) : len(
+                    stabilize_width(text[: before.end])
+                )
+            ]
         )
 
 
 @given(texts)
 def test_what_is_typed_is_shown_at_a_certain_width_character_by_character(text: str) -> None:
-    shown = in_signs(text)
+    shown = mask_undrawable(text)
     assert len(shown) == len(text)
-    assert steady(f"locate key: {shown}") == f"locate key: {shown}"
+    assert stabilize_width(f"locate key: {shown}") == f"locate key: {shown}"

@@ -76,7 +76,7 @@ def test_keys_of_the_other_pages_take_a_step_or_lead_to_one() -> None:
         await lab.press("5", "R")
         await lab.type("n2")
         await lab.press("1", "c", "enter", "A")
-        lab.app.act("link", "n1>n2", "--drop")
+        lab.app.submit_command("link", "n1>n2", "--drop")
         await lab.press("enter", "S")
         steps = ["repair n1 n2", "set r=2 w=2 mode=sloppy", "add", "link n1>n2", "stop n1"]
         assert run.lines[3:] == steps
@@ -88,18 +88,18 @@ def test_keys_of_the_other_pages_take_a_step_or_lead_to_one() -> None:
 def test_a_key_that_is_held_repeats_the_run_once_for_all_steps_back(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(Run, "prepare", lambda *_, **__: False)
+    monkeypatch.setattr(Run, "prepare_undo", lambda *_, **__: False)
 
     async def scenario(lab: Dashboard, run: Run) -> None:
         for number in range(30):
             run.take(f"put cart v{number}")
         begun: list[Run] = []
-        begin = Run._begin
-        monkeypatch.setattr(Run, "_begin", lambda one: begun.append(one) or begin(one))
+        begin = Run._new_cluster
+        monkeypatch.setattr(Run, "_new_cluster", lambda one: begun.append(one) or begin(one))
         for _ in range(20):
             lab.app.post_message(Key("left", None))
         await lab.settle()
-        assert (len(run.taken), len(begun)) == (10, 1)
+        assert (len(run.history), len(begun)) == (10, 1)
         assert "n3 stored cart = v9" in lab.text
 
     in_lab(scenario)
@@ -110,7 +110,7 @@ def test_the_first_step_back_after_opening_repeats_nothing(monkeypatch: pytest.M
     LabApp(run)
     repeated: list[str] = []
     monkeypatch.setattr("kvctl.lab.steps.session._apply", lambda _, line: repeated.append(line))
-    run.back()
+    run.undo()
     assert (run.cluster.steps, repeated) == (2, [])
 
 

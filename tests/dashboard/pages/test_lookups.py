@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from kvctl.analysis.feeds.live import new_events
-from kvctl.cluster.monitoring.logs import NodeFiles
+from kvctl.analysis.feeds.live import read_new_events
+from kvctl.cluster.monitoring.logs import NodeLogTails
 from kvctl.dashboard.lookups import LogLine, Lookups
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config.node_layout import EVENT_FILE, LOG_FILE
@@ -44,6 +44,6 @@ def test_new_events_are_told_by_time_and_without_single_writes(directory: Cluste
     for node, at, kind in (("n2", 3, "fault_set"), ("n1", 1, "key_written"), ("n3", 2, "mended")):
         line = f'{{"at":{at},"node":"{node}","generation":1,"seq":1,"kind":"{kind}"}}\n'
         (directory.node(node) / EVENT_FILE).write_text(line)
-    files = NodeFiles(directory, EVENT_FILE)
-    assert [event.kind for event in new_events(files)] == ["mended", "fault_set"]
-    assert new_events(files) == []
+    files = NodeLogTails(directory, EVENT_FILE)
+    assert [event.kind for event in read_new_events(files)] == ["mended", "fault_set"]
+    assert read_new_events(files) == []

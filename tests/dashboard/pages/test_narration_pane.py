@@ -5,19 +5,19 @@ from __future__ import annotations
 import pytest
 from rich.text import Text
 
-from kvctl.dashboard.widgets.narration_pane import Story
+from kvctl.dashboard.widgets.narration_pane import Narration
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 35)], ids=str)
 def test_the_narration_stays_visible_while_long_output_scrolls(size: tuple[int, int]) -> None:
-    story = Story()
-    story.tell(Text("First paragraph."), Text("Second paragraph."), Text("$ kvctl scan"))
+    story = Narration()
+    story.add_lines(Text("First paragraph."), Text("Second paragraph."), Text("$ kvctl scan"))
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.until(lambda: "$ kvctl scan" in dashboard.text)
         assert "First paragraph." in dashboard.text and "Second paragraph." in dashboard.text
-        story.tell(*(Text(f"output {number:02}") for number in range(30)))
+        story.add_lines(*(Text(f"output {number:02}") for number in range(30)))
         await dashboard.until(lambda: "output 29" in dashboard.text)
         assert "First paragraph." in dashboard.text and "Second paragraph." in dashboard.text
         assert "output 00" not in dashboard.text

@@ -5,33 +5,33 @@ from __future__ import annotations
 from pathlib import Path
 
 from kvctl.lab.puzzles.attempt import Attempt
-from kvctl.lab.puzzles.progress import Progress
-from kvctl.lab.puzzles.puzzle import puzzle_named
+from kvctl.lab.puzzles.progress import PuzzleProgress
+from kvctl.lab.puzzles.puzzle import find_puzzle
 from kvctl.lab.tui.puzzle_app import PuzzleApp
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
 
 
 def test_a_puzzle_is_solved_on_the_dashboard(tmp_path: Path) -> None:
-    attempt = Attempt(puzzle_named("two-siblings"))
-    app = PuzzleApp(attempt, Progress(tmp_path), paints_per_s=0)
+    attempt = Attempt(find_puzzle("two-siblings"))
+    app = PuzzleApp(attempt, PuzzleProgress(tmp_path), paints_per_s=0)
 
     async def scenario(lab: Dashboard) -> None:
         app.run_command("hint")
         app.run_command("put cart apples --blind")
         assert attempt.run.lines == [], "that is not allowed here"
         for step in ("put cart apples --via n1", "put cart pears --via n2", "settle"):
-            assert app.story is not None
-            assert "Not solved yet: " in app.story.lines[-1].plain
+            assert app.narration is not None
+            assert "Not solved yet: " in app.narration.lines[-1].plain
             app.run_command(step)
-        solved, phenomenon, cause, _ = (line.plain for line in app.story.lines)
+        solved, phenomenon, cause, _ = (line.plain for line in app.narration.lines)
         assert solved.startswith("Solved: ")
         assert phenomenon.startswith("This is a write conflict")
         assert cause == attempt.puzzle.cause
         app.action_undo()
         await lab.settle()
-        assert "Not solved yet: " in app.story.lines[-1].plain
+        assert "Not solved yet: " in app.narration.lines[-1].plain
 
     run_app(scenario, app)
-    past = Progress(tmp_path).of("two-siblings")
+    past = PuzzleProgress(tmp_path).get("two-siblings")
     assert past.hints == 1
     assert len(past.solution) == 3

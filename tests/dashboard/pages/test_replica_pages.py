@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 
 from kvctl.analysis.feeds.base import FeedKind
-from kvctl.analysis.merkle_diff import Child, LevelSeen, TreePosition
-from kvctl.analysis.model.observation import NodeAnswered
+from kvctl.analysis.merkle_diff import LevelDiff, SubtreeDiff, TreePosition
+from kvctl.analysis.model.observation import NodeResponse
 from kvctl.dashboard.pages.merkle import pair_row
-from kvctl.dashboard.render_context import Scene
+from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.sorted_table import SortedTable, sort_value
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
@@ -16,7 +16,7 @@ from tests.dashboard.pages.readers import compared, tree
 from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, answered, silent, view_after
 
 
-def queue(at_ms: int, *, held: bool) -> NodeAnswered:
+def queue(at_ms: int, *, held: bool) -> NodeResponse:
     """What n4 says of its hints for n3, which drain."""
     count = 80 if at_ms < 2800 else 40
     said = {"target": "n3", "count": count, "oldest_ms": 8000, "delivered": 80 - count}
@@ -53,7 +53,7 @@ def test_the_ages_of_comparisons_change_together_and_not_every_second() -> None:
     view = view_after(*busy_cluster(), answered("n1", began_ms + 10_000, repair=seen))
 
     def shown(second: int) -> str:
-        scene = Scene(view, now_ms=began_ms + second * 1000, kind=FeedKind.LIVE)
+        scene = RenderContext(view, now_ms=began_ms + second * 1000, kind=FeedKind.LIVE)
         rows = [pair_row(scene, ("n1", name), 9, None) for name in ages]
         return " ".join(row.cells[-2].text for row in rows)
 
@@ -74,7 +74,7 @@ def test_the_tree_is_descended_to_the_key_that_differs_and_left_again() -> None:
         await dashboard.press("5")
         await dashboard.look_up()
         await dashboard.press("enter", "enter")
-        dashboard.app.page.take(late)
+        dashboard.app.page.receive_lookup(late)
         await dashboard.settle()
         assert "loading..." in dashboard.text, "an answer about another place is not shown"
         await dashboard.look_up()
@@ -91,8 +91,8 @@ def test_the_tree_is_descended_to_the_key_that_differs_and_left_again() -> None:
         await dashboard.look_up()
         assert "root  1 of 1 differ" in dashboard.text
 
-        reader.levels = {root: LevelSeen(root, children)}
-        dashboard.app.page.forget()
+        reader.levels = {root: LevelDiff(root, children)}
+        dashboard.app.page.reset_lookups()
         await dashboard.look_up()
         rows = dashboard.app.page.query_one("#tree", FixedTable).rows
         assert [row.cells[1].text for row in rows] == ["empty", "equal", "differs"]
@@ -102,7 +102,7 @@ def test_the_tree_is_descended_to_the_key_that_differs_and_left_again() -> None:
 
     root, nothing, something = TreePosition(("n1", "n2")), "0" * 32, "a" * 32
     hashes = ((nothing, nothing), (something, something), (something, nothing))
-    children = tuple(Child(number, pair) for number, pair in enumerate(hashes))
+    children = tuple(SubtreeDiff(number, pair) for number, pair in enumerate(hashes))
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
 

@@ -7,15 +7,15 @@ import asyncio
 from textual.app import App, ComposeResult
 from wcwidth import wcswidth
 
-from kvctl.analysis.availability import Service
-from kvctl.analysis.diagrams.ring_raster import arcs_of
-from kvctl.dashboard.pages.overview import clipped
-from kvctl.dashboard.widgets.ring_pane import Inside, Label, RingPane, RingPicture
+from kvctl.analysis.availability import RangeHealth
+from kvctl.analysis.diagrams.ring_raster import layout_arcs
+from kvctl.dashboard.pages.overview import clip
+from kvctl.dashboard.widgets.ring_pane import Label, RingOverlay, RingPane, RingPicture
 from tests.unit.analysis.model.scripted_cluster import NAMES, ring_of
 
 SIZE = (38, 18)
-BARE = RingPicture(arcs_of(ring_of()), health=(Service.FULL,) * 64)
-WIDE = clipped("购物车" * 12, 12)
+BARE = RingPicture(layout_arcs(ring_of()), health=(RangeHealth.FULL,) * 64)
+WIDE = clip("购物车" * 12, 12)
 MIDDLE = (*((f"a line of middle {number}", "") for number in range(7)), (WIDE, ""))
 LABELS = tuple(Label(place / 5, f"{node}(1)") for place, node in enumerate(NAMES))
 
@@ -32,8 +32,8 @@ def test_a_label_without_room_beside_the_middle_is_left_out_and_the_edge_stays()
         app, found = OnlyARing(), []
         async with app.run_test(size=(60, 28)) as pilot:
             pane = app.query_one(RingPane)
-            for inside in (Inside(), Inside(MIDDLE, LABELS)):
-                pane.picture = BARE._replace(inside=inside)
+            for inside in (RingOverlay(), RingOverlay(MIDDLE, LABELS)):
+                pane.picture = BARE._replace(overlay=inside)
                 pane.render_line(14)
                 await pilot.resize_terminal(*SIZE)
                 while pane.size != SIZE:

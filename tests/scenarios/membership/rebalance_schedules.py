@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.client_messages import ClientReply, GetDone, PutDone, PutKind
 from kvctl_node.protocol.consensus_messages import MapAccept, MapMessage, MapNews, MapPrepare
@@ -23,11 +23,11 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaPutAck,
 )
 from kvctl_node.protocol.repair_messages import HandoffPut, HomeCopies, MerkleQuery, RepairKeys
-from kvctl_node.replication.anti_entropy.exchange_plan import CompareMode
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.replication.anti_entropy.exchange_plan import ExchangeMode
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.topology.cluster_map import ClusterMap, Goal
-from kvctl_node.topology.placement import Placement
-from kvctl_node.topology.transitions import begin, finish, switch
+from kvctl_node.topology.placement import ReplicaPlacement
+from kvctl_node.topology.transitions import begin_change, finish_change, switch_reads
 from tests.scenarios.responses import token_of, values
 from tests.simulation.options import TIMING
 from tests.unit.node.topology.cluster_maps import removal
@@ -41,7 +41,7 @@ class Stage:
 
     def __init__(self, *, mode: str = "strict") -> None:
         repair = RepairConfig(compare_interval_ms=0, recheck_pause_ms=500)
-        self.cluster = VirtualCluster(
+        self.cluster = SimulatedCluster(
             5, partitions=8, mode=mode, timing=TIMING, repair=repair, latency_s=(0.001, 0.001)
         )
         self.lost: Callable[[str, str, PeerMessage], bool] = lambda *_: False
@@ -49,7 +49,7 @@ class Stage:
         self.hints_get_lost = True
         self.lost_about_maps: tuple[type, ...] = MapMessage.__args__
         self.cluster.tap = self._passes
-        founding = self.cluster.node("n1").parts.agreement.chain.newest
+        founding = self.cluster.node("n1").parts.consensus.topology_log.newest
         self.partition = self.cluster.ring.partition_of(KEY.encode())
         row = founding.old.rows[self.partition]
         self.a, self.b, self.c = row
@@ -59,7 +59,7 @@ class Stage:
         rows = list(founding.old.rows)
         rows[self.partition] = (self.a, self.b, self.d)
         moved = replace(founding.old, rows=tuple(rows))
-        self.plan(begin(founding, Goal.of(founding.members, moved)))
+        self.plan(begin_change(founding, Goal.from_nodes(founding.members, moved)))
 
     def _passes(self, sender: str, receiver: str, message: PeerMessage) -> bool:
         if isinstance(message, self.lost_about_maps) or self.lost(sender, receiver, message):
@@ -69,8 +69,8 @@ class Stage:
     def plan(self, pending: ClusterMap) -> None:
         """Make this the move."""
         self.pending = pending
-        self.switched = switch(pending)
-        self.stable = finish(self.switched)
+        self.switched = switch_reads(pending)
+        self.stable = finish_change(self.switched)
 
     def learn(self, cluster_map: ClusterMap, *names: str) -> None:
         """These nodes (or all) act by this map from now on."""
@@ -90,7 +90,7 @@ class Stage:
 
     def is_whole(self, name: str) -> bool:
         """Whether a node says that it has all it gains."""
-        return self.cluster.node(name).parts.agreement.status().whole
+        return self.cluster.node(name).parts.consensus.status().whole
 
     def compare(self, name: str, *, but: Collection[str] = ()) -> None:
         """Let a gainer compare itself with all but these, and wait until it is whole."""
@@ -146,7 +146,7 @@ def a_gainer_was_compared_before_it_gained() -> None:
     assert isinstance(stage.put(stage.a, missing=[stage.b]), PutDone)
     repaired = stage.cluster.node(stage.d).parts.anti_entropy
     for peer in (stage.a, stage.b, stage.c):
-        repaired.command(peer, CompareMode.REPAIR, stage.cluster.now)
+        repaired.start_manual_exchange(peer, ExchangeMode.REPAIR, stage.cluster.now)
     stage.cluster.run_for(1)
     stage.lose((MerkleQuery, RepairKeys), to=stage.cluster.hosts)
     stage.learn(stage.pending)
@@ -170,7 +170,7 @@ def a_put_is_under_way_when_the_partition_begins_to_move() -> None:
     assert stage.cluster.run_until(lambda: stage.is_whole(stage.d), 0.3)
     stage.lose(ReplicaPut, to=[stage.a, stage.d])
     stage.learn(stage.pending, stage.b)
-    done = stage.cluster.answer(request.id)
+    done = stage.cluster.await_reply(request.id)
     stage.learn(stage.switched)
     if isinstance(done, PutDone):
         stage.must_read(stage.a, stage.d)
@@ -188,7 +188,7 @@ def a_put_is_under_way_at_a_stand_in_when_owners_change() -> None:
     """Only e has it, and c is back."""
     stage = Stage(mode="sloppy")
     stage.cluster.isolate([stage.c])
-    assert stage.cluster.run_until(lambda: not stage.cluster.reaches(stage.e, stage.c), 5)
+    assert stage.cluster.run_until(lambda: not stage.cluster.can_reach(stage.e, stage.c), 5)
     _supersede_what_is_under_way(stage, stage.e, then=stage.pending)
     stage.must_lose_its_copy(stage.e)
 
@@ -202,9 +202,9 @@ def a_put_is_under_way_when_its_copy_has_been_brought_home() -> None:
 
     def bring_home_first(_: str, receiver: str, message: PeerMessage) -> bool:
         if receiver == stage.c and isinstance(message, ReplicaGetReply):
-            parts.replica.forget(stage.partition, KEY.encode())
-            parts.strays._cursor, parts.strays._under_way = None, {}  # the walk is over
-            parts.strays._talk.begin(parts.strays._tend())
+            parts.replica.drop(stage.partition, KEY.encode())
+            parts.cleanup._cursor, parts.cleanup._in_flight = None, {}  # the walk is over
+            parts.cleanup._runner.start(parts.cleanup._run())
         return isinstance(message, HomeCopies)
 
     stage.lose(ReplicaPut, to=stage.cluster.hosts)
@@ -213,7 +213,7 @@ def a_put_is_under_way_when_its_copy_has_been_brought_home() -> None:
     stage.cluster.run_for(0.01)
     stage.lost = bring_home_first
     stage.learn(stage.stable)
-    assert isinstance(stage.cluster.answer(request.id), PutDone)
+    assert isinstance(stage.cluster.await_reply(request.id), PutDone)
     stage.must_lose_its_copy(stage.c)
 
 
@@ -227,9 +227,11 @@ def _supersede_what_is_under_way(stage: Stage, via: str, *, then: ClusterMap) ->
     stage.cluster.run_for(0.01)  # the read repairs nobody either
     stage.lost = lambda *_: False
     stage.cluster.heal()
-    assert stage.cluster.run_until(lambda: stage.cluster.reaches(via, stage.c) or via == stage.c, 1)
+    assert stage.cluster.run_until(
+        lambda: stage.cluster.can_reach(via, stage.c) or via == stage.c, 1
+    )
     stage.learn(then)
-    assert isinstance(stage.cluster.answer(request.id), PutDone)
+    assert isinstance(stage.cluster.await_reply(request.id), PutDone)
     done = stage.cluster.put(stage.a, KEY, "w", kind=PutKind.CONTEXT, context=seen)
     assert isinstance(done, PutDone)
     assert values(stage.cluster.get(stage.a, KEY, r=2)) == ["w"], "one put was stored as two"
@@ -305,8 +307,8 @@ def a_row_becomes_thinner() -> None:
     """Of a, b and c, a and b remain; a lacks what the others took, and b's disk is lost."""
     stage = Stage()
     assert isinstance(stage.put(stage.b, missing=[stage.a]), PutDone)
-    thinner = Placement(2, 2, tuple(row[:2] for row in stage.founding.old.rows))
-    stage.plan(begin(stage.founding, Goal.of(stage.founding.members, thinner)))
+    thinner = ReplicaPlacement(2, 2, tuple(row[:2] for row in stage.founding.old.rows))
+    stage.plan(begin_change(stage.founding, Goal.from_nodes(stage.founding.members, thinner)))
     stage.learn(stage.pending)
     stage.lost = lambda *_: False
     at_a, at_b = stage.a, stage.b
@@ -319,16 +321,16 @@ def a_joiner_is_the_only_one_who_could_stand_in() -> None:
     """c, d and e are away, a does not hear of the write, and the joiner is given up again."""
     stage = Stage(mode="sloppy")
     cluster, founding = stage.cluster, stage.founding
-    new = cluster.add_machine("n6")
-    entry = Server("n6", new.uuid)
+    new = cluster.add_host("n6")
+    entry = RingNode("n6", new.uuid)
     rows = list(founding.old.rows)
     other = next(at for at in range(len(rows)) if at != stage.partition)
     rows[other] = (*rows[other][:2], "n6")
-    goal = Goal.of([*founding.members, entry], replace(founding.old, rows=tuple(rows)))
-    stage.plan(begin(founding, goal, [entry]))
+    goal = Goal.from_nodes([*founding.members, entry], replace(founding.old, rows=tuple(rows)))
+    stage.plan(begin_change(founding, goal, [entry]))
     stage.lost_about_maps = (MapPrepare, MapAccept)
     stage.learn(stage.pending)
-    assert cluster.run_until(lambda: cluster.reaches(stage.b, "n6"), 20)
+    assert cluster.run_until(lambda: cluster.can_reach(stage.b, "n6"), 20)
     cluster.isolate([stage.c, stage.d, stage.e])
     cluster.run_for(2)
     done = stage.put(stage.b, missing=[stage.a])
@@ -338,7 +340,7 @@ def a_joiner_is_the_only_one_who_could_stand_in() -> None:
 def a_leaver_keeps_a_hint_for_somebody_who_is_away() -> None:
     """It must not wait for them to come back."""
     stage = Stage()
-    stage.plan(removal(stage.founding, [stage.a]).first_map)
+    stage.plan(removal(stage.founding, [stage.a]).first_topology)
     assert isinstance(stage.put(stage.a, missing=[stage.b]), PutDone)
     assert stage.cluster.run_until(
         lambda: stage.cluster.hosts[stage.a].storage.hints.by_key() != {}, 5
@@ -347,5 +349,5 @@ def a_leaver_keeps_a_hint_for_somebody_who_is_away() -> None:
     stage.learn(stage.pending)
     stage.learn(stage.switched)
     stage.hints_get_lost, stage.lost = False, lambda *_: False
-    leaver = stage.cluster.node(stage.a).parts.agreement
+    leaver = stage.cluster.node(stage.a).parts.consensus
     assert stage.cluster.run_until(lambda: leaver.status().drained, 20), "it stays for ever"

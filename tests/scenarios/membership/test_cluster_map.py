@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone
 from tests.scenarios.membership.test_rebalance import newest
@@ -12,9 +12,9 @@ from tests.scenarios.repair.helpers import wipe
 from tests.scenarios.responses import failure_of
 
 
-def agree(cluster: VirtualCluster, epoch: int) -> bool:
+def agree(cluster: SimulatedCluster, epoch: int) -> bool:
     """Whether all running nodes act by the same map of that epoch."""
-    acting = [cluster.node(name).parts.agreement.chain.in_force for name in cluster.running()]
+    acting = [cluster.node(name).parts.consensus.topology_log.active for name in cluster.running()]
     return all(one is not None and one == acting[0] and one.epoch == epoch for one in acting)
 
 
@@ -24,7 +24,7 @@ def test_a_new_disk_is_voted_in_and_the_ring_stays_as_it_is(cluster):
     wipe(cluster, "n2")
     new = cluster.node("n2").identity.storage_uuid
     assert cluster.run_until(lambda: agree(cluster, 2), 20)
-    assert newest(cluster, "n1").lists("n2", new)
+    assert newest(cluster, "n1").has_disk("n2", new)
     assert newest(cluster, "n1").removed == (old,)
     assert {cluster.node(name).parts.ring.map for name in cluster.running()} == {ring}
     assert cluster.node("n2").ring_epoch == 1

@@ -5,46 +5,48 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import VirtualCluster
-from kvctl_node.config.data_centers import Level
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.admin_messages import CHANGE
 from kvctl_node.protocol.client_messages import ClientAdmin, Failed, PutDone
 from kvctl_node.protocol.consensus_messages import MapNews
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck
 from kvctl_node.topology.cluster_map import Goal
-from kvctl_node.topology.placement import by_center
-from kvctl_node.topology.transitions import begin
+from kvctl_node.topology.placement import split_by_dc
+from kvctl_node.topology.transitions import begin_change
 from tests.scenarios.frames import puts, write_behind_back
 from tests.scenarios.membership.test_joining_and_leaving import progress
 from tests.scenarios.membership.test_rebalance import at_rest, newest, strays
 from tests.scenarios.responses import values
 
 
-def replicas(cluster: VirtualCluster, name: str) -> dict[str, int]:
+def replicas(cluster: SimulatedCluster, name: str) -> dict[str, int]:
     """N in each data center, by the map that a node knows."""
     current = newest(cluster, name)
-    return {center: part.n for center, part in by_center(current.old, current.centers).items()}
+    return {center: part.n for center, part in split_by_dc(current.old, current.dc_by_node).items()}
 
 
-def work_in(cluster: VirtualCluster, via: str, after: int, seconds: float = 90.0) -> int:
+def work_in(cluster: SimulatedCluster, via: str, after: int, seconds: float = 90.0) -> int:
     """Overwrite and read at `local` until the change is through there; how often."""
     done, ends_s = 0, cluster.time_s + seconds
     while newest(cluster, via).epoch <= after or progress(cluster, via).pending:
         assert cluster.time_s < ends_s, progress(cluster, via)
         done += 1
         key = f"k{done % 30}"
-        assert isinstance(cluster.put(via, key, f"during{done}", w=Level.LOCAL), PutDone)
-        assert values(cluster.get(via, key, r=Level.LOCAL)) == [f"during{done}"]
+        assert isinstance(cluster.put(via, key, f"during{done}", w=ConsistencyLevel.LOCAL), PutDone)
+        assert values(cluster.get(via, key, r=ConsistencyLevel.LOCAL)) == [f"during{done}"]
         cluster.run_for(0.05)
     return done
 
 
 @pytest.mark.slow
 def test_a_server_joins_and_another_leaves_in_one_center_while_the_other_is_cut_off() -> None:
-    cluster = VirtualCluster(dc="aaabbb", partitions=16)
+    cluster = SimulatedCluster(dc="aaabbb", partitions=16)
     for number in range(40):
-        assert isinstance(cluster.put("n4", f"k{number}", "before", w=Level.EACH), PutDone)
-    new = cluster.add_machine("n7", "a")
+        assert isinstance(
+            cluster.put("n4", f"k{number}", "before", w=ConsistencyLevel.EACH), PutDone
+        )
+    new = cluster.add_host("n7", "a")
     cluster.run_for(1)
     cluster.isolate(("n1", "n2", "n3", "n7"))
     cluster.run_for(10)
@@ -65,7 +67,7 @@ def test_a_server_joins_and_another_leaves_in_one_center_while_the_other_is_cut_
     assert cluster.run_until(lambda: len(liveness.reachable) == 5, 10)
     assert replicas(cluster, "n5") == {"a": 3, "b": 3}
     for number in range(40):
-        [value] = values(cluster.get("n7", f"k{number}", r=Level.LOCAL))
+        [value] = values(cluster.get("n7", f"k{number}", r=ConsistencyLevel.LOCAL))
         assert values(cluster.get("n5", f"k{number}", r=6)) == [value]
 
 
@@ -77,21 +79,23 @@ def test_a_server_joins_and_another_leaves_in_one_center_while_the_other_is_cut_
 def test_the_side_without_a_majority_of_all_members_says_who_decides(
     wanted: dict[str, object],
 ) -> None:
-    cluster = VirtualCluster(dc="aaabbb")
+    cluster = SimulatedCluster(dc="aaabbb")
     cluster.isolate(("n1", "n2", "n3"))
     cluster.run_for(10)
     cluster.send("n4", ClientAdmin(7, CHANGE.name, wanted))
-    refused = cluster.answer(7)
+    refused = cluster.await_reply(7)
     assert isinstance(refused, Failed), refused
     assert "require a majority of the 6 nodes" in refused.message
     assert "the side that includes n1" in refused.hint
 
 
-@pytest.mark.parametrize("level", [Level.EACH, Level.QUORUM])
+@pytest.mark.parametrize("level", [ConsistencyLevel.EACH, ConsistencyLevel.QUORUM])
 @pytest.mark.parametrize("is_usual", [False, True], ids=["asked for", "usual"])
-def test_a_put_of_a_frame_keeps_its_level_when_owners_change(level: Level, is_usual: bool) -> None:
+def test_a_put_of_a_frame_keeps_its_level_when_owners_change(
+    level: ConsistencyLevel, is_usual: bool
+) -> None:
     """Center b does not hear of it, and the three owners in a are W=3 of all four."""
-    cluster = VirtualCluster(dc="aaabb", replicas={"a": 3, "b": 1}, partitions=8)
+    cluster = SimulatedCluster(dc="aaabb", replicas={"a": 3, "b": 1}, partitions=8)
     if is_usual:
         cluster.node("n1").parts.quorum.level = int(level)
     write_behind_back(cluster, "n2", "k1", b"not known to n1")  # so that its put leaves the others
@@ -106,9 +110,9 @@ def test_a_put_of_a_frame_keeps_its_level_when_owners_change(level: Level, is_us
     rows = list(founding.old.rows)
     rows[moved] = tuple("n5" if name == "n4" else name for name in rows[moved])
     moved_away = replace(founding.old, rows=tuple(rows))
-    pending = begin(founding, Goal.of(founding.members, moved_away))
+    pending = begin_change(founding, Goal.from_nodes(founding.members, moved_away))
     for name, peer in (("n1", "n2"), ("n2", "n1"), ("n3", "n1")):
         cluster.arrive(name, PeerFrame(peer, 1, [MapNews(pending.document)]))
-    answers = [cluster.answer(one.id) for one in requests]
-    expected = PutDone if level is Level.QUORUM else Failed
+    answers = [cluster.await_reply(one.id) for one in requests]
+    expected = PutDone if level is ConsistencyLevel.QUORUM else Failed
     assert [type(one) for one in answers] == [expected] * 2, answers

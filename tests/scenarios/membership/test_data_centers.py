@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.config import LimitsConfig
-from kvctl_node.config.data_centers import Level
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientDescribe, GetDone, PutDone
 from kvctl_node.protocol.peer_messages import (
@@ -31,21 +31,21 @@ A, B = ("n1", "n2", "n3"), ("n4", "n5", "n6")
 
 
 @pytest.fixture
-def cluster() -> VirtualCluster:
-    return VirtualCluster(dc="aaabbb")
+def cluster() -> SimulatedCluster:
+    return SimulatedCluster(dc="aaabbb")
 
 
-def darken(cluster: VirtualCluster) -> None:
+def darken(cluster: SimulatedCluster) -> None:
     """Center b is cut off, and everybody knows it."""
     cluster.isolate(A)
     cluster.run_for(10)
 
 
-def put_locally(cluster: VirtualCluster, count: int, value: str = "v") -> list[str]:
+def put_locally(cluster: SimulatedCluster, count: int, value: str = "v") -> list[str]:
     """Center a takes them; their keys."""
     keys = [f"k{number}" for number in range(count)]
     for key in keys:
-        assert isinstance(cluster.put("n1", key, value, w=Level.LOCAL), PutDone)
+        assert isinstance(cluster.put("n1", key, value, w=ConsistencyLevel.LOCAL), PutDone)
     return keys
 
 
@@ -55,8 +55,8 @@ def crossing(seen: list[tuple[str, str, PeerMessage]]) -> list[PeerMessage]:
 
 
 def test_a_stand_in_is_of_the_same_center() -> None:
-    cluster = VirtualCluster(dc="aaaabbb", replicas={"a": 3, "b": 2}, mode="sloppy")
-    key = next(key for key in map(str, range(99)) if "n5" in cluster.copies(key))
+    cluster = SimulatedCluster(dc="aaaabbb", replicas={"a": 3, "b": 2}, mode="sloppy")
+    key = next(key for key in map(str, range(99)) if "n5" in cluster.primary_records(key))
     cluster.kill("n5")
     cluster.run_for(0.1)
     done = cluster.put("n1", key, "v", w=5)
@@ -66,30 +66,30 @@ def test_a_stand_in_is_of_the_same_center() -> None:
 
 @pytest.mark.parametrize("mode", ["strict", "sloppy"])
 def test_a_center_goes_on_by_itself_and_the_other_learns_of_it_later(mode: str) -> None:
-    cluster = VirtualCluster(dc="aaabbb", mode=mode)
+    cluster = SimulatedCluster(dc="aaabbb", mode=mode)
     darken(cluster)
-    assert isinstance(cluster.put("n1", "k", "of a", w=Level.LOCAL), PutDone)
-    assert isinstance(cluster.put("n4", "k", "of b", w=Level.LOCAL), PutDone)
-    assert values(cluster.get("n2", "k", r=Level.LOCAL)) == ["of a"]
-    assert values(cluster.get("n5", "k", r=Level.LOCAL)) == ["of b"]
-    for level in (Level.QUORUM, Level.EACH):
+    assert isinstance(cluster.put("n1", "k", "of a", w=ConsistencyLevel.LOCAL), PutDone)
+    assert isinstance(cluster.put("n4", "k", "of b", w=ConsistencyLevel.LOCAL), PutDone)
+    assert values(cluster.get("n2", "k", r=ConsistencyLevel.LOCAL)) == ["of a"]
+    assert values(cluster.get("n5", "k", r=ConsistencyLevel.LOCAL)) == ["of b"]
+    for level in (ConsistencyLevel.QUORUM, ConsistencyLevel.EACH):
         assert failure_of(cluster.put("n1", "other", "v", w=level)) == FailureKind.UNAVAILABLE
-    assert not any(cluster.copies("other").values())
+    assert not any(cluster.primary_records("other").values())
     cluster.heal()
     assert cluster.run_until(lambda: hints(cluster) == 0, 30)
     for node in ("n1", "n4"):
-        assert sorted(values(cluster.get(node, "k", r=Level.LOCAL))) == ["of a", "of b"]
+        assert sorted(values(cluster.get(node, "k", r=ConsistencyLevel.LOCAL))) == ["of a", "of b"]
 
 
 @pytest.mark.parametrize(
     ("level", "said"),
     [
-        (Level.EACH, "0 of 3 replicas in data center b acknowledged, majority required"),
-        (Level.QUORUM, "3 of W=4 required replicas acknowledged"),
+        (ConsistencyLevel.EACH, "0 of 3 replicas in data center b acknowledged, majority required"),
+        (ConsistencyLevel.QUORUM, "3 of W=4 required replicas acknowledged"),
     ],
 )
 def test_a_put_in_doubt_says_where_acknowledgements_lack(
-    cluster: VirtualCluster, level: Level, said: str
+    cluster: SimulatedCluster, level: ConsistencyLevel, said: str
 ) -> None:
     cluster.isolate(A)  # and nobody has noticed it yet
     reply = cluster.put("n1", "k", "v", w=level)
@@ -97,26 +97,28 @@ def test_a_put_in_doubt_says_where_acknowledgements_lack(
     assert reply.message.startswith(f"write quorum not met: {said}")
 
 
-def test_a_local_read_asks_nobody_far_away(cluster: VirtualCluster) -> None:
+def test_a_local_read_asks_nobody_far_away(cluster: SimulatedCluster) -> None:
     for number in range(8):
-        assert isinstance(cluster.put("n1", f"k{number}", "v", w=Level.EACH), PutDone)
+        assert isinstance(cluster.put("n1", f"k{number}", "v", w=ConsistencyLevel.EACH), PutDone)
     asked = watch(cluster, ReplicaGet, ReplicaGets)
-    assert values(cluster.get("n1", "k1", r=Level.LOCAL)) == ["v"]
-    for reply in ask(cluster, *gets(cluster, *(f"k{n}" for n in range(8)), r=Level.LOCAL)):
+    assert values(cluster.get("n1", "k1", r=ConsistencyLevel.LOCAL)) == ["v"]
+    for reply in ask(
+        cluster, *gets(cluster, *(f"k{n}" for n in range(8)), r=ConsistencyLevel.LOCAL)
+    ):
         assert values(reply) == ["v"]
     assert {(sender, receiver) for sender, receiver, _ in asked} == {("n1", "n2"), ("n1", "n3")}
 
 
 @pytest.mark.parametrize("is_noticed", [False, True])
 def test_puts_of_one_frame_wait_for_their_own_center_only(
-    cluster: VirtualCluster, is_noticed: bool
+    cluster: SimulatedCluster, is_noticed: bool
 ) -> None:
     """They go together all the same when the other one is known to be dark."""
     cluster.isolate(A)
     cluster.run_for(10 if is_noticed else 0)
     tap, keys = Tap(cluster), [f"k{number}" for number in range(8)]
     for value in "v", "w":
-        for reply in ask(cluster, *puts(cluster, *keys, value=value, w=Level.LOCAL)):
+        for reply in ask(cluster, *puts(cluster, *keys, value=value, w=ConsistencyLevel.LOCAL)):
             assert isinstance(reply, PutDone) and set(reply.acked) <= set(A)
     if is_noticed:
         assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (4, 0), "two at a time"
@@ -124,13 +126,13 @@ def test_puts_of_one_frame_wait_for_their_own_center_only(
     cluster.heal()
     assert cluster.run_until(lambda: hints(cluster) == 0, 30)
     for key in keys:
-        assert values(cluster.get("n4", key, r=Level.LOCAL)) == [f"w of {key}"]
+        assert values(cluster.get("n4", key, r=ConsistencyLevel.LOCAL)) == [f"w of {key}"]
 
 
 @pytest.mark.slow
 def test_what_a_dark_center_misses_crosses_the_link_once() -> None:
     """Also if the node that receives it there owns none of it."""
-    cluster = VirtualCluster(dc="aaabbbb", replicas={"a": 3, "b": 2})
+    cluster = SimulatedCluster(dc="aaabbbb", replicas={"a": 3, "b": 2})
     darken(cluster)
     keys = put_locally(cluster, 8)
     assert hints(cluster) == len(keys)
@@ -138,17 +140,17 @@ def test_what_a_dark_center_misses_crosses_the_link_once() -> None:
     cluster.heal()
     assert cluster.run_until(lambda: hints(cluster) == 0, 30)
     assert sorted(one.key for one in crossing(handed)) == [key.encode() for key in keys]
-    assert all(len(cluster.copies(key)) == 5 for key in keys)
-    assert all(all(cluster.copies(key).values()) for key in keys)
+    assert all(len(cluster.primary_records(key)) == 5 for key in keys)
+    assert all(all(cluster.primary_records(key).values()) for key in keys)
 
 
 @pytest.mark.slow
 def test_hints_of_a_center_reach_those_who_are_back_though_others_are_not() -> None:
     limits, dead = LimitsConfig(handoff_per_s=10), {"n4", "n5", "n6"}
-    cluster = VirtualCluster(dc="aaabbbb", replicas={"a": 3, "b": 2}, limits=limits)
+    cluster = SimulatedCluster(dc="aaabbbb", replicas={"a": 3, "b": 2}, limits=limits)
     darken(cluster)
     keys = put_locally(cluster, 90)
-    missed = [node for key in keys for node in cluster.copies(key) if node in dead]
+    missed = [node for key in keys for node in cluster.primary_records(key) if node in dead]
     for node in dead:
         cluster.kill(node)
     cluster.heal()
@@ -156,18 +158,18 @@ def test_hints_of_a_center_reach_those_who_are_back_though_others_are_not() -> N
     for node in dead:
         cluster.start(node)
     assert cluster.run_until(lambda: hints(cluster) == 0, 60)
-    assert all(all(cluster.copies(key).values()) for key in keys)
+    assert all(all(cluster.primary_records(key).values()) for key in keys)
 
 
-def test_a_write_that_an_owner_missed_who_has_left_since_is_kept(cluster: VirtualCluster) -> None:
+def test_a_write_that_an_owner_missed_who_has_left_since_is_kept(cluster: SimulatedCluster) -> None:
     targets = cluster.node("n1").parts.handoff.targets
-    assert targets.of_owners(("n4", "n5", "n6", "left"), 0) == ("@b", "left")
+    assert targets.for_missed_write(("n4", "n5", "n6", "left"), 0) == ("@b", "left")
 
 
-def with_more_hints_than_room() -> tuple[VirtualCluster, list[str]]:
+def with_more_hints_than_room() -> tuple[SimulatedCluster, list[str]]:
     """Center b is dark, and missed the writes of these keys."""
     limits = LimitsConfig(hints_bytes_max=2000)
-    cluster = VirtualCluster(dc="aaabbb", limits=limits, timing=TIMING)
+    cluster = SimulatedCluster(dc="aaabbb", limits=limits, timing=TIMING)
     darken(cluster)
     keys = put_locally(cluster, 40, "v" * 50)
     return cluster, keys
@@ -181,7 +183,9 @@ def test_what_is_too_much_to_keep_for_a_dark_center_is_counted_and_repaired() ->
     assert handoff.count + handoff.dropped == len(keys)
     assert handoff.has_room(), "its neighbours need it, too"
     cluster.heal()
-    assert cluster.run_until(lambda: all(all(cluster.copies(key).values()) for key in keys), 60)
+    assert cluster.run_until(
+        lambda: all(all(cluster.primary_records(key).values()) for key in keys), 60
+    )
 
 
 @pytest.mark.slow
@@ -199,32 +203,34 @@ def test_hints_of_a_center_take_no_more_room_when_they_become_hints_of_its_nodes
     assert handoff.count + handoff.dropped - dropped == 2 * kept
     for node in "n5", "n6":
         cluster.start(node)
-    assert cluster.run_until(lambda: all(all(cluster.copies(key).values()) for key in keys), 60)
+    assert cluster.run_until(
+        lambda: all(all(cluster.primary_records(key).values()) for key in keys), 60
+    )
 
 
-@pytest.mark.parametrize("level", [0, Level.QUORUM, Level.EACH])
+@pytest.mark.parametrize("level", [0, ConsistencyLevel.QUORUM, ConsistencyLevel.EACH])
 def test_puts_of_one_frame_that_need_a_dark_center_are_all_refused(
-    cluster: VirtualCluster, level: int
+    cluster: SimulatedCluster, level: int
 ) -> None:
     darken(cluster)
     for reply in ask(cluster, *puts(cluster, "k1", "k2", "k3", w=level)):
         assert failure_of(reply) == FailureKind.UNAVAILABLE
 
 
-def test_a_put_crosses_the_link_once(cluster: VirtualCluster) -> None:
-    for level in (Level.LOCAL, Level.QUORUM, Level.EACH):
+def test_a_put_crosses_the_link_once(cluster: SimulatedCluster) -> None:
+    for level in (ConsistencyLevel.LOCAL, ConsistencyLevel.QUORUM, ConsistencyLevel.EACH):
         sent = watch(cluster, ReplicaPut, ReplicaPuts, RelayedPut)
         assert isinstance(cluster.put("n1", f"k{level}", "v", w=level), PutDone)
         replies = ask(cluster, *puts(cluster, *(f"{level} {n}" for n in range(8)), w=level))
         assert all(isinstance(reply, PutDone) for reply in replies)
         cluster.run_for(1)
-        assert all(cluster.copies(f"k{level}").values())
+        assert all(cluster.primary_records(f"k{level}").values())
         assert len(crossing(sent)) == 2, "the put alone, and those that came together"
 
 
 @pytest.mark.parametrize("lost", [ReplicaPut, RelayedPut])
 def test_whoever_misses_a_relayed_put_gets_a_hint(
-    cluster: VirtualCluster, lost: type[PeerMessage]
+    cluster: SimulatedCluster, lost: type[PeerMessage]
 ) -> None:
     """The relay itself may miss it, or those whom it passes it on to."""
 
@@ -233,42 +239,45 @@ def test_whoever_misses_a_relayed_put_gets_a_hint(
         return not (isinstance(message, RelayedPut) and crosses == (lost is RelayedPut))
 
     cluster.tap = lose
-    assert isinstance(cluster.put("n1", "k", "v", w=Level.LOCAL), PutDone)
+    assert isinstance(cluster.put("n1", "k", "v", w=ConsistencyLevel.LOCAL), PutDone)
     cluster.run_for(1)
-    there = [name for name, copy in cluster.copies("k").items() if copy and name in B]
+    there = [name for name, copy in cluster.primary_records("k").items() if copy and name in B]
     assert len(there) == (0 if lost is RelayedPut else 1)
-    assert cluster.run_until(lambda: all(cluster.copies("k").values()), 10)
+    assert cluster.run_until(lambda: all(cluster.primary_records("k").values()), 10)
 
 
 def test_a_request_is_handed_on_within_its_center() -> None:
-    cluster = VirtualCluster(dc="aaaabbbb", replicas={"a": 2, "b": 2})
+    cluster = SimulatedCluster(dc="aaaabbbb", replicas={"a": 2, "b": 2})
     for number in range(20):
-        done = cluster.put("n8", f"k{number}", "v", w=Level.LOCAL)
+        done = cluster.put("n8", f"k{number}", "v", w=ConsistencyLevel.LOCAL)
         assert isinstance(done, PutDone) and done.coordinator >= "n5"
         read = cluster.get("n1", f"k{number}")
         assert isinstance(read, GetDone) and read.coordinator < "n5"
 
 
 def test_a_level_makes_no_sense_where_there_is_one_center() -> None:
-    assert failure_of(VirtualCluster(3).put("n1", "k", "v", w=Level.LOCAL)) == FailureKind.INVALID
+    assert (
+        failure_of(SimulatedCluster(3).put("n1", "k", "v", w=ConsistencyLevel.LOCAL))
+        == FailureKind.INVALID
+    )
 
 
 def test_a_center_keeps_what_it_acknowledged_when_its_power_fails() -> None:
-    cluster = VirtualCluster(dc="aaabbb")
-    assert isinstance(cluster.put("n1", "k", "v", w=Level.EACH), PutDone)
+    cluster = SimulatedCluster(dc="aaabbb")
+    assert isinstance(cluster.put("n1", "k", "v", w=ConsistencyLevel.EACH), PutDone)
     for name in B:
         cluster.kill(name)
     for name in B:
         cluster.start(name)
     cluster.isolate(A)
     cluster.run_for(1)
-    assert values(cluster.get("n4", "k", r=Level.LOCAL)) == ["v"]
+    assert values(cluster.get("n4", "k", r=ConsistencyLevel.LOCAL)) == ["v"]
 
 
 def test_one_center_does_not_acknowledge_for_the_other() -> None:
-    cluster = VirtualCluster(dc="aaabbb")
+    cluster = SimulatedCluster(dc="aaabbb")
     cluster.tap = lambda sender, receiver, _: sender not in ("n5", "n6") or receiver in B
-    failed = cluster.put("n1", "k", "v", w=Level.EACH, timeout_s=0.6)
+    failed = cluster.put("n1", "k", "v", w=ConsistencyLevel.EACH, timeout_s=0.6)
     assert failure_of(failed) == FailureKind.INDETERMINATE
 
 
@@ -288,6 +297,6 @@ def test_the_schedule_catches(mistake: Variant, monkeypatch: pytest.MonkeyPatch)
         CAUGHT_BY[mistake]()
 
 
-def test_clients_are_told_the_center_of_each_member(cluster: VirtualCluster) -> None:
+def test_clients_are_told_the_center_of_each_member(cluster: SimulatedCluster) -> None:
     cluster.send("n1", ClientDescribe(1))
-    assert cluster.answer(1).centers == dict.fromkeys(A, "a") | dict.fromkeys(B, "b")
+    assert cluster.await_reply(1).centers == dict.fromkeys(A, "a") | dict.fromkeys(B, "b")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind, UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, LOST, ChangesAnswer
 from kvctl_node.protocol.client_messages import ClientSetQuorum, Failed, PutDone
@@ -16,13 +16,13 @@ from tests.scenarios.responses import failure_of, values
 from tests.simulation.options import TIMING
 
 
-def progress(cluster: VirtualCluster, name: str) -> ChangesAnswer:
+def progress(cluster: SimulatedCluster, name: str) -> ChangesAnswer:
     return cluster.command(name, CHANGES)
 
 
 @pytest.mark.slow
 def test_a_dead_server_that_was_removed_is_refused_for_good_when_it_returns() -> None:
-    cluster = VirtualCluster(4, partitions=16, timing=TIMING)
+    cluster = SimulatedCluster(4, partitions=16, timing=TIMING)
     assert isinstance(cluster.put("n1", "k", "v", w=3), PutDone)
     uuid = cluster.node("n4").identity.storage_uuid
     cluster.kill("n4")
@@ -39,17 +39,17 @@ def test_a_dead_server_that_was_removed_is_refused_for_good_when_it_returns() ->
     assert "was removed" in refused.message
     assert [who for who, kind, _ in cluster.events if kind == "removed_from_cluster"] == ["n4"]
     for name in ("n1", "n2", "n3"):
-        assert not cluster.reaches(name, "n4")
+        assert not cluster.can_reach(name, "n4")
         records = cluster.node(name).parts.membership.gossip.members.values()
         assert uuid not in [one.storage_uuid for one in records]
     assert values(cluster.get("n1", "k", r=3)) == ["v"]
 
 
 def test_a_cluster_of_one_grows_to_three_and_back_and_its_quorums_with_it() -> None:
-    cluster = VirtualCluster(1, r=1, w=1, partitions=8, timing=TIMING)
+    cluster = SimulatedCluster(1, r=1, w=1, partitions=8, timing=TIMING)
     assert isinstance(cluster.put("n1", "k", "v"), PutDone)
     for name, quorum in (("n2", (2, 2, 2)), ("n3", (3, 2, 2))):
-        new = cluster.add_machine(name)
+        new = cluster.add_host(name)
         assert isinstance(cluster.put(name, "k", "v"), Failed), "it belongs to nobody yet"
         plan = cluster.change_members("n1", add=(new,))
         assert plan.quorum == quorum, "it is told before it is so"
@@ -69,8 +69,8 @@ def test_a_cluster_of_one_grows_to_three_and_back_and_its_quorums_with_it() -> N
 @pytest.mark.slow
 def test_no_put_fails_while_a_cluster_of_one_grows_to_three_at_once() -> None:
     """From one moment to the next it needs servers that it could not reach before."""
-    cluster = VirtualCluster(1, r=1, w=1, partitions=8)
-    joiners = cluster.add_machine("n2"), cluster.add_machine("n3")
+    cluster = SimulatedCluster(1, r=1, w=1, partitions=8)
+    joiners = cluster.add_host("n2"), cluster.add_host("n3")
     cluster.run_for(3)
     plan = cluster.change_members("n1", add=joiners)
     requests = []
@@ -79,13 +79,13 @@ def test_no_put_fails_while_a_cluster_of_one_grows_to_three_at_once() -> None:
         requests.append(cluster.put_request(f"k{len(requests)}", "v"))
         cluster.send("n1", requests[-1])
         cluster.run_for(0.01)
-    answers = [cluster.answer(one.id) for one in requests]
+    answers = [cluster.await_reply(one.id) for one in requests]
     assert [one for one in answers if not isinstance(one, PutDone)] == []
 
 
 def test_a_put_that_waited_for_a_joiner_is_not_stored_after_its_time() -> None:
-    cluster = VirtualCluster(1, r=1, w=1, partitions=8)
-    new = cluster.add_machine("n2")
+    cluster = SimulatedCluster(1, r=1, w=1, partitions=8)
+    new = cluster.add_host("n2")
     cluster.change_members("n1", add=(new,))
     assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.PENDING, 10)
 
@@ -101,15 +101,15 @@ def test_a_put_that_waited_for_a_joiner_is_not_stored_after_its_time() -> None:
     assert request.id not in cluster.replies
     cluster.tap = None
     cluster.resume("n1")
-    assert failure_of(cluster.answer(request.id)) == FailureKind.UNAVAILABLE
+    assert failure_of(cluster.await_reply(request.id)) == FailureKind.UNAVAILABLE
     cluster.run_for(5)
-    assert set(cluster.copies("k").values()) == {None}
+    assert set(cluster.primary_records("k").values()) == {None}
 
 
 def test_a_joiner_that_dies_is_given_up_and_writes_go_on() -> None:
     """With N = 1 every write needs it."""
-    cluster = VirtualCluster(1, r=1, w=1, partitions=8, timing=TIMING)
-    new = cluster.add_machine("n2")
+    cluster = SimulatedCluster(1, r=1, w=1, partitions=8, timing=TIMING)
+    new = cluster.add_host("n2")
     cluster.change_members("n1", add=(new,))
     assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.PENDING, 10)
     cluster.kill("n2")
@@ -124,7 +124,7 @@ def test_a_joiner_that_dies_is_given_up_and_writes_go_on() -> None:
 
 
 def test_partitions_move_under_the_quorums_that_people_set_meanwhile() -> None:
-    cluster = VirtualCluster(4, partitions=8, timing=TIMING)
+    cluster = SimulatedCluster(4, partitions=8, timing=TIMING)
     for name in cluster.hosts:
         cluster.send(name, ClientSetQuorum(77, r=3, w=1, mode="strict"))
     cluster.run_for(0.1)
@@ -137,12 +137,12 @@ def test_partitions_move_under_the_quorums_that_people_set_meanwhile() -> None:
 
 
 def test_those_who_are_left_go_on_without_a_majority_if_a_person_says_so() -> None:
-    cluster = VirtualCluster(5, partitions=16)
+    cluster = SimulatedCluster(5, partitions=16)
     keys = [f"k{number}" for number in range(60)]
     for key in keys:
         assert isinstance(cluster.put("n1", key, "v", w=3), PutDone)
     lost = ("n3", "n4", "n5")
-    known = [key for key in keys if set(cluster.copies(key)) - set(lost)]
+    known = [key for key in keys if set(cluster.primary_records(key)) - set(lost)]
     for name in lost:
         cluster.kill(name)
     cluster.run_for(5)
@@ -165,7 +165,7 @@ def test_those_who_are_left_go_on_without_a_majority_if_a_person_says_so() -> No
 def test_new_disks_that_nobody_can_vote_in_are_admitted_or_given_up_by_a_person(
     lost: tuple[str, ...], admitted: tuple[str, ...]
 ) -> None:
-    cluster = VirtualCluster(3, partitions=16, timing=TIMING)
+    cluster = SimulatedCluster(3, partitions=16, timing=TIMING)
     assert isinstance(cluster.put("n1", "k", "v", w=3), PutDone)
     for name in ("n1", "n2"):
         wipe(cluster, name)

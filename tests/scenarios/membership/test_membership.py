@@ -2,20 +2,20 @@
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
-from kvctl_node.membership.failure_detector import Belief
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.membership.failure_detector import Liveness
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import PutDone
 from kvctl_node.protocol.peer_messages import PingAck
 from tests.scenarios.repair.helpers import put_back_an_earlier_life
 
-UP, SUSPECT, DOWN = Belief.UP, Belief.SUSPECT, Belief.DOWN
+UP, SUSPECT, DOWN = Liveness.UP, Liveness.SUSPECT, Liveness.DOWN
 DETECTION_MAX_S = 5.0
 
 
 def settled(nodes, **options):
     """A cluster whose members all believe each other up."""
-    cluster = VirtualCluster(nodes, **options)
+    cluster = SimulatedCluster(nodes, **options)
     assert cluster.run_until(lambda: everybody_up(cluster), 2)
     cluster.run_for(3)
     cluster.events.clear()
@@ -85,7 +85,7 @@ def test_cuts_that_news_can_go_around_never_make_anybody_down(nodes, pairs):
     cluster.run_for(60)
     assert not told_of(cluster, "member_down")
     for one, other in pairs:
-        assert not cluster.reaches(one, other) and not cluster.reaches(other, one)
+        assert not cluster.can_reach(one, other) and not cluster.can_reach(other, one)
         assert believed(cluster, one, other) == SUSPECT == believed(cluster, other, one)
     assert in_every_row(cluster, "n3", UP)
     cluster.heal()
@@ -164,17 +164,17 @@ def test_nodes_that_start_together_find_each_other_at_once(cluster):
     cluster.notice_link("n1", "n2", True)
     cluster.run_for(0.01)
     cluster.tap = None
-    assert not cluster.reaches("n1", "n2")
+    assert not cluster.can_reach("n1", "n2")
     cluster.notice_link("n2", "n1", True)
     for name, peer in (("n1", "n2"), ("n2", "n1")):
-        assert cluster.run_until(lambda n=name, p=peer: cluster.reaches(n, p), 0.02)
+        assert cluster.run_until(lambda n=name, p=peer: cluster.can_reach(n, p), 0.02)
 
 
 def test_an_answer_without_news_leaves_the_judgement_of_a_silent_member_to_the_next_tick():
     """Only a tick tells the node that it lost a peer; until then the peer counts as reachable."""
     cluster = settled(3)
     membership = cluster.node("n1").parts.membership
-    record = membership.gossip.record_of("n2")
+    record = membership.gossip.get_member("n2")
     late = Instant(cluster.now.monotonic_s + 60, cluster.now.wall_ms + 60_000)
     old = PingAck(0, record.generation, record.heartbeat, record.storage_uuid, late.wall_ms)
     assert not membership.on_ping_ack("n2", old, late)

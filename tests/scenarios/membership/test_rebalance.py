@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientDescribe, Description, Failed, PutDone
 from kvctl_node.protocol.consensus_messages import MapMessage
@@ -22,32 +22,32 @@ from kvctl_node.protocol.peer_messages import (
 from kvctl_node.protocol.repair_messages import MerkleQuery
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
-from kvctl_node.topology.planning import make_plan
+from kvctl_node.topology.planning import plan_rebalance
 from tests.scenarios.frames import Tap, ask, puts, write_behind_back
 from tests.scenarios.membership.rebalance_schedules import KEY, Stage
 from tests.scenarios.responses import values
 from tests.unit.node.topology.cluster_maps import removal
 
 
-def newest(cluster: VirtualCluster, name: str) -> ClusterMap:
-    return cluster.node(name).parts.agreement.chain.newest
+def newest(cluster: SimulatedCluster, name: str) -> ClusterMap:
+    return cluster.node(name).parts.consensus.topology_log.newest
 
 
-def reweigh(cluster: VirtualCluster, via: str, **capacities: float) -> ClusterMap:
+def reweigh(cluster: SimulatedCluster, via: str, **capacities: float) -> ClusterMap:
     """Ask a node for other capacities; the map at the end."""
     current = newest(cluster, via)
     servers = [
         replace(one, capacity=capacities.get(one.name, one.capacity)) for one in current.members
     ]
-    plan = make_plan(current, servers)
-    assert plan.copies
-    cluster.node(via).parts.agreement.ask_for(plan.first_map)
+    plan = plan_rebalance(current, servers)
+    assert plan.replicas_to_stream
+    cluster.node(via).parts.consensus.request_topology(plan.first_topology)
     return current
 
 
-def at_rest(cluster: VirtualCluster, *, after: int) -> bool:
+def at_rest(cluster: SimulatedCluster, *, after: int) -> bool:
     """Whether all act by the same map, newer than that epoch, and nothing moves."""
-    acting = [cluster.node(name).parts.agreement.chain.in_force for name in cluster.running()]
+    acting = [cluster.node(name).parts.consensus.topology_log.active for name in cluster.running()]
     return all(
         one is not None
         and one == acting[0]
@@ -58,13 +58,13 @@ def at_rest(cluster: VirtualCluster, *, after: int) -> bool:
     )
 
 
-def strays(cluster: VirtualCluster) -> list[tuple[str, bytes]]:
+def strays(cluster: SimulatedCluster) -> list[tuple[str, bytes]]:
     """Copies that lie where the ring does not want them."""
     ring = cluster.node("n1").parts.ring.map
     return [
         (name, place.key)
         for name, host in cluster.hosts.items()
-        for place in host.storage.committed_places()
+        for place in host.storage.committed_positions()
         if name not in ring.owners[place.partition]
     ]
 
@@ -130,7 +130,7 @@ def test_an_overwrite_is_replaced_though_a_new_owner_died_meanwhile() -> None:
     cluster.send(stage.a, request)
     cluster.run_for(0.01)
     cluster.kill(stage.d)
-    assert isinstance(cluster.answer(request.id), PutDone)
+    assert isinstance(cluster.await_reply(request.id), PutDone)
     assert values(cluster.get(stage.b, key, r=3)) == ["new"]
     assert stage.d in cluster.hosts[stage.a].storage.hints.by_key()[key.encode()]
 
@@ -147,14 +147,14 @@ def test_a_put_under_way_goes_on_though_its_new_coordinator_is_behind() -> None:
     stage.lose((), to=[])
     stage.learn(stage.switched, stage.c)
     stage.learn(stage.switched)
-    answers = [cluster.answer(one.id) for one in requests]
+    answers = [cluster.await_reply(one.id) for one in requests]
     assert [one for one in answers if not isinstance(one, PutDone)] == []
 
 
 @pytest.mark.slow
 def test_only_who_gains_something_compares_while_partitions_move() -> None:
     """All others would list and send once more what it fetches itself."""
-    cluster = VirtualCluster(4, partitions=16)
+    cluster = SimulatedCluster(4, partitions=16)
     reweigh(cluster, "n2", n1=3.0)
     rings = [cluster.node(name).parts.ring for name in cluster.running()]
     assert cluster.run_until(lambda: all(ring.moving for ring in rings))
@@ -171,25 +171,25 @@ def test_only_who_gains_something_compares_while_partitions_move() -> None:
 
 def test_a_node_without_strays_reads_nothing_to_find_out(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nearly every partition begins a range of its own, and each would take a scan."""
-    cluster = VirtualCluster(5, partitions=32)
+    cluster = SimulatedCluster(5, partitions=32)
     ask(cluster, *puts(cluster, *(f"k{number}" for number in range(40))))
     cluster.run_for(5)
     node = cluster.node("n1")
     monkeypatch.setattr(cluster.hosts["n1"].storage, "scan", None)
-    node.parts.strays.on_new_ring()
-    assert not node.parts.strays.is_clean
-    node.parts.strays.on_tick(cluster.now)
-    assert node.parts.strays.is_clean
+    node.parts.cleanup.on_new_ring()
+    assert not node.parts.cleanup.is_clean
+    node.parts.cleanup.on_tick(cluster.now)
+    assert node.parts.cleanup.is_clean
 
 
 def test_clients_are_told_to_ask_those_who_stay_first() -> None:
     """A node that leaves is busy with giving everything away."""
-    cluster = VirtualCluster(5, partitions=32)
+    cluster = SimulatedCluster(5, partitions=32)
     current = newest(cluster, "n1")
-    cluster.node("n2").parts.agreement.ask_for(removal(current, ["n1"]).first_map)
+    cluster.node("n2").parts.consensus.request_topology(removal(current, ["n1"]).first_topology)
     assert cluster.run_until(lambda: bool(cluster.node("n2").parts.ring.moving))
     cluster.send("n2", ClientDescribe(1))
-    told = cluster.answer(1)
+    told = cluster.await_reply(1)
     assert isinstance(told, Description)
     rows = PartitionMap.from_document(told.ring).owners
     before = [row for row in current.old.rows if "n1" in row]

@@ -10,18 +10,18 @@ from msgspec.structs import replace
 
 from kvctl_node.coordinator.base import Origin
 from kvctl_node.coordinator.put import PutCoordinator
-from kvctl_node.coordinator.quorum import Group, Quorum
-from kvctl_node.coordinator.replica_plan import Slots
-from kvctl_node.coordinator.routing import Routing
-from kvctl_node.core.admission import Fence
+from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
+from kvctl_node.coordinator.replica_plan import ReplicaPlan
+from kvctl_node.coordinator.routing import RequestRouter
+from kvctl_node.core.admission import EpochFence
 from kvctl_node.protocol.client_messages import ClientPut
-from kvctl_node.replication.bootstrap.rebuild import Filling
-from kvctl_node.replication.handoff.cleanup import StrayCopies
+from kvctl_node.replication.bootstrap.rebuild import BootstrapTracker
+from kvctl_node.replication.handoff.cleanup import StrayCleanup
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.replication.task import Story
-from kvctl_node.replication.tombstone_gc import TombstoneReaping
+from kvctl_node.replication.task import Task
+from kvctl_node.replication.tombstone_gc import TombstoneGC
 from kvctl_node.topology import active
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 from kvctl_node.topology.cluster_map import ClusterMap
 from tests.scenarios.membership import rebalance_schedules as steered
 from tests.scenarios.membership.rebalance_schedules import Schedule
@@ -44,26 +44,26 @@ def caught_by(schedule: Schedule) -> Callable[[Mistake], Mistake]:
 @caught_by(steered.reads_stay_with_the_old_owners_while_the_new_one_is_filled)
 def pending_reads_the_new_row(patch: pytest.MonkeyPatch) -> None:
     """Reads go to the new owners as soon as these are named."""
-    patch.setattr(ClusterMap, "read", property(lambda self: self.new or self.old))
+    patch.setattr(ClusterMap, "read_placement", property(lambda self: self.new or self.old))
 
 
 @caught_by(steered.a_gainer_meets_the_one_owner_who_lacks_the_write)
 def whole_after_one_comparison(patch: pytest.MonkeyPatch) -> None:
     """Any owner will do."""
-    patch.setattr(Filling, "_may_switch", lambda self, _: bool(self._met))
+    patch.setattr(BootstrapTracker, "_is_bootstrapped", lambda self, _: bool(self._met))
 
 
 @caught_by(steered.a_gainer_was_compared_before_it_gained)
 def older_comparisons_count(patch: pytest.MonkeyPatch) -> None:
     """What was compared under an earlier map is taken to be the same still."""
 
-    def remember(self: Filling, peer: str, session: int, unproven: Any) -> None:
-        self._met[peer] = unproven
+    def remember(self: BootstrapTracker, peer: str, session: int, unproven: Any) -> None:
+        self._sources[peer] = unproven
         if self.trigger:
-            self._note_whole()
+            self._update_progress()
 
-    patch.setattr(Filling, "_forget_compared", lambda self: None)
-    patch.setattr(Filling, "on_compared", remember)
+    patch.setattr(BootstrapTracker, "_clear_sources", lambda self: None)
+    patch.setattr(BootstrapTracker, "on_exchange_complete", remember)
 
 
 @caught_by(steered.a_put_is_under_way_when_the_partition_begins_to_move)
@@ -72,9 +72,9 @@ def a_put_goes_on_with_its_old_slots(patch: pytest.MonkeyPatch) -> None:
     begin = PutCoordinator.__init__
 
     def old_slots_when_it_goes_on(
-        self: PutCoordinator, here: Any, put: ClientPut, at: int, slots: Slots, *rest: Any
+        self: PutCoordinator, here: Any, put: ClientPut, at: int, slots: ReplicaPlan, *rest: Any
     ) -> None:
-        begin(self, here, put, at, slots.read_row if put.attempt else slots, *rest)
+        begin(self, here, put, at, slots.read_plan if put.attempt else slots, *rest)
 
     patch.setattr(PutCoordinator, "__init__", old_slots_when_it_goes_on)
 
@@ -82,111 +82,111 @@ def a_put_goes_on_with_its_old_slots(patch: pytest.MonkeyPatch) -> None:
 @caught_by(steered.a_put_is_under_way_when_its_coordinator_gives_the_partition_away)
 def stored_put_is_handed_on(patch: pytest.MonkeyPatch) -> None:
     """A put goes on where reads are answered now, and nobody there knows that it is stored."""
-    begin_again = Routing._begin_again
+    begin_again = RequestRouter._restart
 
-    def as_if_not_stored(self: Routing, request: Any, origin: Origin, now: Any) -> None:
+    def as_if_not_stored(self: RequestRouter, request: Any, origin: Origin, now: Any) -> None:
         begin_again(self, request, replace(origin, stored=False), now)
 
-    patch.setattr(Routing, "_begin_again", as_if_not_stored)
+    patch.setattr(RequestRouter, "_restart", as_if_not_stored)
 
 
 @caught_by(steered.a_put_is_under_way_at_a_stand_in_when_owners_change)
 def only_owners_finish_what_they_stored(patch: pytest.MonkeyPatch) -> None:
     """A stand-in hands its put on when owners change."""
-    begin_again = Routing._begin_again
+    begin_again = RequestRouter._restart
 
-    def unless_it_owns_it(self: Routing, request: Any, origin: Origin, now: Any) -> None:
+    def unless_it_owns_it(self: RequestRouter, request: Any, origin: Origin, now: Any) -> None:
         ring = self._here.ring
-        stored = origin.stored and ring.holds(ring.map.partition_of(request.key))
+        stored = origin.stored and ring.receives_writes(ring.map.partition_of(request.key))
         begin_again(self, request, replace(origin, stored=stored), now)
 
-    patch.setattr(Routing, "_begin_again", unless_it_owns_it)
+    patch.setattr(RequestRouter, "_restart", unless_it_owns_it)
 
 
 @caught_by(steered.a_put_is_under_way_when_its_copy_has_been_brought_home)
 def nobody_looks_after_the_copy_of_a_finished_put(patch: pytest.MonkeyPatch) -> None:
     """It was stored once more when the walk over stray copies had passed."""
-    patch.setattr(StrayCopies, "bring_home", lambda *_: None)
+    patch.setattr(StrayCleanup, "enqueue", lambda *_: None)
 
 
 @caught_by(steered.a_write_is_acknowledged_by_old_owners_only)
 def w_of_all_owners_together(patch: pytest.MonkeyPatch) -> None:
     """A write needs W of the old and the new owners, whichever they are."""
 
-    def count_all(self: Slots, count: int) -> Quorum:
-        return Quorum((Group(count, self.by_node, len(self.by_node)),), self.by_node)
+    def count_all(self: ReplicaPlan, count: int) -> Quorum:
+        return Quorum((QuorumGroup(count, self.by_node, len(self.by_node)),), self.by_node)
 
-    patch.setattr(Slots, "quorum", count_all)
+    patch.setattr(ReplicaPlan, "quorum", count_all)
 
 
 @caught_by(steered.an_old_owner_sleeps_through_the_move)
 def requests_of_any_epoch_are_taken(patch: pytest.MonkeyPatch) -> None:
     """Whoever asks by an older map is served."""
-    patch.setattr(Fence, "let_through", lambda self, frame: frame.messages)
+    patch.setattr(EpochFence, "admit", lambda self, frame: frame.messages)
 
 
 @caught_by(steered.former_owners_are_left_with_their_copies)
 def nothing_is_brought_home(patch: pytest.MonkeyPatch) -> None:
     """Former owners keep what they had."""
-    patch.setattr(StrayCopies, "on_tick", lambda self, now: None)
+    patch.setattr(StrayCleanup, "on_tick", lambda self, now: None)
 
 
 @caught_by(steered.a_hint_is_for_somebody_who_gives_the_partition_away)
 def hints_go_to_whoever_still_takes_writes(patch: pytest.MonkeyPatch) -> None:
     """...and their holder drops its copy with them."""
-    follow = RingInForce.follow
+    follow = ActiveRing.activate
 
-    def without_final(self: RingInForce, cluster_map: ClusterMap) -> None:
+    def without_final(self: ActiveRing, cluster_map: ClusterMap) -> None:
         follow(self, cluster_map)
-        self.final = self.held
+        self.final_replicas = self.write_replicas
 
-    def ask_nobody(*_: Any, **__: Any) -> Story[dict[str, list[bytes]]]:
+    def ask_nobody(*_: Any, **__: Any) -> Task[dict[str, list[bytes]]]:
         yield from ()
         return {}
 
-    patch.setattr(RingInForce, "follow", without_final)
-    patch.setattr(StrayCopies, "_ask", ask_nobody)
-    patch.setattr(StrayCopies, "_is_at_home", lambda *_: True)
+    patch.setattr(ActiveRing, "activate", without_final)
+    patch.setattr(StrayCleanup, "_offer", ask_nobody)
+    patch.setattr(StrayCleanup, "_is_handed_off", lambda *_: True)
 
 
 @caught_by(steered.a_row_becomes_thinner)
 def only_gainers_are_compared(patch: pytest.MonkeyPatch) -> None:
     """Those who stay are taken to have everything."""
-    patch.setattr(active, "is_thinner", lambda old, new, change: False)
+    patch.setattr(active, "needs_full_catch_up", lambda old, new, change: False)
 
 
 @caught_by(steered.a_joiner_is_the_only_one_who_could_stand_in)
 def joiners_stand_in(patch: pytest.MonkeyPatch) -> None:
     """A member is a member."""
-    follow = RingInForce.follow
+    follow = ActiveRing.activate
 
-    def without_guests(self: RingInForce, cluster_map: ClusterMap) -> None:
+    def without_guests(self: ActiveRing, cluster_map: ClusterMap) -> None:
         follow(self, cluster_map)
-        self.guests = frozenset()
+        self.transitional = frozenset()
 
-    patch.setattr(RingInForce, "follow", without_guests)
+    patch.setattr(ActiveRing, "activate", without_guests)
 
 
 @caught_by(steered.a_leaver_keeps_a_hint_for_somebody_who_is_away)
 def leavers_wait_for_those_who_are_away(patch: pytest.MonkeyPatch) -> None:
     """A hint stays until its target has the copy."""
-    patch.setattr(HintedHandoff, "_give_away", lambda *_: None)
+    patch.setattr(HintedHandoff, "_abandon_for_decommission", lambda *_: None)
 
 
 @caught_by(reaping.test_a_copy_that_was_under_way_during_the_first_question_meets_the_tombstone)
 def reaping_asks_twice_at_once(patch: pytest.MonkeyPatch) -> None:
     """There is no pause for what is under way."""
-    patch.setattr(TombstoneReaping, "_message_life_s", lambda self: 0.0)
+    patch.setattr(TombstoneGC, "_message_lifetime_s", lambda self: 0.0)
 
 
 @caught_by(reaping.test_nothing_is_forgotten_while_a_node_that_owns_nothing_of_it_has_an_old_copy)
 def reaping_asks_owners_only(patch: pytest.MonkeyPatch) -> None:
     """Nobody else should have a copy."""
 
-    def owners(self: TombstoneReaping, _: Any, key: bytes) -> list[str]:
-        return [name for name in self._owners_of(key) if name != self._ring.name]
+    def owners(self: TombstoneGC, _: Any, key: bytes) -> list[str]:
+        return [name for name in self._replicas_for(key) if name != self._ring.name]
 
-    patch.setattr(TombstoneReaping, "_concerned", owners)
+    patch.setattr(TombstoneGC, "_required_nodes", owners)
 
 
 @pytest.mark.slow

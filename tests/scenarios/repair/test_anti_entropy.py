@@ -5,7 +5,7 @@ from itertools import pairwise
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object, encode_object
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.client_messages import PutDone, PutKind
@@ -19,7 +19,7 @@ from kvctl_node.protocol.repair_messages import (
 )
 from kvctl_node.replication.anti_entropy import exchange
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel
-from kvctl_node.replication.replica.conflicts import COUNTED
+from kvctl_node.replication.replica.conflicts import SCAN_COMPLETE
 from tests.scenarios.repair.helpers import (
     BY_COMMAND_ONLY,
     admin,
@@ -41,7 +41,7 @@ from tests.scenarios.repair.helpers import (
 
 
 def test_an_equal_pair_costs_one_hash():
-    cluster = VirtualCluster(3, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
     fill(cluster, 200)
     asked = watch(cluster, MerkleQuery, MerkleReply, MerkleKeys, RepairKeys)
     row = compare(cluster, "n1", "n2")
@@ -52,7 +52,7 @@ def test_an_equal_pair_costs_one_hash():
 
 
 def test_a_read_only_comparison_counts_and_changes_nothing():
-    cluster = VirtualCluster(3, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
     fill(cluster, 50)
 
     def roots():
@@ -65,7 +65,7 @@ def test_a_read_only_comparison_counts_and_changes_nothing():
     store(cluster, "n2", b"key000007", version(b"other", "n2#1"))
     store(cluster, "n2", b"extra", version(b"only here"))
     assert len(set(roots())) == 2
-    before = cluster.copies("key000007"), cluster.copies("extra")
+    before = cluster.primary_records("key000007"), cluster.primary_records("extra")
     row = compare(cluster, "n1", "n2")
     assert (row["state"], row["keys_differing"], row["keys_repaired"]) == ("different", 2, 0)
     assert row["leaves_differing"] == 2
@@ -73,12 +73,12 @@ def test_a_read_only_comparison_counts_and_changes_nothing():
     assert compare(cluster, "n1", "n2", partition=partition)["keys_differing"] == 1
     other = compare(cluster, "n1", "n2", partition=(partition + 1) % 64)
     assert other["state"] == "equal" and other["partitions"] == 1
-    assert before == (cluster.copies("key000007"), cluster.copies("extra"))
+    assert before == (cluster.primary_records("key000007"), cluster.primary_records("extra"))
 
 
 def test_a_peer_is_left_alone_for_as_long_as_it_took_to_answer():
     """Whoever answers late has much to do."""
-    cluster = VirtualCluster(3, repair=BY_COMMAND_ONLY, latency_s=(0.05, 0.05))
+    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY, latency_s=(0.05, 0.05))
     fill(cluster, 50)
     store(cluster, "n2", b"extra", version(b"only here"))
     asked_s = []
@@ -97,7 +97,7 @@ def test_a_peer_is_left_alone_for_as_long_as_it_took_to_answer():
 
 @pytest.mark.slow
 def test_one_differing_key_among_twenty_thousand_costs_a_few_kilobytes():
-    cluster = VirtualCluster(3, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
     fill(cluster, 20_000)
     store(cluster, "n2", b"key000007", version(b"other" * 10, "n2#1"))
     seen = watch(cluster, RepairKeys, MerkleQuery)
@@ -127,7 +127,7 @@ def test_one_differing_key_among_twenty_thousand_costs_a_few_kilobytes():
 )
 def test_what_only_one_side_has_is_moved_for_little_more_than_its_content(partitions, at_n1, at_n2):
     """Whoever asks, what is in many partitions is not found out by hashes."""
-    cluster = VirtualCluster(3, partitions=partitions, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(3, partitions=partitions, repair=BY_COMMAND_ONLY)
     for name, count in (("n1", at_n1), ("n2", at_n2)):
         for number in range(count):
             store(cluster, name, b"%s %06d" % (name.encode(), number), version(b"v" * 100))
@@ -139,7 +139,7 @@ def test_what_only_one_side_has_is_moved_for_little_more_than_its_content(partit
 
 
 def test_repair_moves_both_ways_at_once_and_keeps_siblings():
-    cluster = VirtualCluster(3, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
     store(cluster, "n1", b"only1", version(b"a"))
     store(cluster, "n2", b"only2", version(b"b"))
     store(cluster, "n1", b"both", version(b"x", "n1#1"))
@@ -147,15 +147,15 @@ def test_repair_moves_both_ways_at_once_and_keeps_siblings():
     row = repair(cluster, "n1", "n2")
     assert (row["state"], row["keys_repaired"]) == ("repaired", 3)
     for key in ("only1", "only2", "both"):
-        copies = cluster.copies(key)
+        copies = cluster.primary_records(key)
         assert copies["n1"] == copies["n2"] is not None
-    siblings = decode_object(cluster.copies("both")["n1"]).siblings
+    siblings = decode_object(cluster.primary_records("both")["n1"]).siblings
     assert sorted(one.value for one in siblings) == [b"x", b"y"]
     assert compare(cluster, "n2", "n1")["state"] == "equal"
 
 
 def test_large_values_are_moved_in_several_bounded_messages_both_ways():
-    cluster = VirtualCluster(3, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
     partition_of = cluster.ring.partition_of
     together = [key for key in (b"k%d" % n for n in range(2_000)) if partition_of(key) == 5][:12]
     for number, key in enumerate(together):
@@ -173,7 +173,7 @@ def test_large_values_are_moved_in_several_bounded_messages_both_ways():
 )
 def test_repair_goes_as_fast_as_the_nearer_of_its_limits_allows(keys_per_s, bytes_per_s):
     rate = RepairConfig(compare_interval_ms=0, keys_per_s=keys_per_s, bytes_per_s=bytes_per_s)
-    cluster = VirtualCluster(3, repair=rate)
+    cluster = SimulatedCluster(3, repair=rate)
     for number in range(400):
         store(cluster, "n2", b"key%d" % number, version(b"v"))
     began_s = cluster.time_s
@@ -184,7 +184,7 @@ def test_repair_goes_as_fast_as_the_nearer_of_its_limits_allows(keys_per_s, byte
 
 
 def test_a_comparison_survives_lost_messages_and_ends_when_the_peer_dies():
-    cluster = VirtualCluster(3, seed=3, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(3, seed=3, repair=BY_COMMAND_ONLY)
     fill(cluster, 50)
     for number in range(20):
         store(cluster, "n2", b"extra%d" % number, version(b"only here"))
@@ -210,7 +210,7 @@ def test_a_comparison_survives_lost_messages_and_ends_when_the_peer_dies():
 
 def test_damage_that_comes_to_light_while_keys_are_listed_is_told_at_the_end():
     """Else the asker would count it as whole, though it never got the damaged key."""
-    cluster = VirtualCluster(3, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
     store(cluster, "n2", "k", version(b"v"))
     cluster.run_for(1)
     damage(cluster, "n2", "k")
@@ -238,7 +238,7 @@ def test_a_message_without_sense_is_refused_and_takes_no_other_along(cluster, no
 
 
 def test_a_background_round_repairs_what_hints_missed():
-    cluster = VirtualCluster(3, repair=RepairConfig(compare_interval_ms=10_000))
+    cluster = SimulatedCluster(3, repair=RepairConfig(compare_interval_ms=10_000))
     for name in ("n1", "n2"):
         store(cluster, name, "k", version(b"v"))
     assert cluster.run_until(lambda: events(cluster, "keys_repaired"), 60)
@@ -248,7 +248,7 @@ def test_a_background_round_repairs_what_hints_missed():
 
 @pytest.mark.slow
 def test_a_background_round_ignores_keys_that_differ_only_because_writes_are_in_flight():
-    cluster = VirtualCluster(3, repair=RepairConfig(compare_interval_ms=500))
+    cluster = SimulatedCluster(3, repair=RepairConfig(compare_interval_ms=500))
     cluster.run_for(15)
     for number in range(5):
         # The write is late at n3 by some seconds: it arrives as a hint of its coordinator.
@@ -264,8 +264,8 @@ def test_a_background_round_ignores_keys_that_differ_only_because_writes_are_in_
 
 @pytest.mark.slow
 def test_a_data_center_that_lacks_much_gets_all_of_it_in_one_round(monkeypatch):
-    monkeypatch.setattr(exchange, "SUSPECTS_MAX", 20)
-    cluster = VirtualCluster(dc="aaabbb")
+    monkeypatch.setattr(exchange, "RECHECK_KEYS_MAX", 20)
+    cluster = SimulatedCluster(dc="aaabbb")
     keys = [f"k{number}" for number in range(400)]
     for key in keys:
         for name in ("n1", "n2", "n3"):
@@ -289,13 +289,13 @@ def test_conflicts_from_before_they_were_counted_are_found_while_the_tree_is_bui
     cluster.kill("n2")
     storage = cluster.hosts["n2"].storage
     old = storage.image()
-    metadata = {name: value for name, value in old.metadata.items() if name != COUNTED}
+    metadata = {name: value for name, value in old.metadata.items() if name != SCAN_COMPLETE}
     storage.restore(replace(old, metadata=metadata, conflicted=frozenset()))
     cluster.start("n2")
     replica = cluster.node("n2").parts.replica
     assert cluster.run_until(lambda: replica.conflicted == {b"k"}, 10)
-    assert sum(replica.conflicts.by_owners(cluster.ring).values()) == 1
-    assert storage.image().metadata[COUNTED] == b"1"
+    assert sum(replica.conflicts.counts_by_replica_set(cluster.ring).values()) == 1
+    assert storage.image().metadata[SCAN_COMPLETE] == b"1"
 
 
 def test_only_what_readers_see_as_a_conflict_is_counted(cluster):

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
-from kvctl_node.config.data_centers import Level
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.client_messages import PutDone
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from tests.simulation.world.checked_hosts import JudgedHosts
@@ -16,18 +16,18 @@ from tests.simulation.world.violation import Violation
 KEY = "k"
 
 
-class JudgedCluster(VirtualCluster, JudgedHosts):
+class JudgedCluster(SimulatedCluster, JudgedHosts):
     """Two data centers with two copies in b, and a node there that owns nothing of the key."""
 
     def __init__(self) -> None:
         super().__init__(dc="aaabbb", replicas={"a": 3, "b": 2})
-        self.owners = [name for name in self.copies(KEY) if name > "n3"]
+        self.owners = [name for name in self.primary_records(KEY) if name > "n3"]
 
     def put_in_a(self) -> None:
         """A write that b misses, as it is dark."""
         self.isolate({"n1", "n2", "n3"})
         self.run_for(10)
-        assert isinstance(self.put("n1", KEY, "v", w=Level.LOCAL), PutDone)
+        assert isinstance(self.put("n1", KEY, "v", w=ConsistencyLevel.LOCAL), PutDone)
         assert self.targets() == ["@b"]
 
     def targets(self) -> list[str]:
@@ -47,7 +47,7 @@ def test_it_becomes_one_for_each_owner_while_all_of_them_are_away() -> None:
     for name in cluster.owners:
         cluster.start(name)
     assert cluster.run_until(lambda: not cluster.targets(), 30)
-    assert all(cluster.copies(KEY).values())
+    assert all(cluster.primary_records(KEY).values())
 
 
 @pytest.mark.parametrize("away", [1, 2])
@@ -55,12 +55,12 @@ def test_an_owner_that_is_forgotten_meanwhile_is_noticed(
     away: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also if another owner has what the hint held."""
-    replace = HintedHandoff._replace
+    replace = HintedHandoff._replace_hint
 
     def forget_one(self, place, missed_by: Sequence[str], now) -> None:
         replace(self, place, missed_by[1:], now)
 
-    monkeypatch.setattr(HintedHandoff, "_replace", forget_one)
+    monkeypatch.setattr(HintedHandoff, "_replace_hint", forget_one)
     cluster = JudgedCluster()
     cluster.put_in_a()
     for name in cluster.owners[:away]:

@@ -6,8 +6,8 @@ a copy must not say that it has it: the sender would drop its own.
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
-from kvctl_node.causality.dvvset import digest_of
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.causality.dvvset import compute_digest
 from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutAck
 from kvctl_node.protocol.repair_messages import (
     HandoffAck,
@@ -31,7 +31,7 @@ COPY = version(b"v", actor="n9#1")
 WAYS = {
     "put": lambda until_ms: ReplicaPut(1, b"k", COPY, b"", until_ms),
     "hint": lambda until_ms: HandoffPut(1, b"k", COPY, b"", until_ms),
-    "stray": lambda until_ms: HomeCopies(1, ((b"k", digest_of(COPY), COPY, b""),), until_ms),
+    "stray": lambda until_ms: HomeCopies(1, ((b"k", compute_digest(COPY), COPY, b""),), until_ms),
     "repair": lambda until_ms: RepairKeys(1, ((b"k", COPY, b""),), until_ms),
 }
 """The message that brings the copy, by its deadline."""
@@ -52,7 +52,7 @@ def offer(cluster, receiver, message):
 
 @pytest.mark.parametrize("way", WAYS)
 def test_an_owner_takes_a_copy_only_in_time_and_with_room_for_it(way):
-    cluster = VirtualCluster(3, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
     over_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
     in_time_ms = cluster.now.wall_ms + 60_000
     assert offer(cluster, "n1", WAYS[way](over_ms)) == (False, False)
@@ -64,6 +64,6 @@ def test_an_owner_takes_a_copy_only_in_time_and_with_room_for_it(way):
 
 @pytest.mark.parametrize("way", ["hint", "stray"])
 def test_a_copy_on_its_way_home_is_taken_by_no_other_node(way):
-    cluster = VirtualCluster(4, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(4, repair=BY_COMMAND_ONLY)
     message = WAYS[way](cluster.now.wall_ms + 60_000)
     assert offer(cluster, outsider_of(cluster, "k"), message) == (False, False)

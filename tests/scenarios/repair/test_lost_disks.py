@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.config import RepairConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, GetDone, PutDone, PutKind, RepairMode
@@ -20,11 +20,11 @@ from tests.scenarios.responses import failure_of, values
 @pytest.mark.parametrize("only_peers_remember", [False, True])
 def test_a_wiped_disk_is_rebuilt_from_its_co_owners(only_peers_remember):
     """Also if the node is killed in the middle of it."""
-    cluster = VirtualCluster(5)
+    cluster = SimulatedCluster(5)
     keys = [f"k{number}" for number in range(100)]
     for key in keys:
         cluster.put("n1", key, f"value of {key}", w=3)
-    before = list(map(cluster.copies, keys))
+    before = list(map(cluster.primary_records, keys))
     cluster.tap = lambda _, __, message: not isinstance(message, MerkleReply)
     cluster.kill("n2")
     cluster.wipe("n2")
@@ -34,16 +34,16 @@ def test_a_wiped_disk_is_rebuilt_from_its_co_owners(only_peers_remember):
     cluster.start("n2")
     cluster.run_for(2)
     restart(cluster, "n2")
-    assert cluster.node("n2").parts.replica.unproven
+    assert cluster.node("n2").parts.replica.rebuilding
     cluster.tap = None
     assert cluster.run_until(lambda: events(cluster, "rebuild_finished"), 60)
-    assert list(map(cluster.copies, keys)) == before
-    assert cluster.node("n2").parts.replica.unproven == set()
+    assert list(map(cluster.primary_records, keys)) == before
+    assert cluster.node("n2").parts.replica.rebuilding == set()
 
 
 @pytest.mark.slow
 def test_owners_that_answer_no_comparison_do_not_keep_a_node_from_the_others():
-    cluster = VirtualCluster(5, n=5, r=2, w=4)
+    cluster = SimulatedCluster(5, n=5, r=2, w=4)
     silent = ("n1", "n2")
     cluster.tap = lambda _, to, message: not (to in silent and isinstance(message, MerkleQuery))
     wipe(cluster, "n5")
@@ -52,12 +52,12 @@ def test_owners_that_answer_no_comparison_do_not_keep_a_node_from_the_others():
 
 @pytest.mark.slow
 def test_an_empty_disk_is_sent_each_copy_once_however_long_it_takes():
-    cluster = VirtualCluster(3, repair=RepairConfig(keys_per_s=100))
+    cluster = SimulatedCluster(3, repair=RepairConfig(keys_per_s=100))
     fill(cluster, 4_000)
     keys = {b"key%06d" % number for number in range(4_000)}
     replies = watch(cluster, MerkleKeysReply, RepairKeysReply)
     wipe(cluster, "n2")
-    assert cluster.run_until(lambda: not cluster.node("n2").parts.replica.unproven, 60)
+    assert cluster.run_until(lambda: not cluster.node("n2").parts.replica.rebuilding, 60)
     sent = [key for _, to, reply in replies if to == "n2" for key, *_ in reply.copies]
     assert sorted(sent) == sorted(keys)
 
@@ -113,7 +113,7 @@ def test_a_node_that_starts_for_the_first_time_does_not_rebuild(cluster):
 
 def test_a_blocking_read_does_not_go_back_after_a_disk_was_lost():
     """W=3: any one co-owner knows what was acknowledged, but not all that was read."""
-    cluster = VirtualCluster(3, r=2, w=3)
+    cluster = SimulatedCluster(3, r=2, w=3)
     assert isinstance(cluster.put("n1", "k", "old"), PutDone)
     cluster.cut.add(("n1", "n3"))
     assert isinstance(cluster.put("n1", "k", "new"), Failed), "n1 and n2 have it"
@@ -125,13 +125,13 @@ def test_a_blocking_read_does_not_go_back_after_a_disk_was_lost():
     cluster.run_for(30)
     assert failure_of(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == FailureKind.UNAVAILABLE
     cluster.heal()
-    assert cluster.run_until(lambda: not cluster.node("n1").parts.replica.unproven, 60)
+    assert cluster.run_until(lambda: not cluster.node("n1").parts.replica.rebuilding, 60)
     assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["new"]
 
 
 @pytest.mark.slow
 def test_the_trees_equal_their_recomputation_after_a_busy_hour_of_everything():
-    cluster = VirtualCluster(
+    cluster = SimulatedCluster(
         5, mode="sloppy", seed=11, repair=RepairConfig(compare_interval_ms=2000)
     )
     for number in range(200):

@@ -2,8 +2,8 @@
 
 import pytest
 
-from kvctl.analysis.merkle_diff import Level, TreePosition, children_of, keys_of
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.analysis.merkle_diff import TreeLevel, TreePosition, compare_children, compare_keys
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import MERKLE_HASHES, MERKLE_KEYS
 from tests.scenarios.repair.helpers import BY_COMMAND_ONLY, admin, ask, store, version
@@ -15,7 +15,7 @@ PAIR = ("n1", "n2")
 @pytest.fixture
 def cluster():
     """Three nodes that hold the same, but for `cart:7`, which n2 lacks."""
-    made = VirtualCluster(3, repair=BY_COMMAND_ONLY)
+    made = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
     made.run_for(5)
     for number in range(20):
         for name in ("n1", "n2", "n3"):
@@ -33,22 +33,22 @@ def level_of(cluster, place):
         for via, peer in ((one, other), (other, one))
     ]
     assert all(answer["ready"] for answer in answers)
-    return children_of(list(map(MERKLE_HASHES.read_answer, answers)))
+    return compare_children(list(map(MERKLE_HASHES.read_answer, answers)))
 
 
 def test_a_person_descends_along_what_differs_to_the_key(cluster):
     place = TreePosition(PAIR)
-    while place.level is not Level.KEYS:
+    while place.level is not TreeLevel.KEYS:
         differing = [child for child in level_of(cluster, place) if not child.is_equal]
         assert len(differing) == 1, place
-        place = place.entered(differing[0].number)
+        place = place.descend(differing[0].number)
     listings = [
         MERKLE_KEYS.read_answer(
             admin(cluster, via, "merkle_keys", peer=peer, leaf=place.parent)
         ).keys
         for via, peer in (PAIR, PAIR[::-1])
     ]
-    differing = [key for key in keys_of(listings) if not key.is_equal]
+    differing = [key for key in compare_keys(listings) if not key.is_equal]
     assert [(key.key, key.clocks) for key in differing] == [("cart:7", ("n1:1", None))]
 
 

@@ -4,7 +4,7 @@ import dataclasses
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.memory_storage import DiskImage
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
@@ -25,17 +25,17 @@ from tests.scenarios.requests.test_clock_pruning import put_by_many_actors
 from tests.scenarios.responses import failure_of, values
 
 
-def images_of(cluster: VirtualCluster, *names: str) -> dict[str, DiskImage]:
+def images_of(cluster: SimulatedCluster, *names: str) -> dict[str, DiskImage]:
     return {name: cluster.hosts[name].storage.image() for name in names}
 
 
-def delete_and_reap(cluster: VirtualCluster, *keys: str) -> None:
+def delete_and_reap(cluster: SimulatedCluster, *keys: str) -> None:
     for key in keys:
         assert isinstance(cluster.put("n1", key, None, w=cluster.config.quorum.n), PutDone)
     assert cluster.run_until(lambda: not any(any(everywhere(cluster, key)) for key in keys), 120)
 
 
-def put_back(cluster: VirtualCluster, images: dict[str, DiskImage]) -> None:
+def put_back(cluster: SimulatedCluster, images: dict[str, DiskImage]) -> None:
     for name in images:
         if cluster.hosts[name].node is not None:
             cluster.kill(name)
@@ -45,13 +45,13 @@ def put_back(cluster: VirtualCluster, images: dict[str, DiskImage]) -> None:
         cluster.start(name)
 
 
-def settle(cluster: VirtualCluster) -> None:
+def settle(cluster: SimulatedCluster) -> None:
     """Until everybody runs, is reached by everybody, and counts in reads, and a little longer."""
 
     def is_whole(name: str) -> bool:
         parts = cluster.node(name).parts
         is_reached = len(parts.membership.liveness.reachable) == len(cluster.hosts) - 1
-        return is_reached and not parts.replica.unproven
+        return is_reached and not parts.replica.rebuilding
 
     assert cluster.run_until(lambda: all(map(is_whole, cluster.hosts)), 60)
     cluster.run_for(5)
@@ -95,7 +95,7 @@ def test_a_damaged_record_hides_at_most_one_that_lies_before_it():
     (image,) = images_of(cluster, "n2").values()
     delete_and_reap(cluster, *keys)
     damaged = frozenset({Position(*place_of(cluster, keys[-1]))})
-    put_back(cluster, {"n2": dataclasses.replace(image, damaged=damaged)})
+    put_back(cluster, {"n2": dataclasses.replace(image, corrupt=damaged)})
     settle(cluster)
     dropped = [one["count"] for one in events(cluster, "forgotten_copies_dropped")]
     assert sum(dropped) == len(keys) - 2
@@ -118,12 +118,12 @@ def test_a_value_deleted_since_does_not_come_back_though_its_clock_was_shortened
     assert values(cluster.get("n2", "kept", r=3)) == ["v"]
 
 
-def with_a_disk_that_only_peers_know_as_old() -> VirtualCluster:
+def with_a_disk_that_only_peers_know_as_old() -> SimulatedCluster:
     """The whole file system of n2 went back, and its mark with it. n2 has just been told."""
     cluster = cluster_of(3)
     cluster.put("n1", "k", "old", w=3)
     put_back_an_earlier_life(cluster, "n2")
-    cluster.hosts["n2"].disk_is_copy = False
+    cluster.hosts["n2"].disk_was_restored = False
     cluster.start("n2")
     assert cluster.run_until(lambda: cluster.node("n2").parts.screening.active, 5)
     return cluster
@@ -133,21 +133,21 @@ def test_a_node_that_is_killed_while_its_old_disk_is_screened_still_lacks_writes
     """Peers tell it once: it has another life by then."""
     cluster = with_a_disk_that_only_peers_know_as_old()
     restart(cluster, "n2")
-    assert cluster.node("n2").parts.replica.unproven
+    assert cluster.node("n2").parts.replica.rebuilding
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_disk_that_only_peers_know_as_old_votes_under_a_new_uuid(is_killed: bool) -> None:
     """It has forgotten what it promised under the former one."""
     cluster = with_a_disk_that_only_peers_know_as_old()
-    chain = cluster.node("n1").parts.agreement.chain
+    chain = cluster.node("n1").parts.consensus.topology_log
     former = chain.newest.by_name["n2"].uuid
-    assert cluster.node("n2").parts.agreement.chain.in_doubt
+    assert cluster.node("n2").parts.consensus.topology_log.may_be_stale
     if is_killed:
         restart(cluster, "n2")
     assert cluster.run_until(lambda: former in chain.newest.removed, 60)
     settle(cluster)
-    assert cluster.node("n2").parts.agreement.is_member
+    assert cluster.node("n2").parts.consensus.is_member
     assert values(cluster.get("n2", "k", r=3)) == ["old"]
 
 
@@ -157,7 +157,7 @@ def test_a_backup_from_before_a_node_owned_anything_is_not_taken_for_whole():
     keys = [f"k{number}" for number in range(20)]
     for key in keys:
         cluster.put("n1", key, "v", w=3)
-    joiner = cluster.add_machine("n4")
+    joiner = cluster.add_host("n4")
     assert cluster.run_until(lambda: cluster.node("n4").knows_ring, 20)
     images = images_of(cluster, "n4")
     cluster.change_members("n1", add=[joiner])
@@ -264,7 +264,7 @@ def test_old_disks_of_all_voters_do_not_become_a_cluster_of_their_own(founders: 
     cluster = cluster_of(founders, r=founders, w=founders)
     cluster.put("n1", "k", "old")
     images = images_of(cluster, *cluster.hosts)
-    joiners = [cluster.add_machine(name) for name in ("n3", "n4", "n5")]
+    joiners = [cluster.add_host(name) for name in ("n3", "n4", "n5")]
     cluster.run_for(3)
     plan = cluster.change_members("n1", add=joiners)
     assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)

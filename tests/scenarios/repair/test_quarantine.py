@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.config import RepairConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone
@@ -41,7 +41,7 @@ def test_damage_is_healed_without_being_read_and_without_a_wipe(cluster, killed_
     assert cluster.run_until(
         lambda: is_healed(cluster, "n2") and told(cluster, "n2", "rebuild_finished"), 60
     )
-    assert cluster.run_until(lambda: all(cluster.reaches("n2", one) for one in ("n1", "n3")), 10)
+    assert cluster.run_until(lambda: all(cluster.can_reach("n2", one) for one in ("n1", "n3")), 10)
     damaged = {place_of(cluster, key)[0] for key in keys[:20]}
     assert told(cluster, "n2", "table_given_up")[0]["partitions"] == len(damaged)
     for key in keys:
@@ -86,7 +86,7 @@ def test_with_too_few_co_owners_the_quarantine_is_kept_says_so_and_hides_no_othe
 
 def test_damage_on_two_nodes_loses_nothing_that_either_could_still_read():
     """W=2 of N=3: each key is on two disks at least, and no key is damaged on both."""
-    cluster = VirtualCluster(3, repair=RepairConfig(compare_interval_ms=0))
+    cluster = SimulatedCluster(3, repair=RepairConfig(compare_interval_ms=0))
     cut_off(cluster, "n3")
     keys = written(cluster, w=2)
     cluster.heal()
@@ -104,7 +104,7 @@ def test_damage_on_two_nodes_loses_nothing_that_either_could_still_read():
 def test_readings_that_damage_interrupts_again_and_again_do_not_keep_a_table_in_quarantine():
     """Everything is read over and over, and each read that meets damage queues a partition."""
     repair = RepairConfig(compare_interval_ms=1000, rebuild_interval_ms=50)
-    cluster = VirtualCluster(3, repair=repair)
+    cluster = SimulatedCluster(3, repair=repair)
     keys = written(cluster)
     damage(cluster, "n2", *keys[:40])
     for key in keys * 2:
@@ -114,9 +114,9 @@ def test_readings_that_damage_interrupts_again_and_again_do_not_keep_a_table_in_
 
 
 def test_a_node_whose_keys_have_no_other_owners_gives_nothing_up():
-    cluster = VirtualCluster(3, n=1, r=1, w=1)
+    cluster = SimulatedCluster(3, n=1, r=1, w=1)
     keys = written(cluster, 30, w=1)
-    mine = [key for key in keys if list(cluster.copies(key)) == ["n2"]]
+    mine = [key for key in keys if list(cluster.primary_records(key)) == ["n2"]]
     damage(cluster, "n2", *mine[:2])
     cluster.run_for(20)
     assert told(cluster, "n2", "quarantine_kept")

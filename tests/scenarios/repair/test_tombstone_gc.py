@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object, encode_object
 from kvctl_node.config import RepairConfig, TimingConfig
 from kvctl_node.ports import Instant
@@ -34,7 +34,7 @@ REPAIR = RepairConfig(reap_grace_ms=GRACE_S * 1000, reap_interval_ms=5_000)
 
 
 def cluster_of(nodes, **options):
-    return VirtualCluster(nodes, timing=TIMING, repair=REPAIR, **options)
+    return SimulatedCluster(nodes, timing=TIMING, repair=REPAIR, **options)
 
 
 def reaped(cluster, key):
@@ -200,13 +200,13 @@ def test_an_owner_clears_a_tombstone_unless_it(objects, clear):
     parts, answers = cluster.node("n2").parts, watch(cluster, ReapAnswer)
     question = ReapQuestion(1, ((b"k", digest_at(cluster, "n2", "k")),), cluster.now.wall_ms + 1000)
     objects(parts, place_of(cluster, "k"))
-    parts.reaping.on_reap_question("n1", question, cluster.now)
+    parts.tombstone_gc.on_reap_question("n1", question, cluster.now)
     cluster.run_for(1)
     assert [one.clear for _, _, one in answers] == [(clear,)]
 
 
 def test_an_order_drops_nothing_but_an_old_tombstone_that_is_still_the_same():
-    cluster = VirtualCluster(3, timing=TIMING, repair=replace(REPAIR, reap_interval_ms=0))
+    cluster = SimulatedCluster(3, timing=TIMING, repair=replace(REPAIR, reap_interval_ms=0))
     keys = []
     for key in ("old", "changed"):
         delete(cluster, key)

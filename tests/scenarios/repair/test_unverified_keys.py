@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind, ScanDone
 from kvctl_node.protocol.repair_messages import HandoffPut, MerkleReply
-from kvctl_node.replication.replica.unverified_keys import DOUBTED_MAX
+from kvctl_node.replication.replica.unverified_keys import UNVERIFIED_KEYS_MAX
 from tests.scenarios.repair.helpers import cut_off, damage, events, restart, store, version, watch
 from tests.scenarios.responses import failure_of, values
 
@@ -19,7 +19,7 @@ def doubted(cluster, name):
 
 def one_damaged_one_stale_one_away():
     """n1 and n2 acknowledged v2; n1's record is damaged, n2 is cut off, n3 has v1."""
-    cluster = VirtualCluster(3)
+    cluster = SimulatedCluster(3)
     cluster.put("n2", "k", "v1", w=3)
     cut_off(cluster, "n3")
     done = cluster.put("n2", "k", "v2")
@@ -107,7 +107,7 @@ def test_a_comparison_that_was_under_way_when_the_copy_was_damaged_again_proves_
 
 
 def test_a_scan_needs_r_owners_without_doubt_in_each_partition_and_not_in_all():
-    cluster = VirtualCluster(3)
+    cluster = SimulatedCluster(3)
     cluster.tap = lambda sender, receiver, message: not isinstance(message, MerkleReply)
     for name, key in (("n1", "a"), ("n2", "b")):
         cluster.put("n3", key, "v", w=3)
@@ -116,7 +116,7 @@ def test_a_scan_needs_r_owners_without_doubt_in_each_partition_and_not_in_all():
 
 
 def test_two_damaged_replicas_do_not_prove_each_other():
-    cluster = VirtualCluster(3, r=1, w=3)
+    cluster = SimulatedCluster(3, r=1, w=3)
     cluster.put("n2", "k", "v2")
     cut_off(cluster, "n2")
     for name in ("n1", "n3"):
@@ -133,7 +133,7 @@ def test_two_damaged_replicas_do_not_prove_each_other():
 @pytest.mark.slow
 def test_a_node_with_too_many_damaged_records_rebuilds_itself(cluster):
     """It has noted so before the put is answered that found the last of them."""
-    keys = [f"k{number}" for number in range(DOUBTED_MAX + 1)]
+    keys = [f"k{number}" for number in range(UNVERIFIED_KEYS_MAX + 1)]
     for key in keys:
         cluster.put("n1", key, "v1", w=3)
     cut_off(cluster, "n3")  # with too few owners in reach, damage is not given up as a whole
@@ -143,7 +143,7 @@ def test_a_node_with_too_many_damaged_records_rebuilds_itself(cluster):
     restart(cluster, "n1")
     replica = cluster.node("n1").parts.replica
     assert cluster.node("n1").parts.filling.loss == "too many of its records were damaged"
-    assert replica.unproven and len(replica.doubted) <= DOUBTED_MAX
+    assert replica.unproven and len(replica.doubted) <= UNVERIFIED_KEYS_MAX
     cluster.heal()
     assert cluster.run_until(lambda: not replica.unproven and not replica.doubted, 60)
     assert sorted(values(cluster.get("n1", keys[-1], r=3))) == ["v1", "v2"]

@@ -9,9 +9,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.config import QuorumConfig
-from kvctl_node.core.admission import OF_PUTS_AND_GETS
+from kvctl_node.core.admission import DATA_PATH_MESSAGES
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (
     ClientGet,
@@ -48,20 +48,20 @@ from tests.scenarios.responses import failure_of, values
 
 
 @pytest.fixture
-def cluster(cluster: VirtualCluster) -> VirtualCluster:
+def cluster(cluster: SimulatedCluster) -> SimulatedCluster:
     """All replicas hold all keys."""
     ask(cluster, *puts(cluster, *KEYS))
     cluster.run_for(0.1)
     return cluster
 
 
-def say(cluster: VirtualCluster, peer: str, *messages: PeerMessage) -> None:
+def say(cluster: SimulatedCluster, peer: str, *messages: PeerMessage) -> None:
     """n1 hears this from a peer."""
     node = cluster.node("n1")
     node.on_peer_frame(PeerFrame(peer, node.ring_epoch, list(messages)), cluster.now)
 
 
-def begin_gets(cluster: VirtualCluster) -> list[ClientGet]:
+def begin_gets(cluster: SimulatedCluster) -> list[ClientGet]:
     """Nobody's answer to these reaches n1."""
     requests = gets(cluster, *KEYS)
     cluster.cut.update({("n2", "n1"), ("n3", "n1")})
@@ -71,7 +71,7 @@ def begin_gets(cluster: VirtualCluster) -> list[ClientGet]:
 
 
 def test_what_one_replica_holds_besides_is_merged_and_mended_and_the_rest_is_answered_at_once(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
 ) -> None:
     for name in ("n2", "n3"):
         write_behind_back(cluster, name, "k5", name.encode())
@@ -87,14 +87,14 @@ def test_what_one_replica_holds_besides_is_merged_and_mended_and_the_rest_is_ans
 
 
 def test_a_copy_that_differs_after_the_answer_is_mended_all_the_same(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
 ) -> None:
     write_behind_back(cluster, "n3", "k2", b"beside")
     cluster.cut.add(("n3", "n1"))
     ask(cluster, *gets(cluster, *KEYS))
     cluster.heal()
     # n3's answer was lost; give it again, as a slow link would.
-    batch_id, theirs = batch_of(cluster), cluster.copies("k2")["n3"] or b""
+    batch_id, theirs = batch_of(cluster), cluster.primary_records("k2")["n3"] or b""
     say(cluster, "n3", ReplicaSame(batch_id, [2]), ReplicaGetReply(batch_id, 1, theirs, b"", 2))
     cluster.run_for(0.5)
     assert len(values(cluster.get("n2", "k2"))) == 2
@@ -104,11 +104,11 @@ def test_a_copy_that_differs_after_the_answer_is_mended_all_the_same(
 
 @pytest.mark.parametrize("reply_first", [True, False])
 def test_an_answer_for_one_and_that_for_the_rest_may_come_in_any_order(
-    cluster: VirtualCluster, reply_first: bool
+    cluster: SimulatedCluster, reply_first: bool
 ) -> None:
     write_behind_back(cluster, "n2", "k3", b"beside")
     requests = begin_gets(cluster)
-    batch_id, theirs = batch_of(cluster), cluster.copies("k3")["n2"] or b""
+    batch_id, theirs = batch_of(cluster), cluster.primary_records("k3")["n2"] or b""
     told = ReplicaGetReply(batch_id, 1, theirs, b"", 3), ReplicaSame(batch_id, [3])
     for message in told if reply_first else reversed(told):
         say(cluster, "n2", message)
@@ -119,16 +119,16 @@ def test_an_answer_for_one_and_that_for_the_rest_may_come_in_any_order(
     assert in_flight(cluster) == 0
 
 
-def test_a_place_that_is_not_in_the_batch_is_refused(cluster: VirtualCluster) -> None:
+def test_a_place_that_is_not_in_the_batch_is_refused(cluster: SimulatedCluster) -> None:
     begin_gets(cluster)
     node, batch_id = cluster.node("n1"), batch_of(cluster)
-    before = node.refused_messages
+    before = node.rejected_messages
     say(cluster, "n2", ReplicaSame(batch_id, [8]), ReplicaGetReply(batch_id, 1, b"", b"", -1))
-    assert node.refused_messages == before + 2
+    assert node.rejected_messages == before + 2
     node.check_invariants()
 
 
-def test_when_replicas_are_lost_every_get_fails_by_itself(cluster: VirtualCluster) -> None:
+def test_when_replicas_are_lost_every_get_fails_by_itself(cluster: SimulatedCluster) -> None:
     requests = begin_gets(cluster)
     cluster.kill("n2")
     cluster.run_for(0.01)
@@ -136,7 +136,7 @@ def test_when_replicas_are_lost_every_get_fails_by_itself(cluster: VirtualCluste
     cluster.node("n1").check_invariants()
     cluster.kill("n3")
     for one in requests:
-        assert failure_of(cluster.answer(one.id)) == FailureKind.UNAVAILABLE
+        assert failure_of(cluster.await_reply(one.id)) == FailureKind.UNAVAILABLE
     assert in_flight(cluster) == 0
 
 
@@ -148,7 +148,7 @@ def test_when_replicas_are_lost_every_get_fails_by_itself(cluster: VirtualCluste
     ],
 )
 def test_requests_that_reach_nobody_fail_each_at_their_deadline(
-    cluster: VirtualCluster, make: Any, lost: type[PeerMessage], kind: FailureKind
+    cluster: SimulatedCluster, make: Any, lost: type[PeerMessage], kind: FailureKind
 ) -> None:
     Tap(cluster).lost = {lost}
     failed = ask(cluster, *make(cluster, *KEYS))
@@ -160,7 +160,7 @@ def test_requests_that_reach_nobody_fail_each_at_their_deadline(
 
 @pytest.mark.parametrize("known_to_n3", [True, False])
 def test_late_answers_to_the_first_round_count_nothing_in_the_second(
-    cluster: VirtualCluster, known_to_n3: bool
+    cluster: SimulatedCluster, known_to_n3: bool
 ) -> None:
     """Whoever was replaced begins a round of its own: what n3 says of the first proves nothing,
     be it a report or a plain acknowledgement."""
@@ -187,7 +187,7 @@ def test_late_answers_to_the_first_round_count_nothing_in_the_second(
     cluster.run_for(0.02)
     assert held
     say(cluster, "n3", *held)
-    failed = cluster.answer(requests[4].id)
+    failed = cluster.await_reply(requests[4].id)
     assert isinstance(failed, Failed), "no late answer counts"
     assert failed.kind == FailureKind.INDETERMINATE
     cluster.tap = None
@@ -198,7 +198,7 @@ def test_late_answers_to_the_first_round_count_nothing_in_the_second(
 
 
 def test_requests_of_a_frame_keep_the_quorum_they_started_with() -> None:
-    cluster = VirtualCluster(3, r=1, w=3)
+    cluster = SimulatedCluster(3, r=1, w=3)
     ask(cluster, *puts(cluster, *KEYS))
     cluster.run_for(0.1)
     write_behind_back(cluster, "n2", "k4", b"beside")
@@ -211,7 +211,7 @@ def test_requests_of_a_frame_keep_the_quorum_they_started_with() -> None:
 
 
 def test_who_has_more_time_is_answered_though_another_of_the_frame_has_less(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
 ) -> None:
     ask(cluster, *puts(cluster, "short", "long"))
     cluster.run_for(0.1)
@@ -225,10 +225,10 @@ def test_who_has_more_time_is_answered_though_another_of_the_frame_has_less(
     put_short = cluster.put_request("short", "new", timeout_s=1.05)
     cluster.send("n1", short, long)
     cluster.send("n1", put_short, put_long)
-    assert isinstance(cluster.answer(short.id), Failed)
-    assert isinstance(cluster.answer(long.id), GetDone)
-    assert isinstance(cluster.answer(put_short.id), Failed)
-    assert isinstance(cluster.answer(put_long.id), PutDone)
+    assert isinstance(cluster.await_reply(short.id), Failed)
+    assert isinstance(cluster.await_reply(long.id), GetDone)
+    assert isinstance(cluster.await_reply(put_short.id), Failed)
+    assert isinstance(cluster.await_reply(put_long.id), PutDone)
     deadlines_ms = {type(one): one.deadline_ms for _, _, one in sent}
     assert deadlines_ms == {ReplicaGets: latest_ms, ReplicaPuts: latest_ms}
 
@@ -241,7 +241,9 @@ def test_frames_over_links_that_lose_messages_leave_no_replica_behind(seed: int)
     rng = random.Random(seed)
     n, r, w = rng.choice([(1, 1, 1), (2, 1, 2), (3, 1, 1), (3, 1, 3), (3, 2, 2), (3, 3, 1)])
     nodes = max(2, n) + rng.choice([0, 0, 1])
-    cluster = VirtualCluster(nodes, n=n, r=r, w=w, mode=rng.choice(["strict", "sloppy"]), seed=seed)
+    cluster = SimulatedCluster(
+        nodes, n=n, r=r, w=w, mode=rng.choice(["strict", "sloppy"]), seed=seed
+    )
     answered: Counter[int] = Counter()
     on_reply = cluster.on_reply
 
@@ -252,7 +254,7 @@ def test_frames_over_links_that_lose_messages_leave_no_replica_behind(seed: int)
     cluster.on_reply = count  # type: ignore[method-assign]
     loss = rng.choice([0.0, 0.1, 0.3])
     cluster.tap = lambda _sender, _receiver, message: (
-        type(message) not in OF_PUTS_AND_GETS or rng.random() >= loss
+        type(message) not in DATA_PATH_MESSAGES or rng.random() >= loss
     )
     asked: list[int] = []
     for _ in range(20):
@@ -280,7 +282,7 @@ def test_frames_over_links_that_lose_messages_leave_no_replica_behind(seed: int)
 
 def test_of_several_batches_in_a_frame_the_right_put_leaves() -> None:
     """What goes to different replicas comes in messages of its own, and is stored together."""
-    cluster = VirtualCluster(5, partitions=32)
+    cluster = SimulatedCluster(5, partitions=32)
     ring = cluster.ring
     by_row: dict[frozenset[str], list[str]] = {}
     for key in (f"k{number}" for number in range(60)):

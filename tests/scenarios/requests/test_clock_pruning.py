@@ -1,6 +1,6 @@
 """Shortening a clock: never while a copy from before a delete may be left somewhere."""
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.protocol.client_messages import PutDone
@@ -12,7 +12,7 @@ CLOCK_ENTRIES = 10
 
 def cluster_of(nodes):
     # A short retry window: what else is remembered of the old put must not decide.
-    return VirtualCluster(
+    return SimulatedCluster(
         nodes,
         mode="sloppy",
         limits=LimitsConfig(clock_entries=CLOCK_ENTRIES),
@@ -25,7 +25,7 @@ def put_by_many_actors(cluster, key, count, primaries):
     for number in range(count):
         via = primaries[number % len(primaries)]
         node = cluster.node(via)
-        node.identity.disown_actors(node.parts.replica.storage, above=0)
+        node.identity.retire_actors(node.parts.replica.storage, above=0)
         assert isinstance(cluster.put(via, key, f"new{number}", w=3), PutDone)
         cluster.run_for(0.1)
 
@@ -65,7 +65,7 @@ def test_at_the_hard_cap_a_clock_is_shortened_whoever_is_away():
     cluster.run_for(6)
     for number in range(4 * CLOCK_ENTRIES + 2):
         node = cluster.node("n1")
-        node.identity.disown_actors(node.parts.replica.storage, above=0)
+        node.identity.retire_actors(node.parts.replica.storage, above=0)
         cluster.put("n1", "k", f"v{number}")
     assert [fields["forced"] for fields in events(cluster, "clock_truncated")] == [True]
     assert values(cluster.get("n1", "k")) == [f"v{4 * CLOCK_ENTRIES + 1}"]

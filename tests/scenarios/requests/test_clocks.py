@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import PingAck
@@ -20,7 +20,7 @@ def step(cluster, name, ahead_ms):
 
 
 def put_by_the_clock_of(cluster, via):
-    own_ms = cluster.now_of(cluster.hosts[via]).wall_ms + corrections(cluster)[via]
+    own_ms = cluster.host_time(cluster.hosts[via]).wall_ms + corrections(cluster)[via]
     request = msgspec.structs.replace(
         cluster.put_request(f"by {via}", "v", w=3), started_ms=own_ms, deadline_ms=own_ms + 5000
     )
@@ -49,7 +49,7 @@ def test_a_node_whose_clock_is_off_follows_the_majority_and_fails_nothing(cluste
 
 
 def test_of_two_nodes_the_one_behind_follows_the_one_ahead():
-    cluster = VirtualCluster(2)
+    cluster = SimulatedCluster(2)
     step(cluster, "n2", -DAY_MS)
     cluster.run_for(3)
     assert isinstance(cluster.put("n1", "k", "v", w=2), PutDone)
@@ -62,7 +62,7 @@ def test_of_two_nodes_the_one_behind_follows_the_one_ahead():
 @pytest.mark.parametrize("ahead_ms", [-DAY_MS, DAY_MS])
 @pytest.mark.parametrize("who", [["n3"], list(NODES)])
 def test_a_step_of_clocks_neither_holds_up_nor_fails_what_is_under_way(ahead_ms, who):
-    cluster = VirtualCluster(3, latency_s=(0.05, 0.06))
+    cluster = SimulatedCluster(3, latency_s=(0.05, 0.06))
     cluster.run_for(2)
     cluster.tap = lambda _, receiver, __: receiver != "n2" or cluster.time_s > 4
     began_s = cluster.time_s
@@ -71,7 +71,7 @@ def test_a_step_of_clocks_neither_holds_up_nor_fails_what_is_under_way(ahead_ms,
     cluster.run_for(0.02)
     for name in who:
         step(cluster, name, ahead_ms)
-    reply = cluster.answer(request.id)
+    reply = cluster.await_reply(request.id)
     assert isinstance(reply, PutDone) or reply.kind == FailureKind.INDETERMINATE
     assert cluster.time_s - began_s < 5
     assert cluster.run_until(lambda: not cluster.node("n3").parts.requests.in_flight.unanswered, 10)
@@ -103,7 +103,7 @@ def test_who_follows_a_common_step_later_than_others_is_not_taken_for_late(clust
 
 @pytest.mark.parametrize(("ahead_ms", "word"), [(-DAY_MS, "after its deadline"), (DAY_MS, "clock")])
 def test_a_client_whose_clock_is_wrong_is_told_the_time_and_nothing_is_stored(ahead_ms, word):
-    cluster = VirtualCluster(3)
+    cluster = SimulatedCluster(3)
     request = cluster.put_request("k", "v", kind=PutKind.OVERWRITE)
     request = msgspec.structs.replace(
         request,
@@ -111,8 +111,8 @@ def test_a_client_whose_clock_is_wrong_is_told_the_time_and_nothing_is_stored(ah
         started_ms=cluster.now.wall_ms + ahead_ms,
     )
     cluster.send("n1", request)
-    reply = cluster.answer(request.id)
+    reply = cluster.await_reply(request.id)
     assert failure_of(reply) == FailureKind.UNAVAILABLE
     assert word in reply.message
     assert reply.wall_ms == pytest.approx(cluster.now.wall_ms, abs=1000)
-    assert set(cluster.copies("k").values()) == {None}
+    assert set(cluster.primary_records("k").values()) == {None}

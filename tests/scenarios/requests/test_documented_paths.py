@@ -15,7 +15,7 @@ from types import FrameType
 import pytest
 
 import kvctl_node
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import Record
 from kvctl_node.storage.engine import SqliteStorageEngine
@@ -58,7 +58,7 @@ def test_each_story_is_told_in_forty_lines() -> None:
         assert len(story.strip().splitlines()) <= 40
 
 
-def test_a_put_enters_the_files_of_its_story(cluster: VirtualCluster, tmp_path: Path) -> None:
+def test_a_put_enters_the_files_of_its_story(cluster: SimulatedCluster, tmp_path: Path) -> None:
     cluster.run_for(1)
     with entered() as files:
         cluster.put("n1", "key", "value")
@@ -72,7 +72,7 @@ def test_a_put_enters_the_files_of_its_story(cluster: VirtualCluster, tmp_path: 
 
 
 @pytest.mark.slow
-def test_a_lost_disk_enters_the_files_of_its_story(cluster: VirtualCluster) -> None:
+def test_a_lost_disk_enters_the_files_of_its_story(cluster: SimulatedCluster) -> None:
     for number in range(20):
         cluster.put("n1", f"k{number}", "v", w=3)
     image = cluster.hosts["n3"].storage.image()
@@ -82,7 +82,7 @@ def test_a_lost_disk_enters_the_files_of_its_story(cluster: VirtualCluster) -> N
     with entered() as files:
         cluster.start("n3")
         replica = cluster.node("n3").parts.replica
-        assert replica.unproven
-        assert cluster.run_until(lambda: not replica.unproven, 30)
+        assert replica.rebuilding
+        assert cluster.run_until(lambda: not replica.rebuilding, 30)
     assert {name for name in numbered(OF_A_DISK) if not name.startswith("storage/")} <= files
     assert agree_on(cluster, "k0")

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from kvctl.analysis.key_history import sentence_of, told, writes_in
-from kvctl.cli.commands.logs import is_about
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.analysis.key_history import describe_write, extract_writes, trace_effects
+from kvctl.cli.commands.logs import mentions_key
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import PutDone, PutKind
@@ -13,14 +13,14 @@ from tests.scenarios.requests.test_sloppy_quorum import key_owned_by
 from tests.scenarios.responses import failure_of
 
 
-def about(cluster: VirtualCluster, key: str) -> list[NodeEvent]:
+def about(cluster: SimulatedCluster, key: str) -> list[NodeEvent]:
     """The events that name the key."""
     events = [NodeEvent(0, node, 1, 1, kind, fields) for node, kind, fields in cluster.events]
-    return [event for event in events if is_about(event, key)]
+    return [event for event in events if mentions_key(event, key)]
 
 
 def test_a_key_is_told_of_when_it_is_written_stored_hinted_and_brought_home() -> None:
-    cluster = VirtualCluster(5, mode="sloppy")
+    cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n1", "n2", "n3")
     cluster.kill("n3")
     cluster.run_for(0.1)
@@ -35,58 +35,60 @@ def test_a_key_is_told_of_when_it_is_written_stored_hinted_and_brought_home() ->
 
 
 def test_two_blind_writes_are_told_so_that_it_is_clear_why_there_are_two() -> None:
-    cluster = VirtualCluster(3, mode="sloppy")
+    cluster = SimulatedCluster(3, mode="sloppy")
     cluster.put("n1", "k", "one", kind=PutKind.BLIND)
     cluster.put("n2", "k", "two", kind=PutKind.BLIND)
     cluster.put("n3", "k", "both")
-    first, second, last = told(writes_in(about(cluster, "k")))
-    assert not first.beside and second.beside == (first.write,)
+    first, second, last = trace_effects(extract_writes(about(cluster, "k")))
+    assert not first.siblings and second.siblings == (first.write,)
     assert set(last.replaced) == {first.write.dot, second.write.dot}
-    assert "both are kept as siblings" in sentence_of(second)
+    assert "both are kept as siblings" in describe_write(second)
     assert "siblings_settled" in {event.kind for event in about(cluster, "k")}
 
 
 def test_siblings_of_a_cut_are_told_by_who_could_not_reach_whom() -> None:
-    cluster = VirtualCluster(5, mode="sloppy")
+    cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n1", "n2", "n3")
     cluster.isolate(["n1", "n2"])
     cluster.run_for(10)  # until both sides have noticed
     cluster.put("n1", key, "here")
     cluster.put("n3", key, "there")
-    _, second = told(writes_in(about(cluster, key)))
-    assert "kept as siblings" in sentence_of(second)
-    assert "n3 could not reach n1 or n2" in sentence_of(second)
+    _, second = trace_effects(extract_writes(about(cluster, key)))
+    assert "kept as siblings" in describe_write(second)
+    assert "n3 could not reach n1 or n2" in describe_write(second)
 
 
 def test_a_stand_in_tells_that_it_could_not_ask_the_owners_that_knew() -> None:
-    cluster = VirtualCluster(5, mode="sloppy")
+    cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n1", "n2", "n3")
     cluster.isolate(["n1", "n4"])
     cluster.run_for(10)
     cluster.put("n2", key, "one")
     cluster.put("n4", key, "two")
-    _, second = told(writes_in(about(cluster, key)))
+    _, second = trace_effects(extract_writes(about(cluster, key)))
     reason = "n4 could not read from enough primary replicas"
-    assert reason in sentence_of(second)
+    assert reason in describe_write(second)
 
 
 def test_of_a_flood_only_a_few_writes_are_told() -> None:
     outbox = Outbox()
-    assert sum(outbox.may_tell(100.0) for _ in range(1000)) == 64
-    assert sum(outbox.may_tell(101.0) for _ in range(1000)) == 16
-    assert sum(outbox.may_tell(200.0) for _ in range(1000)) == 64
-    assert all(Outbox(told_per_s=0).may_tell(100.0) for _ in range(1000)), "unless all are wanted"
+    assert sum(outbox.sample_write_event(100.0) for _ in range(1000)) == 64
+    assert sum(outbox.sample_write_event(101.0) for _ in range(1000)) == 16
+    assert sum(outbox.sample_write_event(200.0) for _ in range(1000)) == 64
+    assert all(Outbox(write_events_per_s=0).sample_write_event(100.0) for _ in range(1000)), (
+        "unless all are wanted"
+    )
 
 
 def test_a_large_cluster_tells_no_more_writes_than_a_small_one() -> None:
     outbox = Outbox()
-    outbox.share_telling(48)
-    assert sum(outbox.may_tell(100.0) for _ in range(1000)) == 64
-    assert sum(outbox.may_tell(110.0) for _ in range(1000)) == 10
+    outbox.scale_event_rate(48)
+    assert sum(outbox.sample_write_event(100.0) for _ in range(1000)) == 64
+    assert sum(outbox.sample_write_event(110.0) for _ in range(1000)) == 10
 
 
 def test_a_refusal_names_the_owners_that_are_away() -> None:
-    cluster = VirtualCluster(3, mode="strict")
+    cluster = SimulatedCluster(3, mode="strict")
     cluster.kill("n2")
     cluster.kill("n3")
     cluster.run_for(0.1)
@@ -97,11 +99,11 @@ def test_a_refusal_names_the_owners_that_are_away() -> None:
 
 
 def test_a_write_whose_fate_its_client_does_not_know_is_part_of_the_story() -> None:
-    cluster = VirtualCluster(3, mode="strict")
+    cluster = SimulatedCluster(3, mode="strict")
     cluster.put("n1", "k", "one")
     cluster.tap = lambda sender, receiver, message: receiver != "n1"
     assert failure_of(cluster.put("n1", "k", "two", w=2)) == FailureKind.INDETERMINATE
-    first, second = told(writes_in(about(cluster, "k")))
+    first, second = trace_effects(extract_writes(about(cluster, "k")))
     assert second.replaced == (first.write.dot,)
-    assert "outcome is unknown" in sentence_of(second)
-    assert "outcome is unknown" not in sentence_of(first)
+    assert "outcome is unknown" in describe_write(second)
+    assert "outcome is unknown" not in describe_write(first)

@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from kvctl.sim import hosts
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import Sibling, StoredObject, encode_object
@@ -26,11 +26,11 @@ from kvctl_node.protocol.client_messages import (
     PutsDone,
     ReplyMessage,
 )
-from kvctl_node.protocol.codec import decode_each_reply, decode_replies
+from kvctl_node.protocol.codec import decode_expanded_replies, decode_replies
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaGet, ReplicaPut, ReplicaPuts
 from kvctl_node.replication.replica import bulk_insert
 from kvctl_node.replication.replica import service as replica_service
-from kvctl_node.replication.replica.reap_watermark import shortened_through_ms
+from kvctl_node.replication.replica.reap_watermark import pruned_through_ms
 from kvctl_node.ring.partitioner import PlacedKeys
 from tests.scenarios.frames import KEYS, Tap, ask, puts, write_behind_back
 from tests.scenarios.repair.helpers import agree_on, place_of, restart, version
@@ -53,13 +53,13 @@ def stored_together(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return counts
 
 
-def everything(cluster: VirtualCluster) -> list[object]:
+def everything(cluster: SimulatedCluster) -> list[object]:
     """All that the nodes hold of any key, and what they know about it."""
     found: list[object] = []
     for name in NAMES:
         parts, storage = cluster.node(name).parts, cluster.hosts[name].storage
         merkle = parts.replica.merkle
-        found += [storage.committed(*place) for place in storage.committed_places()]
+        found += [storage.committed(*place) for place in storage.committed_positions()]
         found += [merkle.partition_hash(one) for one in range(merkle.partitions)]
         found += [merkle.key_count(), merkle.content_bytes(tuple(range(merkle.partitions)))]
         found += [sorted(parts.replica.conflicted)]
@@ -68,7 +68,7 @@ def everything(cluster: VirtualCluster) -> list[object]:
 
 @pytest.mark.parametrize("kind", [PutKind.BLIND, PutKind.OVERWRITE])
 def test_new_keys_are_stored_together(
-    cluster: VirtualCluster, stored_together: list[int], kind: PutKind
+    cluster: SimulatedCluster, stored_together: list[int], kind: PutKind
 ) -> None:
     done = ask(cluster, *puts(cluster, *KEYS, kind=kind))
     assert all(isinstance(one, PutDone) and one.siblings == 1 for one in done)
@@ -77,7 +77,7 @@ def test_new_keys_are_stored_together(
     assert agree_on(cluster, *KEYS)
 
 
-def remember_what_n1_does(cluster: VirtualCluster, name: str, key: str) -> None:
+def remember_what_n1_does(cluster: SimulatedCluster, name: str, key: str) -> None:
     """A node's copy has its own versions, and the requests of n1's."""
     place, storage = place_of(cluster, key), cluster.hosts[name].storage
     known = cluster.hosts["n1"].storage.get(*place)
@@ -85,7 +85,9 @@ def remember_what_n1_does(cluster: VirtualCluster, name: str, key: str) -> None:
     storage.commit()
 
 
-def test_overwrites_of_a_frame_supersede_what_single_replicas_held(cluster: VirtualCluster) -> None:
+def test_overwrites_of_a_frame_supersede_what_single_replicas_held(
+    cluster: SimulatedCluster,
+) -> None:
     ask(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
     cluster.run_for(0.1)
     write_behind_back(cluster, "n2", KEYS[0], b"another")
@@ -97,7 +99,7 @@ def test_overwrites_of_a_frame_supersede_what_single_replicas_held(cluster: Virt
     assert cluster.run_until(lambda: agree_on(cluster, *KEYS))
 
 
-def test_only_those_that_are_new_are(cluster: VirtualCluster, stored_together: list[int]) -> None:
+def test_only_those_that_are_new_are(cluster: SimulatedCluster, stored_together: list[int]) -> None:
     ask(cluster, *puts(cluster, *KEYS[:3], kind=PutKind.BLIND))
     cluster.run_for(0.1)
     stored_together.clear()
@@ -108,15 +110,15 @@ def test_only_those_that_are_new_are(cluster: VirtualCluster, stored_together: l
 
 
 def test_what_has_the_same_answer_shares_a_reply(
-    cluster: VirtualCluster, monkeypatch: pytest.MonkeyPatch
+    cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent: list[ReplyMessage] = []
 
     def decode(data: bytes) -> list[ClientReply]:
         sent.extend(decode_replies(data))
-        return decode_each_reply(data)
+        return decode_expanded_replies(data)
 
-    monkeypatch.setattr(hosts, "decode_each_reply", decode)
+    monkeypatch.setattr(hosts, "decode_expanded_replies", decode)
     ask(cluster, *puts(cluster, *KEYS[:3], kind=PutKind.BLIND))
     new = puts(cluster, *KEYS[3:], kind=PutKind.BLIND)
     old = puts(cluster, *KEYS[:3], value="w", kind=PutKind.BLIND)
@@ -133,7 +135,7 @@ def test_what_has_the_same_answer_shares_a_reply(
         assert isinstance(last, PutDone) and last.siblings == one.siblings
 
 
-def test_a_key_that_is_named_twice_gets_both_versions(cluster: VirtualCluster) -> None:
+def test_a_key_that_is_named_twice_gets_both_versions(cluster: SimulatedCluster) -> None:
     done = ask(cluster, *puts(cluster, "a", "b", "a", kind=PutKind.BLIND))
     assert [one.siblings for one in done if isinstance(one, PutDone)] == [1, 1, 2]
     cluster.run_for(0.1)
@@ -149,17 +151,17 @@ def test_too_much_for_one_batch_becomes_several(
     monkeypatch: pytest.MonkeyPatch, bound: str, most: int, count: int, value: str, batches: int
 ) -> None:
     monkeypatch.setattr(batch, bound, most)
-    cluster = VirtualCluster(3)
+    cluster = SimulatedCluster(3)
     tap, keys = Tap(cluster), [f"k{number}" for number in range(count)]
     done = ask(cluster, *puts(cluster, *keys, value=value, kind=PutKind.BLIND))
     assert all(isinstance(one, PutDone) for one in done)
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (batches * 2, 0)
     cluster.run_for(0.1)
-    assert all(None not in cluster.copies(key).values() for key in keys)
+    assert all(None not in cluster.primary_records(key).values() for key in keys)
 
 
 def test_a_batch_with_new_keys_has_no_more_room_than_another(
-    cluster: VirtualCluster, monkeypatch: pytest.MonkeyPatch
+    cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     ask(cluster, *puts(cluster, KEYS[0], kind=PutKind.BLIND))
     cluster.run_for(0.1)
@@ -169,30 +171,32 @@ def test_a_batch_with_new_keys_has_no_more_room_than_another(
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (2 * 2, 0)
 
 
-def test_a_full_disk_takes_none_of_them(cluster: VirtualCluster) -> None:
+def test_a_full_disk_takes_none_of_them(cluster: SimulatedCluster) -> None:
     cluster.hosts["n1"].storage.full = True
     refused = ask(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
     assert all(isinstance(one, Failed) and one.kind == FailureKind.OVERLOADED for one in refused)
     cluster.run_for(0.1)
-    assert all(set(cluster.copies(key).values()) == {None} for key in KEYS)
+    assert all(set(cluster.primary_records(key).values()) == {None} for key in KEYS)
 
 
-def test_a_key_in_conflict_whose_copy_is_gone_begins_anew(cluster: VirtualCluster) -> None:
+def test_a_key_in_conflict_whose_copy_is_gone_begins_anew(cluster: SimulatedCluster) -> None:
     parts = cluster.node("n1").parts
     parts.replica.storage.note_conflict(KEYS[0].encode(), conflicted=True)
     ask(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
     assert not parts.replica.conflicted
 
 
-def test_a_node_in_doubt_asks_before_it_overwrites_what_seems_new(cluster: VirtualCluster) -> None:
-    cluster.node("n1").parts.replica.unproven.update(range(cluster.config.partitions))
+def test_a_node_in_doubt_asks_before_it_overwrites_what_seems_new(
+    cluster: SimulatedCluster,
+) -> None:
+    cluster.node("n1").parts.replica.rebuilding.update(range(cluster.config.partitions))
     tap = Tap(cluster)
     ask(cluster, *puts(cluster, *KEYS))
     assert (tap.kinds[ReplicaGet], tap.kinds[ReplicaPuts]) == (2 * len(KEYS), 0)
 
 
 def test_siblings_that_come_to_a_replica_with_a_new_key_are_noticed(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
 ) -> None:
     write_behind_back(cluster, "n1", KEYS[0], b"earlier")
     ask(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
@@ -202,31 +206,31 @@ def test_siblings_that_come_to_a_replica_with_a_new_key_are_noticed(
     restart(cluster, "n2")
     for name in NAMES:
         groups = cluster.node(name).parts.replica.conflicts
-        assert groups.by_owners(cluster.ring) == {"n1 n2 n3": 1}, "after a restart, too"
+        assert groups.counts_by_replica_set(cluster.ring) == {"n1 n2 n3": 1}, "after a restart, too"
     ask(cluster, *puts(cluster, KEYS[0], kind=PutKind.OVERWRITE))
     cluster.run_for(0.1)
-    assert groups.by_owners(cluster.ring) == {}
+    assert groups.counts_by_replica_set(cluster.ring) == {}
 
 
-def test_a_new_key_overwrites_what_another_replica_had_of_it(cluster: VirtualCluster) -> None:
+def test_a_new_key_overwrites_what_another_replica_had_of_it(cluster: SimulatedCluster) -> None:
     write_behind_back(cluster, "n2", KEYS[0], b"earlier")
     cluster.tap = lambda _sender, receiver, _message: receiver != "n3"  # so n2 is needed
     done = ask(cluster, *puts(cluster, *KEYS, kind=PutKind.OVERWRITE))
     assert all(isinstance(one, PutDone) and one.siblings == 1 for one in done)
     cluster.run_for(0.1)
-    assert cluster.copies(KEYS[0])["n1"] == cluster.copies(KEYS[0])["n2"]
+    assert cluster.primary_records(KEYS[0])["n1"] == cluster.primary_records(KEYS[0])["n2"]
     assert values(cluster.get("n2", KEYS[0])) == [f"v of {KEYS[0]}"]
 
 
 def test_one_that_cannot_be_stored_is_refused_and_the_others_are_not() -> None:
-    cluster = VirtualCluster(3, limits=LimitsConfig(siblings_max=2))
+    cluster = SimulatedCluster(3, limits=LimitsConfig(siblings_max=2))
     for value in ("v", "w"):
         ask(cluster, *puts(cluster, KEYS[0], value=value, kind=PutKind.BLIND))
     done = ask(cluster, *puts(cluster, *KEYS, value="x", kind=PutKind.BLIND))
     assert [type(one) for one in done] == [Failed] + [PutDone] * 7
 
 
-def test_a_bad_memory_of_requests_is_dropped_with_its_message(cluster: VirtualCluster) -> None:
+def test_a_bad_memory_of_requests_is_dropped_with_its_message(cluster: SimulatedCluster) -> None:
     node = cluster.node("n1")
     content = version(b"v", "n2#1")
     good, bad = (b"good", content, b"", b"", 0), (b"bad", content, b"\xc1", b"", 0)
@@ -243,12 +247,12 @@ def test_a_bad_memory_of_requests_is_dropped_with_its_message(cluster: VirtualCl
 
 def test_a_clock_that_may_have_been_shortened_is_noted_of_new_keys_too() -> None:
     """Who screens an old disk has to know of it (`forgotten`)."""
-    cluster = VirtualCluster(3, limits=LimitsConfig(clock_entries=10))
+    cluster = SimulatedCluster(3, limits=LimitsConfig(clock_entries=10))
     replica = cluster.node("n1").parts.replica
     context = CausalContext(tuple((f"n{number}#1", 1, 7 + number) for number in range(10)))
     content = encode_object(StoredObject(context, (Sibling("n9#1", 1, b"v"),)))
     bulk_insert.apply_new(replica, cluster.ring.placed([b"k"]), [content], [b""])
-    assert shortened_through_ms(replica.storage) == 7
+    assert pruned_through_ms(replica.storage) == 7
 
 
 PUTS = st.lists(
@@ -269,7 +273,7 @@ def test_they_are_what_they_would_be_one_by_one(
     frames: list[list[tuple[str, PutKind, str | None]]],
 ) -> None:
     def run() -> tuple[list[list[ClientReply]], list[object]]:
-        cluster = VirtualCluster(3)
+        cluster = SimulatedCluster(3)
         answers = []
         for frame in frames:
             requests = [cluster.put_request(key, value, kind=kind) for key, kind, value in frame]
@@ -280,7 +284,7 @@ def test_they_are_what_they_would_be_one_by_one(
     together = run()
     with pytest.MonkeyPatch.context() as patch:
         for module in (put_batch, replica_service):
-            assert module.may_be_held is bulk_insert.may_be_held  # type: ignore[attr-defined]
+            assert module.may_be_held is bulk_insert.find_maybe_existing  # type: ignore[attr-defined]
             patch.setattr(module, "may_be_held", lambda replica, placed: range(len(placed.keys)))
         one_by_one = run()
     assert together == one_by_one

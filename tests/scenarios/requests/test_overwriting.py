@@ -4,11 +4,15 @@ import random
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
 from kvctl_node.causality.dvvset import Sibling, StoredObject, decode_object
-from kvctl_node.causality.idempotency import RecentRequests, decode_recent, encode_recent
-from kvctl_node.coordinator.read_before_write import still_alive
+from kvctl_node.causality.idempotency import (
+    IdempotencyLog,
+    decode_idempotency_log,
+    encode_idempotency_log,
+)
+from kvctl_node.coordinator.read_before_write import filter_live_dots
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaPut, ReplicaPutReport
@@ -16,9 +20,9 @@ from tests.scenarios.repair.helpers import agree_on, losing, watch
 from tests.scenarios.responses import failure_of
 
 
-def values(cluster: VirtualCluster, key: str) -> set[bytes | None]:
+def values(cluster: SimulatedCluster, key: str) -> set[bytes | None]:
     """The values alive in any copy."""
-    contents = [content for content in cluster.copies(key).values() if content is not None]
+    contents = [content for content in cluster.primary_records(key).values() if content is not None]
     return {one.value for content in contents for one in decode_object(content).siblings}
 
 
@@ -40,15 +44,15 @@ def test_a_replica_that_alone_remembers_a_request_goes_on_remembering_it(cluster
     partition = node.parts.ring.map.partition_of(key)
     copy = node.parts.replica.storage.get(partition, key)
     assert copy is not None
-    alone = RecentRequests(0, ((1, 4711, 1, "n9", 1, 0, 0),))
-    node.parts.replica.apply(partition, key, copy.content, encode_recent(alone))
+    alone = IdempotencyLog(0, ((1, 4711, 1, "n9", 1, 0, 0),))
+    node.parts.replica.apply(partition, key, copy.content, encode_idempotency_log(alone))
     assert isinstance(cluster.put("n1", "k", "new"), PutDone)
     cluster.run_for(1)
     remembered = {}
     for name in cluster.hosts:
         record = cluster.node(name).parts.replica.storage.get(partition, key)
         assert record is not None and record.digest != copy.digest
-        remembered[name] = decode_recent(record.recent)
+        remembered[name] = decode_idempotency_log(record.recent)
     assert remembered["n2"].find(4711, 1) == Dot("n9", 1)
     assert remembered["n3"] == remembered["n1"]
     assert set(remembered["n1"].applied) < set(remembered["n2"].applied)
@@ -70,7 +74,7 @@ def test_a_coordinator_that_slept_through_a_write_supersedes_it_all_the_same(clu
 
 
 def test_two_coordinators_that_overwrite_each_other_keep_both_values():
-    cluster = VirtualCluster(3, latency_s=(0.05, 0.05))
+    cluster = SimulatedCluster(3, latency_s=(0.05, 0.05))
     cluster.put("n1", "k", "base", w=3)
     cluster.kill("n3")  # so that each needs the other's word
     first = cluster.put_request("k", "one", client=1)
@@ -78,7 +82,7 @@ def test_two_coordinators_that_overwrite_each_other_keep_both_values():
     cluster.send("n1", first)
     cluster.send("n2", second)
     for request in (first, second):
-        assert isinstance(cluster.answer(request.id), PutDone)
+        assert isinstance(cluster.await_reply(request.id), PutDone)
     cluster.start("n3")
     cluster.run_for(10)
     assert values(cluster, "k") == {b"one", b"two"}
@@ -86,7 +90,7 @@ def test_two_coordinators_that_overwrite_each_other_keep_both_values():
 
 
 def test_a_delete_between_the_rounds_of_an_overwrite_is_not_undone():
-    cluster = VirtualCluster(3, latency_s=(0.05, 0.05))
+    cluster = SimulatedCluster(3, latency_s=(0.05, 0.05))
     cluster.put("n1", "k", "first", w=3)
     cluster.cut.update({("n1", "n3"), ("n2", "n3")})
     cluster.put("n1", "k", "second")
@@ -97,8 +101,8 @@ def test_a_delete_between_the_rounds_of_an_overwrite_is_not_undone():
     assert values(cluster, "k") == {b"second", b"third"}
     delete = cluster.put_request("k", None, client=2)
     cluster.send("n1", delete)
-    assert isinstance(cluster.answer(overwrite.id), PutDone)
-    assert isinstance(cluster.answer(delete.id), PutDone)
+    assert isinstance(cluster.await_reply(overwrite.id), PutDone)
+    assert isinstance(cluster.await_reply(delete.id), PutDone)
     cluster.run_for(5)
     assert values(cluster, "k") == {None}
 
@@ -106,7 +110,7 @@ def test_a_delete_between_the_rounds_of_an_overwrite_is_not_undone():
 def between_its_rounds(**options):
     """A cluster, and an overwrite at n3, which had missed the value "older". It is stored at all
     replicas, and their reports are on the way."""
-    cluster = VirtualCluster(3, latency_s=(0.05, 0.05))
+    cluster = SimulatedCluster(3, latency_s=(0.05, 0.05))
     cluster.cut.update({("n1", "n3"), ("n2", "n3")})
     cluster.put("n1", "k", "older")
     cluster.heal()
@@ -155,7 +159,7 @@ def test_a_retry_is_acknowledged_beside_a_younger_version(cluster):
 @pytest.mark.parametrize("attempt", [0, 1], ids=["in its second round", "as a retry"])
 def test_a_retry_is_acknowledged_if_the_put_has_superseded_what_a_read_quorum_held(attempt):
     """What that quorum lacked may stay, however old it is."""
-    cluster = VirtualCluster(3)
+    cluster = SimulatedCluster(3)
     cluster.isolate(["n3"])
     cluster.put("n3", "k", "hidden", kind=PutKind.BLIND, w=1)
     cluster.tap = losing("n1", ReplicaPut)
@@ -171,29 +175,29 @@ def test_a_retry_is_acknowledged_if_the_put_has_superseded_what_a_read_quorum_he
 
 def test_the_only_version_is_not_older_than_the_write_whatever_its_stamp():
     only = StoredObject(EMPTY_CONTEXT.with_dot("n1#1", 1, 0), (Sibling("n1#1", 1, b"v"),))
-    assert not still_alive(frozenset([Dot("n1#1", 1)]), only)
+    assert not filter_live_dots(frozenset([Dot("n1#1", 1)]), only)
 
 
 @pytest.mark.slow
 def test_no_overwrite_of_a_busy_key_fails_in_a_sound_cluster():
-    cluster, chance = VirtualCluster(3), random.Random(1)
+    cluster, chance = SimulatedCluster(3), random.Random(1)
     sent = []
     for number in range(1, 301):
         sent.append(cluster.put_request("k", f"v{number}", client=number))
         cluster.send(chance.choice(list(cluster.hosts)), sent[-1])
         cluster.run_for(chance.expovariate(300))
-    assert all(isinstance(cluster.answer(request.id), PutDone) for request in sent)
+    assert all(isinstance(cluster.await_reply(request.id), PutDone) for request in sent)
 
 
 def test_an_overwrite_that_cannot_know_what_it_replaces_is_indeterminate_in_strict_mode():
-    cluster = VirtualCluster(3, w=1, r=3)
+    cluster = SimulatedCluster(3, w=1, r=3)
     cluster.put("n1", "k", "old", w=3)
     cluster.cut.update({("n3", "n1"), ("n3", "n2")})
     assert failure_of(cluster.put("n1", "k", "new")) == FailureKind.INDETERMINATE
 
 
 def test_an_overwrite_that_waits_for_witnesses_does_not_complain_of_acknowledgements():
-    cluster = VirtualCluster(3, w=1, r=3)
+    cluster = SimulatedCluster(3, w=1, r=3)
     cluster.put("n1", "k", "old", w=3)
     cluster.cut.update({("n1", "n2")})
     cluster.put("n1", "k", "newer")  # n2 misses it, and will say so

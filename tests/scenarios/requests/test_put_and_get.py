@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
@@ -29,7 +29,7 @@ from tests.scenarios.responses import failure_of, token_of, values
 
 
 def test_a_put_is_read_back_through_every_node():
-    cluster = VirtualCluster(5)
+    cluster = SimulatedCluster(5)
     done = cluster.put("n1", "k", "v")
     assert isinstance(done, PutDone) and len(done.acked) >= 2 and done.siblings == 1
     for name in cluster.hosts:
@@ -44,7 +44,7 @@ def test_a_key_nobody_wrote_is_absent_on_the_evidence_of_r_replicas(cluster):
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_one_user_who_overwrites_through_random_nodes_never_meets_a_sibling(seed):
-    cluster = VirtualCluster(5, seed=seed, latency_s=(0.0001, 0.05))
+    cluster = SimulatedCluster(5, seed=seed, latency_s=(0.0001, 0.05))
     for number in range(100):
         via = cluster.rng.choice(list(cluster.hosts))
         done = cluster.put(via, "k", f"v{number}")
@@ -109,14 +109,14 @@ def test_a_retry_that_cannot_read_is_unavailable_because_nothing_was_stored(clus
 
 
 def test_an_overwriting_put_that_fewer_than_r_can_vouch_for_is_unavailable_in_strict_mode():
-    cluster = VirtualCluster(3, w=1, r=3)
+    cluster = SimulatedCluster(3, w=1, r=3)
     cluster.kill("n3")
     assert failure_of(cluster.put("n1", "k", "never")) == FailureKind.UNAVAILABLE
-    assert set(cluster.copies("k").values()) == {None}
+    assert set(cluster.primary_records("k").values()) == {None}
 
 
 def test_w_equal_to_n_fails_with_one_node_down():
-    cluster = VirtualCluster(3, w=3, r=1)
+    cluster = SimulatedCluster(3, w=3, r=1)
     cluster.kill("n3")
     assert failure_of(cluster.put("n1", "k", "v")) == FailureKind.UNAVAILABLE
     assert isinstance(cluster.put("n1", "k", "v", w=2), PutDone)
@@ -130,28 +130,28 @@ def test_a_silent_link_is_known_dead_after_the_window_and_refused_from_then_on(c
 
 
 def test_a_request_is_forwarded_once_to_a_node_that_holds_the_key():
-    cluster = VirtualCluster(5)
+    cluster = SimulatedCluster(5)
     forwards = watch(cluster, Forward)
     outsider = outsider_of(cluster, "k")
     done = cluster.put(outsider, "k", "v")
-    assert isinstance(done, PutDone) and done.coordinator in cluster.copies("k")
+    assert isinstance(done, PutDone) and done.coordinator in cluster.primary_records("k")
     assert [(sender, to) for sender, to, _ in forwards] == [(outsider, done.coordinator)]
     assert values(cluster.get(outsider, "k")) == ["v"]
 
 
 def test_a_put_that_may_not_be_forwarded_is_coordinated_or_refused():
-    cluster = VirtualCluster(5)
+    cluster = SimulatedCluster(5)
     refused = cluster.put(outsider_of(cluster, "k"), "k", "v", may_forward=False)
     assert failure_of(refused) == FailureKind.NOT_OWNER
     cluster.run_for(1)
-    assert not any(cluster.copies("k").values())
-    owner = next(iter(cluster.copies("k")))
+    assert not any(cluster.primary_records("k").values())
+    owner = next(iter(cluster.primary_records("k")))
     assert isinstance(cluster.put(owner, "k", "v", may_forward=False), PutDone)
 
 
 def test_a_forwarded_put_whose_target_is_silent_is_left_to_its_client():
     """An answer that nobody knows the fate of the put would end it; silence lets it go on."""
-    cluster = VirtualCluster(5)
+    cluster = SimulatedCluster(5)
     outsider = outsider_of(cluster, "k")
     cluster.tap = lambda sender, receiver, message: not isinstance(message, Forward)
     put = cluster.put_request("k", "v", client=9, sequence=1)
@@ -165,7 +165,7 @@ def test_a_forwarded_put_whose_target_is_silent_is_left_to_its_client():
 
 def test_a_forwarded_put_that_reaches_a_later_life_of_its_target_is_refused():
     """It may be a second copy of a message that the earlier life has answered."""
-    cluster = VirtualCluster(5)
+    cluster = SimulatedCluster(5)
     cluster.run_for(2)
     outsider = outsider_of(cluster, "k")
     forwards = watch(cluster, Forward)
@@ -181,13 +181,13 @@ def test_a_forwarded_put_that_reaches_a_later_life_of_its_target_is_refused():
 @pytest.mark.parametrize("seed", range(3))
 def test_a_request_is_not_handed_to_an_owner_that_owes_an_answer(seed):
     """It may be silent for longer than a request takes before it counts as unreachable."""
-    cluster = VirtualCluster(5, seed=seed)
-    paused, *others = cluster.copies("k")
+    cluster = SimulatedCluster(5, seed=seed)
+    paused, *others = cluster.primary_records("k")
     outsider = outsider_of(cluster, "k")
     cluster.pause(paused)
-    owed_s = cluster.node(outsider).parts.membership.liveness.owed_s
+    owed_s = cluster.node(outsider).parts.membership.liveness.awaiting_since_s
     assert cluster.run_until(lambda: set(owed_s) == {paused})
-    assert cluster.reaches(outsider, paused)
+    assert cluster.can_reach(outsider, paused)
     for _ in range(5):
         done = cluster.put(outsider, "k", "v")
         assert isinstance(done, PutDone) and done.coordinator in others
@@ -286,13 +286,13 @@ def test_a_put_over_a_damaged_copy_uses_a_new_actor(cluster):
 
 
 def test_a_node_over_its_limit_of_requests_answers_overloaded():
-    cluster = VirtualCluster(3, limits=LimitsConfig(requests_in_flight_max=2))
+    cluster = SimulatedCluster(3, limits=LimitsConfig(requests_in_flight_max=2))
     cluster.isolate(["n1"])
     requests = [cluster.put_request(f"k{i}", "v", kind=PutKind.BLIND) for i in range(3)]
     for request in requests:
         cluster.send("n1", request)
-    assert failure_of(cluster.answer(requests[-1].id, 0.1)) == FailureKind.OVERLOADED
-    assert cluster.copies("k2")["n1"] is None
+    assert failure_of(cluster.await_reply(requests[-1].id, 0.1)) == FailureKind.OVERLOADED
+    assert cluster.primary_records("k2")["n1"] is None
 
 
 def test_a_full_disk_refuses_writes_definitely_and_still_reads(cluster):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.network import LinkQuality
 from kvctl_node.causality.dvvset import decode_context, decode_object
 from kvctl_node.config import RepairConfig
@@ -28,7 +28,7 @@ def test_a_get_that_misses_its_quorum_still_mends_whoever_could_not_answer(clust
 
 
 def test_a_blocking_get_with_r_one_answers_for_all_replicas_or_not_at_all():
-    cluster = VirtualCluster(3, r=1, w=1)
+    cluster = SimulatedCluster(3, r=1, w=1)
     cluster.put("n1", "k", "v")
     done = cluster.get("n1", "k", repair=RepairMode.BLOCKING)
     assert isinstance(done, GetDone) and set(done.replied) == {"n1", "n2", "n3"}
@@ -48,18 +48,20 @@ def test_a_blocking_get_answers_with_what_it_repaired_and_not_with_what_came_mea
 
 
 def test_a_network_that_repeats_messages_does_not_apply_a_forwarded_put_twice():
-    cluster = VirtualCluster(5)
+    cluster = SimulatedCluster(5)
     via = outsider_of(cluster, "k")
-    cluster.network.usual = LinkQuality(duplicates=1.0, straggle_s=0.5)
+    cluster.network.default_quality = LinkQuality(duplicates=1.0, straggle_s=0.5)
     assert isinstance(cluster.put(via, "k", "v", kind=PutKind.BLIND), PutDone)
     cluster.run_for(2)
-    assert {len(decode_object(copy).siblings) for copy in cluster.copies("k").values()} == {1}
+    assert {
+        len(decode_object(copy).siblings) for copy in cluster.primary_records("k").values()
+    } == {1}
 
 
 def test_a_put_forwarded_to_an_earlier_life_of_a_node_is_refused_by_the_next():
-    cluster = VirtualCluster(5)
+    cluster = SimulatedCluster(5)
     sender = outsider_of(cluster, "k")
-    target = next(iter(cluster.copies("k")))
+    target = next(iter(cluster.primary_records("k")))
     restart(cluster, target)
     cluster.run_for(1)
     refusals = watch(cluster, ReplicaRefused)
@@ -68,7 +70,7 @@ def test_a_put_forwarded_to_an_earlier_life_of_a_node_is_refused_by_the_next():
     cluster.arrive(target, PeerFrame(sender, epoch, [forward]))
     cluster.run_for(1)
     assert 77 in {one.id for _, _, one in refusals}
-    assert set(cluster.copies("k").values()) == {None}
+    assert set(cluster.primary_records("k").values()) == {None}
 
 
 def test_the_answer_to_a_retry_does_not_claim_to_have_seen_what_came_after_the_put(cluster):
@@ -120,7 +122,7 @@ def test_a_backup_of_the_present_generation_repeats_no_dot_and_counts_in_no_read
 @pytest.mark.slow
 def test_every_peer_is_compared_with_in_the_background_also_the_last_of_many():
     repair = RepairConfig(compare_interval_ms=1000)
-    cluster = VirtualCluster(7, repair=repair)
+    cluster = SimulatedCluster(7, repair=repair)
     cluster.run_for(20)
     compared = {
         fields["peer"]
@@ -134,7 +136,7 @@ def test_every_peer_is_compared_with_in_the_background_also_the_last_of_many():
 
 
 def test_two_rebuilding_nodes_do_not_prove_each_other_whole():
-    cluster = VirtualCluster(3, r=1, w=3, repair=RepairConfig(compare_interval_ms=1000))
+    cluster = SimulatedCluster(3, r=1, w=3, repair=RepairConfig(compare_interval_ms=1000))
     cluster.put("n2", "k", "v")
     cluster.isolate(["n2"])
     for name in ("n1", "n3"):
@@ -144,10 +146,10 @@ def test_two_rebuilding_nodes_do_not_prove_each_other_whole():
         cluster.start(name)
     cluster.run_for(20)
     for name in ("n1", "n3"):
-        assert cluster.node(name).parts.replica.unproven
+        assert cluster.node(name).parts.replica.rebuilding
         assert isinstance(cluster.get(name, "k"), Failed)
     cluster.heal()
     assert cluster.run_until(
-        lambda: not any(cluster.node(name).parts.replica.unproven for name in ("n1", "n3")), 60
+        lambda: not any(cluster.node(name).parts.replica.rebuilding for name in ("n1", "n3")), 60
     )
-    assert None not in cluster.copies("k").values()
+    assert None not in cluster.primary_records("k").values()

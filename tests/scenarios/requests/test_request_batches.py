@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.coordinator import batch
@@ -26,7 +26,7 @@ from tests.scenarios.responses import failure_of, values
 
 
 def test_puts_and_gets_of_a_frame_travel_in_one_message_to_each_replica(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
 ) -> None:
     tap = Tap(cluster)
     done = ask(cluster, *puts(cluster, *KEYS))
@@ -41,59 +41,59 @@ def test_puts_and_gets_of_a_frame_travel_in_one_message_to_each_replica(
     assert in_flight(cluster) == 0
 
 
-def test_a_mixed_frame_reads_what_its_own_puts_wrote_here(cluster: VirtualCluster) -> None:
+def test_a_mixed_frame_reads_what_its_own_puts_wrote_here(cluster: SimulatedCluster) -> None:
     answers = ask(cluster, *puts(cluster, "a", "b"), *gets(cluster, "a", "b"))
     assert [values(one) for one in answers[2:]] == [["v of a"], ["v of b"]]
 
 
-def test_blind_puts_of_one_key_in_a_frame_are_siblings(cluster: VirtualCluster) -> None:
+def test_blind_puts_of_one_key_in_a_frame_are_siblings(cluster: SimulatedCluster) -> None:
     requests = puts(cluster, "k", "k", "k", kind=PutKind.BLIND)
     done = ask(cluster, *requests)
     assert [one.siblings for one in done if isinstance(one, PutDone)] == [1, 2, 3]
     assert len(values(cluster.get("n2", "k"))) == 3
 
 
-def test_overwrites_of_one_key_in_a_frame_leave_the_last(cluster: VirtualCluster) -> None:
+def test_overwrites_of_one_key_in_a_frame_leave_the_last(cluster: SimulatedCluster) -> None:
     first, last = puts(cluster, "k", value="first"), puts(cluster, "k", value="last")
     ask(cluster, *first, *last)
     assert values(cluster.get("n2", "k")) == ["last of k"]
 
 
 def test_an_overwrite_waits_for_r_witnesses_even_where_w_is_one() -> None:
-    cluster = VirtualCluster(3, r=2, w=1, n=3)
+    cluster = SimulatedCluster(3, r=2, w=1, n=3)
     ask(cluster, *puts(cluster, *KEYS))
     cluster.run_for(0.1)
     write_behind_back(cluster, "n2", "k4", b"beside")
-    store(cluster, "n3", "k4", cluster.copies("k4")["n2"])
+    store(cluster, "n3", "k4", cluster.primary_records("k4")["n2"])
     ask(cluster, *puts(cluster, *KEYS, value="new"))
     cluster.run_for(1.0)
     assert values(cluster.get("n2", "k4", r=3)) == ["new of k4"]
 
 
-def test_a_retry_among_other_puts_is_looked_up_and_applied_once(cluster: VirtualCluster) -> None:
+def test_a_retry_among_other_puts_is_looked_up_and_applied_once(cluster: SimulatedCluster) -> None:
     (first,) = puts(cluster, "k", kind=PutKind.BLIND)
     ask(cluster, first)
     again = msgspec.structs.replace(first, id=first.id + 5000, attempt=1)
     done = ask(cluster, *puts(cluster, "a"), again, *puts(cluster, "b"))
     assert all(isinstance(one, PutDone) for one in done)
     assert values(cluster.get("n2", "k")) == ["v of k"]
-    stored = decode_object(cluster.copies("k")["n1"] or b"")
+    stored = decode_object(cluster.primary_records("k")["n1"] or b"")
     assert [counter for _, counter, _ in stored.context.vector] == [1]
 
 
 def test_where_a_copy_is_doubted_no_get_of_the_frame_counts_it_as_evidence(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
 ) -> None:
     ask(cluster, *puts(cluster, "a", "b"))
     cluster.run_for(0.1)
     cluster.cut.add(("n3", "n1"))
-    cluster.node("n1").parts.replica.doubted.add(b"a")
+    cluster.node("n1").parts.replica.unverified.add(b"a")
     doubted, sound = ask(cluster, *gets(cluster, "a", "b"))
     assert failure_of(doubted) == FailureKind.UNAVAILABLE
     assert isinstance(sound, GetDone)
 
 
-def test_a_damaged_copy_is_no_evidence_for_a_get_of_a_frame(cluster: VirtualCluster) -> None:
+def test_a_damaged_copy_is_no_evidence_for_a_get_of_a_frame(cluster: SimulatedCluster) -> None:
     ask(cluster, *puts(cluster, *KEYS, w=3))
     cluster.isolate(["n3"])
     damage(cluster, "n1", KEYS[0])
@@ -102,7 +102,7 @@ def test_a_damaged_copy_is_no_evidence_for_a_get_of_a_frame(cluster: VirtualClus
     assert [type(one) for one in answers] == [Failed, Failed, GetDone]
 
 
-def test_a_frame_of_overwrites_that_comes_twice_is_applied_once(cluster: VirtualCluster) -> None:
+def test_a_frame_of_overwrites_that_comes_twice_is_applied_once(cluster: SimulatedCluster) -> None:
     keys = [f"k{number}" for number in range(4)]
     frame = puts(cluster, *keys, value="old")
     for requests in (frame, puts(cluster, *keys, value="new"), frame):
@@ -111,7 +111,7 @@ def test_a_frame_of_overwrites_that_comes_twice_is_applied_once(cluster: Virtual
 
 
 def test_while_somebody_watches_every_request_of_a_frame_is_told_of(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
 ) -> None:
     admin(cluster, "n1", "operations")
     ask(cluster, *puts(cluster, "a", "b"), *gets(cluster, "a", "b"))
@@ -130,7 +130,7 @@ def test_while_somebody_watches_every_request_of_a_frame_is_told_of(
     ],
 )
 def test_a_get_that_asks_for_something_special_goes_alone(
-    cluster: VirtualCluster, special: dict[str, object]
+    cluster: SimulatedCluster, special: dict[str, object]
 ) -> None:
     ask(cluster, *puts(cluster, *KEYS))
     tap = Tap(cluster)
@@ -142,7 +142,7 @@ def test_a_get_that_asks_for_something_special_goes_alone(
     assert tap.kinds[ReplicaGets] == 2
 
 
-def test_bad_requests_of_a_frame_are_refused_and_the_others_done(cluster: VirtualCluster) -> None:
+def test_bad_requests_of_a_frame_are_refused_and_the_others_done(cluster: SimulatedCluster) -> None:
     good = puts(cluster, "a", "b")
     bad = [
         ClientPut(900, b"", b"v", PutKind.BLIND, good[0].deadline_ms, 1, 900, 0),
@@ -154,11 +154,11 @@ def test_bad_requests_of_a_frame_are_refused_and_the_others_done(cluster: Virtua
 
 
 def test_beyond_the_limit_of_requests_in_flight_each_is_weighed_alone(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
 ) -> None:
     ask(cluster, *puts(cluster, *KEYS))
     node = cluster.node("n1")
-    node.parts.requests.in_flight.unanswered_max = 5
+    node.parts.requests.in_flight.backpressure_limit = 5
     cluster.cut.update({("n2", "n1"), ("n3", "n1")})
     cluster.send("n1", *gets(cluster, *KEYS))
     cluster.run_for(0.01)
@@ -168,7 +168,7 @@ def test_beyond_the_limit_of_requests_in_flight_each_is_weighed_alone(
 
 
 def test_batches_have_a_bounded_length_and_size(
-    cluster: VirtualCluster, monkeypatch: pytest.MonkeyPatch
+    cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(batch, "BATCH_MAX", 3)
     tap = Tap(cluster)
@@ -186,7 +186,7 @@ def test_batches_have_a_bounded_length_and_size(
 
 def test_a_batch_is_never_larger_than_a_frame_may_be() -> None:
     limits = LimitsConfig(value_bytes_max=8_000, frame_bytes_max=16_000)
-    cluster = VirtualCluster(3, limits=limits)
+    cluster = SimulatedCluster(3, limits=limits)
     batches = watch(cluster, ReplicaPuts)
     done = ask(cluster, *puts(cluster, *KEYS, value="x" * 3_000))
     assert all(isinstance(one, PutDone) for one in done)
@@ -195,7 +195,7 @@ def test_a_batch_is_never_larger_than_a_frame_may_be() -> None:
     assert max(sizes) <= 8_000
 
 
-def test_while_an_owner_is_away_requests_go_alone(cluster: VirtualCluster) -> None:
+def test_while_an_owner_is_away_requests_go_alone(cluster: SimulatedCluster) -> None:
     cluster.kill("n3")
     cluster.run_for(0.1)
     tap = Tap(cluster)
@@ -205,7 +205,7 @@ def test_while_an_owner_is_away_requests_go_alone(cluster: VirtualCluster) -> No
 
 
 def test_five_nodes_make_one_batch_for_each_set_of_owners() -> None:
-    cluster = VirtualCluster(5)
+    cluster = SimulatedCluster(5)
     keys = [f"key {number}" for number in range(60)]
     tap = Tap(cluster)
     parts = cluster.node("n1").parts

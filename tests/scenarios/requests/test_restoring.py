@@ -4,38 +4,38 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import encode_context
-from kvctl_node.causality.restore import KeptObject, encode_kept
+from kvctl_node.causality.restore import BackupObject, encode_backup_object
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientPut, PutDone, PutKind
 from tests.scenarios.repair.helpers import agree_on
 from tests.scenarios.responses import failure_of, token_of, values
 
-KEPT = KeptObject({"n1": 4, "n2": 1}, (("n1", 3, b"red"), ("n2", 1, b"blue")))
+KEPT = BackupObject({"n1": 4, "n2": 1}, (("n1", 3, b"red"), ("n2", 1, b"blue")))
 
 
-def restore_request(cluster: VirtualCluster, context: bytes, content: bytes) -> ClientPut:
+def restore_request(cluster: SimulatedCluster, context: bytes, content: bytes) -> ClientPut:
     request = cluster.put_request("k", "", kind=PutKind.RESTORE, context=context)
     return msgspec.structs.replace(request, value=content)
 
 
-def test_a_restored_key_takes_the_place_of_what_was_seen_and_lives_on(cluster: VirtualCluster):
+def test_a_restored_key_takes_the_place_of_what_was_seen_and_lives_on(cluster: SimulatedCluster):
     cluster.put("n1", "k", "deleted")
     cluster.put("n2", "k", None)
     context = token_of(cluster, "k", cluster.get("n3", "k"))
-    request = restore_request(cluster, context, encode_kept(KEPT))
+    request = restore_request(cluster, context, encode_backup_object(KEPT))
     cluster.send("n1", request)
-    done = cluster.answer(request.id)
+    done = cluster.await_reply(request.id)
     assert isinstance(done, PutDone) and done.siblings == 2 and len(done.acked) >= 2
     assert values(cluster.get("n3", "k", r=3)) == ["red", "blue"]
 
     cluster.put("n2", "k", "green", kind=PutKind.CONTEXT, context=token_of(cluster, "k", done))
     retry = msgspec.structs.replace(request, id=request.id + 1000, attempt=1)
     cluster.send("n3", retry)
-    assert isinstance(cluster.answer(retry.id), PutDone)
+    assert isinstance(cluster.await_reply(retry.id), PutDone)
     cluster.run_for(1)
     assert values(cluster.get("n1", "k")) == ["green"], "a late retry brings nothing back"
     for name in ("n1", "n2", "n3"):
@@ -45,17 +45,17 @@ def test_a_restored_key_takes_the_place_of_what_was_seen_and_lives_on(cluster: V
     assert agree_on(cluster, "k")
 
 
-def test_a_restored_key_that_is_malformed_leaves_no_trace(cluster: VirtualCluster):
+def test_a_restored_key_that_is_malformed_leaves_no_trace(cluster: SimulatedCluster):
     unread = encode_token(
         encode_context(EMPTY_CONTEXT), cluster_id=cluster.config.cluster_id, key=b"k"
     )
     too_large = b"x" * (cluster.config.limits.record_bytes_max + 1)
     for context, content, kind in (
-        (b"", encode_kept(KEPT), FailureKind.WRONG_CONTEXT),
+        (b"", encode_backup_object(KEPT), FailureKind.WRONG_CONTEXT),
         (unread, b"nonsense", FailureKind.INVALID),
         (unread, too_large, FailureKind.TOO_LARGE),
     ):
         request = restore_request(cluster, context, content)
         cluster.send("n1", request)
-        assert failure_of(cluster.answer(request.id)) == kind
-    assert set(cluster.copies("k").values()) == {None}
+        assert failure_of(cluster.await_reply(request.id)) == kind
+    assert set(cluster.primary_records("k").values()) == {None}

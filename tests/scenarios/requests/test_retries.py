@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_context
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
@@ -38,13 +38,13 @@ def test_a_retry_of_a_put_that_was_overwritten_since_does_not_bring_it_back(clus
 @pytest.mark.parametrize("unaware", ["", "n1"])
 def test_a_delayed_first_attempt_whose_retry_was_overwritten_does_not_bring_its_value_back(unaware):
     """A coordinator that has missed both stores it, and takes it back when the others report."""
-    cluster = VirtualCluster(3)
+    cluster = SimulatedCluster(3)
     cluster.tap = losing(unaware, ReplicaPut, HandoffPut)
     first = cluster.put_request("k", "old", **FIRST)
     assert isinstance(cluster.put("n2", "k", "old", **AGAIN), PutDone)
     cluster.put("n2", "k", "new")
     cluster.send("n1", first)
-    assert isinstance(cluster.answer(first.id), PutDone)
+    assert isinstance(cluster.await_reply(first.id), PutDone)
     assert values(cluster.get("n3", "k", r=3)) == ["new"]
 
 
@@ -66,15 +66,15 @@ def test_a_retry_under_way_when_owners_change_gives_no_second_dot_in_the_name_of
     cluster = stage.cluster
     cluster.put(stage.a, KEY, "v", **FIRST)
     cluster.put(stage.b, KEY, "beside", kind=PutKind.BLIND)
-    before = cluster.copies(KEY)[stage.b]
+    before = cluster.primary_records(KEY)[stage.b]
     stage.lose(ReplicaGetReply, to=[stage.c])
     retry = cluster.put_request(KEY, "v", **AGAIN)
     cluster.send(stage.c, retry)
     cluster.run_for(0.01)
     stage.lose((), to=[])
     stage.learn(stage.pending)
-    assert isinstance(cluster.answer(retry.id), PutDone)
-    assert cluster.copies(KEY)[stage.b] == before
+    assert isinstance(cluster.await_reply(retry.id), PutDone)
+    assert cluster.primary_records(KEY)[stage.b] == before
 
 
 def test_a_scan_does_not_show_a_first_attempt_whose_retry_was_deleted(cluster):
@@ -138,23 +138,23 @@ def test_a_put_that_was_sent_twice_and_superseded_stays_gone(cluster, overwrites
 @pytest.mark.parametrize("overwrites", [0, 400])
 def test_a_put_that_was_superseded_where_nobody_knew_of_its_retry_stays_gone(overwrites):
     """n1 and its stand-ins go on without the others, who were sent it again. No hint helps."""
-    cluster = VirtualCluster(5, mode="sloppy", timing=TIMING)
-    key = next(key for key in map(str, range(99)) if "n1" in cluster.copies(key))
-    others = [name for name in cluster.copies(key) if name != "n1"]
+    cluster = SimulatedCluster(5, mode="sloppy", timing=TIMING)
+    key = next(key for key in map(str, range(99)) if "n1" in cluster.primary_records(key))
+    others = [name for name in cluster.primary_records(key) if name != "n1"]
     cluster.isolate(others)
     assert isinstance(cluster.put("n1", key, "old", **FIRST), Failed)
     assert isinstance(cluster.put(others[0], key, "old", **AGAIN), PutDone)
-    assert cluster.run_until(lambda: not any(cluster.reaches("n1", one) for one in others))
+    assert cluster.run_until(lambda: not any(cluster.can_reach("n1", one) for one in others))
     overwrite_and_delete(cluster, "n1", key, overwrites)
     cluster.tap = lambda sender, receiver, message: not isinstance(message, HandoffPut)
     cluster.heal()
-    assert cluster.run_until(lambda: all(cluster.reaches("n1", one) for one in others))
+    assert cluster.run_until(lambda: all(cluster.can_reach("n1", one) for one in others))
     assert values(cluster.get("n1", key, r=3)) == []
 
 
 def test_a_put_that_was_under_way_when_its_node_died_is_remembered_beyond_the_cap():
     """n1 comes back alone and supersedes it. The others were sent it again."""
-    cluster = VirtualCluster(3, r=1, w=1, limits=LimitsConfig(recent_requests_max=2))
+    cluster = SimulatedCluster(3, r=1, w=1, limits=LimitsConfig(recent_requests_max=2))
     cluster.isolate(["n1"])
     cluster.send("n1", cluster.put_request("k", "old", **FIRST, w=2))
     cluster.run_for(0.01)

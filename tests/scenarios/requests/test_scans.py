@@ -2,10 +2,10 @@
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster, done
+from kvctl.sim.cluster import SimulatedCluster, expect_reply
 from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.dvvset import decode_object
-from kvctl_node.config.data_centers import Level
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientScan, Failed, PutKind, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaScanReply
@@ -16,7 +16,7 @@ from tests.scenarios.responses import failure_of
 def scan_all(cluster, via, **options):
     found, place = {}, (0, b"")
     while place[0] >= 0:
-        page = done(cluster.scan(via, place, **options), ScanDone)
+        page = expect_reply(cluster.scan(via, place, **options), ScanDone)
         for name, content in page.entries:
             assert name not in found
             found[name] = [s.value for s in decode_object(content).siblings]
@@ -28,7 +28,7 @@ def scan_all(cluster, via, **options):
 @pytest.mark.slow
 @pytest.mark.parametrize("limit", [1, 7, 512])
 def test_a_scan_finds_every_key_once_also_with_a_node_down(limit):
-    cluster = VirtualCluster(5)
+    cluster = SimulatedCluster(5)
     for number in range(60):
         cluster.put("n1", f"k{number}", f"v{number}")
     cluster.put("n1", "k7", None)
@@ -39,9 +39,9 @@ def test_a_scan_finds_every_key_once_also_with_a_node_down(limit):
     assert scan_all(cluster, "n3", limit=limit) == expected
 
 
-@pytest.mark.parametrize("take_away", [VirtualCluster.kill, VirtualCluster.pause])
+@pytest.mark.parametrize("take_away", [SimulatedCluster.kill, SimulatedCluster.pause])
 def test_a_scan_without_r_owners_of_a_partition_is_unavailable(take_away):
-    cluster = VirtualCluster(5)
+    cluster = SimulatedCluster(5)
     take_away(cluster, "n4")
     take_away(cluster, "n5")
     cluster.run_for(0.1)
@@ -75,13 +75,13 @@ def test_a_scan_for_conflicts_reads_no_other_keys(cluster, monkeypatch: pytest.M
 
 
 def test_a_local_scan_needs_a_majority_of_its_own_center_and_nobody_else():
-    cluster = VirtualCluster(dc="aaabbb")
+    cluster = SimulatedCluster(dc="aaabbb")
     cluster.put("n1", "k", "v")
     for name in ("n3", "n4", "n5", "n6"):
         cluster.kill(name)
-    assert scan_all(cluster, "n1", r=Level.LOCAL) == {b"k": [b"v"]}
+    assert scan_all(cluster, "n1", r=ConsistencyLevel.LOCAL) == {b"k": [b"v"]}
     cluster.kill("n2")
-    assert isinstance(cluster.scan("n1", r=Level.LOCAL), Failed)
+    assert isinstance(cluster.scan("n1", r=ConsistencyLevel.LOCAL), Failed)
 
 
 def test_a_page_under_way_when_owners_change_is_read_again():
@@ -93,4 +93,4 @@ def test_a_page_under_way_when_owners_change_is_read_again():
     cluster.run_for(0.01)
     stage.lose((), to=[])
     stage.learn(stage.pending)
-    assert KEY.encode() in dict(done(cluster.answer(9000), ScanDone).entries)
+    assert KEY.encode() in dict(expect_reply(cluster.await_reply(9000), ScanDone).entries)

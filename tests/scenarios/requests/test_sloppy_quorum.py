@@ -2,7 +2,7 @@
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl.sim.network import LinkQuality
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import LimitsConfig
@@ -25,7 +25,7 @@ def key_owned_by(cluster, *owners, prefix="k"):
 
 def without_n3(nodes, mode="sloppy", **options):
     """A cluster whose other nodes have noticed that n3 was killed."""
-    cluster = VirtualCluster(nodes, mode=mode, **options)
+    cluster = SimulatedCluster(nodes, mode=mode, **options)
     cluster.kill("n3")
     cluster.run_for(0.1)
     return cluster
@@ -64,7 +64,7 @@ def test_strict_mode_keeps_hints_that_do_not_count():
 
 
 def test_both_sides_of_a_partition_accept_writes_and_every_replica_ends_with_both_siblings():
-    cluster = VirtualCluster(5, mode="sloppy")
+    cluster = SimulatedCluster(5, mode="sloppy")
     for number in range(20):
         cluster.put("n1", f"k{number}", "before")
     cluster.isolate(["n1", "n2"])
@@ -80,7 +80,7 @@ def test_both_sides_of_a_partition_accept_writes_and_every_replica_ends_with_bot
         return all(
             copy is not None and values_in(copy) == ["left", "right"]
             for number in range(20)
-            for copy in cluster.copies(f"k{number}").values()
+            for copy in cluster.primary_records(f"k{number}").values()
         )
 
     assert cluster.run_until(lambda: hints(cluster) == 0, 30)
@@ -88,7 +88,7 @@ def test_both_sides_of_a_partition_accept_writes_and_every_replica_ends_with_bot
 
 
 def test_in_strict_mode_the_minority_refuses_and_its_values_are_never_read():
-    cluster = VirtualCluster(5, mode="strict")
+    cluster = SimulatedCluster(5, mode="strict")
     key = key_owned_by(cluster, "n3", "n4", "n5")
     cluster.isolate(["n1", "n2"])
     cluster.run_for(8)
@@ -100,7 +100,7 @@ def test_in_strict_mode_the_minority_refuses_and_its_values_are_never_read():
 
 
 def test_the_miss_of_a_stand_in_is_no_evidence_of_absence():
-    cluster = VirtualCluster(5, mode="sloppy")
+    cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n3", "n4", "n5")
     cluster.put("n3", key, "v")
     cluster.isolate(["n1", "n2"])
@@ -196,7 +196,7 @@ def test_a_hint_outlives_the_record_that_had_it():
 
 
 def test_a_deleted_key_stays_deleted_when_a_node_that_slept_through_it_returns():
-    cluster = VirtualCluster(3, mode="sloppy")
+    cluster = SimulatedCluster(3, mode="sloppy")
     cluster.put("n1", "k", "v", w=3)
     cluster.kill("n3")
     cluster.run_for(0.1)
@@ -208,7 +208,7 @@ def test_a_deleted_key_stays_deleted_when_a_node_that_slept_through_it_returns()
 
 
 def test_a_read_in_vain_tells_a_stand_in_without_the_key_from_a_silent_replica():
-    cluster = VirtualCluster(5, mode="sloppy")
+    cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n1", "n2", "n3")
     cluster.put("n1", key, "v", w=3)
     cluster.isolate(["n1", "n4"])
@@ -222,7 +222,7 @@ def test_a_read_in_vain_tells_a_stand_in_without_the_key_from_a_silent_replica()
 
 
 def test_a_refusal_names_every_owner_that_is_away_and_who_stands_in():
-    cluster = VirtualCluster(5, mode="sloppy")
+    cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n1", "n2", "n3")
     cluster.isolate(["n4"])
     cluster.run_for(8)
@@ -244,7 +244,7 @@ def test_an_overwrite_supersedes_what_any_owner_in_reach_holds_whoever_coordinat
     nodes, r, stopped, value
 ):
     """R owners cannot say what it replaces; those who can are waited for all the same."""
-    cluster = VirtualCluster(nodes, mode="sloppy", r=r)
+    cluster = SimulatedCluster(nodes, mode="sloppy", r=r)
     key = key_owned_by(cluster, "n1", "n2", "n3")
     for via in sorted(cluster.hosts.keys() - stopped):
         assert isinstance(cluster.put("n1", key, "old", w=3), PutDone)
@@ -259,7 +259,7 @@ def test_an_overwrite_supersedes_what_any_owner_in_reach_holds_whoever_coordinat
 
 
 def test_an_owner_that_slept_waits_for_the_other_before_it_says_that_it_has_overwritten():
-    cluster = VirtualCluster(5, mode="sloppy", r=3)
+    cluster = SimulatedCluster(5, mode="sloppy", r=3)
     key = key_owned_by(cluster, "n1", "n2", "n3")
     assert isinstance(cluster.put("n1", key, "first", w=3), PutDone)
     cluster.cut.update({("n2", "n1"), ("n3", "n1")})

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientScan
 from tests.scenarios.frames import ask
@@ -51,12 +51,12 @@ def test_a_request_that_is_not_sound_is_refused_with_its_reason(cluster, what, f
 @pytest.mark.parametrize(("what", "fields"), [("get", {}), ("put", {"attempt": 1})])
 def test_a_read_does_not_wait_for_its_deadline_when_its_replicas_die(what, fields):
     """A retry reads, too, before it stores anything."""
-    cluster = VirtualCluster(3)
+    cluster = SimulatedCluster(3)
     request = request_for(cluster, what, **fields)
     cluster.tap = lambda sender, receiver, message: False
     cluster.send("n1", request)
     cluster.run_for(0.01)
     cluster.kill("n2")
     cluster.kill("n3")
-    assert failure_of(cluster.answer(request.id, seconds=0.1)) == UNAVAILABLE
+    assert failure_of(cluster.await_reply(request.id, seconds=0.1)) == UNAVAILABLE
     assert not any(everywhere(cluster, "k"))

@@ -2,8 +2,8 @@
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
-from kvctl_node.coordinator.recent_operations import BURST_MAX, KEPT_MAX
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.coordinator.recent_operations import BURST_MAX, ROWS_MAX
 from kvctl_node.coordinator.tracer import LEASE_S
 from kvctl_node.protocol.client_messages import ClientAdmin, Failed, GetDone, PutDone, PutKind
 from tests.scenarios.repair.helpers import admin, restart
@@ -25,7 +25,7 @@ def told_of(cluster, *keys):
 
 
 def test_the_node_that_coordinates_tells_who_was_asked_and_who_answered():
-    cluster = VirtualCluster(5, w=2)
+    cluster = SimulatedCluster(5, w=2)
     watch_all(cluster)
     for key in ("a", "b", "c", "d"):
         assert isinstance(cluster.put("n1", key, "v"), PutDone)
@@ -78,9 +78,9 @@ def test_a_get_of_a_listing_is_no_operation_and_tells_when_the_versions_were_wri
 
 
 def test_a_stand_in_is_told_with_the_one_it_stands_for():
-    cluster = VirtualCluster(4, mode="sloppy")
+    cluster = SimulatedCluster(4, mode="sloppy")
     cluster.kill("n2")
-    assert cluster.run_until(lambda: not cluster.reaches("n1", "n2"))
+    assert cluster.run_until(lambda: not cluster.can_reach("n1", "n2"))
     watch_all(cluster)
     keys = [f"k{number}" for number in range(20)]
     for key in keys:
@@ -93,9 +93,9 @@ def test_a_stand_in_is_told_with_the_one_it_stands_for():
 
 
 def test_a_failure_is_told_by_its_kind_and_with_the_owners_that_were_away():
-    cluster = VirtualCluster(3, w=3)
+    cluster = SimulatedCluster(3, w=3)
     cluster.kill("n2")
-    assert cluster.run_until(lambda: not cluster.reaches("n1", "n2"))
+    assert cluster.run_until(lambda: not cluster.can_reach("n1", "n2"))
     ask(cluster, "n1")
     assert isinstance(cluster.put("n1", "a", "v"), Failed)
     (row,) = ask(cluster, "n1")["operations"]
@@ -130,7 +130,7 @@ def test_a_watcher_is_told_each_operation_once_over_leases_and_lives(cluster):
     second = ask(cluster, "n1", after=first["last"])
     assert [row["key"] for row in second["operations"]] == ["b"]
     restart(cluster, "n1")
-    assert cluster.run_until(lambda: cluster.reaches("n1", "n2"))
+    assert cluster.run_until(lambda: cluster.can_reach("n1", "n2"))
     ask(cluster, "n1", after=second["last"])
     cluster.put("n1", "c", "v")
     third = ask(cluster, "n1", after=second["last"])
@@ -138,13 +138,13 @@ def test_a_watcher_is_told_each_operation_once_over_leases_and_lives(cluster):
 
 
 def test_a_flood_is_sampled_and_what_went_wrong_is_not_crowded_out():
-    cluster = VirtualCluster(3, n=3, w=2)
+    cluster = SimulatedCluster(3, n=3, w=2)
     ask(cluster, "n1")
-    requests = [cluster.put_request(f"k{number}", "v") for number in range(4 * KEPT_MAX)]
+    requests = [cluster.put_request(f"k{number}", "v") for number in range(4 * ROWS_MAX)]
     for request in requests:
         cluster.send("n1", request)
     for request in requests:
-        cluster.answer(request.id)
+        cluster.await_reply(request.id)
     cluster.put("n1", "refused", "v", kind=PutKind.CONTEXT, context=b"nonsense")
     told = ask(cluster, "n1")
     assert told["answered"] == len(requests) + 1

@@ -7,8 +7,8 @@ import pytest
 from google.protobuf.json_format import Parse
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from kvctl.cli.render.trace import SILENT, spans_from
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.cli.render.trace import SILENT_ATTRIBUTE, assemble_trace
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.coordinator.tracer import LEASE_S
 from kvctl_node.protocol.client_messages import (
     ClientGet,
@@ -18,16 +18,16 @@ from kvctl_node.protocol.client_messages import (
     PutDone,
     PutKind,
 )
-from kvctl_node.protocol.otlp import Span, SpanKind, trace_line
+from kvctl_node.protocol.otlp import Span, SpanKind, encode_trace
 from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutAck
-from kvctl_node.protocol.trace_messages import TRACE, TRACED, TraceAnswer, request_span
+from kvctl_node.protocol.trace_messages import TRACE, TRACED, TraceAnswer, request_span_id
 from tests.scenarios.frames import ask
 from tests.scenarios.repair.helpers import losing, outsider_of
 
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
 
 
-class TracedCluster(VirtualCluster):
+class TracedCluster(SimulatedCluster):
     """Traces single requests, as `--trace` does."""
 
     def told(self) -> dict[str, TraceAnswer]:
@@ -40,11 +40,11 @@ class TracedCluster(VirtualCluster):
         request = msgspec.structs.replace(request, id=TRACED + request.id)
         began_ns = int(self.time_s * 1e9)
         self.send(via, request)
-        self.answer(request.id)
+        self.await_reply(request.id)
         return Span(
             process="kvctl",
             name="put" if isinstance(request, ClientPut) else "get",
-            id=request_span("", request.id),
+            id=request_span_id("", request.id),
             kind=SpanKind.CLIENT,
             began_ns=began_ns,
             ended_ns=int(self.time_s * 1e9),
@@ -63,8 +63,8 @@ class TracedCluster(VirtualCluster):
                 if name not in silent
                 for span in answer.spans
             ]
-            spans = spans_from(root, told)
-            missing = {node for span in spans for node in span.attributes.get(SILENT, ())}  # type: ignore[union-attr]
+            spans = assemble_trace(root, told)
+            missing = {node for span in spans for node in span.attributes.get(SILENT_ATTRIBUTE, ())}  # type: ignore[union-attr]
             if missing <= {*silent} and not any(answer.is_open for answer in answers.values()):
                 return spans
             self.run_for(0.01)
@@ -111,7 +111,7 @@ def test_a_node_that_holds_nothing_of_the_key_forwards() -> None:
     (forwarded,), (coordinated,) = named(spans, "forward put"), named(spans, "coordinate put")
     assert (forwarded.process, coordinated.parent) == (stranger, forwarded.id)
     assert forwarded.began_ns < coordinated.began_ns < coordinated.ended_ns < forwarded.ended_ns
-    assert {span.process for span in named(spans, "commit")} == set(cluster.copies("k"))
+    assert {span.process for span in named(spans, "commit")} == set(cluster.primary_records("k"))
 
 
 def test_the_only_owner_of_a_key_has_a_commit_too() -> None:
@@ -173,7 +173,7 @@ def test_who_does_not_tell_is_named_and_has_no_span() -> None:
     root = cluster.trace_put("n1", "k", "v")
     assert cluster.told()["n1"].is_open, "it still waits for n3"
     spans = cluster.spans(root, silent=("n3",))
-    assert named(spans, "coordinate put")[0].attributes[SILENT] == ["n3"]
+    assert named(spans, "coordinate put")[0].attributes[SILENT_ATTRIBUTE] == ["n3"]
     assert "n3" not in {span.process for span in spans}
 
 
@@ -189,9 +189,9 @@ def test_a_request_that_is_refused_ends_with_its_refusal() -> None:
 
 def test_a_hint_is_linked_to_the_write_that_left_it() -> None:
     cluster = TracedCluster(4, mode="sloppy")
-    coordinator, *_, away = cluster.copies("k")
+    coordinator, *_, away = cluster.primary_records("k")
     cluster.kill(away)
-    assert cluster.run_until(lambda: not cluster.reaches(coordinator, away))
+    assert cluster.run_until(lambda: not cluster.can_reach(coordinator, away))
     root = cluster.trace_put(coordinator, "k", "v")
     (left,) = [span for span in cluster.spans(root) if "kvctl.hint_for" in span.attributes]
     cluster.start(away)
@@ -202,10 +202,10 @@ def test_a_hint_is_linked_to_the_write_that_left_it() -> None:
 
 def test_nothing_is_noted_unless_somebody_has_asked_a_moment_ago() -> None:
     cluster = TracedCluster(3)
-    observer = cluster.node("n1").observer
+    observer = cluster.node("n1").tracer
     request = msgspec.structs.replace(cluster.put_request("k", "v"), id=TRACED)
     cluster.send("n1", request)
-    assert isinstance(cluster.answer(TRACED), PutDone)
+    assert isinstance(cluster.await_reply(TRACED), PutDone)
     assert not observer.active
     assert [answer.spans for answer in cluster.told().values()] == [[], [], []]
     cluster.run_for(LEASE_S - 1)
@@ -221,7 +221,7 @@ def test_nothing_is_noted_unless_somebody_has_asked_a_moment_ago() -> None:
 # ---------------------------------------------------------------- a sample of all requests
 
 
-class SampledCluster(VirtualCluster):
+class SampledCluster(SimulatedCluster):
     """All nodes write spans of one request in so many."""
 
     def __init__(self, *arguments: int, one_in: int = 1, **options: str) -> None:
@@ -230,7 +230,7 @@ class SampledCluster(VirtualCluster):
 
     def start(self, name: str) -> None:
         super().start(name)
-        self.node(name).observer.on_sampled = self.write
+        self.node(name).tracer.on_sampled = self.write
 
     def write(self, spans: list[tuple[str, Span]]) -> None:
         for trace_id, span in spans:
@@ -279,9 +279,9 @@ def test_a_repair_is_no_second_request(blocking: bool) -> None:
 
 def test_a_hint_may_come_home_much_later() -> None:
     cluster = SampledCluster(4, mode="sloppy")
-    coordinator, *_, away = cluster.copies("k")
+    coordinator, *_, away = cluster.primary_records("k")
     cluster.kill(away)
-    assert cluster.run_until(lambda: not cluster.reaches(coordinator, away))
+    assert cluster.run_until(lambda: not cluster.can_reach(coordinator, away))
     cluster.put(coordinator, "k", "v")
     cluster.run_for(5)
     cluster.start(away)
@@ -318,7 +318,7 @@ def test_the_line_is_what_opentelemetry_reads() -> None:
     root.error = "too bad"
     spans = cluster.spans(root)
     spans[-1].links = [spans[0].id]
-    line = trace_line(TRACE_ID, spans, {"service.namespace": "demo"}, epoch_ns=1000)
+    line = encode_trace(TRACE_ID, spans, {"service.namespace": "demo"}, epoch_ns=1000)
     assert b"\n" not in line
     # Field by field: unknown names and wrong types are errors. Ids would be base64 there.
     read = Parse(line, ExportTraceServiceRequest())

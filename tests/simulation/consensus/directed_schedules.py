@@ -13,8 +13,8 @@ from kvctl.sim.memory_storage import DiskImage
 from kvctl_node.protocol.consensus_messages import MapAccept, MapNews, MapPromise, MapStatus
 from kvctl_node.protocol.peer_messages import PeerMessage
 from kvctl_node.topology.cluster_map import ClusterMap, Goal, Phase
-from kvctl_node.topology.placement import Placement
-from kvctl_node.topology.transitions import begin, declare_lost
+from kvctl_node.topology.placement import ReplicaPlacement
+from kvctl_node.topology.transitions import begin_change, declare_lost
 from tests.simulation.consensus.nemesis import MapNemesis
 from tests.simulation.consensus.world import MapWorld
 from tests.unit.node.topology.cluster_maps import removal
@@ -26,7 +26,7 @@ class Stage(MapNemesis):
     """A few machines that do what they are told."""
 
     def __init__(
-        self, founders: int, placement: Placement | None = None, *, centers: str = ""
+        self, founders: int, placement: ReplicaPlacement | None = None, *, centers: str = ""
     ) -> None:
         """`centers`: the data center of each in turn, a letter each."""
         super().__init__(0, MapWorld(random.Random(0), founders, placement, centers))
@@ -34,7 +34,7 @@ class Stage(MapNemesis):
 
     def without(self, name: str) -> ClusterMap:
         """The map that begins the removal of a founder."""
-        return removal(self.founding, [name]).first_map
+        return removal(self.founding, [name]).first_topology
 
     def ask(self, name: str, wanted: ClusterMap, *, attempts: int = 1) -> None:
         """A person wants this map; all that the former attempts sent is lost."""
@@ -44,7 +44,7 @@ class Stage(MapNemesis):
                 self.world.messages.clear()
                 self.world.time_s += 10.0
             assert host.part is not None
-            host.part.wish = wanted
+            host.part.requested = wanted
             self.world.tick(name)
 
     def among(self, *names: str, but: tuple[type, ...] = (MapNews,)) -> None:
@@ -65,7 +65,10 @@ class Stage(MapNemesis):
         """Let time pass until this map is decided and everybody acts by it."""
         while not all(
             host.part is None
-            or (host.part.chain.in_force is not None and host.part.chain.in_force.epoch >= epoch)
+            or (
+                host.part.topology_log.active is not None
+                and host.part.topology_log.active.epoch >= epoch
+            )
             for host in self.world.hosts.values()
         ):
             self.beat()
@@ -158,14 +161,14 @@ def a_disk_is_wiped_between_promise_and_acceptance() -> None:
     stage.settle()
 
 
-def all_to(*rows: tuple[str, ...]) -> Placement:
+def all_to(*rows: tuple[str, ...]) -> ReplicaPlacement:
     """Four partitions with the same owners each, R = W = 2."""
-    return Placement(2, 2, rows * 4)
+    return ReplicaPlacement(2, 2, rows * 4)
 
 
-def moved(stage: Stage, placement: Placement) -> ClusterMap:
+def moved(stage: Stage, placement: ReplicaPlacement) -> ClusterMap:
     """The map that begins a move of everything, with the same members."""
-    return begin(stage.founding, Goal.of(stage.founding.members, placement))
+    return begin_change(stage.founding, Goal.from_nodes(stage.founding.members, placement))
 
 
 def two_former_owners_lose_their_disks() -> None:

@@ -10,9 +10,9 @@ import pytest
 
 from kvctl.sim.memory_storage import DiskImage
 from kvctl_node.consensus import coordinator, next_topology, paxos
-from kvctl_node.consensus.coordinator import Agreement
+from kvctl_node.consensus.coordinator import ConsensusCoordinator
 from kvctl_node.consensus.paxos import Acceptor, Proposal, Vote
-from kvctl_node.consensus.topology_log import MapChain
+from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, is_quorum
 from tests.simulation.consensus.nemesis import MapNemesis
 from tests.simulation.consensus.world import MapWorld
@@ -36,19 +36,19 @@ def promises_in_memory_only(patch: pytest.MonkeyPatch) -> None:
     def remember(self: Acceptor, vote: Vote) -> None:
         self.vote = vote
 
-    patch.setattr(Acceptor, "_remember", remember)
+    patch.setattr(Acceptor, "_persist", remember)
 
 
 def map_in_force_before_its_commit(patch: pytest.MonkeyPatch) -> None:
     """A node acts by a map that its disk does not have."""
 
-    def learn(self: MapChain, cluster_map: ClusterMap) -> bool:
+    def learn(self: TopologyLog, cluster_map: ClusterMap) -> bool:
         if cluster_map.epoch <= self.newest.epoch:
             return False
-        self.newest = self.in_force = cluster_map
+        self.newest = self.active = cluster_map
         return True
 
-    patch.setattr(MapChain, "learn", learn)
+    patch.setattr(TopologyLog, "learn", learn)
 
 
 def half_decides_once_the_others_are_declared_lost(patch: pytest.MonkeyPatch) -> None:
@@ -56,7 +56,7 @@ def half_decides_once_the_others_are_declared_lost(patch: pytest.MonkeyPatch) ->
     add_promise, add_accepted = Proposal.add_promise, Proposal.add_accepted
 
     def by_its_own_voters(self: Proposal, uuids: Any) -> bool:
-        return is_quorum(ClusterMap.from_document(self.document or self.wanted), uuids)
+        return is_quorum(ClusterMap.from_document(self.document or self.preferred), uuids)
 
     def promised(self: Proposal, *arguments: Any) -> bool:
         patch.setattr(paxos, "is_quorum", lambda _, uuids: by_its_own_voters(self, uuids))
@@ -75,10 +75,10 @@ def each_data_center_decides_by_itself(patch: pytest.MonkeyPatch) -> None:
 
     def is_quorum_somewhere(cluster_map: ClusterMap, uuids: Any) -> bool:
         voters = cluster_map.voters
-        agreeing = Counter(one.center for one in voters if one.uuid in uuids)
+        agreeing = Counter(one.dc for one in voters if one.uuid in uuids)
         return any(
             2 * agreeing[center] > count
-            for center, count in Counter(one.center for one in voters).items()
+            for center, count in Counter(one.dc for one in voters).items()
         )
 
     for module in (paxos, next_topology):
@@ -114,13 +114,15 @@ def a_wiped_disk_begins_with_the_founding_map(patch: pytest.MonkeyPatch) -> None
 
 def any_epoch_is_voted_on(patch: pytest.MonkeyPatch) -> None:
     """An acceptor votes again on an epoch that is decided, and forgot."""
-    patch.setattr(Agreement, "_may_vote", lambda self, sender, epoch, previous_hash: True)
-    patch.setattr(coordinator, "why_illegal", lambda current, proposed: "")
+    patch.setattr(
+        ConsensusCoordinator, "_may_vote", lambda self, sender, epoch, previous_hash: True
+    )
+    patch.setattr(coordinator, "transition_error", lambda current, proposed: "")
 
 
 def no_fence(patch: pytest.MonkeyPatch) -> None:
     """The old rows are given up as soon as everything is moved."""
-    patch.setattr(next_topology, "_behind_the_fence", lambda current, reports, passed: iter(()))
+    patch.setattr(next_topology, "_fence_blockers", lambda current, reports, passed: iter(()))
 
 
 def lost_members_are_waited_for(patch: pytest.MonkeyPatch) -> None:

@@ -13,10 +13,10 @@ from dataclasses import dataclass, field
 from kvctl.sim.memory_storage import DiskImage
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import ConfigError
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, is_quorum
-from kvctl_node.topology.planning import make_plan
-from kvctl_node.topology.transitions import cancel, declare_lost, finish, switch
+from kvctl_node.topology.planning import plan_rebalance
+from kvctl_node.topology.transitions import cancel_change, declare_lost, finish_change, switch_reads
 from tests.simulation.consensus.oracle import MapViolation
 from tests.simulation.consensus.world import MapHost, MapWorld
 
@@ -118,16 +118,16 @@ class MapNemesis:
             for host in world.hosts.values()
             if host is not victim
             and not host.gone
-            and (host.part is None or not host.part.chain.in_doubt)
+            and (host.part is None or not host.part.topology_log.may_be_stale)
         }
         maps = [world.oracle.latest]
         for host in world.hosts.values():
             if host.part is not None:
-                maps.append(host.part.chain.newest)
+                maps.append(host.part.topology_log.newest)
                 if host.part.acceptor.vote.document:
                     maps.append(ClusterMap.from_document(host.part.acceptor.vote.document))
-        maps += [finish(one) for one in maps if one.phase == Phase.SWITCHED]
-        maps += [finish(switch(one)) for one in maps if one.phase == Phase.PENDING]
+        maps += [finish_change(one) for one in maps if one.phase == Phase.SWITCHED]
+        maps += [finish_change(switch_reads(one)) for one in maps if one.phase == Phase.PENDING]
         return all(is_quorum(one, intact) for one in maps) and victim.name in maps[0].by_name
 
     def _damage_disk(self, host: MapHost) -> None:
@@ -152,20 +152,24 @@ class MapNemesis:
             return
         host.backup = host.storage.image()
         part = host.part
-        if part is None or part.chain.in_force is not part.chain.newest or part.wish is not None:
+        if (
+            part is None
+            or part.topology_log.active is not part.topology_log.newest
+            or part.requested is not None
+        ):
             return
-        newest = part.chain.newest
+        newest = part.topology_log.newest
         if not part.is_member or newest.epoch < world.oracle.latest.epoch - 1:
             return
         lost = [one.name for one in newest.members if world.hosts[one.name].gone and not one.lost]
         if lost:
-            if any(one.votes and one.name not in lost for one in newest.members):
-                part.wish = declare_lost(newest, lost)
+            if any(one.is_voter and one.name not in lost for one in newest.members):
+                part.requested = declare_lost(newest, lost)
         elif newest.phase == Phase.PENDING and rng.random() < 0.2:
-            part.wish = cancel(newest)
-        elif not newest.has_work:
-            part.wish = self._change(newest)
-        if part.wish is not None:
+            part.requested = cancel_change(newest)
+        elif not newest.is_changing:
+            part.requested = self._change(newest)
+        if part.requested is not None:
             self.outcome.happened["wishes"] += 1
 
     def _change(self, newest: ClusterMap) -> ClusterMap | None:
@@ -176,7 +180,7 @@ class MapNemesis:
             for _ in range(rng.choice([1, 1, 2])):
                 name = next(self._names)
                 capacity = rng.choice([1.0, 2.0])
-                servers.append(Server(name, world.add_host(name, newest), capacity=capacity))
+                servers.append(RingNode(name, world.add_host(name, newest), capacity=capacity))
         elif len(servers) > 1:
             for _ in range(rng.choice([1, 1, 2])):
                 if len(servers) > 1:
@@ -186,15 +190,15 @@ class MapNemesis:
             n = newest.old.n
             quorum = QuorumConfig(n, rng.randint(1, n), n)
         try:
-            plan = make_plan(newest, servers, quorum=quorum)
+            plan = plan_rebalance(newest, servers, quorum=quorum)
         except ConfigError:
             return None
-        return plan.first_map if plan.goal.placement != newest.old else None
+        return plan.first_topology if plan.goal.placement != newest.old else None
 
     def retire(self) -> None:
         """Stop removed machines that say that they may be."""
         for host in self.world.hosts.values():
-            if host.part is not None and host.part.may_stop():
+            if host.part is not None and host.part.is_decommission_complete():
                 self.world.crash(host.name)
                 host.gone = True
 
@@ -233,30 +237,30 @@ class MapNemesis:
         lost = [name for name in lost if not latest.by_name[name].lost]
         for host in self.world.hosts.values():
             part = host.part
-            if lost and part is not None and part.is_member and part.chain.in_force == latest:
-                part.wish = part.wish or declare_lost(latest, lost)
+            if lost and part is not None and part.is_member and part.topology_log.active == latest:
+                part.requested = part.requested or declare_lost(latest, lost)
                 return
 
     def _is_settled(self) -> bool:
         latest = self.world.oracle.latest
-        if latest.has_work:
+        if latest.is_changing:
             return False
         for member in latest.members:
             host = self.world.hosts[member.name]
             if host.gone and member.lost:
                 continue
             part = host.part
-            if part is None or part.uuid != member.uuid or part.chain.in_force is None:
+            if part is None or part.uuid != member.uuid or part.topology_log.active is None:
                 return False
-            if part.chain.in_force.hash != latest.hash or part.acceptor.vote.document:
+            if part.topology_log.active.hash != latest.hash or part.acceptor.vote.document:
                 return False
         return True
 
     def _state(self) -> str:
         latest = self.world.oracle.latest
-        members = [f"{one.uuid} {one.standing.name}{' lost' * one.lost}" for one in latest.members]
+        members = [f"{one.uuid} {one.role.name}{' lost' * one.lost}" for one in latest.members]
         known = {
-            host.name: "gone" if host.gone else host.part and host.part.chain.newest.epoch
+            host.name: "gone" if host.gone else host.part and host.part.topology_log.newest.epoch
             for host in self.world.hosts.values()
         }
         return f"epoch {latest.epoch} {latest.phase.name} of {members}; known: {known}"

@@ -14,12 +14,12 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from kvctl.sim.memory_storage import MemoryStorageEngine
-from kvctl_node.consensus.coordinator import Agreement
-from kvctl_node.membership.identity import CLUSTER_MAP, MAP_IN_DOUBT
+from kvctl_node.consensus.coordinator import ConsensusCoordinator
+from kvctl_node.membership.identity import CLUSTER_MAP, TOPOLOGY_MAY_BE_STALE
 from kvctl_node.protocol.consensus_messages import Ballot
-from kvctl_node.ring.partition_map import Row
+from kvctl_node.ring.partition_map import ReplicaSet
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, is_quorum
-from kvctl_node.topology.transitions import why_illegal
+from kvctl_node.topology.transitions import transition_error
 
 
 class MapViolation(AssertionError):
@@ -29,7 +29,7 @@ class MapViolation(AssertionError):
 class Fence(NamedTuple):
     """Rows that nobody may read by any more."""
 
-    rows: frozenset[Row]
+    rows: frozenset[ReplicaSet]
     r: int
     switched_epoch: int
     """Whoever acts by an older map still reads them."""
@@ -55,21 +55,21 @@ class MapOracle:
 
     def begin(self, founding: ClusterMap) -> None:
         """The first map is not decided but given."""
-        assert not list(founding.contradictions())
+        assert not list(founding.validation_errors())
         self.decided[founding.epoch] = founding
 
     def durable_epoch(self, storage: MemoryStorageEngine) -> int:
         """By which epoch a machine will act when it starts again; a disk in doubt by none."""
         document = storage.metadata(CLUSTER_MAP)
-        if document is None or storage.metadata(MAP_IN_DOUBT) == b"1":
+        if document is None or storage.metadata(TOPOLOGY_MAY_BE_STALE) == b"1":
             return max(self.decided)
         return ClusterMap.from_document(document).epoch
 
-    def on_commit(self, name: str, uuid: str, part: Agreement) -> None:
+    def on_commit(self, name: str, uuid: str, part: ConsensusCoordinator) -> None:
         """A node has made durable what it promised, accepted or learned."""
         self._check_vote(uuid, part)
-        newest = part.chain.newest
-        if part.chain.is_guess:
+        newest = part.topology_log.newest
+        if part.topology_log.is_provisional:
             return
         if newest.epoch < self._epochs.get(uuid, 0):
             raise MapViolation(f"{name} went back to epoch {newest.epoch}")
@@ -80,7 +80,7 @@ class MapOracle:
         elif known.hash != newest.hash:
             raise MapViolation(f"two maps of epoch {newest.epoch}")
 
-    def _check_vote(self, uuid: str, part: Agreement) -> None:
+    def _check_vote(self, uuid: str, part: ConsensusCoordinator) -> None:
         vote = part.acceptor.vote
         if vote.promised < self._promised.get((uuid, vote.epoch), vote.promised):
             raise MapViolation(f"{uuid} took back a promise for epoch {vote.epoch}")
@@ -96,7 +96,7 @@ class MapOracle:
         before = self.decided.get(newest.epoch - 1)
         if before is None:
             raise MapViolation(f"epoch {newest.epoch} was decided before the one before")
-        reason = why_illegal(before, newest)
+        reason = transition_error(before, newest)
         if reason:
             raise MapViolation(f"the map of epoch {newest.epoch} is no legal step: {reason}")
         if not any(

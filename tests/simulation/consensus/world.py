@@ -14,15 +14,15 @@ from itertools import count
 from msgspec.structs import replace
 
 from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
-from kvctl_node.consensus.coordinator import Agreement
-from kvctl_node.consensus.topology_log import MapChain
+from kvctl_node.consensus.coordinator import ConsensusCoordinator
+from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.errors import ProtocolError
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.peer_messages import PeerMessage
 from kvctl_node.topology.cluster_map import ClusterMap
-from kvctl_node.topology.placement import Placement
+from kvctl_node.topology.placement import ReplicaPlacement
 from tests.simulation.consensus.oracle import MapOracle
 from tests.unit.node.topology.cluster_maps import founding_map
 
@@ -40,15 +40,15 @@ class Progress:
     ready_s: dict[tuple[str, bytes], float] = field(default_factory=dict)
 
     def _is_ready(self, what: str) -> bool:
-        assert self.host.part is not None and self.host.part.chain.in_force is not None
+        assert self.host.part is not None and self.host.part.topology_log.active is not None
         ready_s = self.ready_s.setdefault(
-            (what, self.host.part.chain.in_force.hash),
+            (what, self.host.part.topology_log.active.hash),
             self.world.time_s + self.world.rng.uniform(0.0, 3.0),
         )
         return self.world.time_s >= ready_s
 
     @property
-    def is_whole(self) -> bool:
+    def is_caught_up(self) -> bool:
         return self._is_ready("whole")
 
     @property
@@ -62,7 +62,7 @@ class MapHost:
 
     name: str
     storage: MemoryStorageEngine
-    part: Agreement | None = None
+    part: ConsensusCoordinator | None = None
     outbox: Outbox = field(default_factory=Outbox)
     gone: bool = False
     """It never comes back: its disk is lost, or it was removed and stopped."""
@@ -88,7 +88,7 @@ class MapWorld:
         self,
         rng: random.Random,
         founders: int,
-        placement: Placement | None = None,
+        placement: ReplicaPlacement | None = None,
         centers: str = "",
     ) -> None:
         """`centers`: the data center of each founder in turn, a letter each; "" where there is
@@ -130,9 +130,9 @@ class MapWorld:
         host = self.hosts[name]
         assert host.part is None and not host.gone
         host.outbox = Outbox(first_id=next(self._ids) << 20)
-        host.part = Agreement(
+        host.part = ConsensusCoordinator(
             NodeIdentity(name, host.uuid, generation=1, actor_epoch=1, nonce="", pid=0),
-            MapChain(host.storage, host.known or self.founding, in_doubt=in_doubt),
+            TopologyLog(host.storage, host.known or self.founding, may_be_stale=in_doubt),
             host.storage,
             host.outbox,
             random.Random(self.rng.random()),
@@ -165,12 +165,12 @@ class MapWorld:
         """The virtual instant."""
         return Instant(self.time_s, int(self.time_s * 1000))
 
-    def turn(self, host: MapHost, handle: Callable[[Agreement], None]) -> None:
+    def turn(self, host: MapHost, handle: Callable[[ConsensusCoordinator], None]) -> None:
         """One turn, or as much of it as the process lives to see."""
         part = host.part
         assert part is not None
         dies_before, host.dies_before = host.dies_before, ""
-        part.chain.take_force()
+        part.topology_log.activate_newest()
         try:
             handle(part)
         except ProtocolError:
@@ -199,8 +199,8 @@ class MapWorld:
         """By which epoch each machine answers, or will when it starts again."""
         epochs = {}
         for name, host in self.hosts.items():
-            if host.part is not None and host.part.chain.in_force is not None:
-                epochs[name] = host.part.chain.in_force.epoch
+            if host.part is not None and host.part.topology_log.active is not None:
+                epochs[name] = host.part.topology_log.active.epoch
             elif host.part is None and not host.gone:
                 epochs[name] = host.asleep_epoch
         return epochs
@@ -219,10 +219,10 @@ class MapWorld:
         reachable = self.reachable_from(name)
         self.turn(host, lambda part: part.on_tick(self.now, reachable))
         if host.part is not None and self.rng.random() < 0.2:
-            epoch = host.part.chain.newest.epoch
+            epoch = host.part.topology_log.newest.epoch
             peer = self.rng.choice(sorted(reachable - {name}) or [name])
             if peer != name:
-                self.turn(self.hosts[peer], lambda part: part.on_other_epoch(name, epoch))
+                self.turn(self.hosts[peer], lambda part: part.on_peer_epoch(name, epoch))
 
     def deliver(self, at: int) -> None:
         """Hand over one message, if its link and its receiver are there."""

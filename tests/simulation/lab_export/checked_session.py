@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvctl.lab.steps.args import StepError
-from kvctl.lab.steps.session import Run, Taken
+from kvctl.lab.steps.session import Run, StepResult
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut
@@ -19,19 +19,19 @@ class JudgedCluster(JudgedHosts, SteppedCluster):
         super().__init__(*settings)  # type: ignore[arg-type]
         self.oracle.is_calm = True
 
-    def again(self, client: str) -> ClientPut | ClientGet | None:
+    def build_retry(self, client: str) -> ClientPut | ClientGet | None:
         """The oracle counts on this: a client gives a silent node its time before it asks again."""
-        asked = self.log.last_of(client)
+        asked = self.log.last_request(client)
         if asked is not None:
             is_early = self.wall_ms + self.config.timing.clock_skew_ms < asked.request.deadline_ms
             if is_early and self.hosts[asked.node].paused:
                 raise StepError(f"{client} still waits for {asked.node}.")
-        return super().again(client)
+        return super().build_retry(client)
 
     def settle(self, seconds: float = 0.0) -> None:
         super().settle(seconds)
         key, what = self.unsettled()
-        if not (what or self.air.flights):
+        if not (what or self.in_flight.flights):
             self.judge_settled()
         elif what and seconds >= CONVERGENCE_S_MAX and self._may_converge():
             raise Violation(7 if key else 17, key, f"{what}, {seconds} s after all was healed.")
@@ -50,10 +50,10 @@ class JudgedRun(Run):
 
     violation: Violation | None = None
 
-    def _begin(self) -> SteppedCluster:
+    def _new_cluster(self) -> SteppedCluster:
         return JudgedCluster(self.settings.config, self.settings.seed)
 
-    def take(self, line: str) -> Taken:
+    def take(self, line: str) -> StepResult:
         if self.violation is not None:
             raise StepError("the run has ended.")
         try:
@@ -62,5 +62,5 @@ class JudgedRun(Run):
             raise
         except Exception as error:  # noqa: BLE001 - the top of a run
             self.violation = as_violation(error)
-            self.taken.append(Taken(line, (str(self.violation),), ()))
-            return self.taken[-1]
+            self.history.append(StepResult(line, (str(self.violation),), ()))
+            return self.history[-1]

@@ -8,11 +8,11 @@ from string import ascii_lowercase
 
 import msgspec
 
-from kvctl.check.shrink import fewest
-from kvctl.lab.search.shrink import play_until, shorten
-from kvctl.lab.steps.message_labels import text_of
+from kvctl.check.shrink import minimize
+from kvctl.lab.search.shrink import play_until, shrink_run
+from kvctl.lab.steps.message_labels import format_bytes
 from kvctl.lab.steps.script import HERE
-from kvctl.lab.steps.settings import Settings, read_settings
+from kvctl.lab.steps.settings import Settings, parse_settings
 from kvctl_node.errors import StoreError
 from tests.simulation.lab_export.checked_session import JudgedRun
 from tests.simulation.lab_export.recorded_run import RecordedRun
@@ -33,7 +33,7 @@ def open_failure(options: Options) -> str | None:
     violation = recording.violation
     if violation is None:
         return None
-    keys = dict.fromkeys((text_of(violation.key), ""))
+    keys = dict.fromkeys((format_bytes(violation.key), ""))
     for holds_pings, seed, loses_others, key in product((False, True), SEEDS, (True, False), keys):
         attempt = Attempt(key, loses_others, holds_pings, seed)
         run = replay(settings_of(options, seed), recording, attempt)
@@ -52,12 +52,12 @@ def _shortest(run: JudgedRun) -> JudgedRun:
 
     def with_settings(words: Sequence[str]) -> JudgedRun | None:
         try:
-            return play_until(JudgedRun(read_settings(words)), short.lines, is_broken)
+            return play_until(JudgedRun(parse_settings(words)), short.lines, is_broken)
         except StoreError:  # they contradict each other
             return None
 
-    short = shorten(run, is_broken)
-    words = fewest(short.settings.words, lambda some: with_settings(some) is not None)
+    short = shrink_run(run, is_broken)
+    words = minimize(short.settings.assignments, lambda some: with_settings(some) is not None)
     return with_settings(words) or short
 
 
@@ -70,7 +70,7 @@ def _text(run: JudgedRun) -> str:
 
 def settings_of(options: Options, seed: int = 0) -> Settings:
     """The cluster of a run, as the first line of a file has it."""
-    config, usual = options.config(), read_settings().config
+    config, usual = options.config(), parse_settings().config
     quorum = msgspec.structs.asdict(config.quorum)
     words = [f"nodes={options.nodes}", *(f"{name}={value}" for name, value in quorum.items())]
     words += [f"seed={seed}", f"partitions={config.partitions}"]
@@ -82,4 +82,4 @@ def settings_of(options: Options, seed: int = 0) -> Settings:
         before = msgspec.structs.asdict(getattr(usual, section))
         now = msgspec.structs.asdict(getattr(config, section))
         words += [f"{section}.{name}={now[name]}" for name in now if now[name] != before[name]]
-    return read_settings(words)
+    return parse_settings(words)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
-from kvctl.lab.steps.message_labels import GOSSIP, KINDS, MAP, MessageReader
+from kvctl.lab.steps.message_labels import GOSSIP, KINDS, MAP, MessageLabeler
 from kvctl.sim.hosts import Host
 from kvctl_node.protocol.peer_messages import PeerMessage
 from tests.simulation.options import Options
@@ -35,17 +35,17 @@ class RecordedRun(Simulation):
 
     def __init__(self, options: Options) -> None:
         self.fates: defaultdict[Kind, list[Fate]] = defaultdict(list)
-        self._reader = MessageReader()
+        self._reader = MessageLabeler()
         self._last: dict[tuple[str, int], tuple[PeerMessage, Fate]] = {}
         """(receiver, `id` of a message) → itself, and its fate."""
         super().__init__(options)
-        self.network.witness = self._on_message
+        self.network.observer = self._on_message
         for host in self.hosts.values():
             self.on_new_host(host)
 
     def on_new_host(self, host: Host) -> None:
         super().on_new_host(host)
-        self._reader.meet(host.name)
+        self._reader.register_node(host.name)
 
     def _on_message(
         self, sender: str, receiver: str, message: PeerMessage, arrives_s: float | None
@@ -55,7 +55,7 @@ class RecordedRun(Simulation):
         now_s = self.time.time_s
         known, fate = self._last.get((receiver, id(message)), (None, None))
         if fate is None or known is not message or fate.sent_s != now_s:
-            told = self._reader.read(sender, receiver, message)
+            told = self._reader.label(sender, receiver, message)
             fate = Fate(told.text, now_s, [])
             self.fates[Kind(sender, receiver, told.kind.word, told.key)].append(fate)
             self._last[receiver, id(message)] = message, fate

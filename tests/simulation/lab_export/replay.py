@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from itertools import count, pairwise
 from typing import NamedTuple
 
-from kvctl.lab.steps.grammar import read_step
-from kvctl.lab.steps.in_flight import Flight
+from kvctl.lab.steps.grammar import parse_step
+from kvctl.lab.steps.in_flight import InFlightMessage
 from kvctl.lab.steps.settings import Settings
 from kvctl_node.errors import StoreError
 from tests.simulation.lab_export.checked_session import JudgedRun
@@ -70,12 +70,12 @@ class _Replay:
         self._attempt = attempt
         self._rng = random.Random(attempt.seed)
         self._order = count()
-        self._planned: list[tuple[float, int, str, Flight | None]] = []
+        self._planned: list[tuple[float, int, str, InFlightMessage | None]] = []
         self._now_s = 0.0
         self._ends_s = recording.time.time_s + LATE_S
         self._later_s = 0.0
         """How much later all happens in the lab than planned."""
-        self._met: set[Flight] = set()
+        self._met: set[InFlightMessage] = set()
         self._fates = {kind: list(fates) for kind, fates in recording.fates.items()}
         self._plan_deeds(recording.deeds)
         for kind, fates in recording.fates.items():
@@ -94,12 +94,12 @@ class _Replay:
             shares = deed.frame and deed.frame == later.frame
             self._plan(deed.at_s, deed.line + (" --with-next" if shares else ""))
 
-    def _plan(self, at_s: float, line: str, flight: Flight | None = None) -> None:
+    def _plan(self, at_s: float, line: str, flight: InFlightMessage | None = None) -> None:
         heapq.heappush(self._planned, (at_s, next(self._order), line, flight))
 
     def lines(self) -> Iterator[str]:
         """All steps, and then whatever it takes until all has settled."""
-        air = self._cluster.air
+        air = self._cluster.in_flight
         while True:
             yield from self._meet()
             if not self._planned or self._planned[0][0] > self._ends_s or self._is_swamped():
@@ -108,7 +108,7 @@ class _Replay:
             self._now_s = max(self._now_s, at_s)
             yield from self._wait()
             if flight in air.flights:
-                yield f"{line} {air.name_of(flight)}"
+                yield f"{line} {air.selector_for(flight)}"
             elif line and flight is None:
                 yield self._possible(line)
         yield from self._settle()
@@ -117,8 +117,11 @@ class _Replay:
         """A client that has seen nothing of a key here writes blindly."""
         if " --context " not in line:
             return line
-        _, words = read_step(line)
-        has_seen = (words.options["as"], words.said[0].encode()) in self._cluster.seen
+        _, words = parse_step(line)
+        has_seen = (
+            words.options["as"],
+            words.positional[0].encode(),
+        ) in self._cluster.context_tokens
         return line if has_seen else line.replace(" --context ", " --blind ")
 
     def _is_swamped(self) -> bool:
@@ -154,7 +157,7 @@ class _Replay:
 
     def _meet(self) -> Iterator[str]:
         """Plan the fate of each message that was not there before."""
-        air = self._cluster.air
+        air = self._cluster.in_flight
         for flight in [one for one in air.flights if one not in self._met]:
             self._met.add(flight)
             fate = self._fate_of(flight)
@@ -163,15 +166,15 @@ class _Replay:
             for place, arrives_s in enumerate(fate.arrivals_s):
                 one = flight
                 if place:
-                    yield f"duplicate {air.name_of(flight)}"
+                    yield f"duplicate {air.selector_for(flight)}"
                     one = air.flights[air.flights.index(flight) + 1]
                     self._met.add(one)
                 spread = self._rng.uniform(-SPREAD, SPREAD) if self._attempt.seed else 0.0
                 self._plan(arrives_s + spread * (arrives_s - fate.sent_s), "deliver", one)
 
-    def _fate_of(self, flight: Flight) -> Fate:
+    def _fate_of(self, flight: InFlightMessage) -> Fate:
         """Of the recorded messages of its kind, one that carries the same, and was sent nearest."""
-        told, now_s = flight.told, self._now_s
+        told, now_s = flight.label, self._now_s
         left = self._fates.get(Kind(flight.sender, flight.receiver, told.kind.word, told.key), [])
         near = [one for one in left if abs(one.sent_s - now_s) < APART_S_MAX]
         if not near:

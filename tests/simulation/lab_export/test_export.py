@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.lab.steps.script import read_script
-from kvctl.lab.steps.settings import read_settings
+from kvctl.lab.steps.script import parse_script
+from kvctl.lab.steps.settings import parse_settings
 from kvctl_node.errors import StoreError
 from tests.simulation import mutants as variants
 from tests.simulation.lab_export.checked_session import JudgedRun
@@ -31,7 +31,7 @@ SHOWN = (
 
 def play(text: str) -> JudgedRun:
     """All steps of such a file; the last one is left to its reader."""
-    script = read_script(text)
+    script = parse_script(text)
     *steps, last = [line.text for line in script.lines]
     assert script.here == len(steps)
     run = JudgedRun(script.settings, steps)
@@ -51,7 +51,7 @@ def test_a_planted_bug_is_shown_by_a_few_steps(case: Case, monkeypatch: pytest.M
         assert text is not None
         violation = play(text).violation
     assert violation is not None
-    assert len(read_script(text).lines) <= STEPS_MAX + 1, text
+    assert len(parse_script(text).lines) <= STEPS_MAX + 1, text
     assert play(text).violation is None, "the unbroken store keeps its promise"
 
 
@@ -65,7 +65,7 @@ def test_a_run_ends_with_the_first_promise_that_it_breaks(monkeypatch: pytest.Mo
 
 
 def test_a_cluster_that_is_not_healed_need_not_converge() -> None:
-    settings = read_settings(["repair.compare_interval_ms=30000"])
+    settings = parse_settings(["repair.compare_interval_ms=30000"])
     assert JudgedRun(settings, ["crash n1", "put k a", "settle 60s"]).violation is None
 
 

@@ -7,22 +7,22 @@ from __future__ import annotations
 
 from typing import Any
 
-from kvctl.sim.hosts import Host, VirtualHosts
+from kvctl.sim.hosts import Host, SimulatedHosts
 from kvctl.sim.memory_storage import DiskImage
 from kvctl_node.config import ClusterConfig
 from kvctl_node.core.node import Node
 from kvctl_node.protocol.admin_messages import NewMember
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, ClientRequest
 from kvctl_node.ring.partitioner import partition_of
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
-from kvctl_node.topology.initial import founding_map
+from kvctl_node.topology.initial import initial_topology
 from tests.simulation.world.disk_oracle import DiskOracle
 from tests.simulation.world.oracle import Oracle, decoded
 from tests.simulation.world.topology_oracle import MapWatch
 
 
-class JudgedHosts(VirtualHosts):
+class JudgedHosts(SimulatedHosts):
     """All machines of a cluster. Whatever breaks a promise raises `Violation`."""
 
     def __init__(self, config: ClusterConfig, *more: Any, **options: Any) -> None:
@@ -32,7 +32,7 @@ class JudgedHosts(VirtualHosts):
         self._owners: dict[tuple[bytes, bytes], tuple[str, ...]] = {}
         """(hash of a map, key) → who owned it then."""
         self._maps: dict[str, ClusterMap] = {}
-        self._founding = founding_map(config)
+        self._founding = initial_topology(config)
         self._centers = {spec.name: spec.dc for spec in config.nodes}
         super().__init__(config, *more, **options)
 
@@ -47,7 +47,7 @@ class JudgedHosts(VirtualHosts):
         newest = self._newest_map()
         owners = self._owners.get((newest.hash, key))
         if owners is None:
-            rows = newest.written[-1].rows  # those that remain when a change is through
+            rows = newest.write_placements[-1].rows  # those that remain when a change is through
             owners = self._owners[newest.hash, key] = rows[self.partition_of(key)]
         return owners
 
@@ -64,7 +64,7 @@ class JudgedHosts(VirtualHosts):
         """Where the key lies on the ring."""
         return partition_of(key, self.config.partitions)
 
-    def ring_at(self, name: str) -> RingInForce:
+    def ring_at(self, name: str) -> ActiveRing:
         """The ring by which a running node acts."""
         return self.node(name).parts.ring
 
@@ -84,8 +84,8 @@ class JudgedHosts(VirtualHosts):
     def _map_at(self, name: str) -> ClusterMap:
         """The newest map that a node knows, running or not."""
         node = self.hosts[name].node
-        if node is not None and not node.parts.agreement.chain.is_guess:
-            self._maps[name] = node.parts.agreement.chain.newest
+        if node is not None and not node.parts.consensus.topology_log.is_provisional:
+            self._maps[name] = node.parts.consensus.topology_log.newest
         return self._maps.get(name) or self._founding
 
     def all_keys(self) -> list[bytes]:
@@ -107,14 +107,14 @@ class JudgedHosts(VirtualHosts):
             missed = set(members) - {name} - host.node.parts.membership.liveness.reachable
             if missed:
                 return b"", f"{name} cannot reach {sorted(missed)}"
-            agreement = host.node.parts.agreement
+            agreement = host.node.parts.consensus
             is_voting = agreement.acceptor.vote.document and self._can_decide()
-            is_asked = agreement.wish is not None or is_voting
-            if is_asked or agreement.chain.newest.has_work or host.node.parts.ring.moving:
+            is_asked = agreement.requested is not None or is_voting
+            if is_asked or agreement.topology_log.newest.is_changing or host.node.parts.ring.moving:
                 return b"", f"partitions move, says {name}"
-            if host.node.parts.replica.unproven:
+            if host.node.parts.replica.rebuilding:
                 return b"", f"{name} is rebuilding"
-            if host.node.parts.replica.doubted:
+            if host.node.parts.replica.unverified:
                 return b"", f"{name} doubts some of its copies"
             if host.storage.stats().corrupt_sstables and self.config.quorum.n > 1:
                 return b"", f"{name} keeps damaged records"
@@ -152,9 +152,9 @@ class JudgedHosts(VirtualHosts):
         disk.on_start()
         super().start(name)
 
-    def add_machine(self, name: str, dc: str = "") -> NewMember:
+    def add_host(self, name: str, dc: str = "") -> NewMember:
         self._centers[name] = dc
-        return super().add_machine(name, dc)
+        return super().add_host(name, dc)
 
     def wipe(self, name: str) -> None:
         super().wipe(name)
@@ -170,8 +170,8 @@ class JudgedHosts(VirtualHosts):
         for key in self.all_keys():
             self.oracle.history(key).damaged = True
 
-    def damage(self, name: str, key: bytes) -> None:
-        super().damage(name, key)
+    def corrupt_record(self, name: str, key: bytes) -> None:
+        super().corrupt_record(name, key)
         self.oracle.destroyed.add(name)
         self.oracle.history(key).damaged = True
 
@@ -185,6 +185,6 @@ class JudgedHosts(VirtualHosts):
         self.oracle.on_reply(reply)
         super().on_reply(name, reply)
 
-    def flush(self, host: Host, node: Node, told_max: int | None = None) -> None:
-        super().flush(host, node, told_max)
+    def flush(self, host: Host, node: Node, destinations_max: int | None = None) -> None:
+        super().flush(host, node, destinations_max)
         self._watch.on_turn(host, node)

@@ -19,7 +19,7 @@ from kvctl.sim.hosts import WALL_START_MS
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import decode_context, decode_object, encode_context
-from kvctl_node.config.data_centers import Level
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (
     ClientGet,
@@ -116,7 +116,9 @@ class Client:
         if self._rng.random() < 0.2:
             r = self._rng.randint(1, self._options.quorum.n)
         if self._options.centers:
-            r = self._rng.choice([Level.LOCAL, Level.LOCAL, Level.EACH, r])
+            r = self._rng.choice(
+                [ConsistencyLevel.LOCAL, ConsistencyLevel.LOCAL, ConsistencyLevel.EACH, r]
+            )
         self._then = then
         repair = RepairMode.BLOCKING if blocking else RepairMode.ASYNC
         self._submit(ClientGet(self._cluster.next_id(), key, 0, r=r, repair=repair))
@@ -128,7 +130,9 @@ class Client:
         if self._rng.random() < 0.2:
             w = self._rng.randint(w if self._options.expendable else 1, self._options.quorum.n)
         if self._options.centers:
-            w = self._rng.choice([Level.LOCAL, Level.LOCAL, Level.EACH, w])
+            w = self._rng.choice(
+                [ConsistencyLevel.LOCAL, ConsistencyLevel.LOCAL, ConsistencyLevel.EACH, w]
+            )
         now_s = self._cluster.time.time_s
         value = None if delete else f"v{self.number}.{self._sequence}".encode()
         self._submit(
@@ -184,7 +188,7 @@ class Client:
     def _those_who_may_know(self, names: list[str]) -> list[str]:
         """A `local` put that went unanswered stays in the data center that it went to."""
         request, silent = self._request, self._unanswered_by
-        if not (silent and isinstance(request, ClientPut) and request.w == Level.LOCAL):
+        if not (silent and isinstance(request, ClientPut) and request.w == ConsistencyLevel.LOCAL):
             return names
         center_of = self._options.center_of
         return [name for name in names if center_of(name) == center_of(silent)]

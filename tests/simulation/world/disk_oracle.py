@@ -11,19 +11,19 @@ from functools import lru_cache
 from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.causality.causal_context import Dot
 from kvctl_node.causality.dvvset import Sibling, StoredObject
-from kvctl_node.causality.idempotency import decode_recent
+from kvctl_node.causality.idempotency import decode_idempotency_log
 from kvctl_node.config.data_centers import majority
 from kvctl_node.ports import Position, Record
 from kvctl_node.protocol.client_messages import PutKind
-from kvctl_node.replication.handoff.hint_queue import CENTER_MARK
-from kvctl_node.ring.partition_map import Row
+from kvctl_node.replication.handoff.hint_queue import DC_PREFIX
+from kvctl_node.ring.partition_map import ReplicaSet
 from tests.contexts import includes
 from tests.simulation.world.evictions import evicted_by_cap
 from tests.simulation.world.history import KeyHistory, Version
 from tests.simulation.world.oracle import Oracle, decoded, dots_of, text_of
 from tests.simulation.world.violation import Violation
 
-remembered = lru_cache(maxsize=1 << 10)(decode_recent)
+remembered = lru_cache(maxsize=1 << 10)(decode_idempotency_log)
 
 
 class DiskOracle:
@@ -44,7 +44,7 @@ class DiskOracle:
         self._missed: dict[int, bytes] = {}
         """Number of a hint → the copy when the target missed it."""
         oracle.disks[name] = self
-        storage.witnesses.append(self)
+        storage.observers.append(self)
 
     def had_all_along(self, key: bytes, since_s: float) -> bool:
         """Whether the disk held some record of the key, readable or not, from then until now."""
@@ -58,7 +58,7 @@ class DiskOracle:
     def on_replaced(self) -> None:
         """The disk was wiped or put back to an older state."""
         self._present_since_s = {
-            place.key: self._world.time.time_s for place in self.storage.committed_places()
+            place.key: self._world.time.time_s for place in self.storage.committed_positions()
         }
 
     def content_of(self, key: bytes) -> bytes:
@@ -74,12 +74,12 @@ class DiskOracle:
 
     # ------------------------------------------------------------ turns
 
-    def on_put(self, place: Position, old: Record | None, new: Record | None) -> None:
+    def on_put(self, position: Position, old: Record | None, new: Record | None) -> None:
         """Judge a change of a copy, and learn of the versions minted by it."""
-        history = self._oracle.history(place.key)
+        history = self._oracle.history(position.key)
         if new is None:
             if old is not None:
-                self._on_drop(history, place, old)
+                self._on_drop(history, position, old)
             return
         if old is not None and old.content == new.content:
             self._note_evictions(history, old, new)
@@ -96,7 +96,7 @@ class DiskOracle:
             return
         self._note_evictions(history, old, new)
         if not (self._oracle.truncates or includes(stored.context, decoded(old.content).context)):
-            raise Violation(1, place.key, f"the copy at {self._name} forgot what it had seen.")
+            raise Violation(1, position.key, f"the copy at {self._name} forgot what it had seen.")
 
     def _note_evictions(self, history: KeyHistory, old: Record, new: Record) -> None:
         evicted = evicted_by_cap(
@@ -150,7 +150,7 @@ class DiskOracle:
         stored = decoded(old.content)
         dots = {sibling.dot for sibling in stored.siblings}
         is_forgotten = dots <= history.forgotten  # a backup brought it
-        if not self._world.ring_at(self._name).holds(place.partition):
+        if not self._world.ring_at(self._name).receives_writes(place.partition):
             # It stood in for an owner in its own data center, where a majority has to have it.
             for row, holders in [] if is_forgotten else self._rows_that_lack(place, stored):
                 raise Violation(
@@ -161,15 +161,17 @@ class DiskOracle:
         elif not is_forgotten:
             raise Violation(1, place.key, f"{self._name} owns the key and dropped a live copy.")
 
-    def _rows_that_lack(self, place: Position, stored: StoredObject) -> list[tuple[Row, list[str]]]:
+    def _rows_that_lack(
+        self, place: Position, stored: StoredObject
+    ) -> list[tuple[ReplicaSet, list[str]]]:
         """Rows of which fewer than W owners have all of a copy, and who has it."""
         if self._oracle.truncates:
             return []
         ring, partition = self._world.ring_at(self._name), place.partition
         rows = [(ring.map.owners[partition], ring.read_w)]
         rows += [(ring.moving[partition], ring.moving_w)] if partition in ring.moving else []
-        if ring.centers:
-            nears = [ring.near(row) for row, _ in rows]
+        if ring.dc_by_node:
+            nears = [ring.in_local_dc(row) for row, _ in rows]
             rows = [(near, majority(len(near))) for near in nears]
         lacking = []
         for row, w in rows:
@@ -269,7 +271,7 @@ class DiskOracle:
             for hint in kept:
                 assert record is not None
                 self._missed.setdefault(hint.number, record.content)
-            if old is None or self.storage.is_damaged(place):
+            if old is None or self.storage.is_corrupt(place):
                 continue
             left = {hint.target for hint in kept}
             for hint in old.hints:
@@ -291,7 +293,7 @@ class DiskOracle:
         """Whether everybody whom the hint is for has the copy, or a hint of its own."""
         ring = self._world.ring_at(self._name)
         # A node that restarts sorts its hints by the map it had, and hears of the next one then.
-        rows = ring.final[place.partition], ring.map.owners[place.partition]
+        rows = ring.final_replicas[place.partition], ring.map.owners[place.partition]
         return any(
             all(
                 one in kept or one == self._name or self._has_all(one, place, stored)
@@ -300,10 +302,10 @@ class DiskOracle:
             for row in rows
         )
 
-    def _meant_by(self, target: str, row: Row) -> Row:
+    def _meant_by(self, target: str, row: ReplicaSet) -> ReplicaSet:
         """Whom a hint is for: one owner, or all of a data center; all owners, if it is none."""
-        if target[0] == CENTER_MARK:
-            centers = self._world.ring_at(self._name).centers
+        if target[0] == DC_PREFIX:
+            centers = self._world.ring_at(self._name).dc_by_node
             return tuple(owner for owner in row if centers[owner] == target[1:])
         return (target,) if target in row else row
 

@@ -96,7 +96,7 @@ class Epilogue:
         if not expendable:
             return None
         name = self._rng.choice(expendable)
-        return name, self._simulation.copy_disk(name)
+        return name, self._simulation.snapshot_disk(name)
 
     def _put_back(self, name: str, image: DiskImage, deleted: list[bytes]) -> None:
         """Wait until the tombstones are forgotten, and give the node its old disk."""
@@ -119,7 +119,7 @@ class Epilogue:
 
         def is_screened() -> bool:
             node = simulation.hosts[name].node
-            return node is not None and not node.parts.screening.active
+            return node is not None and not node.parts.stale_disk_scrub.active
 
         simulation.time.run_until(is_screened, 5)
         simulation.network.quality.clear()

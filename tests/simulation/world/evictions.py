@@ -11,12 +11,12 @@ The evidence is the change of a record on a disk, never what a node reports.
 from __future__ import annotations
 
 from kvctl_node.causality.causal_context import Dot, split_actor
-from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, Applied, RecentRequests
+from kvctl_node.causality.idempotency import HARD_CAP_FACTOR, IdempotencyLog, IdempotencyRecord
 from tests.simulation.world.history import Version
 
 
 def evicted_by_cap(
-    before: RecentRequests, after: RecentRequests, *, entries_max: int, versions: int
+    before: IdempotencyLog, after: IdempotencyLog, *, entries_max: int, versions: int
 ) -> set[Dot]:
     """Return the dots whose request IDs the cap evicted when `after` replaced `before`.
 
@@ -35,7 +35,7 @@ def evicted_by_cap(
     }
 
 
-def _evictable(recent: RecentRequests) -> list[Applied]:
+def _evictable(recent: IdempotencyLog) -> list[IdempotencyRecord]:
     protected = {entry[1:3] for entry in recent.applied if entry[5]}
     return [entry for entry in recent.applied if entry[1:3] not in protected]
 

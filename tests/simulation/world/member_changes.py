@@ -12,12 +12,12 @@ from itertools import count
 
 import msgspec
 
-from kvctl_node.consensus.coordinator import Agreement
+from kvctl_node.consensus.coordinator import ConsensusCoordinator
 from kvctl_node.protocol.admin_messages import NewMember
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
-from kvctl_node.topology.planning import make_plan
-from kvctl_node.topology.transitions import cancel
+from kvctl_node.topology.planning import plan_rebalance
+from kvctl_node.topology.transitions import cancel_change
 from tests.simulation.options import Options
 from tests.simulation.world.recording_hosts import NotedHosts
 
@@ -56,7 +56,7 @@ class MemberChanges:
         if len(self._cluster.hosts) >= HOSTS_MAX or self._waiting:
             return
         name = next(self._names)
-        self._waiting[name] = new = self._cluster.add_machine(name, self._center_of(name))
+        self._waiting[name] = new = self._cluster.add_host(name, self._center_of(name))
         leaving = {self._somebody(new.center)} if self._rng.random() < 0.3 else set()
         self._propose((new,), leaving)
 
@@ -73,40 +73,40 @@ class MemberChanges:
         """Take back what is under way, if that is still possible."""
         agreement = self._free_agreement()
         if agreement is not None:
-            current = agreement.chain.newest
-            if current.has_work and current.phase != Phase.SWITCHED:
+            current = agreement.topology_log.newest
+            if current.is_changing and current.phase != Phase.SWITCHED:
                 self._cluster.note("cancel")
-                agreement.ask_for(cancel(current))
+                agreement.request_topology(cancel_change(current))
 
     # ------------------------------------------------------------ proposing
 
     def _somebody(self, center: str = "") -> str:
         """A member, in this data center if it matters."""
         members = self.newest().by_name.values()
-        return self._rng.choice(sorted(one.name for one in members if center in ("", one.center)))
+        return self._rng.choice(sorted(one.name for one in members if center in ("", one.dc)))
 
     def newest(self) -> ClusterMap:
         """The newest map that some running node knows."""
         running = self._cluster.running()
-        chains = [self._cluster.node(name).parts.agreement.chain for name in running]
+        chains = [self._cluster.node(name).parts.consensus.topology_log for name in running]
         return max(chains, key=lambda one: one.epoch).newest
 
-    def _free_agreement(self) -> Agreement | None:
+    def _free_agreement(self) -> ConsensusCoordinator | None:
         """That of some node that acts by the newest map it knows."""
         name = self._rng.choice(self._cluster.running() or [""])
         if not name:
             return None
-        agreement = self._cluster.node(name).parts.agreement
-        is_up_to_date = agreement.chain.in_force is agreement.chain.newest
+        agreement = self._cluster.node(name).parts.consensus
+        is_up_to_date = agreement.topology_log.active is agreement.topology_log.newest
         return agreement if is_up_to_date and agreement.is_member else None
 
     def _propose(
         self, new: tuple[NewMember, ...], leaving: set[str], capacities: tuple[float, ...] = ()
     ) -> None:
         agreement = self._free_agreement()
-        if agreement is None or agreement.chain.newest.has_work:
+        if agreement is None or agreement.topology_log.newest.is_changing:
             return
-        current = agreement.chain.newest
+        current = agreement.topology_log.newest
         new = tuple(one for one in new if one.name not in current.by_name)
         servers = [one for one in current.members if one.name not in leaving]
         if capacities:
@@ -114,52 +114,56 @@ class MemberChanges:
                 msgspec.structs.replace(one, capacity=self._rng.choice(capacities))
                 for one in servers
             ]
-        servers += [Server(one.name, one.uuid, center=one.center) for one in new]
+        servers += [RingNode(one.name, one.uuid, dc=one.center) for one in new]
         if len(servers) < self._servers_min or (not new and not leaving and not capacities):
             return
-        there = Counter(one.center for one in servers)
+        there = Counter(one.dc for one in servers)
         if any(there[center] < copies for center, copies in self._replicas.items()):
             return
-        plan = make_plan(current, servers, quorum=self._quorum)
+        plan = plan_rebalance(current, servers, quorum=self._quorum)
         if plan.goal.placement != current.old:
-            self._cluster.note(f"# {agreement.name} is asked to move {plan.copies} replicas")
+            self._cluster.note(
+                f"# {agreement.name} is asked to move {plan.replicas_to_stream} replicas"
+            )
             changed = msgspec.structs.replace(self._cluster.config, members_changed=True)
             self._cluster.config = changed
             self._cluster.on_change(new, leaving)
             if capacities:
                 pairs = " ".join(f"{one.name}={one.capacity:g}" for one in servers)
                 self._cluster.note(f"capacity {pairs}")
-            agreement.ask_for(plan.first_map)
+            agreement.request_topology(plan.first_topology)
 
     # ------------------------------------------------------------ tidying up
 
     def _retire(self) -> None:
         """Stop for good who was removed and may go, and in the end who never joined."""
         running = self._cluster.running()
-        chains = [self._cluster.node(name).parts.agreement.chain for name in running]
-        if all(chain.is_guess for chain in chains):
+        chains = [self._cluster.node(name).parts.consensus.topology_log for name in running]
+        if all(chain.is_provisional for chain in chains):
             return
         newest = self.newest()
         for name in running:
             node = self._cluster.node(name)
-            agreement = node.parts.agreement
+            agreement = node.parts.consensus
             if name in newest.by_name:
                 self._waiting.pop(name, None)
-            if agreement.may_stop() or (self.settling and self._never_joined(name, newest)):
+            if agreement.is_decommission_complete() or (
+                self.settling and self._never_joined(name, newest)
+            ):
                 self._waiting.pop(name, None)
                 self._cluster.hosts[name].retired = True
                 self._cluster.kill(name)
 
     def _never_joined(self, name: str, newest: ClusterMap) -> bool:
         """Whether nobody can still mean to let this machine in."""
-        if name in newest.by_name or newest.has_work:
+        if name in newest.by_name or newest.is_changing:
             return False
         members = [self._cluster.hosts[one].node for one in newest.by_name]
-        parts = [node.parts.agreement for node in members if node is not None]
+        parts = [node.parts.consensus for node in members if node is not None]
         return len(parts) == len(members) and all(
-            part.wish is None
+            part.requested is None
             and not part.acceptor.vote.document
-            and part.chain.in_force is not None
-            and part.chain.in_force.epoch == newest.epoch
+            and part.topology_log.active is not None
+            and part.topology_log.active.epoch == newest.epoch
             for part in parts
         )

@@ -10,7 +10,7 @@ import random
 from collections.abc import Callable
 from functools import partial
 
-from kvctl.sim.hosts import DeathStep
+from kvctl.sim.hosts import CrashPoint
 from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import Link, LinkQuality
 from tests.simulation.options import Fault, Options
@@ -120,13 +120,13 @@ class Nemesis:
         self._cuts.clear()
         cluster.set_cuts(set())
         cluster.network.quality.clear()
-        cluster.network.usual = LinkQuality()
+        cluster.network.default_quality = LinkQuality()
         for host in cluster.hosts.values():
             cluster.set_slow(host.name, 0.0)
             cluster.set_clock(host.name, self._usual_ahead_ms.get(host.name, host.wall_ahead_ms))
             cluster.set_full(host.name, False)
             host.storage.fail_next_commit = False
-            host.dies_at = None
+            host.crash_point = None
             if host.paused:
                 cluster.resume(host.name)
             if host.node is None and not host.retired:
@@ -233,11 +233,11 @@ class Nemesis:
         if not self._running():
             return
         name = self._rng.choice(self._running())
-        step = self._rng.choice([None, *DeathStep])
+        step = self._rng.choice([None, *CrashPoint])
         if step is None:
             self._cluster.kill(name)
         else:
-            self._cluster.hosts[name].dies_at = step
+            self._cluster.hosts[name].crash_point = step
 
     def _pause(self) -> None:
         names = [one for one in self._running() if not self._cluster.hosts[one].paused]
@@ -292,12 +292,12 @@ class Nemesis:
         others = [host.storage for host in hosts.values() if host.name not in expendable]
         places = [
             place
-            for place in storage.committed_places()
+            for place in storage.committed_positions()
             if any(other.committed(*place) is not None for other in others)
         ]
         if places:
             place = self._rng.choice(places)
-            self._cluster.damage(name, place.key)
+            self._cluster.corrupt_record(name, place.key)
 
     def _wipe(self) -> None:
         name = self._rng.choice(self._options.expendable)
@@ -313,7 +313,7 @@ class Nemesis:
         name = self._rng.choice(self._options.expendable)
         image = self._images.get(name)
         if image is None:
-            self._images[name] = self._cluster.copy_disk(name)
+            self._images[name] = self._cluster.snapshot_disk(name)
             return
         if self._rng.random() < 0.7:
             del self._images[name]

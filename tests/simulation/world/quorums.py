@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.data_centers import Level, majority
+from kvctl_node.config.data_centers import ConsistencyLevel, majority
 
 
 @dataclass(frozen=True)
@@ -37,12 +37,12 @@ class Quorums:
         if w >= 0:
             return Demand(w)
         own = self._center_of(coordinator)
-        centers = self._replicas if w == Level.EACH else (own,)
+        centers = self._replicas if w == ConsistencyLevel.EACH else (own,)
         return Demand(0, {center: majority(self._replicas[center]) for center in centers})
 
     def of_read(self, r: int, coordinator: str) -> Demand:
         """Who has answered it."""
-        return Demand(r) if r >= 0 else self.of_write(Level.LOCAL, coordinator)
+        return Demand(r) if r >= 0 else self.of_write(ConsistencyLevel.LOCAL, coordinator)
 
     def of_overwrite(self, w: int, coordinator: str) -> Demand:
         """Who has said what it supersedes."""

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, NamedTuple
 
-from kvctl.lab.steps.in_flight import quoted
+from kvctl.lab.steps.in_flight import quote_arg
 from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import Link
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.config import ClusterConfig
-from kvctl_node.config.data_centers import Level
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.admin_messages import NewMember
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientRequest, PutKind
 from tests.simulation.world.checked_hosts import JudgedHosts
@@ -66,7 +66,7 @@ class NotedHosts(JudgedHosts):
 
     def _step_of(self, request: ClientPut | ClientGet) -> str:
         """A request as somebody would type it."""
-        key = quoted(request.key.decode())
+        key = quote_arg(request.key.decode())
         if isinstance(request, ClientGet):
             repair = " --repair blocking" if request.repair else ""
             return f"get {key} -r {_count(request.r)}{repair}"
@@ -74,7 +74,9 @@ class NotedHosts(JudgedHosts):
             return "retry"
         self._attempted.add((request.client, request.sequence))
         what = (
-            f"del {key}" if request.value is None else f"put {key} {quoted(request.value.decode())}"
+            f"del {key}"
+            if request.value is None
+            else f"put {key} {quote_arg(request.value.decode())}"
         )
         if request.kind == PutKind.CONTEXT:
             seen = decode_token(request.context, cluster_id="simulation", key=request.key)
@@ -105,7 +107,7 @@ class NotedHosts(JudgedHosts):
 
     def start(self, name: str) -> None:
         boots = self.hosts[name].boots
-        if self.hosts[name].lives:
+        if self.hosts[name].start_count:
             self.note(f"{'restart' if boots == self._boots[name] else 'reboot'} {name}")
         self._boots[name] = boots
         super().start(name)
@@ -114,9 +116,9 @@ class NotedHosts(JudgedHosts):
         self.note(f"wipe {name}")
         super().wipe(name)
 
-    def copy_disk(self, name: str) -> DiskImage:
+    def snapshot_disk(self, name: str) -> DiskImage:
         self.note(f"backup {name}")
-        return super().copy_disk(name)
+        return super().snapshot_disk(name)
 
     def restore(self, name: str, image: DiskImage) -> None:
         self.note(f"restore {name}")
@@ -144,9 +146,9 @@ class NotedHosts(JudgedHosts):
             host.turn_s = turn_s
             self.note(f"slow {name} {turn_s * 1000:.1f}ms" if turn_s else f"slow {name}")
 
-    def damage(self, name: str, key: bytes) -> None:
-        self.note(f"damage {name} {quoted(key.decode())}")
-        super().damage(name, key)
+    def corrupt_record(self, name: str, key: bytes) -> None:
+        self.note(f"damage {name} {quote_arg(key.decode())}")
+        super().corrupt_record(name, key)
 
     def pause(self, name: str) -> None:
         self.note(f"pause {name}")
@@ -156,11 +158,11 @@ class NotedHosts(JudgedHosts):
         self.note(f"resume {name}")
         super().resume(name)
 
-    def on_death(self, name: str, why: str) -> None:
+    def on_exit(self, name: str, reason: str) -> None:
         """Who dies in a turn was told so before what began that turn."""
-        moment = next((word for said, word in _MOMENTS.items() if said in why), "")
+        moment = next((word for said, word in _MOMENTS.items() if said in reason), "")
         self.note(f"crash {name} {moment}".rstrip(), ago_s=JUST_BEFORE_S if moment else 0.0)
-        super().on_death(name, why)
+        super().on_exit(name, reason)
 
 
 _MOMENTS = {
@@ -174,4 +176,4 @@ _MOMENTS = {
 
 def _count(number: int) -> str:
     """R or W, which may be a level."""
-    return str(number) if number >= 0 else Level(number).name.lower()
+    return str(number) if number >= 0 else ConsistencyLevel(number).name.lower()

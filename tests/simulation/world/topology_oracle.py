@@ -16,7 +16,7 @@ from collections.abc import Iterator, Sequence
 from kvctl.sim.hosts import Host
 from kvctl_node.core.node import Node
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
-from kvctl_node.topology.transitions import why_illegal
+from kvctl_node.topology.transitions import transition_error
 from tests.simulation.world.history import KeyHistory, PutState, Write
 from tests.simulation.world.oracle import Oracle, dots_of
 from tests.simulation.world.violation import Violation
@@ -37,11 +37,11 @@ class MapWatch:
 
     def on_turn(self, host: Host, node: Node) -> None:
         """Judge what a turn has changed; nothing, as a rule."""
-        chain, uuid = node.parts.agreement.chain, node.identity.storage_uuid
+        chain, uuid = node.parts.consensus.topology_log, node.identity.storage_uuid
         newest = chain.newest
-        if self._newest.get(uuid) is not newest and not chain.is_guess:
+        if self._newest.get(uuid) is not newest and not chain.is_provisional:
             self._judge_map(host.name, uuid, newest)
-        ring = (host.lives, node.parts.ring.map.epoch)
+        ring = (host.start_count, node.parts.ring.map.epoch)
         if self._rings.get(host.name) != ring:
             self._rings[host.name] = ring
             for key, history in self._oracle.keys.items():
@@ -62,7 +62,7 @@ class MapWatch:
 
     def _judge_step(self, newest: ClusterMap) -> None:
         before = self._decided.get(newest.epoch - 1)
-        reason = "" if before is None else why_illegal(before, newest)
+        reason = "" if before is None else transition_error(before, newest)
         if reason:
             raise Violation(23, b"", f"epoch {newest.epoch} was decided: {reason}.")
         if newest.phase == Phase.SWITCHED and newest.ring_epoch == newest.epoch:
@@ -76,11 +76,11 @@ class MapWatch:
         by_ring: dict[int, list[str]] = {}
         for name, host in self._world.hosts.items():
             node = host.node
-            if node is None or not node.knows_ring or node.parts.screening.active:
+            if node is None or not node.knows_ring or node.parts.stale_disk_scrub.active:
                 continue
             ring = node.parts.ring
             partition = ring.map.partition_of(key)
-            if ring.owns(partition) and node.parts.replica.witness(partition, key)[1]:
+            if ring.owns(partition) and node.parts.replica.read_for_quorum(partition, key)[1]:
                 by_ring.setdefault(ring.map.epoch, []).append(name)
         for epoch, owners in by_ring.items():
             if len(owners) < self._r:

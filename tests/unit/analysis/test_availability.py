@@ -10,20 +10,20 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from kvctl.analysis.availability import (
-    Reads,
-    Service,
+    RangeHealth,
+    ReadAvailability,
     cluster_outlook,
     describe_side,
-    served_by,
-    served_on,
+    range_availability,
+    ring_availability,
     side_outlook,
 )
-from kvctl.analysis.model.connectivity import reach_of
-from kvctl.analysis.model.dc_quorum import quorum_within
+from kvctl.analysis.model.connectivity import reachability
+from kvctl.analysis.model.dc_quorum import with_data_centers
 from kvctl_node.config import QuorumConfig
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import PartitionMap
-from kvctl_node.ring.preference_list import walk
+from kvctl_node.ring.preference_list import assign_slots
 from tests.placing import first_ring
 from tests.unit.analysis.model.scripted_cluster import NAMES, ring_of
 
@@ -34,7 +34,7 @@ def rings(draw: st.DrawFn) -> PartitionMap:
     capacities = draw(st.lists(st.sampled_from([0.5, 1, 1, 2, 4]), min_size=count, max_size=count))
     zones = draw(st.lists(st.sampled_from(["", "a", "b"]), min_size=count, max_size=count))
     servers = [
-        Server(f"n{place}", capacity=float(capacity), zone=zone)
+        RingNode(f"n{place}", capacity=float(capacity), zone=zone)
         for place, (capacity, zone) in enumerate(zip(capacities, zones, strict=True))
     ]
     return first_ring(servers, partitions=16, n=draw(st.integers(1, min(count, 4))))
@@ -52,21 +52,21 @@ def settings_of(draw: st.DrawFn, n: int) -> QuorumConfig:
 
 def by_the_rule(
     ring: PartitionMap, quorum: QuorumConfig, side: frozenset[str]
-) -> list[tuple[Service, Reads]]:
+) -> list[tuple[RangeHealth, ReadAvailability]]:
     """Fill the slots of every partition as a coordinator on that side would."""
     unreachable = [name for name in ring.members if name not in side]
     served = []
     for partition in range(ring.partitions):
-        slots = walk(ring.preference_list(partition), unreachable)
+        slots = assign_slots(ring.preference_list(partition), unreachable)
         primaries = sum(slot.node == slot.primary for slot in slots)
         filled = sum(slot.node is not None for slot in slots)
         filled = primaries if quorum.mode == "strict" else filled
-        service = Service.FULL if primaries == quorum.n else Service.DEGRADED
-        reads = Reads.STAND_INS if filled >= quorum.r else Reads.NONE
+        service = RangeHealth.FULL if primaries == quorum.n else RangeHealth.DEGRADED
+        reads = ReadAvailability.FALLBACK_KEYS if filled >= quorum.r else ReadAvailability.NONE
         served.append(
             (
-                service if filled >= quorum.w else Service.BROKEN,
-                Reads.ALL if primaries >= quorum.r else reads,
+                service if filled >= quorum.w else RangeHealth.BROKEN,
+                ReadAvailability.ALL if primaries >= quorum.r else reads,
             )
         )
     return served
@@ -82,24 +82,35 @@ def test_the_outlook_is_what_the_slot_rule_gives_on_each_side_and_on_the_best_on
     living = sorted(data.draw(st.sets(st.sampled_from(ring.members))))
     every_link = [(one, other) for one in living for other in living if one != other]
     cut = frozenset(data.draw(st.sets(st.sampled_from(every_link))) if every_link else ())
-    outlook = cluster_outlook(ring, quorum, reach_of(living, cut))
-    best = [(Service.BROKEN, Reads.NONE)] * ring.partitions
+    outlook = cluster_outlook(ring, quorum, reachability(living, cut))
+    best = [(RangeHealth.BROKEN, ReadAvailability.NONE)] * ring.partitions
     for side in outlook.sides:
         served = by_the_rule(ring, quorum, frozenset(side.nodes))
         service, reads = Counter(one for one, _ in served), Counter(one for _, one in served)
         told = (side.writes_full, side.writes_degraded, side.no_writes)
-        assert told == (service[Service.FULL], service[Service.DEGRADED], service[Service.BROKEN])
+        assert told == (
+            service[RangeHealth.FULL],
+            service[RangeHealth.DEGRADED],
+            service[RangeHealth.BROKEN],
+        )
         told = (side.reads, side.reads_stand_ins, side.no_reads)
-        assert told == (reads[Reads.ALL], reads[Reads.STAND_INS], reads[Reads.NONE])
+        assert told == (
+            reads[ReadAvailability.ALL],
+            reads[ReadAvailability.FALLBACK_KEYS],
+            reads[ReadAvailability.NONE],
+        )
         best = [(max(a, c), max(b, d)) for (a, b), (c, d) in zip(best, served, strict=True)]
     service, reads = Counter(one for one, _ in best), Counter(one for _, one in best)
-    assert (outlook.full, outlook.degraded) == (service[Service.FULL], service[Service.DEGRADED])
-    assert outlook.no_write == service[Service.BROKEN]
-    assert outlook.no_read == ring.partitions - reads[Reads.ALL]
+    assert (outlook.full, outlook.degraded) == (
+        service[RangeHealth.FULL],
+        service[RangeHealth.DEGRADED],
+    )
+    assert outlook.no_write == service[RangeHealth.BROKEN]
+    assert outlook.no_read == ring.partitions - reads[ReadAvailability.ALL]
 
 
 def test_a_node_that_is_rebuilt_serves_only_what_it_has_back() -> None:
-    ring, quorum, reach = ring_of(), QuorumConfig(), reach_of(NAMES, frozenset())
+    ring, quorum, reach = ring_of(), QuorumConfig(), reachability(NAMES, frozenset())
     own = {name: frozenset(ring.partitions_of(name)) for name in ("n1", "n2")}
     lacking = frozenset(sorted(own["n1"])[1:])
     both = own["n1"] & own["n2"]
@@ -109,12 +120,14 @@ def test_a_node_that_is_rebuilt_serves_only_what_it_has_back() -> None:
     ):
         outlook = cluster_outlook(ring, quorum, reach, unproven)
         assert (outlook.degraded, outlook.no_read) == (len(degraded), len(unreadable))
-        served = served_by(ring, quorum, (frozenset(NAMES),), unproven)
-        assert {at for at, one in enumerate(served) if one.health is Service.BROKEN} == unreadable
+        served = ring_availability(ring, quorum, (frozenset(NAMES),), unproven)
+        assert {
+            at for at, one in enumerate(served) if one.health is RangeHealth.BROKEN
+        } == unreadable
 
 
 def test_where_sides_overlap_those_are_named_who_reach_exactly_these() -> None:
-    reach = reach_of(["n1", "n2", "n3"], frozenset([("n1", "n3"), ("n3", "n1")]))
+    reach = reachability(["n1", "n2", "n3"], frozenset([("n1", "n3"), ("n3", "n1")]))
     outlook = cluster_outlook(ring_of(), QuorumConfig(3, 2, 2), reach)
     names = [describe_side(side).partition(" can")[0] for side in outlook.sides]
     assert names == ["n2 (reaching n1,n3)", "n1 (reaching n2)", "n3 (reaching n2)"]
@@ -154,17 +167,17 @@ def test_the_description_never_rounds_something_away() -> None:
 @pytest.mark.parametrize(
     ("level", "writes", "reads"),
     [
-        ("local", Service.DEGRADED, Reads.ALL),
-        ("quorum", Service.BROKEN, Reads.NONE),
-        ("each", Service.BROKEN, Reads.ALL),
+        ("local", RangeHealth.DEGRADED, ReadAvailability.ALL),
+        ("quorum", RangeHealth.BROKEN, ReadAvailability.NONE),
+        ("each", RangeHealth.BROKEN, ReadAvailability.ALL),
     ],
 )
 @pytest.mark.parametrize("mode", ["strict", "sloppy"])
 def test_what_a_data_center_can_do_by_itself_follows_from_the_level(
-    level: str, writes: Service, reads: Reads, mode: str
+    level: str, writes: RangeHealth, reads: ReadAvailability, mode: str
 ) -> None:
     """Its fourth node stands in for nobody in the other center."""
     centers = {f"{dc}{number}": dc for dc in "ab" for number in range(4)}
-    quorum = quorum_within(QuorumConfig(6, 4, 4, mode), centers, level)
+    quorum = with_data_centers(QuorumConfig(6, 4, 4, mode), centers, level)
     owners, side = ("a0", "a1", "a2", "b0", "b1", "b2"), ("a0", "a1", "a2", "a3")
-    assert served_on(side, owners, quorum) == (writes, reads)
+    assert range_availability(side, owners, quorum) == (writes, reads)

@@ -8,7 +8,7 @@ from string import Formatter
 
 import pytest
 
-from kvctl.analysis.event_format import TOGETHER_MS, incidents, plain_words
+from kvctl.analysis.event_format import GROUP_GAP_MAX_MS, describe_events, group_events
 from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent
 from tests.unit.analysis.model.scripted_cluster import BEGAN_MS
 from tests.unit.node.protocol.test_event_kinds import recorded_events
@@ -33,7 +33,7 @@ def absence(*gone: str, at_s: float = 0.0) -> Iterator[NodeEvent]:
 
 
 def sentences(*events: NodeEvent) -> list[str]:
-    return [plain_words(run) for run in incidents(events)]
+    return [describe_events(run) for run in group_events(events)]
 
 
 @pytest.mark.slow
@@ -45,12 +45,12 @@ def test_every_kind_has_words_that_use_only_what_nodes_tell() -> None:
 
 
 def test_an_event_of_another_release_is_told_by_its_kind_and_fields() -> None:
-    assert plain_words([told("n1", "disk_sang", song="la")]) == "n1: disk_sang  song=la"
-    assert plain_words([told("n1", "member_down", name="n2")]) == "n1: member_down  name=n2"
+    assert describe_events([told("n1", "disk_sang", song="la")]) == "n1: disk_sang  song=la"
+    assert describe_events([told("n1", "member_down", name="n2")]) == "n1: member_down  name=n2"
 
 
 def test_a_sentence_drives_no_terminal() -> None:
-    assert "\x1b" not in plain_words([told("n1", "sibling_created", key="a\x1b[2J")])
+    assert "\x1b" not in describe_events([told("n1", "sibling_created", key="a\x1b[2J")])
 
 
 def test_events_that_tell_of_one_thing_share_a_sentence() -> None:
@@ -75,10 +75,10 @@ def test_events_that_tell_of_one_thing_share_a_sentence() -> None:
 
 def test_one_thing_is_told_in_the_singular() -> None:
     for count, what in ((1, "1 key"), (2, "2 keys")):
-        sentence = plain_words([told("n1", "keys_repaired", count=count, peer="n2")])
+        sentence = describe_events([told("n1", "keys_repaired", count=count, peer="n2")])
         assert sentence == f"n1 repaired {what} with n2"
     one = told("n1", "hint_delivered", target="1 keys", count=1, queued=1)
-    assert plain_words([one]) == "n1 delivered 1 hint to 1 keys (1 pending)"
+    assert describe_events([one]) == "n1 delivered 1 hint to 1 keys (1 pending)"
 
 
 @pytest.mark.parametrize(
@@ -103,12 +103,12 @@ def test_one_thing_is_told_in_the_singular() -> None:
     ],
 )
 def test_edge_cases_read_naturally(event: NodeEvent, sentence: str) -> None:
-    assert plain_words([event]) == sentence
+    assert describe_events([event]) == sentence
 
 
 def test_a_long_list_is_told_by_its_beginning() -> None:
     links = [f"n1>n{number}" for number in range(2, 12)]
-    sentence = plain_words([told("n1", "fault_set", fault="f", fault_kind="drop", links=links)])
+    sentence = describe_events([told("n1", "fault_set", fault="f", fault_kind="drop", links=links)])
     assert sentence.endswith("n1>n2, n1>n3, n1>n4, n1>n5, n1>n6, n1>n7 and 4 more")
 
 
@@ -147,6 +147,6 @@ def test_a_single_suspicion_is_told_by_who_has_it() -> None:
 
 
 def test_the_same_much_later_is_news() -> None:
-    late_s = (TOGETHER_MS + 1) / 1000
+    late_s = (GROUP_GAP_MAX_MS + 1) / 1000
     one, other = told("n1", "map_learned", epoch=3), told("n2", "map_learned", late_s, epoch=3)
-    assert len(incidents([one, other])) == 2
+    assert len(group_events([one, other])) == 2

@@ -6,16 +6,16 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.explain import (
-    explain_absence,
     explain_comparison,
+    explain_outage,
     explain_quorum,
     explain_siblings,
-    path_to,
+    merkle_path,
 )
-from kvctl.analysis.merkle_diff import KeySeen, Level, LevelSeen, TreePosition
-from kvctl.analysis.model.connectivity import conditions_of
-from kvctl.analysis.model.dc_quorum import CenterQuorum
-from kvctl.analysis.model.observation import KeyConflict, ProcessWord, VersionSeen
+from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, TreeLevel, TreePosition
+from kvctl.analysis.model.connectivity import node_conditions
+from kvctl.analysis.model.dc_quorum import MultiDcQuorum
+from kvctl.analysis.model.observation import KeyConflict, ProcessStatus, SiblingVersion
 from kvctl.analysis.model.state import ClusterView
 from kvctl_node.config import QuorumConfig
 from tests.unit.analysis.model.scripted_cluster import (
@@ -34,7 +34,7 @@ NOW_MS = BEGAN_MS + 32_000
 
 
 def why(view: ClusterView, name: str) -> str:
-    told = explain_absence(view, name, conditions_of(view)[name], NOW_MS)
+    told = explain_outage(view, name, node_conditions(view)[name], NOW_MS)
     assert told is not None
     return " ".join((told.question, *told.sentences))
 
@@ -90,14 +90,14 @@ def test_a_suspicion_names_the_fault_and_what_is_missing_for_down() -> None:
 
 
 def test_a_paused_node_that_nobody_misses_yet() -> None:
-    told = why(view_after(*all_up(), silent("n2", NOW_MS, ProcessWord.PAUSED)), "n2")
+    told = why(view_after(*all_up(), silent("n2", NOW_MS, ProcessStatus.PAUSED)), "n2")
     assert "The other nodes have not detected the failure yet." in told
     assert "Press P to resume it." in told
 
 
 def test_nothing_is_to_be_explained_of_a_node_that_is_up() -> None:
     view = view_after(*all_up())
-    assert explain_absence(view, "n1", conditions_of(view)["n1"], NOW_MS) is None
+    assert explain_outage(view, "n1", node_conditions(view)["n1"], NOW_MS) is None
 
 
 def test_the_quorum_in_force_is_explained_with_its_own_numbers() -> None:
@@ -106,12 +106,12 @@ def test_the_quorum_in_force_is_explained_with_its_own_numbers() -> None:
     assert "R+W = 4 > N = 3: " in strong[1]
     weak = " ".join(explain_quorum(QuorumConfig(3, 1, 1, "strict")).sentences)
     assert "R+W = 2 <= N = 3" in weak
-    local = CenterQuorum(4, 2, 2, "sloppy", "local")
+    local = MultiDcQuorum(4, 2, 2, "sloppy", "local")
     assert "regardless of R and W" in explain_quorum(local).sentences[0]
 
 
 def test_the_numbers_of_a_clock_are_explained_by_the_writes_they_count() -> None:
-    versions = (VersionSeen(("n1", 4), "a"), VersionSeen(("n2", 2), "b"))
+    versions = (SiblingVersion(("n1", 4), "a"), SiblingVersion(("n2", 2), "b"))
     told = explain_siblings(KeyConflict("cart", (("n1", 4), ("n2", 2)), versions)).sentences
     assert "cart is identified by its coordinator and a counter, such as n1:4." in told[1]
     assert "up to n1:3 n2:1" in told[2]
@@ -122,14 +122,14 @@ def test_a_comparison_is_explained_by_the_way_to_a_key() -> None:
     ring = view_after(*all_up()).ring
     assert ring is not None
     pair, partition = ("n1", "n2"), ring.partition_of(b"cart")
-    way = path_to(pair, b"cart", ring)
+    way = merkle_path(pair, b"cart", ring)
     assert way[0] == "root" and way[2] == f"range {partition}" and way[3].startswith("leaf ")
     repair = event("n1", 3, "keys_repaired", peer="n2", count=5, keys=["cart"])
     told = " ".join(explain_comparison(pair, ring, None, repair).sentences)
     assert f"differed along {' > '.join(way)}" in told
     assert "4 more keys were repaired at the same time." in told
-    place = TreePosition(pair, Level.KEYS, partition * 64)
-    seen = LevelSeen(place, keys=(KeySeen("cart", ("a", None), ("n1:2", None)),))
+    place = TreePosition(pair, TreeLevel.KEYS, partition * 64)
+    seen = LevelDiff(place, keys=(KeyDiff("cart", ("a", None), ("n1:2", None)),))
     told = " ".join(explain_comparison(pair, ring, seen, None).sentences)
     assert "Key cart (root > " in told
     assert "has vector clock n1:2 on n1 and is missing on n2." in told

@@ -14,12 +14,12 @@ from msgspec.structs import replace
 
 from kvctl.analysis.happened_before import (
     SHIVIZ_PATTERN,
-    causes,
-    clock_text,
-    in_causal_order,
-    key_of,
+    event_key,
+    find_causes,
+    format_trace_clock,
     own_count,
     shiviz_log,
+    sort_causally,
 )
 from kvctl_node.protocol.events import NodeEvent
 from tests.unit.analysis.model.scripted_cluster import BEGAN_MS
@@ -61,32 +61,32 @@ def runs(draw: st.DrawFn) -> list[NodeEvent]:
 def test_what_a_node_has_newly_heard_of_led_to_its_event(
     events: list[NodeEvent], last_from: list[str]
 ) -> None:
-    found = causes(events)[key_of(events[-1])]
+    found = find_causes(events)[event_key(events[-1])]
     assert [f"{one.node}{one.seq}" for one in found] == last_from
 
 
 def test_events_without_a_clock_have_no_causes_and_are_none() -> None:
     silent = NodeEvent(BEGAN_MS, "n2", 1, 1, "kind", {}, {})
-    assert causes([silent, told("n1", 1, n2=1)]) == {("n1", 1, 1): []}
+    assert find_causes([silent, told("n1", 1, n2=1)]) == {("n1", 1, 1): []}
 
 
 @given(runs())
 def test_along_causes_and_columns_one_reaches_exactly_what_happened_before(
     events: list[NodeEvent],
 ) -> None:
-    by_key = {key_of(event): event for event in events}
-    led = causes(events)
+    by_key = {event_key(event): event for event in events}
+    led = find_causes(events)
     for event in events:
         reached, waiting = set(), [event]
         while waiting:
             one = waiting.pop()
             before = by_key.get((one.node, 1, one.seq - 1))
-            for earlier in [*led[key_of(one)], *([before] if before else [])]:
-                if key_of(earlier) not in reached:
-                    reached.add(key_of(earlier))
+            for earlier in [*led[event_key(one)], *([before] if before else [])]:
+                if event_key(earlier) not in reached:
+                    reached.add(event_key(earlier))
                     waiting.append(earlier)
         happened_before = {
-            key_of(one)
+            event_key(one)
             for one in events
             if one is not event and own_count(one) <= event.clock.get(one.node, 0)
         }
@@ -99,7 +99,7 @@ def test_every_host_of_a_shiviz_log_counts_from_one_and_knows_only_what_is_in_it
 ) -> None:
     part = events[-kept:]
     counts: dict[str, int] = defaultdict(int)
-    log = shiviz_log(part, {key_of(event): "a=1" for event in part})
+    log = shiviz_log(part, {event_key(event): "a=1" for event in part})
     found = list(re.finditer(SHIVIZ_PATTERN.replace("(?<", "(?P<"), log))
     assert len(found) == len(part)
     clocks = []
@@ -123,7 +123,7 @@ def test_a_second_life_goes_on_in_the_log_where_the_first_ended() -> None:
 
 
 def test_a_clock_is_read_by_people_with_the_life_apart_from_the_count() -> None:
-    assert clock_text({"n2": 3, "n1": LIFE + 7}) == "n1:7 (gen 2) n2:3"
+    assert format_trace_clock({"n2": 3, "n1": LIFE + 7}) == "n1:7 (gen 2) n2:3"
 
 
 @given(runs(), st.randoms(use_true_random=False), st.lists(st.integers(0, 9), min_size=3))
@@ -135,8 +135,8 @@ def test_no_event_stands_before_what_led_to_it(
         for place, event in enumerate(events)
     ]
     random.shuffle(timed)
-    ordered = in_causal_order(timed)
-    assert sorted(map(key_of, ordered)) == sorted(map(key_of, events))
+    ordered = sort_causally(timed)
+    assert sorted(map(event_key, ordered)) == sorted(map(event_key, events))
     for place, event in enumerate(ordered):
         for later in ordered[place + 1 :]:
             assert event.clock.get(later.node, 0) < own_count(later)
@@ -144,4 +144,4 @@ def test_no_event_stands_before_what_led_to_it(
 
 def test_events_that_did_not_lead_to_each_other_stand_by_time() -> None:
     late, early = told("n1", 1), replace(told("n2", 1), at_ms=BEGAN_MS - 5)
-    assert in_causal_order([late, early]) == [early, late]
+    assert sort_causally([late, early]) == [early, late]

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from kvctl.analysis.key_history import other_sentence, sentence_of, told, writes_in
+from kvctl.analysis.key_history import (
+    describe_replication_event,
+    describe_write,
+    extract_writes,
+    trace_effects,
+)
 from kvctl_node.protocol.events import NodeEvent
 
 
@@ -19,14 +24,14 @@ LAST = written("n1", 100, 2, version=[["n1", 2], ["n3", 1]], op="del")
 
 
 def test_a_write_comes_after_all_that_it_had_seen_whatever_the_clocks_say() -> None:
-    story = list(told(writes_in([LAST, FIRST, BESIDE])))
+    story = list(trace_effects(extract_writes([LAST, FIRST, BESIDE])))
     assert [one.write.dot for one in story] == [("n3", 1), ("n1", 1), ("n1", 2)]
-    assert [[it.dot for it in one.beside] for one in story] == [[], [("n3", 1)], []]
+    assert [[it.dot for it in one.siblings] for one in story] == [[], [("n3", 1)], []]
     assert [set(one.replaced) for one in story] == [set(), set(), {("n1", 1), ("n3", 1)}]
 
 
 def test_a_sentence_says_what_was_seen_what_was_not_and_who_keeps_it() -> None:
-    alone, beside, last = map(sentence_of, told(writes_in([FIRST, BESIDE, LAST])))
+    alone, beside, last = map(describe_write, trace_effects(extract_writes([FIRST, BESIDE, LAST])))
     assert alone.splitlines() == [
         "n3 coordinated write n3:1.",
         "Write n3:1 had not seen any earlier version.",
@@ -40,14 +45,14 @@ def test_a_sentence_says_what_was_seen_what_was_not_and_who_keeps_it() -> None:
 def test_two_writes_that_had_seen_the_same_one_are_both_told_so() -> None:
     left = written("n1", 1000, 2, version=[["n1", 2]])
     right = written("n3", 1001, 1, version=[["n1", 1], ["n3", 1]])
-    _, first, second = map(sentence_of, told(writes_in([FIRST, left, right])))
+    _, first, second = map(describe_write, trace_effects(extract_writes([FIRST, left, right])))
     assert "replaced n1:1, which it had seen" in first
     assert "had seen n1:1.\nWrite n3:1 had not seen n1:2, so both are kept as siblings" in second
 
 
 def test_a_blind_put_has_not_seen_the_one_before_it_at_the_same_node() -> None:
     blind = written("n1", 1000, 2, version=[["n1", 2]], unseen=[["n1", 1, 1]], how="blind")
-    _, second = map(sentence_of, told(writes_in([FIRST, blind])))
+    _, second = map(describe_write, trace_effects(extract_writes([FIRST, blind])))
     _, unseen, cause, _ = second.splitlines()
     assert unseen == "Write n1:2 had not seen n1:1, so both are kept as siblings."
     assert cause.startswith("The client used --blind")
@@ -56,17 +61,17 @@ def test_a_blind_put_has_not_seen_the_one_before_it_at_the_same_node() -> None:
 def test_a_blind_put_stands_where_it_was_made_though_it_has_seen_fewer_writes() -> None:
     second = written("n1", 1000, 2, version=[["n1", 2]])
     blind = written("n3", 1001, 1, version=[["n3", 1]])
-    story = list(told(writes_in([blind, second, FIRST])))
+    story = list(trace_effects(extract_writes([blind, second, FIRST])))
     assert [one.write.dot for one in story] == [("n1", 1), ("n1", 2), ("n3", 1)]
-    assert [[it.dot for it in one.beside] for one in story] == [[], [], [("n1", 2)]]
+    assert [[it.dot for it in one.siblings] for one in story] == [[], [], [("n1", 2)]]
 
 
 def test_writes_that_are_not_told_of_are_not_made_up() -> None:
-    [only] = told(writes_in([LAST]))
-    assert "earlier writes that are not in the event log" in sentence_of(only)
+    [only] = trace_effects(extract_writes([LAST]))
+    assert "earlier writes that are not in the event log" in describe_write(only)
 
 
 def test_what_became_of_the_copies_is_told_in_between() -> None:
     home = NodeEvent(1, "n4", 1, 1, "hint_delivered", {"target": "n1", "count": 1, "queued": 0})
-    assert other_sentence(home) == "n4 delivered 1 hint to n1 (0 pending)."
-    assert other_sentence(FIRST) == ""
+    assert describe_replication_event(home) == "n4 delivered 1 hint to n1 (0 pending)."
+    assert describe_replication_event(FIRST) == ""

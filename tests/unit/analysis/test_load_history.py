@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.load_history import Figures, percentile, recent_figures, steps_of
-from kvctl.analysis.model.observation import NodeAnswered
+from kvctl.analysis.load_history import LoadSummary, bucket_load, percentile, summarize_recent_load
+from kvctl.analysis.model.observation import NodeResponse
 from kvctl.analysis.model.state import ClusterView, LoadSample
 from tests.unit.analysis.model.scripted_cluster import (
     BEGAN_MS,
@@ -21,7 +21,7 @@ from tests.unit.analysis.model.scripted_cluster import (
 AT_MS = BEGAN_MS + 1000  # when all nodes answered first
 
 
-def worked(after_ms: int, count: int, *took_ms: float, outcome: str = "ok") -> NodeAnswered:
+def worked(after_ms: int, count: int, *took_ms: float, outcome: str = "ok") -> NodeResponse:
     """n1 has answered so many operations since it started, these among them."""
     told: list[dict[str, Any]] = [
         {"at_ms": AT_MS, "op": "put", "key": "k", "took_ms": one, "outcome": outcome}
@@ -57,7 +57,7 @@ def test_a_silent_node_disturbs_the_history_of_the_others() -> None:
 def test_steps_join_nodes_and_leave_gaps_where_nobody_answered() -> None:
     one = [LoadSample(2000, 10.0, (1.0,)), LoadSample(3000, 20.0, (9.0,)), LoadSample(6000, 7.0)]
     other = [LoadSample(2500, 5.0, (2.0,), 0, True), LoadSample(8000, 99.0)]
-    steps = steps_of([one, other], 8000, 4)
+    steps = bucket_load([one, other], 8000, 4)
     assert [step.rate is None for step in steps] == [True, False, True, False]
     assert steps[1] == (20.0, 9.0, True), "the mean of a node, the sum of all"
     assert steps[3].rate == 7.0, "the step that is not over is left out"
@@ -65,8 +65,8 @@ def test_steps_join_nodes_and_leave_gaps_where_nobody_answered() -> None:
 
 def test_recent_figures_are_of_the_last_ten_seconds() -> None:
     samples = [LoadSample(1000, 900.0, (500.0,), 3), LoadSample(14_000, 10.0, (1.0, 3.0), 1)]
-    assert recent_figures([samples], 15_000) == Figures(10.0, 3.0, 3.0, 1)
-    assert recent_figures([[]], 15_000) == Figures(0.0, None, None, 0)
+    assert summarize_recent_load([samples], 15_000) == LoadSummary(10.0, 3.0, 3.0, 1)
+    assert summarize_recent_load([[]], 15_000) == LoadSummary(0.0, None, None, 0)
 
 
 @pytest.mark.parametrize(("share", "expected"), [(0.0, 1), (0.5, 51), (0.99, 100)])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvctl.analysis.merkle_diff import Level, TreePosition, children_of, keys_of
+from kvctl.analysis.merkle_diff import TreeLevel, TreePosition, compare_children, compare_keys
 from kvctl_node.protocol.admin_messages import HashesAnswer, KeyRow
 from kvctl_node.replication.anti_entropy import merkle_pair
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS
@@ -18,29 +18,29 @@ def answer(*children: int, hashes: str = "") -> HashesAnswer:
 def test_the_way_down_and_up_again_passes_the_same_places() -> None:
     places = [TreePosition(PAIR)]
     for child in (0, 3, 3 * GROUP_PARTITIONS + 4, (3 * GROUP_PARTITIONS + 4) * 64 + 17):
-        below = places[-1].entered(child)
+        below = places[-1].descend(child)
         assert below is not None
         places.append(below)
-    assert places[-1].level is Level.KEYS
-    assert places[-1].entered(0) is None
+    assert places[-1].level is TreeLevel.KEYS
+    assert places[-1].descend(0) is None
     assert places[-1].path == ["root", "group 96-127", "range 100", "leaf 17"]
     for above, below in zip(places[-2::-1], places[:0:-1], strict=True):
-        assert below.left() == above
-    assert places[0].left() is None
+        assert below.ascend() == above
+    assert places[0].ascend() is None
 
 
 def test_levels_are_those_of_the_nodes() -> None:
     assert [int(level) for level in merkle_pair.MerkleLevel] == [0, 1, 2, 3]
-    assert max(merkle_pair.MerkleLevel) + 1 == Level.KEYS
+    assert max(merkle_pair.MerkleLevel) + 1 == TreeLevel.KEYS
 
 
 def test_children_are_equal_where_their_hashes_are() -> None:
-    children = children_of([answer(5, 6, hashes="ab"), answer(5, 6, hashes="ac")])
+    children = compare_children([answer(5, 6, hashes="ab"), answer(5, 6, hashes="ac")])
     assert [(one.number, one.is_equal) for one in children] == [(5, True), (6, False)]
 
 
 def test_children_only_one_node_knows_are_left_out() -> None:
-    children = children_of([answer(5, 6, hashes="ab"), answer(6, hashes="b")])
+    children = compare_children([answer(5, 6, hashes="ab"), answer(6, hashes="b")])
     assert [(one.number, one.is_equal) for one in children] == [(6, True)]
 
 
@@ -50,7 +50,7 @@ def test_keys_that_differ_come_first_with_both_clocks() -> None:
 
     first = [said(b"a", "1", ("n1", 1)), said(b"b", "2", ("n1", 1), ("n2", 1)), said(b"\xff", "3")]
     second = [said(b"a", "1", ("n1", 1)), said(b"b", "9", ("n1", 1))]
-    seen = keys_of([first, second])
+    seen = compare_keys([first, second])
     assert [(one.key, one.clocks) for one in seen] == [
         ("\\xff", ("", None)),
         ("b", ("n1:1 n2:1 (n1:1, n2:1)", "n1:1")),

@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.analysis.model.connectivity import reach_of
-from kvctl.analysis.partition_plan import BRIDGE, PRESETS, PartitionPlan, whole
-from kvctl.cluster.faults.links import described_links, partition_links
+from kvctl.analysis.model.connectivity import reachability
+from kvctl.analysis.partition_plan import BRIDGE, PRESETS, PartitionPlan, connected_plan
+from kvctl.cluster.faults.links import parse_links, partition_links
 
 NAMES = ("n1", "n2", "n3", "n4", "n5")
 
@@ -25,7 +25,7 @@ plans = st.builds(
 
 @given(plans)
 def test_the_command_cuts_exactly_the_links_of_the_plan(plan: PartitionPlan) -> None:
-    words = plan.words()
+    words = plan.command()
     if not words:
         assert not plan.links()
     elif words[0] == "partition":
@@ -33,21 +33,21 @@ def test_the_command_cuts_exactly_the_links_of_the_plan(plan: PartitionPlan) -> 
         assert set(cut) == plan.links()
     else:
         assert words[0] == "link" and words[-1] == "--drop"
-        assert set(described_links(NAMES, words[1:-1])) == plan.links()
+        assert set(parse_links(NAMES, words[1:-1])) == plan.links()
 
 
 @given(plans, links)
 def test_turning_a_link_twice_changes_nothing(plan: PartitionPlan, link: tuple[str, str]) -> None:
-    turned = plan.with_turned(link)
+    turned = plan.with_link_toggled(link)
     assert turned.links() ^ plan.links() == {link}
-    assert turned.with_turned(link) == plan
+    assert turned.with_link_toggled(link) == plan
 
 
 @given(plans)
 def test_after_the_cut_two_nodes_work_together_only_if_both_ways_are_open(
     plan: PartitionPlan,
 ) -> None:
-    reach = reach_of(NAMES, plan.links())
+    reach = reachability(NAMES, plan.links())
     for one, other in permutations(NAMES, 2):
         is_open = not plan.cuts((one, other)) and not plan.cuts((other, one))
         assert (other in reach[one]) == is_open
@@ -75,9 +75,9 @@ def test_a_random_partition_has_two_sides_that_are_not_empty(seed: int) -> None:
 
 
 def test_a_node_goes_around_through_the_groups_and_the_bridge() -> None:
-    plan, seen = whole(NAMES), []
+    plan, seen = connected_plan(NAMES), []
     for _ in range(4):
-        plan = plan.moved("n1", 1)
+        plan = plan.with_group_shifted("n1", 1)
         seen.append(plan.groups["n1"])
     assert seen == [2, 0, 1, 2]
-    assert whole(NAMES).moved("n1", -1).groups["n1"] == BRIDGE
+    assert connected_plan(NAMES).with_group_shifted("n1", -1).groups["n1"] == BRIDGE

@@ -8,10 +8,10 @@ from typing import Any
 from msgspec.structs import replace
 
 from kvctl.analysis.feeds.base import FeedKind
-from kvctl.analysis.model.observation import NodeAnswered
+from kvctl.analysis.model.observation import NodeResponse
 from kvctl.analysis.model.reducer import reduce
-from kvctl.analysis.rebalance_progress import moves_in
-from kvctl.dashboard.render_context import Scene
+from kvctl.analysis.rebalance_progress import estimate_rebalance
+from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.header import header_text
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from tests.unit.analysis.model.scripted_cluster import (
@@ -26,7 +26,7 @@ from tests.unit.analysis.model.scripted_cluster import (
 NOW_MS = BEGAN_MS + 2000
 
 
-def telling(node: str, **said: Any) -> NodeAnswered:
+def telling(node: str, **said: Any) -> NodeResponse:
     usual: dict[str, Any] = {"epoch": 2, "phase": "pending", "pending": True, "uuid": "", "keys": 0}
     members = dict.fromkeys(NAMES, "")
     changes = ChangesAnswer(members=members, **{**usual, **said})
@@ -37,12 +37,12 @@ def test_what_moves_is_told_until_the_change_is_through() -> None:
     old = {"owned": 40, "keys": 400}
     gainer = telling("n5", gained=30, gaining=2, lacking=(7, 9), since_ms=2000)
     view = view_after(*all_up(), telling("n1", **old), gainer)
-    moves = moves_in(view)
+    moves = estimate_rebalance(view)
     assert moves is not None
     assert moves.partitions == {7, 9}
     assert moves.keys_left == 20
 
-    scene = Scene(view, now_ms=NOW_MS, kind=FeedKind.LIVE)
+    scene = RenderContext(view, now_ms=NOW_MS, kind=FeedKind.LIVE)
     assert "moving 20 keys, 1s left" in header_text(scene, 160).plain
     assert "moving 1s" in header_text(scene, 80).plain
     for arrived, words in ((19, "moving 1 key, 1s left"), (20, "moving 2 ranges")):
@@ -53,4 +53,4 @@ def test_what_moves_is_told_until_the_change_is_through() -> None:
     assert reduce(view, silent("n5", NOW_MS + 1)).changes.keys() == {"n1"}
     for name in ("n1", "n5"):
         view = reduce(view, answered(name, NOW_MS + 1000))
-    assert moves_in(view) is None
+    assert estimate_rebalance(view) is None

@@ -8,15 +8,21 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.analysis.model.observation import ConflictsSeen, KeyConflict, VersionSeen
-from kvctl.analysis.sibling_clocks import bar, clock_of, common_past, joined_lines, shared_parts
+from kvctl.analysis.model.observation import ConflictScan, KeyConflict, SiblingVersion
+from kvctl.analysis.sibling_clocks import (
+    common_past,
+    draw_clock_bar,
+    find_shared_parts,
+    merge_lines,
+    sibling_clock,
+)
 from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, all_up, view_after
 
 SIGNS = ("#", "@", ".")
 
 
 def conflict(clock: dict[str, int], *dots: tuple[str, int]) -> KeyConflict:
-    versions = tuple(VersionSeen(dot, f"value of {dot[0]}:{dot[1]}") for dot in dots)
+    versions = tuple(SiblingVersion(dot, f"value of {dot[0]}:{dot[1]}") for dot in dots)
     return KeyConflict("cart", tuple(sorted(clock.items())), versions)
 
 
@@ -35,27 +41,30 @@ def test_no_version_is_in_the_common_past_and_each_breaks_the_dominance_of_the_o
     for place, version in enumerate(one.versions):
         node, count = version.dot
         assert past[node] < count
-        breaking = [entry for entry in clock_of(one, place) if entry.breaks_dominance]
+        breaking = [entry for entry in sibling_clock(one, place) if entry.breaks_dominance]
         assert [(entry.node, entry.own) for entry in breaking] == [version.dot]
         for other in range(len(one.versions)):
             if other != place:
-                seen = {entry.node: entry for entry in clock_of(one, other)}[node]
-                assert bar(seen, 9, SIGNS)[count - 1] == "."
+                seen = {entry.node: entry for entry in sibling_clock(one, other)}[node]
+                assert draw_clock_bar(seen, 9, SIGNS)[count - 1] == "."
 
 
 def test_two_versions_of_one_node_leave_a_gap_in_the_clock_of_the_second() -> None:
     one = conflict({"n1": 4}, ("n1", 3), ("n1", 4))
-    assert [bar(clock_of(one, place)[0], 8, SIGNS) for place in (0, 1)] == ["##@.", "##.@"]
+    assert [draw_clock_bar(sibling_clock(one, place)[0], 8, SIGNS) for place in (0, 1)] == [
+        "##@.",
+        "##.@",
+    ]
 
 
 def test_of_a_long_history_only_the_end_is_drawn() -> None:
     one = conflict({"n1": 500, "n2": 1}, ("n1", 500), ("n2", 1))
-    assert bar(clock_of(one, 0)[0], 6, SIGNS) == "<####@"
+    assert draw_clock_bar(sibling_clock(one, 0)[0], 6, SIGNS) == "<####@"
 
 
 def test_joining_keeps_every_line_as_often_as_one_version_has_it() -> None:
-    assert joined_lines([b"a\nb", b"a\na\nb"]) == b"a\nb\na"
-    assert joined_lines([b"a\r\nb", b"a\r\nc\x0cd"]) == b"a\r\nb\nc\x0cd"
+    assert merge_lines([b"a\nb", b"a\na\nb"]) == b"a\nb\na"
+    assert merge_lines([b"a\r\nb", b"a\r\nc\x0cd"]) == b"a\r\nb\nc\x0cd"
 
 
 def lines_of(value: bytes) -> Counter[bytes]:
@@ -67,7 +76,7 @@ values = st.text("ab\n\r\f\u2028", max_size=8).map(str.encode)
 
 @given(st.lists(values, max_size=4))
 def test_joining_is_the_union_of_multisets_of_lines(values: list[bytes]) -> None:
-    joined = joined_lines(values)
+    joined = merge_lines(values)
     union: Counter[bytes] = Counter()
     for value in values:
         union |= lines_of(value)
@@ -78,16 +87,16 @@ def test_joining_is_the_union_of_multisets_of_lines(values: list[bytes]) -> None
 def test_joining_what_is_in_a_value_already_leaves_it_as_it_is(
     value: bytes, others: list[bytes]
 ) -> None:
-    assert joined_lines([value]) == value
-    assert joined_lines([value, value]) == value
-    joined = joined_lines([value, *others])
-    assert joined_lines([joined, value, *others]) == joined
+    assert merge_lines([value]) == value
+    assert merge_lines([value, value]) == value
+    joined = merge_lines([value, *others])
+    assert merge_lines([joined, value, *others]) == joined
     assert joined.startswith(value)
 
 
 def test_an_older_scan_does_not_replace_a_newer_one() -> None:
     one = conflict({"n1": 1, "n2": 1}, ("n1", 1), ("n2", 1))
-    newer, older = ConflictsSeen(BEGAN_MS + 9, (one,)), ConflictsSeen(BEGAN_MS + 5, ())
+    newer, older = ConflictScan(BEGAN_MS + 9, (one,)), ConflictScan(BEGAN_MS + 5, ())
     view = view_after(*all_up(), newer)
     assert view.siblings is newer
     assert view_after(*all_up(), newer, older).siblings is newer
@@ -106,8 +115,8 @@ def test_an_older_scan_does_not_replace_a_newer_one() -> None:
 def test_what_values_do_not_have_in_common_is_found(
     values: list[str | None], different: list[list[str]]
 ) -> None:
-    versions = tuple(VersionSeen(("n1", at), value) for at, value in enumerate(values, 1))
-    shared = shared_parts(KeyConflict("k", (), versions))
+    versions = tuple(SiblingVersion(("n1", at), value) for at, value in enumerate(values, 1))
+    shared = find_shared_parts(KeyConflict("k", (), versions))
     found = [
         [line[slice(*shared.difference(line))] for line in value.split("\n")]
         for value in values

@@ -14,11 +14,11 @@ from kvctl.autoscaler.policy import (
     IN,
     OUT,
     STAY,
-    AutoscaleLaw,
+    AutoscalePolicy,
     Decision,
+    NodeLoad,
     Sample,
-    ServerLoad,
-    load_of,
+    cluster_load,
 )
 from kvctl_node.config import AutoscaleConfig
 from kvctl_node.errors import ConfigError
@@ -32,7 +32,7 @@ class World:
     """Servers of capacity 1 that share a load, and a law that is obeyed."""
 
     def __init__(self, load: Callable[[float], float], *, seed: int = 0, noise: float = 0.1):
-        self.law = AutoscaleLaw(CONFIG)
+        self.law = AutoscalePolicy(CONFIG)
         self.now_s = 0.0
         self.names = ["n1", "n2", "n3"]
         self.changes: list[tuple[str, int]] = []
@@ -46,7 +46,7 @@ class World:
     def sample(self, *obstacles: str) -> Sample:
         share = self._load(self.now_s) / len(self.names)
         share *= 1 + self._rng.uniform(-self._noise, self._noise)
-        servers = tuple(ServerLoad(name, 1.0, ops_per_s=1000 * share) for name in self.names)
+        servers = tuple(NodeLoad(name, 1.0, ops_per_s=1000 * share) for name in self.names)
         added = [name for name in self.names if name > "n3"]
         is_moving = self.now_s < self._moves_until_s
         return Sample(self.now_s, servers, added[-1] if added else "", is_moving, obstacles)
@@ -209,9 +209,9 @@ def test_a_server_goes_after_five_quiet_minutes_and_not_before() -> None:
 
 
 def test_a_large_server_stays_if_the_others_could_not_do_its_work() -> None:
-    law = AutoscaleLaw(CONFIG)
+    law = AutoscalePolicy(CONFIG)
     sizes = {"n1": 1.0, "n2": 1.0, "n3": 1.0, "n4": 5.0}
-    servers = tuple(ServerLoad(name, size, 350 * size) for name, size in sizes.items())
+    servers = tuple(NodeLoad(name, size, 350 * size) for name, size in sizes.items())
     looks = [law.decide(Sample(5.0 * number, servers, "n4")) for number in range(100)]
     assert {one.action for one in looks} == {STAY}
     assert looks[-1].blocked == ("removing n4 would raise the load too much (to 93%)",)
@@ -219,11 +219,11 @@ def test_a_large_server_stays_if_the_others_could_not_do_its_work() -> None:
 
 def test_the_scarcest_thing_decides_and_large_servers_count_more() -> None:
     config = AutoscaleConfig(ops_per_s=1000, disk_bytes=100)
-    assert load_of(config, (ServerLoad("a", 1.0, 500, 0.2, 10),)) == 0.5
-    assert load_of(config, (ServerLoad("a", 1.0, 500, 0.8, 10),)) == 1.0
-    assert load_of(config, (ServerLoad("a", 1.0, 500, 0.2, 90),)) == 0.9
-    pair = (ServerLoad("a", 3.0, 3000), ServerLoad("b", 1.0, 0))
-    assert load_of(config, pair) == 0.75
+    assert cluster_load(config, (NodeLoad("a", 1.0, 500, 0.2, 10),)) == 0.5
+    assert cluster_load(config, (NodeLoad("a", 1.0, 500, 0.8, 10),)) == 1.0
+    assert cluster_load(config, (NodeLoad("a", 1.0, 500, 0.2, 90),)) == 0.9
+    pair = (NodeLoad("a", 3.0, 3000), NodeLoad("b", 1.0, 0))
+    assert cluster_load(config, pair) == 0.75
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from kvctl.autoscaler import sampler as module
-from kvctl.autoscaler.daemon import busiest_center
-from kvctl.autoscaler.policy import ServerLoad
+from kvctl.autoscaler.daemon import busiest_dc
+from kvctl.autoscaler.policy import NodeLoad
 from kvctl.autoscaler.sampler import Sampler
 from kvctl.cluster.monitoring.models import ClusterStatus
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
@@ -40,10 +40,10 @@ QUIET: dict[str, ChangesAnswer] = {name: answer(name) for name in NAMES}
 
 def test_counters_become_rates() -> None:
     sampler = Sampler()
-    assert sampler.take(status(1000, 5.0), QUIET, (), 100.0).servers == ()
+    assert sampler.take(status(1000, 5.0), QUIET, (), 100.0).nodes == ()
     second = sampler.take(status(3000, 6.0), QUIET, ("n9", "n3"), 110.0)
-    assert {(one.ops_per_s, one.cpu) for one in second.servers} == {(200.0, 0.1)}
-    assert (second.removable, second.moving, second.obstacles) == ("n3", False, ())
+    assert {(one.ops_per_s, one.cpu) for one in second.nodes} == {(200.0, 0.1)}
+    assert (second.removable, second.rebalancing, second.obstacles) == ("n3", False, ())
 
 
 @pytest.mark.parametrize(
@@ -78,13 +78,13 @@ def test_a_change_under_way_is_said_and_who_joins_is_no_server_yet() -> None:
     sampler = Sampler()
     sampler.take(status(0, 0.0), changes, (), 1.0)
     sample = sampler.take(status(0, 0.0), changes, (), 6.0)
-    assert sample.moving
-    assert [one.name for one in sample.servers] == ["n1", "n2"]
+    assert sample.rebalancing
+    assert [one.name for one in sample.nodes] == ["n1", "n2"]
 
 
 def test_a_server_is_added_where_most_is_to_do() -> None:
     nodes = tuple(NodeSpec(f"n{at}", dc=center) for at, center in enumerate("aab", start=1))
     config = ClusterConfig(nodes, QuorumConfig(3, 2, 2), replicas={"a": 2, "b": 1})
-    loads = [ServerLoad("n1", 1.0, 900), ServerLoad("n2", 1.0, 100), ServerLoad("n3", 1.0, 600)]
-    assert busiest_center(config, loads) == "b"
-    assert busiest_center(ClusterConfig(nodes=(NodeSpec("n1"),)), loads) == ""
+    loads = [NodeLoad("n1", 1.0, 900), NodeLoad("n2", 1.0, 100), NodeLoad("n3", 1.0, 600)]
+    assert busiest_dc(config, loads) == "b"
+    assert busiest_dc(ClusterConfig(nodes=(NodeSpec("n1"),)), loads) == ""

@@ -8,7 +8,7 @@ import psutil
 import pytest
 
 from kvctl.bench import baseline
-from kvctl.bench.baseline import Yardstick, await_quiet, measure_echo
+from kvctl.bench.baseline import Baseline, measure_echo, wait_for_compaction
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.status import NodeSnapshot, StorageStats
 
@@ -16,12 +16,12 @@ from kvctl_node.protocol.status import NodeSnapshot, StorageStats
 def test_it_waits_while_a_node_merges_tables_and_not_for_one_that_is_down(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(baseline, "LOOK_EVERY_S", 0.0)
+    monkeypatch.setattr(baseline, "POLL_INTERVAL_S", 0.0)
     busy, idle = (NodeSnapshot(storage=StorageStats(compaction_due=due)) for due in (True, False))
     down = UnavailableError("n1 does not answer.")
     client = Mock(**{"status.side_effect": [down, busy, busy, down, idle]})
     client.describe().members = ("n1", "n2")
-    await_quiet(client)
+    wait_for_compaction(client)
     assert client.status.call_count == 5
 
 
@@ -35,4 +35,4 @@ def test_the_yardstick_measures_both_depths_and_leaves_nothing_running() -> None
 
 
 def test_a_run_is_divided_by_what_the_machine_did_before_and_after_it() -> None:
-    assert Yardstick(60_000.0, 0.1).mean_with(Yardstick(40_000.0, 0.3)) == (50_000.0, 0.2)
+    assert Baseline(60_000.0, 0.1).mean_with(Baseline(40_000.0, 0.3)) == (50_000.0, 0.2)

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.bench.histogram import LEAST_S, LatencyHistogram
+from kvctl.bench.histogram import LATENCY_S_MIN, LatencyHistogram
 
-SAMPLES = st.lists(st.floats(min_value=LEAST_S, max_value=1e6), min_size=1, max_size=200)
+SAMPLES = st.lists(st.floats(min_value=LATENCY_S_MIN, max_value=1e6), min_size=1, max_size=200)
 
 
 @given(SAMPLES, SAMPLES, st.floats(min_value=0.001, max_value=100))
@@ -32,4 +32,4 @@ def test_no_time_at_all_is_little_and_without_samples_there_is_no_percentile() -
     histogram = LatencyHistogram()
     assert histogram.percentile_s(99) is None
     histogram.record(0.0)
-    assert histogram.percentile_s(99) == pytest.approx(LEAST_S, rel=0.01)
+    assert histogram.percentile_s(99) == pytest.approx(LATENCY_S_MIN, rel=0.01)

@@ -278,7 +278,7 @@ def test_each_key_has_a_history_of_its_own_for_the_checkers_that_know_no_keys(
         {:process 1, :type :invoke, :f :add, :value ["../b" 2]}
         {:process 0, :type :ok, :f :add, :value ["a" 1]}"""
     )
-    RunDirectory(tmp_path).keep_edn(history)
+    RunDirectory(tmp_path).write_edn(history)
     written = sorted((tmp_path / "independent").glob("*/history.edn"))
     assert [one.parent.name for one in written] == ["%2E%2E%2Fb", "a"]
     begun, fault, ended = written[1].read_text().splitlines()

@@ -12,7 +12,7 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from kvctl.check import History, Operation, Outcome, Result, check
-from kvctl.check.checkers.linearizability import Budget, BudgetSpentError, is_linearizable
+from kvctl.check.checkers.linearizability import BudgetSpentError, SearchBudget, is_linearizable
 from kvctl.check.models import MODELS
 from kvctl.check.models.base import IMPOSSIBLE, Model
 from tests.unit.check.history_builder import (
@@ -26,7 +26,7 @@ from tests.unit.check.history_builder import (
 
 
 def fits(history: History, workload: str = "register") -> bool:
-    return is_linearizable(MODELS[workload], history.operations, Budget())
+    return is_linearizable(MODELS[workload], history.operations, SearchBudget())
 
 
 def fits_in_some_order(model: Model, state: object, left: tuple[Operation, ...]) -> bool:
@@ -99,7 +99,7 @@ def agreed_answers(workload: str, histories: Iterable[History]) -> dict[bool, in
 def test_the_answer_agrees_with_trying_every_order_on_two_thousand_histories(
     each_value_once: bool,
 ) -> None:
-    """If each value was written once there is no search: see `zones_fit`."""
+    """If each value was written once there is no search: see `check_zones`."""
     rng = random.Random(16)
     histories = (random_history(rng, each_value_once=each_value_once) for _ in range(2000))
     assert min(agreed_answers("register", histories).values()) > 200
@@ -166,7 +166,7 @@ def test_one_copy_answers_with_what_it_has(story: str, has_order: bool) -> None:
 def test_a_search_that_may_not_look_further_says_so_and_the_verdict_is_unknown() -> None:
     history = OneCopy(random.Random(3), "set").run(100)
     with pytest.raises(BudgetSpentError):
-        is_linearizable(MODELS["set"], history.operations, Budget(10))
+        is_linearizable(MODELS["set"], history.operations, SearchBudget(10))
     verdict = check(history, "set", promised=["linearizability"], states_max=10)
     assert verdict.result is Result.UNKNOWN
     assert "state limit" in verdict.why
@@ -188,7 +188,7 @@ def test_a_set_of_thousands_of_elements_takes_few_and_small_states() -> None:
     read = ["1 invoke read -", f"1 ok read [{';'.join(elements)}]"]
     history = told(*added, *read * 10)
     assert check(history, "set", states_max=2 * 5000).result is Result.VALID
-    model = MODELS["set"].informed_by(history.operations)
+    model = MODELS["set"].specialize(history.operations)
     state = model.initial
     for one in history.operations:
         state = model.step(state, one)
@@ -201,4 +201,4 @@ def test_a_register_that_twenty_clients_share_takes_no_search(
     """If nothing is deleted. A search would go through two to the twenty states, and more."""
     monkeypatch.setitem(CHANGES, "register", ("write",))
     history = OneCopy(random.Random(5), "register", clients=20, keys=1).run(4000)
-    assert is_linearizable(MODELS["register"], history.operations, Budget(0))
+    assert is_linearizable(MODELS["register"], history.operations, SearchBudget(0))

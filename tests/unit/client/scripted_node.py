@@ -55,7 +55,7 @@ from kvctl_node.protocol.client_messages import (
 from kvctl_node.protocol.codec import encode_frame
 from kvctl_node.protocol.peer_frames import decode_requests
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.runtime.curve_keys import create_keys, key_path, load_key
 from tests.placing import first_ring
 
@@ -89,7 +89,7 @@ class SharedStore:
     def __init__(self) -> None:
         self.objects: dict[bytes, StoredObject] = {}
         self.applied: dict[tuple[int, int], bytes] = {}
-        self.ring = first_ring([Server(name) for name in NAMES], partitions=PARTITIONS, n=3)
+        self.ring = first_ring([RingNode(name) for name in NAMES], partitions=PARTITIONS, n=3)
         self.endpoints: dict[str, str] = {}
         self.centers: dict[str, str] = {}
 
@@ -290,8 +290,8 @@ class ClientParts(NamedTuple):
         self, in_flight: int = 256, on_done: Callable[[Pending], None] | None = None
     ) -> Batch:
         """As `Client.batch` makes it."""
-        self.loop.upkeep.begin()
-        self.loop.upkeep.await_map()
+        self.loop.refresher.start()
+        self.loop.refresher.wait_for_topology()
         return Batch(self.loop, self.builder, in_flight, on_done=on_done)
 
 

@@ -136,7 +136,7 @@ def test_puts_with_one_reply_each_get_it(cluster: ScriptedCluster) -> None:
         assert (result.key, result.siblings) == (pending.key, 1)
         # The context is bound to the key it is asked of, not to that of another reply.
         assert client.put(pending.key, "next", context=result.context).siblings == 1
-    assert [one.under_way for one in parts.loop.router.connections.values()] == [0] * 3
+    assert [one.in_flight for one in parts.loop.router.connections.values()] == [0] * 3
 
 
 def test_never_more_than_in_flight_are_outstanding_whoever_submits(

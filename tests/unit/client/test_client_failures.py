@@ -15,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.client import request_loop, routing
-from kvctl.client.request import ATTEMPT_LEAST_S, plan_attempt
+from kvctl.client.request import ATTEMPT_MIN_S, plan_attempt
 from kvctl.errors import ClusterUnreachableError, exit_code_of
 from kvctl_node.errors import FailureKind, IndeterminateError, StoreError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, ClientRequest, Failed
@@ -148,7 +148,7 @@ def test_an_attempt_expires_on_the_wire_before_the_next_one_begins(
 ) -> None:
     """Else a node that was paused would apply it after its retry, over later writes."""
     loop, builder = cluster.parts()
-    pending = builder.put("k", b"v", builder.put_terms())
+    pending = builder.put("k", b"v", builder.put_options())
     skew_s = cluster.config().timing.clock_skew_ms / 1000
 
     def expires_at() -> float:
@@ -194,10 +194,10 @@ def test_a_put_that_is_refused_while_it_is_queued_again_is_sent_once_or_not_at_a
     cluster: ScriptedCluster, refusal: FailureKind, goes_on: bool
 ) -> None:
     loop, builder = cluster.parts()
-    pending = builder.put("k", b"v", builder.put_terms(via="n1"))
+    pending = builder.put("k", b"v", builder.put_options(via="n1"))
     loop.submit(pending)  # as if an earlier refusal had queued it again
     connection = loop.router.connections["n1"]
-    loop._take(connection, pending.request.id, Failed(pending.request.id, refusal, ""), 0.0)
+    loop._on_reply(connection, pending.request.id, Failed(pending.request.id, refusal, ""), 0.0)
     assert connection.unsent == [pending] * goes_on
     assert (pending.may_forward, pending.done) == (goes_on, not goes_on)
 
@@ -238,7 +238,7 @@ def test_no_attempt_of_a_put_outlives_its_share(left_s: float, skew_s: float, wr
     assert 0 < node_s <= left_s
     if writes and attempt_s < left_s:
         assert node_s + skew_s <= attempt_s + 1e-9
-        assert node_s >= ATTEMPT_LEAST_S
+        assert node_s >= ATTEMPT_MIN_S
 
 
 @pytest.mark.slow

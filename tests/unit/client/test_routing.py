@@ -10,9 +10,9 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.client.client import Client
-from kvctl.client.connection import GATHER_FROM, Connection
+from kvctl.client.connection import COALESCE_MIN_IN_FLIGHT, Connection
 from kvctl.client.request import Pending, PendingGet, PendingPut
-from kvctl.client.routing import CROWDED_FACTOR, CROWDED_FROM, Router
+from kvctl.client.routing import CONGESTION_FACTOR, CONGESTION_MIN_REQUESTS, Router
 from kvctl.client.topology import ClusterMap
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.client_messages import (
@@ -22,17 +22,17 @@ from kvctl_node.protocol.client_messages import (
     ClientRequest,
     PutKind,
 )
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 from tests.placing import first_ring
 from tests.unit.client.scripted_node import DEADLINE_S, NAMES, ScriptedCluster
 
-RING = first_ring([Server(name, 1.0, "") for name in NAMES], partitions=8, n=3)
+RING = first_ring([RingNode(name, 1.0, "") for name in NAMES], partitions=8, n=3)
 KEY = next(
     key
     for key in (b"%d" % number for number in range(100))
     if RING.owners_of(RING.partition_of(key))[0] == "n1"
 )
-FEW, CROWD = CROWDED_FROM - 1, CROWDED_FROM
+FEW, CROWD = CONGESTION_MIN_REQUESTS - 1, CONGESTION_MIN_REQUESTS
 
 
 @pytest.fixture
@@ -41,8 +41,8 @@ def router() -> Router:
     router = Router(ClusterConfig(tuple(map(NodeSpec, NAMES)), cluster_id="c1"), None, Random(1))
     for name in NAMES:
         router.connections[name] = Connection(name, "", Mock())
-        router.connections[name].ready(0.0)
-    router.set_map(ClusterMap("c1", "test", RING, QuorumConfig(), {}))
+        router.connections[name].mark_ready(0.0)
+    router.set_topology(ClusterMap("c1", "test", RING, QuorumConfig(), {}))
     return router
 
 
@@ -53,9 +53,9 @@ def a_put(kind: PutKind) -> Pending:
 @pytest.mark.parametrize(
     ("under_way", "chosen"),
     [
-        ((CROWDED_FACTOR * 40, 50, 40), "n3"),
-        ((CROWDED_FACTOR * 40, 40, 50), "n2"),
-        ((CROWDED_FACTOR * 40 - 1, 40, 40), "n1"),  # not much more than elsewhere
+        ((CONGESTION_FACTOR * 40, 50, 40), "n3"),
+        ((CONGESTION_FACTOR * 40, 40, 50), "n2"),
+        ((CONGESTION_FACTOR * 40 - 1, 40, 40), "n1"),  # not much more than elsewhere
         ((FEW, 0, 1), "n1"),
         ((CROWD, 0, 1), "n2"),
         ((CROWD + 1, CROWD, None), "n1"),  # n3 answers nobody, and is no example
@@ -65,20 +65,20 @@ def test_a_put_leaves_a_crowded_node_for_the_least_busy_unless_it_overwrites(
     under_way: tuple[int | None, ...], chosen: str, router: Router
 ) -> None:
     for connection, count in zip(router.connections.values(), under_way, strict=True):
-        connection.silent, connection.under_way = count is None, count or 0
-    router.note_crowds()
-    assert router.quick(a_put(PutKind.BLIND), 0) is router.connections[chosen]
-    assert router.quick(a_put(PutKind.OVERWRITE), 0) is router.connections["n1"]
+        connection.silent, connection.in_flight = count is None, count or 0
+    router.update_congestion()
+    assert router.choose_fast(a_put(PutKind.BLIND), 0) is router.connections[chosen]
+    assert router.choose_fast(a_put(PutKind.OVERWRITE), 0) is router.connections["n1"]
 
 
 def test_gets_go_by_a_crowd_whosever_turn_it_is_and_what_is_not_sent_counts_as_well(
     router: Router,
 ) -> None:
     crowded, *others = router.connections.values()
-    crowded.under_way, crowded.unsent = FEW, [a_put(PutKind.BLIND)]
-    router.note_crowds()
+    crowded.in_flight, crowded.unsent = FEW, [a_put(PutKind.BLIND)]
+    router.update_congestion()
     get = PendingGet(Mock(), ClientGet(1, KEY, 0), KEY, 0.0, 1.0, 1.0)
-    assert {router.quick(get, rotation) for rotation in range(9)} <= {*others}
+    assert {router.choose_fast(get, rotation) for rotation in range(9)} <= {*others}
 
 
 def test_a_node_that_answers_nothing_does_not_hold_up_the_rest(cluster: ScriptedCluster) -> None:
@@ -106,14 +106,19 @@ def test_a_node_that_answers_nothing_does_not_hold_up_the_rest(cluster: Scripted
 
 @pytest.mark.parametrize(
     ("under_way", "unsent", "waits"),
-    [(GATHER_FROM - 1, 1, False), (GATHER_FROM, 1, True), (20, 19, True), (20, 20, False)],
+    [
+        (COALESCE_MIN_IN_FLIGHT - 1, 1, False),
+        (COALESCE_MIN_IN_FLIGHT, 1, True),
+        (20, 19, True),
+        (20, 20, False),
+    ],
 )
 def test_requests_wait_until_they_are_as_many_as_those_under_way_unless_these_are_few(
     under_way: int, unsent: int, waits: bool
 ) -> None:
     connection = Connection("n1", "", Mock())
-    connection.under_way, connection.unsent = under_way, [a_put(PutKind.BLIND)] * unsent
-    assert connection.gathers == waits
+    connection.in_flight, connection.unsent = under_way, [a_put(PutKind.BLIND)] * unsent
+    assert connection.should_coalesce == waits
 
 
 @pytest.mark.slow
@@ -127,7 +132,7 @@ def test_requests_that_nobody_answers_are_not_waited_for(cluster: ScriptedCluste
     client.loop.catch_up()
     in_flight = len(client.loop._in_flight)  # a question whether a silent node is back
     assert in_flight <= 1
-    assert sum(one.under_way for one in client.loop.router.connections.values()) == in_flight
+    assert sum(one.in_flight for one in client.loop.router.connections.values()) == in_flight
 
 
 @pytest.mark.parametrize("dc", ["bab", "bba"])

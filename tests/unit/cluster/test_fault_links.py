@@ -6,7 +6,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from kvctl.cluster.faults.links import described_links, isolate_links, partition_links
+from kvctl.cluster.faults.links import isolate_links, parse_links, partition_links
 from kvctl_node.errors import InvalidRequestError
 
 NAMES = ("n1", "n2", "n3", "n4", "n5")
@@ -65,18 +65,18 @@ def test_nobody_can_be_isolated_in_a_cluster_of_one() -> None:
     ],
 )
 def test_links_are_described_by_arrows(text: str, links: set[tuple[str, str]]) -> None:
-    assert set(described_links(NAMES[:3], [text])) == links
+    assert set(parse_links(NAMES[:3], [text])) == links
 
 
 @pytest.mark.parametrize("text", ["n1", "n1>", ">n2", "n1>n1", "n1<n2", "n1>n9", "*>*x", "", "<>"])
 def test_anything_else_is_no_link(text: str) -> None:
     with pytest.raises(InvalidRequestError) as refused:
-        described_links(NAMES, [text])
+        parse_links(NAMES, [text])
     assert refused.value.hint
 
 
 def test_several_descriptions_name_each_link_once() -> None:
-    assert described_links(NAMES, ["n1>n2", "n1<>n2"]) == (("n1", "n2"), ("n2", "n1"))
+    assert parse_links(NAMES, ["n1>n2", "n1<>n2"]) == (("n1", "n2"), ("n2", "n1"))
 
 
 CENTERS = {"a": ["n1", "n2"], "b": ["n3"]}
@@ -85,10 +85,10 @@ CENTERS = {"a": ["n1", "n2"], "b": ["n3"]}
 def test_a_data_center_is_cut_off_as_a_whole() -> None:
     links = isolate_links(NAMES[:3], ["@a"], CENTERS, inward=True, outward=False)
     assert links == (("n3", "n1"), ("n3", "n2"))
-    assert described_links(NAMES[:3], ["@a>@b"], CENTERS) == (("n1", "n3"), ("n2", "n3"))
+    assert parse_links(NAMES[:3], ["@a>@b"], CENTERS) == (("n1", "n3"), ("n2", "n3"))
 
 
 @pytest.mark.parametrize("centers", [CENTERS, {}])
 def test_a_data_center_that_there_is_not_is_refused(centers: dict[str, list[str]]) -> None:
     with pytest.raises(InvalidRequestError, match="unknown data center 'c'"):
-        described_links(NAMES, ["@c>n1"], centers)
+        parse_links(NAMES, ["@c>n1"], centers)

@@ -12,8 +12,8 @@ import msgspec
 import pytest
 
 from kvctl.cluster.faults.injection import FaultOptions, Network
-from kvctl.cluster.membership.change_request import leaving
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.membership.change_request import decommission_request
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import FAULTS_FILE
@@ -49,7 +49,7 @@ def join(directory: ClusterDirectory, network: Network) -> None:
     """A server is added to data center b."""
     nodes = (*CONFIG.nodes, NodeSpec(LATER, dc="b"))
     directory.save(msgspec.structs.replace(CONFIG, nodes=nodes))
-    network.cover([LATER])
+    network.extend_faults([LATER])
 
 
 def links_at(directory: ClusterDirectory, node: str) -> Links:
@@ -107,7 +107,7 @@ def test_a_fault_whose_one_side_has_left_holds_nobody_up(
     left = tuple(one for one in CONFIG.nodes if one.dc != "c")
     smaller = {"quorum": QuorumConfig(2, 2, 2), "replicas": {"a": 1, "b": 1}}
     directory.save(msgspec.structs.replace(CONFIG, nodes=left, **smaller))
-    network.cover(["n2"])
+    network.extend_faults(["n2"])
     assert links_at(directory, "n2") == both_ways("n3", "n2")
 
 
@@ -128,8 +128,8 @@ def test_wherever_nodes_are_named_commas_part_them(
     assert network.isolate(["n1,n2"]).fault.links == network.isolate(["n1", "n2"]).fault.links
     slow = network.link(["n1>n2,n3>n1"], FaultOptions(delay_ms=5))
     assert slow.fault.links == (("n1", "n2"), ("n3", "n1"))
-    held = HeldState(directory, CONFIG)
-    assert (held.chosen(["n1,n2"]), held.chosen([])) == (("n1", "n2"), CONFIG.names)
-    assert leaving(CONFIG, ["n2,n3"]).leaving == ("n2", "n3")
+    held = LockedState(directory, CONFIG)
+    assert (held.select_nodes(["n1,n2"]), held.select_nodes([])) == (("n1", "n2"), CONFIG.names)
+    assert decommission_request(CONFIG, ["n2,n3"]).leaving == ("n2", "n3")
     with pytest.raises(InvalidRequestError, match="empty name"):
         network.partition(["n1,", "n2"])

@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.demos.assertions import Check, Verdict, judge
+from kvctl.demos.assertions import Check, Verdict, evaluate_check
 from kvctl.demos.variables import Variables
 from kvctl_node.errors import ConfigError
 
@@ -27,7 +27,9 @@ def check(value: str, **comparison: Any) -> Check:
 
 
 def verdict(one: Check, *, refutes: bool = True) -> Verdict:
-    return judge(one, DOCUMENT, Variables({"owner": "n5"}), step=1, refutes=refutes).verdict
+    return evaluate_check(
+        one, DOCUMENT, Variables({"owner": "n5"}), step=1, refutes=refutes
+    ).verdict
 
 
 @pytest.mark.parametrize(
@@ -74,7 +76,9 @@ def test_where_there_is_nothing_to_look_at_nothing_is_decided(one: Check) -> Non
 
 
 def test_a_failed_check_says_what_was_found_and_what_should_have_been() -> None:
-    finding = judge(check("acked", contains="n2"), DOCUMENT, Variables({}), step=4, refutes=True)
+    finding = evaluate_check(
+        check("acked", contains="n2"), DOCUMENT, Variables({}), step=4, refutes=True
+    )
     assert finding.step == 4
     assert finding.found == ["n1", "n5"]
     assert finding.problem == 'expected a value containing "n2"'

@@ -12,10 +12,15 @@ from unittest.mock import Mock
 import pytest
 from textual.app import App, ComposeResult
 
-from kvctl.dashboard.widgets.narration_pane import GO_ON, UNDER_WAY, Story, StoryPane
+from kvctl.dashboard.widgets.narration_pane import (
+    CONTINUE_HINT,
+    RUNNING_HINT,
+    Narration,
+    NarrationPane,
+)
 from kvctl.demos.assertions import CheckResult, Verdict
-from kvctl.demos.dashboard_reporter import StoryTeller, play_beside
-from kvctl.demos.executor import run_apart
+from kvctl.demos.dashboard_reporter import DashboardReporter, run_with_app
+from kvctl.demos.executor import run_in_subprocess
 from kvctl.demos.runner import Result
 from kvctl.demos.scenario import parse_scenario
 from kvctl.errors import ClusterUnreachableError
@@ -33,14 +38,14 @@ check = [{ claim = "it is there", value = "siblings", equals = 1 }]
 )
 
 
-def told(story: Story) -> list[str]:
+def told(story: Narration) -> list[str]:
     return [line.plain for line in story.lines]
 
 
 @pytest.mark.slow
 def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> None:
-    story = Story()
-    teller = StoryTeller(story, SCENARIO)
+    story = Narration()
+    teller = DashboardReporter(story, SCENARIO)
 
     def play() -> None:
         teller.on_step(1, 3, "A cart\nis filled.\n\nIt is bread.")
@@ -51,15 +56,15 @@ def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> N
         teller.on_notes(["output omitted"])
         teller.on_result(CheckResult(2, "one version", Verdict.HOLDS))
         teller.on_step(3, 3, "Now the end.")
-        teller.closing(
+        teller.show_verdict(
             Result("two", Verdict.HOLDS, "1 check passed", 3, [], 1.0), "Both are\nkept."
         )
 
     async def scenario(dashboard: Dashboard) -> None:
         with ThreadPoolExecutor(1) as pool, ExitStack() as leaving:
             playing = pool.submit(play)
-            leaving.callback(story.leave)  # or a failure here would wait for the play for ever
-            await dashboard.until(lambda: GO_ON in dashboard.text)
+            leaving.callback(story.close)  # or a failure here would wait for the play for ever
+            await dashboard.until(lambda: CONTINUE_HINT in dashboard.text)
             assert told(story) == [
                 "A cart is filled.",
                 "It is bread.",
@@ -75,7 +80,7 @@ def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> N
             assert dashboard.app.page.NAME == "conflicts", "it shows what the command is about"
             await dashboard.press("n")
             await dashboard.until(lambda: "Now the end." in dashboard.text)
-            await dashboard.until(lambda: story.hint == GO_ON)
+            await dashboard.until(lambda: story.hint == CONTINUE_HINT)
             await dashboard.pilot.click("#story")
             playing.result(10)
             assert told(story) == ["1 check passed", "Both are kept."]
@@ -85,36 +90,36 @@ def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> N
 
 @pytest.mark.slow
 def test_a_reader_who_leaves_interrupts_the_play_and_the_command_that_runs() -> None:
-    story = Story()
-    story.leave()
+    story = Narration()
+    story.close()
     with pytest.raises(KeyboardInterrupt):
-        story.turn("2")
-    assert story.hint == UNDER_WAY
+        story.next_step("2")
+    assert story.hint == RUNNING_HINT
 
     looks = iter((False, True))
     sleeps = (sys.executable, "-c", "import time; time.sleep(60)")
     with pytest.raises(KeyboardInterrupt):
-        run_apart("demo", lambda: next(looks), [], b"", program=sleeps)
+        run_in_subprocess("demo", lambda: next(looks), [], b"", program=sleeps)
 
 
 def test_a_command_in_a_process_of_its_own_leaves_what_it_printed() -> None:
     repeats = (sys.executable, "-c", "print(input()); raise SystemExit(3)")
-    done = run_apart("demo", lambda: False, [], b"bread\n", program=repeats)
+    done = run_in_subprocess("demo", lambda: False, [], b"bread\n", program=repeats)
     assert done == (3, b"bread\n", "")
 
 
 def test_a_play_that_fails_before_the_dashboard_is_up_ends_it_and_is_told() -> None:
     class OnlyTheStory(App[None]):
         def compose(self) -> ComposeResult:
-            yield StoryPane(story)
+            yield NarrationPane(story)
 
         def run(self, **options: Any) -> None:
-            while not story.is_broken_off:
+            while not story.has_failed:
                 story.pause(0.01)
             running = self.run_async(headless=True)
             asyncio.run(asyncio.wait_for(running, DEADLINE_S))
 
     runner = Mock(play=Mock(side_effect=ClusterUnreachableError("no node answers.")))
-    story = Story()
+    story = Narration()
     with pytest.raises(ClusterUnreachableError, match="no node answers"):
-        play_beside(OnlyTheStory(), runner, story, StoryTeller(story, SCENARIO))
+        run_with_app(OnlyTheStory(), runner, story, DashboardReporter(story, SCENARIO))

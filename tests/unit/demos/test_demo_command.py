@@ -14,15 +14,15 @@ import pytest
 from kvctl.cli.app import main
 from kvctl.demos import play
 from kvctl.demos.assertions import CheckResult, Verdict
-from kvctl.demos.console_reporter import Narrator
-from kvctl.demos.executor import CommandResult, run_here
-from kvctl.demos.fixture import Stage, home_set_to, standing_stage
-from kvctl.demos.rendering import transcript
-from kvctl.demos.runner import Result, Runner
+from kvctl.demos.console_reporter import ConsoleReporter
+from kvctl.demos.executor import CommandResult, run_in_process
+from kvctl.demos.fixture import ClusterFixture, existing_fixture, temporary_home
+from kvctl.demos.rendering import build_transcript
+from kvctl.demos.runner import Result, ScenarioRunner
 from kvctl.demos.scenario import Scenario, parse_scenario
 from kvctl.errors import ClusterNotFoundError, ContradictionError
 from kvctl.terminal.output import Output, OutputFormat
-from kvctl.text.escaping import command, printable
+from kvctl.text.escaping import escape_unprintable, shell_join
 
 
 @pytest.fixture(autouse=True)
@@ -73,8 +73,8 @@ def test_a_scenario_that_destroys_something_is_not_played_on_a_standing_cluster(
     config = parse_scenario(text.format("", 3, "sloppy"), source="s").cluster.to_config()
     monkeypatch.setattr("kvctl.demos.fixture.open_cluster", lambda name: (Directory, config))
     fits = parse_scenario(text.format("keys=['k']", 3, "sloppy"), source="s")
-    stage = standing_stage(fits, "mine")
-    assert stage.lives_on
+    stage = existing_fixture(fits, "mine")
+    assert stage.needs_cleanup
     assert stage.keys["k"].startswith("k-")
     for head, nodes, mode in (
         ("own_cluster_only=true", 3, "sloppy"),
@@ -82,7 +82,7 @@ def test_a_scenario_that_destroys_something_is_not_played_on_a_standing_cluster(
         ("", 3, "strict"),
     ):
         with pytest.raises(ContradictionError):
-            standing_stage(parse_scenario(text.format(head, nodes, mode), source="s"), "mine")
+            existing_fixture(parse_scenario(text.format(head, nodes, mode), source="s"), "mine")
 
 
 # ------------------------------------------------------------------ commands inside this process
@@ -90,7 +90,7 @@ def test_a_scenario_that_destroys_something_is_not_played_on_a_standing_cluster(
 
 def test_a_command_inside_this_process_leaves_the_streams_as_they_were() -> None:
     before = (sys.stdin, sys.stdout, sys.stderr)
-    outcome = run_here("nowhere", ["get", "k", "-o", "json"], b"")
+    outcome = run_in_process("nowhere", ["get", "k", "-o", "json"], b"")
     assert (sys.stdin, sys.stdout, sys.stderr) == before
     assert outcome.code == 5
     assert outcome.document(["get", "k", "-o", "json"])["error"]["kind"] == "no_such_cluster"
@@ -104,15 +104,15 @@ def test_a_command_gets_its_cluster_without_an_option_that_hints_would_repeat(
         return 0
 
     monkeypatch.setattr("kvctl.demos.executor.main", echo)
-    assert run_here("mine", ["get", "k"], b"").stdout == b"mine False"
-    assert run_here("mine", ["check"], b"").stdout == b"mine True", "or it starts its own"
+    assert run_in_process("mine", ["get", "k"], b"").stdout == b"mine False"
+    assert run_in_process("mine", ["check"], b"").stdout == b"mine True", "or it starts its own"
     assert "KVCTL_CLUSTER" not in os.environ
 
 
 def test_an_interrupted_command_interrupts_the_play(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kvctl.demos.executor.main", lambda arguments: 130)
     with pytest.raises(KeyboardInterrupt):
-        run_here("c", ["ls"], b"")
+        run_in_process("c", ["ls"], b"")
 
 
 ONE_ACKED = CommandResult(0, b'{"acked":1}', "")
@@ -136,9 +136,9 @@ def test_a_play_that_fails_says_so_in_its_exit_code_and_tidies_up_what_lives_on(
     tmp_path: Path,
 ) -> None:
     execute = Mock(side_effect=[answer, CommandResult(0, b"", "")])
-    stage = Mock(return_value=Stage("mine", {}, [], lives_on=True))
-    monkeypatch.setattr(play, "run_here", execute)
-    monkeypatch.setattr(play, "standing_stage", stage)
+    stage = Mock(return_value=ClusterFixture("mine", {}, [], needs_cleanup=True))
+    monkeypatch.setattr(play, "run_in_process", execute)
+    monkeypatch.setattr(play, "existing_fixture", stage)
     file = tmp_path / "mine.toml"
     step = f"[[step]]\nrun='kvctl put a b -o json'\n{checks}"
     file.write_text(f"title='t'\n{step}\n[[finally]]\nrun='kvctl heal'\n")
@@ -153,7 +153,7 @@ def test_the_home_of_a_play_is_set_back_even_after_a_failure(
     monkeypatch.delenv("KVCTL_HOME")
     if before is not None:
         monkeypatch.setenv("KVCTL_HOME", before)
-    with pytest.raises(ClusterNotFoundError), home_set_to("/nowhere"):
+    with pytest.raises(ClusterNotFoundError), temporary_home("/nowhere"):
         assert os.environ["KVCTL_HOME"] == "/nowhere"
         raise ClusterNotFoundError("gone.")
     assert os.environ.get("KVCTL_HOME") == before
@@ -167,10 +167,10 @@ def narrated(
 ) -> list[str]:
     """Run the steps against scripted answers and return the nonblank lines of the transcript."""
     scenario = parse_scenario(f"title = 't'\n{steps}", source="s")
-    narrator = Narrator(Output(OutputFormat.PLAIN), by_step=False)
-    runner = Runner(scenario, Mock(side_effect=answers), narrator, keys={})
-    runner.play()
-    runner.tidy_up()
+    narrator = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=False)
+    runner = ScenarioRunner(scenario, Mock(side_effect=answers), narrator, keys={})
+    runner.run()
+    runner.clean_up()
     return [line[7:] for line in capfdbinary.readouterr().out.decode().splitlines() if line]
 
 
@@ -227,7 +227,7 @@ def test_json_is_laid_out_one_field_a_line() -> None:
     document = {"version": [["n1", 2], ["n2", 1]], "values": ["a, b", "c"], "degraded": True}
     outcome = CommandResult(0, json.dumps(document).encode(), "")
     arguments = ["put", "a", "b", "-o", "json"]
-    assert transcript(outcome, arguments, [*document, "hits"]) == (
+    assert build_transcript(outcome, arguments, [*document, "hits"]) == (
         [],
         [
             "summary of the JSON output:",
@@ -237,21 +237,21 @@ def test_json_is_laid_out_one_field_a_line() -> None:
             "  hits      (field 'hits' not found)",
         ],
     )
-    assert transcript(outcome, arguments, None) == ([json.dumps(document)], [])
-    assert transcript(outcome, arguments, []) == ([], ["output omitted"])
-    assert transcript(outcome, ["get", "a"], []) == ([], ["output omitted"])
+    assert build_transcript(outcome, arguments, None) == ([json.dumps(document)], [])
+    assert build_transcript(outcome, arguments, []) == ([], ["output omitted"])
+    assert build_transcript(outcome, ["get", "a"], []) == ([], ["output omitted"])
 
 
 def test_a_long_output_is_shown_in_part_and_an_error_as_a_sentence() -> None:
     long = CommandResult(0, b"line\n" * 40, "a note\n")
-    assert transcript(long, ["scan"], None) == (
+    assert build_transcript(long, ["scan"], None) == (
         [*["line"] * 16, "a note"],
         ["24 more lines of output omitted"],
     )
     error = '{"error":{"code":3,"kind":"u","message":"no quorum","hint":""}}'
     refused, arguments = CommandResult(3, b"", f"{error}\n"), ["put", "a", "b", "-o", "json"]
-    assert transcript(refused, arguments, None) == ([error], [])
-    assert transcript(refused, arguments, ["acked"]) == ([], ["error on stderr: no quorum"])
+    assert build_transcript(refused, arguments, None) == ([error], [])
+    assert build_transcript(refused, arguments, ["acked"]) == ([], ["error on stderr: no quorum"])
 
 
 def test_results_in_the_lab_are_shown_as_commentary(
@@ -271,7 +271,7 @@ def test_by_step_the_narrator_waits_for_enter_until_the_input_ends(
     capfdbinary: pytest.CaptureFixture[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sys, "stdin", io.StringIO("\n"))
-    narrator = Narrator(Output(OutputFormat.PLAIN), by_step=True)
+    narrator = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=True)
     for number in range(1, 6):
         narrator.on_step(number, 5, f"words {number}")
     out, err = capfdbinary.readouterr()
@@ -286,7 +286,7 @@ def test_by_step_the_narrator_waits_for_enter_until_the_input_ends(
 def test_a_refuted_claim_is_told_with_what_was_found(
     capfdbinary: pytest.CaptureFixture[bytes],
 ) -> None:
-    narrator = Narrator(Output(OutputFormat.PLAIN), by_step=False)
+    narrator = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=False)
     narrator.on_result(CheckResult(1, "it is so", Verdict.NO, ["a"], "expected 1"))
     out, _ = capfdbinary.readouterr()
     assert [line.strip() for line in out.decode().splitlines()] == [
@@ -304,17 +304,21 @@ def test_nothing_that_a_play_tells_drives_the_terminal(
         told.append(f"\x1b[2J\u202e\x9b<{len(told)}>")
         return told[-1]
 
-    narrator = Narrator(Output(OutputFormat.PLAIN), by_step=False)
+    narrator = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=False)
     scenario = Scenario(title=evil(), question=evil(), steps=[])
-    narrator.opening(scenario, [evil()])
+    narrator.print_intro(scenario, [evil()])
     narrator.on_step(1, 1, evil())
-    narrator.on_output(transcript(CommandResult(0, evil().encode(), evil()), ["get"], None).output)
+    narrator.on_output(
+        build_transcript(CommandResult(0, evil().encode(), evil()), ["get"], None).output
+    )
     narrator.on_notes([evil()])
     narrator.on_result(CheckResult(1, evil(), Verdict.NO, [evil()], evil()))
-    narrator.closing(Result("", Verdict.HOLDS, evil(), 1, [], 0.1), evil(), [], by_hand=False)
-    narrator.on_command(command("kvctl", "put", "\x1b[2J"), 0.0)
+    narrator.print_verdict(
+        Result("", Verdict.HOLDS, evil(), 1, [], 0.1), evil(), [], interactive=False
+    )
+    narrator.on_command(shell_join("kvctl", "put", "\x1b[2J"), 0.0)
     out, _ = capfdbinary.readouterr()
     assert out.decode().replace("\n", "").isprintable()
     for words in told:
-        assert printable(words).encode() in out
+        assert escape_unprintable(words).encode() in out
     assert rb"$ kvctl put $'\033[2J" in out

@@ -6,13 +6,13 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.demos.assertions import Verdict
-from kvctl.demos.lab_backend import run_of, runner_in
-from kvctl.demos.library import scenario_names, shipped_scenario
-from kvctl.demos.runner import Audience
+from kvctl.demos.lab_backend import create_lab_run, create_lab_runner
+from kvctl.demos.library import load_bundled_scenario, scenario_names
+from kvctl.demos.runner import ScenarioReporter
 from kvctl.demos.scenario import ScenarioCluster
-from kvctl.lab.cli_emulator.commands import LabShell
+from kvctl.lab.cli_emulator.commands import CliEmulator
 from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import read_settings
+from kvctl.lab.steps.settings import parse_settings
 from kvctl_node.errors import ConfigError
 
 PLAYED = [
@@ -22,8 +22,8 @@ PLAYED = [
 
 @pytest.mark.parametrize("name", PLAYED)
 def test_a_demo_holds_in_the_lab(name: str) -> None:
-    scenario = shipped_scenario(name)
-    result = runner_in(run_of(scenario), scenario, Audience()).play()
+    scenario = load_bundled_scenario(name)
+    result = create_lab_runner(create_lab_run(scenario), scenario, ScenarioReporter()).run()
     assert result.verdict is Verdict.HOLDS, result.reason
 
 
@@ -42,7 +42,7 @@ def test_a_demo_holds_in_the_lab(name: str) -> None:
 def test_commands_that_no_demo_has_are_taken_or_refused(
     lines: tuple[str, ...], refusal: str
 ) -> None:
-    shell = LabShell(Run(read_settings(["dc=aabb"])))
+    shell = CliEmulator(Run(parse_settings(["dc=aabb"])))
     *before, last = (shell(line.split()).stderr for line in lines)
     assert not any(before)
     assert refusal in last and bool(last) == bool(refusal)
@@ -51,4 +51,4 @@ def test_commands_that_no_demo_has_are_taken_or_refused(
 def test_a_data_center_with_a_long_name_is_refused() -> None:
     cluster = ScenarioCluster(dc={"eu": 1, "us": 1})
     with pytest.raises(ConfigError, match="single-letter"):
-        run_of(replace(shipped_scenario("quorums"), cluster=cluster))
+        create_lab_run(replace(load_bundled_scenario("quorums"), cluster=cluster))

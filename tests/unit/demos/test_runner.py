@@ -10,7 +10,7 @@ import pytest
 
 from kvctl.demos.assertions import Verdict
 from kvctl.demos.executor import CommandResult
-from kvctl.demos.runner import Audience, Result, Runner
+from kvctl.demos.runner import Result, ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import parse_scenario
 
 READ = """
@@ -66,12 +66,14 @@ def refused(code: int, kind: str) -> CommandResult:
     return CommandResult(code, b"", json.dumps(error) + "\n")
 
 
-def runner_of(text: str, executor: ScriptedExecutor, clock: FakeClock | None = None) -> Runner:
+def runner_of(
+    text: str, executor: ScriptedExecutor, clock: FakeClock | None = None
+) -> ScenarioRunner:
     clock = clock or FakeClock()
-    return Runner(
+    return ScenarioRunner(
         parse_scenario(text, source="s", name="s"),
         executor,
-        Audience(),
+        ScenarioReporter(),
         keys={"cart": "cart-1"},
         clock=clock,
         pause=clock.pause,
@@ -79,7 +81,7 @@ def runner_of(text: str, executor: ScriptedExecutor, clock: FakeClock | None = N
 
 
 def play(text: str, **scripts: list[CommandResult]) -> Result:
-    return runner_of(text, ScriptedExecutor(**scripts)).play()
+    return runner_of(text, ScriptedExecutor(**scripts)).run()
 
 
 @pytest.mark.parametrize(
@@ -115,7 +117,7 @@ def test_a_play_ends_at_the_first_claim_that_does_not_hold(
     faults: dict[str, Any], answer: CommandResult, verdict: Verdict, reason: str
 ) -> None:
     executor = ScriptedExecutor(faults=[said(faults)], get=[answer])
-    result = runner_of(READ, executor).play()
+    result = runner_of(READ, executor).run()
     assert result.verdict is verdict
     assert result.reason.startswith(reason)
     assert len(executor.lines) == result.steps == (1 if faults is UNHIT else 2)
@@ -142,7 +144,7 @@ def test_a_conclusion_has_its_variables_written_out_and_is_drawn_only_if_all_hol
     step = [{ run = "kvctl put $cart milk -o json", exit = 0, let = { who = "coordinator" } }]
     """
     runner = runner_of(text, ScriptedExecutor(put=[said({"coordinator": "n2"}, code)]))
-    runner.play()
+    runner.run()
     assert runner.conclusion() == conclusion
 
 
@@ -184,7 +186,7 @@ def test_a_step_is_repeated_until_it_is_as_wanted_and_no_longer() -> None:
         faults=[said(UNHIT), refused(5, "unreachable"), said(HIT)], get=[said(BOTH)]
     )
     text = READ.replace("require =", "within = '10s'\nrequire =")
-    result = runner_of(text, executor, clock).play()
+    result = runner_of(text, executor, clock).run()
     assert result.verdict is Verdict.HOLDS
     assert executor.lines.count("faults -o json") == 3
     assert clock.now_s < 101
@@ -194,7 +196,7 @@ def test_repeating_ends_when_its_time_is_over() -> None:
     clock = FakeClock()
     text = READ.replace("require =", "within = '2s'\nrequire =")
     executor = ScriptedExecutor(faults=[said(UNHIT)], get=[said(BOTH)])
-    assert runner_of(text, executor, clock).play().verdict is Verdict.UNDECIDED
+    assert runner_of(text, executor, clock).run().verdict is Verdict.UNDECIDED
     assert 102 <= clock.now_s < 102.5
 
 
@@ -243,8 +245,8 @@ def test_tidying_up_undoes_what_the_play_left() -> None:
         start=[CommandResult(124, b"", "")],
     )
     runner = runner_of(TIDY, executor)
-    assert runner.play().verdict is Verdict.NO
-    assert runner.tidy_up() == ["cleanup command `kvctl start --all` exited with code 124"]
+    assert runner.run().verdict is Verdict.NO
+    assert runner.clean_up() == ["cleanup command `kvctl start --all` exited with code 124"]
     assert executor.lines[2:] == ["heal f1", "start --all"]
 
 
@@ -276,8 +278,8 @@ def test_a_cleanup_step_receives_its_input(
 ) -> None:
     executor = ScriptedExecutor(load=[said({})], status=[status])
     runner = runner_of(CLEANUP_WITH_INPUT, executor)
-    runner.play()
-    assert runner.tidy_up() == []
+    runner.run()
+    assert runner.clean_up() == []
     assert executor.stdin[2:] == cleanup_input
 
 
@@ -285,11 +287,11 @@ def test_tidying_up_leaves_out_what_never_happened_or_was_undone_already() -> No
     scripts = {"put": [said({})], "heal": [said({})], "start": [said({})]}
     undone = ScriptedExecutor(partition=[said({"id": "f1"})], **scripts)
     runner = runner_of(TIDY, undone)
-    runner.play()
-    runner.tidy_up()
+    runner.run()
+    runner.clean_up()
     assert undone.lines.count("heal f1") == 1
     never = ScriptedExecutor(partition=[CommandResult(2, b"", "")], **scripts)
     runner = runner_of(TIDY, never)
-    runner.play()
-    runner.tidy_up()
+    runner.run()
+    runner.clean_up()
     assert never.lines == ["partition n1 n2 -o json", "start --all"]

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.demos.fixture import faster
-from kvctl.demos.library import scenario_names, scenario_text, shipped_scenario
+from kvctl.demos.fixture import fast_timing
+from kvctl.demos.library import load_bundled_scenario, scenario_names, scenario_text
 from kvctl.demos.scenario import (
     SCENARIO_BYTES_MAX,
     STEPS_MAX,
@@ -15,7 +15,7 @@ from kvctl.demos.scenario import (
     load_scenario,
     parse_scenario,
 )
-from kvctl.demos.variables import Variables, names_in
+from kvctl.demos.variables import Variables, variable_names
 from kvctl.errors import exit_code_of
 from kvctl_node.config import TimingConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError
@@ -171,15 +171,15 @@ def test_lines_of_input_count_from_one() -> None:
 
 def test_variables_keep_their_kind_where_they_stand_alone() -> None:
     variables = Variables({"a": ["n1", "n2"], "b": 3})
-    assert variables.fill_all(["$a", "$b", "x$b"]) == [["n1", "n2"], 3, "x3"]
-    assert variables.fill("$a $$b") == "n1,n2 $b"
-    assert names_in("$a and $$b and $c") == ["a", "c"]
+    assert variables.expand_value(["$a", "$b", "x$b"]) == [["n1", "n2"], 3, "x3"]
+    assert variables.expand("$a $$b") == "n1,n2 $b"
+    assert variable_names("$a and $$b and $c") == ["a", "c"]
     with pytest.raises(ConfigError):
-        names_in("costs $5")
+        variable_names("costs $5")
 
 
 def test_fast_timing_keeps_what_the_intervals_owe_each_other() -> None:
-    quick = faster(TimingConfig())
+    quick = fast_timing(TimingConfig())
     quick.validate()
     assert quick.suspect_after_ms * 4 == TimingConfig().suspect_after_ms
     assert quick.replica_timeout_ms == TimingConfig().replica_timeout_ms
@@ -187,7 +187,7 @@ def test_fast_timing_keeps_what_the_intervals_owe_each_other() -> None:
 
 @pytest.mark.parametrize("name", scenario_names())
 def test_a_shipped_scenario_is_complete(name: str) -> None:
-    scenario = shipped_scenario(name)
+    scenario = load_bundled_scenario(name)
     assert scenario.name == name
     assert scenario.summary and scenario.question and scenario.conclusion
     assert len(scenario.summary) < 100
@@ -196,7 +196,7 @@ def test_a_shipped_scenario_is_complete(name: str) -> None:
 
 @pytest.mark.parametrize("name", scenario_names())
 def test_a_shipped_scenario_that_injects_faults_demands_that_they_hit(name: str) -> None:
-    scenario = shipped_scenario(name)
+    scenario = load_bundled_scenario(name)
     commands = {step.arguments[0] for step in scenario.steps if step.run}
     if commands & {"partition", "isolate", "link"}:
         required = [one.value for step in scenario.steps for one in step.require]

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.demos.selectors import NothingThereError, SelectionSyntaxError, check_selection, select
+from kvctl.demos.selectors import NothingThereError, SelectionSyntaxError, select, validate_selector
 
 DOCUMENT: dict[str, Any] = {
     "siblings": [{"value": "bread", "dot": ["n1", 2]}, {"value": "milk", "dot": ["n4", 1]}],
@@ -63,6 +63,6 @@ def test_what_is_not_there_is_not_false_but_nothing_to_look_at(text: str) -> Non
 @pytest.mark.parametrize("text", ["", "a b", "a[", "a[x]", "median(a)", "sum(", ".[", "a]"])
 def test_a_malformed_selection_is_refused_with_a_sentence(text: str) -> None:
     with pytest.raises(SelectionSyntaxError) as caught:
-        check_selection(text)
+        validate_selector(text)
     assert (repr(text) if text else "empty selector") in caught.value.message
     assert caught.value.hint

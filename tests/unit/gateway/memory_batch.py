@@ -9,9 +9,9 @@ from typing import Any, cast
 from kvctl.client.batch import Batch
 from kvctl.client.request import Page
 from kvctl.client.results import GetResult
-from kvctl.gateway.context import Store
+from kvctl.gateway.context import GatewayContext
 from kvctl.gateway.dispatch import COMMANDS, dispatch
-from kvctl.gateway.session import Session
+from kvctl.gateway.session import RedisSession
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, encode_object
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -100,32 +100,34 @@ class MemoryGateway:
 
     def __init__(self, password: bytes = b"") -> None:
         self.batch = MemoryBatch()
-        self.store = Store(cast(Batch, self.batch), CONFIG, COMMANDS, port=6379, password=password)
+        self.store = GatewayContext(
+            cast(Batch, self.batch), CONFIG, COMMANDS, port=6379, password=password
+        )
 
-    def session(self) -> Session:
+    def session(self) -> RedisSession:
         number = len(self.store.sessions) + 1
-        session = Session(number, authenticated=not self.store.password)
+        session = RedisSession(number, authenticated=not self.store.password)
         self.store.sessions[number] = session
         return session
 
-    def say(self, session: Session, *words: bytes) -> None:
+    def say(self, session: RedisSession, *words: bytes) -> None:
         """Begin a command."""
         dispatch(self.store, session, list(words))
-        self.store.keys.submit()
+        self.store.scheduler.submit()
 
     def settle_all(self) -> None:
         while self.batch.under_way:
             self.batch.settle()
-            self.store.keys.submit()
+            self.store.scheduler.submit()
 
-    def answers(self, session: Session) -> bytes:
+    def answers(self, session: RedisSession) -> bytes:
         """All that the connection is sent."""
-        session.collect()
+        session.buffer_replies()
         data = bytes(session.unsent)
         session.unsent.clear()
         return data
 
-    def ask(self, session: Session, line: str | bytes) -> bytes:
+    def ask(self, session: RedisSession, line: str | bytes) -> bytes:
         """One command, and its whole answer."""
         words = line.encode() if isinstance(line, str) else line
         self.say(session, *words.split())

@@ -9,12 +9,12 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from kvctl.gateway import key_scheduler, scan_commands
-from kvctl.gateway.dispatch import COMMANDS, REFUSED
-from kvctl.gateway.key_scheduler import ANSWER_S
+from kvctl.gateway.dispatch import COMMANDS, UNSUPPORTED
+from kvctl.gateway.key_scheduler import OPERATION_TIMEOUT_S
 from kvctl.gateway.resp_encoder import encode
 from kvctl.gateway.resp_parser import RespParser
 from kvctl.gateway.scan_commands import Pattern
-from kvctl.gateway.session import ANSWERS_MAX, Session
+from kvctl.gateway.session import PENDING_REPLIES_MAX, RedisSession
 from kvctl_node.errors import IndeterminateError, UnavailableError
 from tests.cli.fake_client import stored
 from tests.unit.gateway.memory_batch import IN_FLIGHT, MemoryGateway
@@ -72,7 +72,7 @@ def test_whoever_asks_gets_what_redis_would_have_answered(
         if isinstance(step, int):
             if gateway.batch.under_way:
                 gateway.batch.settle(step)
-                gateway.store.keys.submit()
+                gateway.store.scheduler.submit()
             received = [a + gateway.answers(b) for a, b in zip(received, sessions, strict=True)]
         else:
             number, command = step
@@ -139,16 +139,16 @@ def test_an_operation_has_the_time_that_those_before_it_have_left(
 ) -> None:
     now_s = 100.0
     monkeypatch.setattr(key_scheduler, "monotonic", lambda: now_s)
-    gateway.store.keys.submit()
+    gateway.store.scheduler.submit()
     session = gateway.session()
     for words in ((b"GET", b"k"), (b"SET", b"k", b"v"), (b"GET", b"k"), (b"GET", b"other")):
         gateway.say(session, *words)
     for passed_s in (1.0, 1.5):
         now_s += passed_s
         gateway.batch.settle()
-        gateway.store.keys.submit()
+        gateway.store.scheduler.submit()
     # The last one was sent at once; the one before it has no time left, and is not sent.
-    assert gateway.batch.timeouts == [None, None, pytest.approx(ANSWER_S - 1.0)]
+    assert gateway.batch.timeouts == [None, None, pytest.approx(OPERATION_TIMEOUT_S - 1.0)]
     gateway.settle_all()
     answers = gateway.answers(session).splitlines()
     assert (answers[:2], answers[3:]) == ([b"$-1", b"+OK"], [b"$-1"])
@@ -160,12 +160,12 @@ def test_an_operation_that_finds_no_room_is_answered_in_time_too(
 ) -> None:
     now_s = 100.0
     monkeypatch.setattr(key_scheduler, "monotonic", lambda: now_s)
-    gateway.store.keys.submit()
+    gateway.store.scheduler.submit()
     session = gateway.session()
     for number in range(IN_FLIGHT + 1):
         gateway.say(session, b"SET", b"k%d" % number, b"v")
-    now_s += ANSWER_S
-    gateway.store.keys.submit()
+    now_s += OPERATION_TIMEOUT_S
+    gateway.store.scheduler.submit()
     assert len(gateway.batch.under_way) == IN_FLIGHT
     gateway.settle_all()
     assert gateway.answers(session).splitlines()[-1].startswith(b"-UNAVAILABLE ")
@@ -189,7 +189,7 @@ def test_a_client_that_hears_of_the_refusal_of_its_transaction_goes_on_without_o
     assert gateway.ask(session, "MULTI") == b""  # more may be on its way
     session.parser = RespParser()
     assert list(session.parser.read(b"*3\r\n$3\r\nSET\r\n")) == []
-    monkeypatch.setattr("kvctl.gateway.session.MULTI_ALONE_S", 0.0)
+    monkeypatch.setattr("kvctl.gateway.session.MULTI_IDLE_S", 0.0)
     assert gateway.answers(session) == b""
     session.parser = RespParser()
     assert gateway.answers(session).startswith(b"-ERR MULTI is not supported: a leaderless store")
@@ -214,20 +214,20 @@ def test_a_transaction_that_waits_for_room_is_not_taken_for_a_lone_multi(
 def test_a_connection_that_ends_amid_a_transaction_has_all_its_answers(
     gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kvctl.gateway.session.MULTI_ALONE_S", 0.0)
+    monkeypatch.setattr("kvctl.gateway.session.MULTI_IDLE_S", 0.0)
     session = gateway.session()
     assert list(session.parser.read(b"*3\r\n$3\r\nSET\r\n")) == []
-    session.ends = True
+    session.closing = True
     assert gateway.ask(session, "MULTI").startswith(b"-ERR MULTI is not supported")
 
 
 def test_what_a_leaderless_store_cannot_promise_is_refused_with_the_reason(
     gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kvctl.gateway.session.MULTI_ALONE_S", 0.0)
+    monkeypatch.setattr("kvctl.gateway.session.MULTI_IDLE_S", 0.0)
     session = gateway.session()
-    assert REFUSED.keys().isdisjoint(COMMANDS)
-    for name in REFUSED:
+    assert UNSUPPORTED.keys().isdisjoint(COMMANDS)
+    for name in UNSUPPORTED:
         answer = gateway.ask(session, name.lower() + b" k 1")
         assert answer.startswith(b"-ERR " + name + b" is not supported: "), name
 
@@ -336,7 +336,7 @@ def test_a_scan_returns_every_key_once(numbers: set[int], count: int) -> None:
     gateway.batch.objects = {key: stored(b"v") for key in (*wanted, b"other")}
     found: list[bytes] = []
     cursor = b"0"
-    with patch.object(scan_commands, "_PAGE_LEAST", 1):  # less than some partitions hold
+    with patch.object(scan_commands, "_PAGE_KEYS_MIN", 1):  # less than some partitions hold
         while True:
             answer = gateway.ask(session, b"SCAN %b MATCH user:* COUNT %d" % (cursor, count))
             before, (_, _, cursor, _, *rest) = int(cursor), answer.split(b"\r\n")
@@ -374,7 +374,7 @@ def test_a_scan_returns_every_key_once(numbers: set[int], count: int) -> None:
     ],
 )
 def test_a_pattern_means_what_it_means_in_redis(glob: bytes, fitting: bytes, other: bytes) -> None:
-    assert Pattern(glob).fitting([fitting, other]) == [fitting] * (fitting != b"")
+    assert Pattern(glob).filter([fitting, other]) == [fitting] * (fitting != b"")
     assert fitting.startswith(Pattern(glob).prefix) or not fitting
 
 
@@ -393,8 +393,8 @@ def test_a_stranger_learns_nothing_and_changes_nothing() -> None:
 
 
 def test_a_connection_with_much_under_way_has_to_wait(gateway: MemoryGateway) -> None:
-    session: Session = gateway.session()
-    for _ in range(ANSWERS_MAX):
+    session: RedisSession = gateway.session()
+    for _ in range(PENDING_REPLIES_MAX):
         assert not session.is_full
         gateway.say(session, b"GET", b"k")
     assert session.is_full

@@ -10,8 +10,8 @@ from kvctl.gateway.resp_parser import (
     ARGUMENT_BYTES_MAX,
     ARGUMENTS_MAX,
     LINE_BYTES_MAX,
-    STRANGER_ARGUMENTS_MAX,
-    STRANGER_BYTES_MAX,
+    UNAUTHENTICATED_ARGUMENTS_MAX,
+    UNAUTHENTICATED_BYTES_MAX,
     FrameError,
     RespParser,
 )
@@ -89,8 +89,8 @@ def test_a_frame_that_breaks_the_rules_is_refused_with_a_reason(stream: bytes, r
 
 def test_strangers_cannot_send_much() -> None:
     for stream in (
-        b"*%d\r\n" % (STRANGER_ARGUMENTS_MAX + 1),
-        b"*1\r\n$%d\r\n" % (STRANGER_BYTES_MAX + 1),
+        b"*%d\r\n" % (UNAUTHENTICATED_ARGUMENTS_MAX + 1),
+        b"*1\r\n$%d\r\n" % (UNAUTHENTICATED_BYTES_MAX + 1),
     ):
         assert read_all([stream]) == []
         with pytest.raises(FrameError):

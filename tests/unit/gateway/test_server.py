@@ -9,7 +9,7 @@ import pytest
 
 from kvctl.gateway.resp_encoder import bulk
 from kvctl.gateway.server import GatewayServer
-from kvctl.gateway.session import ANSWERS_MAX, UNSENT_BYTES_MAX
+from kvctl.gateway.session import PENDING_REPLIES_MAX, UNSENT_BYTES_MAX
 from tests.unit.gateway.memory_batch import MemoryGateway
 
 LARGE = bytes(UNSENT_BYTES_MAX)
@@ -17,7 +17,7 @@ LARGE = bytes(UNSENT_BYTES_MAX)
 
 @pytest.mark.parametrize(
     ("command", "answer", "count"),
-    [(b"PING\r\n", b"+PONG\r\n", 5 * ANSWERS_MAX), (b"GET large\r\n", bulk(LARGE), 12)],
+    [(b"PING\r\n", b"+PONG\r\n", 5 * PENDING_REPLIES_MAX), (b"GET large\r\n", bulk(LARGE), 12)],
 )
 def test_it_never_waits_while_something_of_a_pipeline_is_left(
     command: bytes, answer: bytes, count: int
@@ -57,7 +57,7 @@ def test_a_listing_shows_the_writes_before_it_in_a_pipeline_and_none_behind_it()
         server = GatewayServer(gateway.store, listener, connections_max=1)
         with socket.create_connection(listener.getsockname()) as client:
             client.sendall(b"SET a 1\nDBSIZE\nSET b 1\nKEYS b\nDEL a b\nSCAN 0\nQUIT\n")
-            while not gateway.store.accepted or gateway.store.sessions:
+            while not gateway.store.connections_accepted or gateway.store.sessions:
                 server.run_once()
             with client.makefile("rb") as answers:
                 assert answers.read().split() == b"+OK :1 +OK *1 $1 b :2 *2 $1 0 *0 +OK".split()

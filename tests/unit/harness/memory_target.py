@@ -6,9 +6,9 @@ import threading
 from collections.abc import Iterator
 
 from kvctl.check.guarantees import Guarantee
-from kvctl.stores.base import ChangedError, Reading, Store
+from kvctl.stores.base import ChangedError, ReadResult, Store
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
-from kvctl.stores.target import Course, Target
+from kvctl.stores.target import FaultLifecycle, Target
 from kvctl_node.errors import IndeterminateError, UnavailableError
 
 
@@ -21,7 +21,7 @@ class MemoryTarget(Target):
     def __init__(self, *, keeps_siblings: bool = False, loses_every: int = 0) -> None:
         """`loses_every`: so many writes are acknowledged, and the next one is forgotten."""
         self.keeps_siblings = keeps_siblings
-        self.promised = frozenset(Guarantee)
+        self.guarantees = frozenset(Guarantee)
         self.lock = threading.Lock()
         self.versions: dict[str, dict[int, bytes | None]] = {}
         """By key: number of the write → value."""
@@ -32,13 +32,13 @@ class MemoryTarget(Target):
     def open_store(self) -> Store:
         return MemoryStore(self)
 
-    def course_of(self, fault: PlannedFault) -> Course:
+    def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
         self.is_down = True
         yield 0
         self.is_down = False
         yield 1
 
-    def settle(self, timeout_s: float) -> None:
+    def wait_for_convergence(self, timeout_s: float) -> None:
         assert not self.is_down
 
 
@@ -48,15 +48,15 @@ class MemoryStore(Store):
     def __init__(self, target: MemoryTarget) -> None:
         self._target = target
 
-    def read(self, key: str, *, node: str | None = None) -> Reading:
+    def read(self, key: str, *, node: str | None = None) -> ReadResult:
         with self._target.lock:
             if self._target.is_down:
                 raise UnavailableError("it is down.")
             there = dict(self._target.versions.get(key, {}))
         live = any(value is not None for value in there.values())
-        return Reading(tuple(there.values()) if live else (), frozenset(there))
+        return ReadResult(tuple(there.values()) if live else (), frozenset(there))
 
-    def write(self, key: str, value: bytes | None, *, over: Reading | None = None) -> None:
+    def write(self, key: str, value: bytes | None, *, over: ReadResult | None = None) -> None:
         target = self._target
         with target.lock:
             there = target.versions.setdefault(key, {})

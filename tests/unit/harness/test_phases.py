@@ -13,17 +13,17 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.check import Guarantee, History, Result, check
-from kvctl.check.history.recorder import Recorder
+from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.check.verdict import Verdict
 from kvctl.errors import WaitTimeoutError
 from kvctl.harness import phases as trial
 from kvctl.harness.nemesis import Nemesis
 from kvctl.harness.options import Plan
-from kvctl.harness.phases import Moment, Trial
-from kvctl.harness.runner import Watch
+from kvctl.harness.phases import Trial, TrialProgress
+from kvctl.harness.runner import ViolationMonitor
 from kvctl.harness.workloads import WORKLOADS
-from kvctl.stores.fault_schedule import FaultKind, PlannedFault, draw_schedule
-from kvctl.stores.target import Course
+from kvctl.stores.fault_schedule import FaultKind, PlannedFault, generate_schedule
+from kvctl.stores.target import FaultLifecycle
 from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
 from tests.unit.client.scripted_node import wait_until
 from tests.unit.harness.memory_target import MemoryTarget
@@ -34,13 +34,13 @@ OPERATIONS = 400
 
 @pytest.fixture(autouse=True)
 def looks_often(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trial, "LOOK_EVERY_S", 0.01)
+    monkeypatch.setattr(trial, "POLL_INTERVAL_S", 0.01)
 
 
 def load(
     target: MemoryTarget,
-    recorder: Recorder,
-    on_look: Callable[[Moment], None] = lambda _: None,
+    recorder: HistoryRecorder,
+    on_look: Callable[[TrialProgress], None] = lambda _: None,
     **options: Any,
 ) -> None:
     """A trial that ends after so many operations, unless it is given its `seconds`."""
@@ -51,10 +51,10 @@ def load(
 
 
 def tried(target: MemoryTarget, workload: str, **options: Any) -> tuple[History, Verdict]:
-    recorder = Recorder()
+    recorder = HistoryRecorder()
     load(target, recorder, workload=workload, **options)
     history = History(recorder.lines)
-    return history, check(history, WORKLOADS[workload].model, promised=target.promised)
+    return history, check(history, WORKLOADS[workload].model, promised=target.guarantees)
 
 
 @pytest.mark.slow
@@ -66,7 +66,7 @@ def test_every_workload_tells_a_right_store_from_one_that_forgets(
     needs_siblings = WORKLOADS[workload].needs_siblings
     target = MemoryTarget(keeps_siblings=needs_siblings, loses_every=loses_every)
     if needs_siblings:
-        target.promised -= {Guarantee.LINEARIZABILITY}
+        target.guarantees -= {Guarantee.LINEARIZABILITY}
     _, verdict = tried(target, workload)
     assert verdict.result is result, verdict.why
 
@@ -75,7 +75,7 @@ def test_every_workload_tells_a_right_store_from_one_that_forgets(
 @pytest.mark.parametrize("workload", ["set", "cart", "counter", "append"])
 def test_siblings_are_merged_without_losing_a_part(workload: str) -> None:
     target = MemoryTarget(keeps_siblings=True)
-    target.promised = frozenset({Guarantee.DURABILITY, Guarantee.REFUSALS})
+    target.guarantees = frozenset({Guarantee.DURABILITY, Guarantee.REFUSALS})
     _, verdict = tried(target, workload)
     assert verdict.result is Result.VALID, verdict.why
 
@@ -96,7 +96,7 @@ def test_each_client_can_have_a_key_of_its_own() -> None:
 
 
 def test_unknown_writes_end_their_process_and_count_as_both() -> None:
-    recorder = Recorder()
+    recorder = HistoryRecorder()
 
     def until_ended(kind: str, *deeds: str) -> None:
         def has_come() -> bool:
@@ -105,7 +105,7 @@ def test_unknown_writes_end_their_process_and_count_as_both() -> None:
         wait_until(has_come, f"{deeds} end with {kind}")
 
     class DownUntilFelt(MemoryTarget):
-        def course_of(self, fault: PlannedFault) -> Course:
+        def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
             until_ended("ok", "write", "read")
             self.is_down = True
             yield 0
@@ -124,14 +124,14 @@ def test_unknown_writes_end_their_process_and_count_as_both() -> None:
 @pytest.mark.slow
 def test_the_watch_counts_violations_while_the_run_goes_on() -> None:
     target = MemoryTarget(loses_every=5)
-    recorder = Recorder()
-    watch = Watch(recorder, "register", target.promised)
+    recorder = HistoryRecorder()
+    watch = ViolationMonitor(recorder, "register", target.guarantees)
     seen: list[int] = []
     phases: list[str] = []
 
-    def on_look(moment: Moment) -> None:
+    def on_look(moment: TrialProgress) -> None:
         phases.append(moment.phase)
-        seen.append(watch.look())
+        seen.append(watch.poll())
 
     load(target, recorder, on_look)
     assert phases[0] == "running"
@@ -142,7 +142,7 @@ def test_the_watch_counts_violations_while_the_run_goes_on() -> None:
 
 @pytest.mark.slow
 def test_a_load_that_ends_early_is_followed_by_the_last_reads_and_a_missing_fault_is_told() -> None:
-    recorder = Recorder()
+    recorder = HistoryRecorder()
     load(MemoryTarget(), recorder, faults=(FaultKind.KILL,))
     assert any(line.final for line in recorder.lines)
     verdict = check(History(recorder.lines), "register", promised=["durability"])
@@ -170,7 +170,7 @@ def test_a_store_that_somebody_else_ended_proves_nothing_about_its_replicas(
     failure: StoreError, result: Result, why: str
 ) -> None:
     target = MemoryTarget()
-    target.settle = Mock(side_effect=failure)  # type: ignore[method-assign]
+    target.wait_for_convergence = Mock(side_effect=failure)  # type: ignore[method-assign]
     _, verdict = tried(target, "register")
     assert verdict.result is result
     assert verdict.why.endswith(why)
@@ -178,7 +178,7 @@ def test_a_store_that_somebody_else_ended_proves_nothing_about_its_replicas(
 
 @pytest.mark.slow
 def test_a_full_disk_ends_the_file_and_not_the_run() -> None:
-    recorder = Recorder(Path("/dev/full"))
+    recorder = HistoryRecorder(Path("/dev/full"))
     load(MemoryTarget(), recorder)
     recorder.close()
     assert recorder.failure is not None
@@ -202,13 +202,13 @@ def test_what_a_target_cannot_do_is_refused(workload: str, faults: tuple[FaultKi
 
 def test_a_seed_fixes_the_faults() -> None:
     kinds = tuple(FaultKind)
-    assert draw_schedule(1, kinds, NODES, 60) == draw_schedule(1, kinds, NODES, 60)
-    assert draw_schedule(1, kinds, NODES, 60) != draw_schedule(2, kinds, NODES, 60)
+    assert generate_schedule(1, kinds, NODES, 60) == generate_schedule(1, kinds, NODES, 60)
+    assert generate_schedule(1, kinds, NODES, 60) != generate_schedule(2, kinds, NODES, 60)
 
 
 @pytest.mark.parametrize("seed", range(20))
 def test_every_kind_of_fault_gets_its_turn_within_the_run(seed: int) -> None:
-    schedule = draw_schedule(seed, tuple(FaultKind), NODES, 40)
+    schedule = generate_schedule(seed, tuple(FaultKind), NODES, 40)
     assert {fault.kind for fault in schedule} == set(FaultKind)
     for fault in schedule:
         assert 0 < fault.begins_s < fault.ends_s <= 36
@@ -226,7 +226,7 @@ class SlowToMend(MemoryTarget):
         super().__init__()
         self.broken = self.most_broken = 0
 
-    def course_of(self, fault: PlannedFault) -> Course:
+    def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
         self.broken += 1
         self.most_broken = max(self.most_broken, self.broken)
         yield 0
@@ -242,8 +242,8 @@ def test_faults_do_not_pile_up_when_mending_takes_long() -> None:
         PlannedFault(number, FaultKind.KILL, number * 0.05, number * 0.05 + 0.01, ("n1",))
         for number in range(20)
     ]
-    nemesis = Nemesis(target, planned, Recorder(), threading.Event())
-    nemesis.work()
+    nemesis = Nemesis(target, planned, HistoryRecorder(), threading.Event())
+    nemesis.run()
     assert target.broken == 0
     assert target.most_broken <= 3
     assert 1 < nemesis.hits < len(planned)

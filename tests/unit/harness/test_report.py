@@ -15,7 +15,7 @@ from tests.unit.check.history_builder import OneCopy, followed_by, one_by_one, t
 pytest.importorskip("matplotlib", reason="kvctl[report] is not installed")
 
 from kvctl.harness.report import plots
-from kvctl.harness.report.html import html_report
+from kvctl.harness.report.html import render_report
 from kvctl.harness.report.plots import plot_run
 from kvctl.harness.report.timeline import draw_violation
 
@@ -32,7 +32,7 @@ def test_the_page_shows_the_verdict_and_each_violation_and_needs_nothing_from_ou
     history: History,
 ) -> None:
     verdict = check(history, "register", promised=["recency"])
-    page = html_report(history, verdict, title="a <title>", commands=("kvctl check --seed 1",))
+    page = render_report(history, verdict, title="a <title>", commands=("kvctl check --seed 1",))
     assert "a &lt;title&gt;" in page
     assert page.index('<h1 class="invalid">') < page.index("<svg")
     violated = sum(finding.violated for finding in verdict.findings)
@@ -46,7 +46,7 @@ def test_the_page_shows_the_verdict_and_each_violation_and_needs_nothing_from_ou
 def test_the_page_explains_a_violation_that_does_not_affect_the_verdict() -> None:
     stale = told(*one_by_one("0 write a | 1 read -"))
     tolerant, strict = (
-        html_report(stale, check(stale, "register", promised=promised), title="", commands=())
+        render_report(stale, check(stale, "register", promised=promised), title="", commands=())
         for promised in (["recency"], ["recency", "linearizability"])
     )
     assert "Violations of linearizability do not affect the verdict" in tolerant
@@ -103,7 +103,7 @@ def test_a_store_that_refused_for_hours_does_not_make_the_page_grow(
 
 def test_a_history_without_operations_has_a_page_too() -> None:
     verdict = check(History([]), "register", promised=["recency"])
-    assert "The history contains no operations." in html_report(
+    assert "The history contains no operations." in render_report(
         History([]), verdict, title="", commands=()
     )
 

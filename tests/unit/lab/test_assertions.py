@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvctl.errors import ExitCode, RefutedError, exit_code_of
-from kvctl.lab.assertions.parser import read_claim
-from kvctl.lab.steps.script import read_script
+from kvctl.lab.assertions.parser import parse_assertion
+from kvctl.lab.steps.script import parse_script
 from kvctl.lab.steps.session import Run
 from kvctl_node.errors import StoreError
 
@@ -21,7 +21,7 @@ restart n1
 
 
 def finding(script: str, claim: str) -> tuple[bool, str]:
-    return read_claim(claim).look(read_script(script).played().cluster)
+    return parse_assertion(claim).evaluate(parse_script(script).run_to_end().cluster)
 
 
 @pytest.mark.parametrize(
@@ -69,11 +69,11 @@ def test_a_claim_says_why_it_holds_or_what_is_missing(
 
 def test_a_write_that_is_lost_stays_lost() -> None:
     """The claim does not come too early: no reader ever finds the value again."""
-    run = read_script(LOSE_THE_ONLY_DISK + "settle 10s\nexpect lost(cart)").played()
+    run = parse_script(LOSE_THE_ONLY_DISK + "settle 10s\nexpect lost(cart)").run_to_end()
     run.take("settle 1m")
     for node in ("n1", "n2", "n3"):
         run.take(f"get cart --via {node} -r 3")
-        assert "replied to the client: no value (read from" in run.take("settle").said
+        assert "replied to the client: no value (read from" in run.take("settle").summary
 
 
 def test_a_delete_that_two_nodes_forgot_does_not_keep_the_value_from_coming_back() -> None:
@@ -96,18 +96,18 @@ def test_a_delete_that_two_nodes_forgot_does_not_keep_the_value_from_coming_back
 )
 def test_a_bad_claim_is_answered_with_the_possible_ones(claim: str, message: str) -> None:
     with pytest.raises(StoreError) as caught:
-        read_claim(claim)
+        parse_assertion(claim)
     assert caught.value.message == message
     assert "down(NODE) [by NODE]" in caught.value.hint
 
 
 def test_a_claim_about_a_node_that_is_not_there_names_it() -> None:
     with pytest.raises(StoreError, match="n9"):
-        read_claim("down(n9)").look(Run().cluster)
+        parse_assertion("down(n9)").evaluate(Run().cluster)
 
 
 def test_a_script_ends_where_something_else_was_expected() -> None:
     with pytest.raises(RefutedError) as caught:
-        read_script("put cart a\nexpect siblings(cart) > 1\nget cart", "f").played()
+        parse_script("put cart a\nexpect siblings(cart) > 1\nget cart", "f").run_to_end()
     assert caught.value.message.startswith("line 2 of f ('expect siblings(cart) > 1'): ")
     assert exit_code_of(caught.value) == ExitCode.NO

@@ -7,9 +7,9 @@ from functools import cache
 
 import pytest
 
-from kvctl.lab.examples import EXAMPLES, example_text, summary_of
+from kvctl.lab.examples import EXAMPLES, example_summary, example_text
 from kvctl.lab.steps.diagram import draw
-from kvctl.lab.steps.script import read_script
+from kvctl.lab.steps.script import parse_script
 from kvctl.lab.steps.session import Run
 
 SHOWN = {
@@ -28,7 +28,7 @@ SHOWN = {
 @cache
 def played(name: str) -> Run:
     """Once for all tests here."""
-    return read_script(example_text(name), name).played()
+    return parse_script(example_text(name), name).run_to_end()
 
 
 def test_each_part_of_the_store_has_its_run() -> None:
@@ -37,9 +37,9 @@ def test_each_part_of_the_store_has_its_run() -> None:
 
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_a_run_shows_its_part_of_the_store(name: str) -> None:
-    said = [taken.said for taken in played(name).taken]
+    said = [taken.summary for taken in played(name).history]
     assert any(SHOWN[name] in one for one in said), said
-    assert summary_of(name).endswith(".")
+    assert example_summary(name).endswith(".")
 
 
 @pytest.mark.parametrize("name", EXAMPLES)

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.check.shrink import fewest
-from kvctl.lab.assertions.parser import Claim, read_claim
+from kvctl.check.shrink import minimize
+from kvctl.lab.assertions.parser import Assertion, parse_assertion
 from kvctl.lab.search.search import find
-from kvctl.lab.search.shrink import play_until, shorten
+from kvctl.lab.search.shrink import play_until, shrink_run
 from kvctl.lab.steps.session import Run
-from kvctl.lab.steps.settings import read_settings
+from kvctl.lab.steps.settings import parse_settings
 from kvctl_node.errors import StoreError
 
 pytestmark = pytest.mark.slow
 
 
-def holds(claim: Claim, run: Run) -> bool:
-    return claim.look(run.cluster).holds
+def holds(claim: Assertion, run: Run) -> bool:
+    return claim.evaluate(run.cluster).holds
 
 
 @pytest.mark.parametrize(
@@ -30,8 +30,8 @@ def holds(claim: Claim, run: Run) -> bool:
 )
 def test_a_way_is_found_and_no_step_of_it_can_be_left_out(claim: str, settings: str) -> None:
     """The seeds find it early."""
-    wanted = read_claim(claim)
-    way = find(wanted, read_settings(settings.split()), runs_max=100)
+    wanted = parse_assertion(claim)
+    way = find(wanted, parse_settings(settings.split()), runs_max=100)
     assert way.run is not None
     assert holds(wanted, way.run)
     lines = way.run.lines
@@ -41,7 +41,7 @@ def test_a_way_is_found_and_no_step_of_it_can_be_left_out(claim: str, settings: 
 
 
 def test_the_same_seed_finds_the_same_way() -> None:
-    wanted, settings = read_claim("siblings(cart) > 1"), read_settings(["seed=2"])
+    wanted, settings = parse_assertion("siblings(cart) > 1"), parse_settings(["seed=2"])
     one, other = (find(wanted, settings, runs_max=50) for _ in range(2))
     assert one.run is not None
     assert other.run is not None
@@ -50,19 +50,19 @@ def test_the_same_seed_finds_the_same_way() -> None:
 
 def test_what_cannot_be_is_not_found() -> None:
     """The runs of this seed also heal links, which no search above does."""
-    way = find(read_claim("clients(cart) > 9"), read_settings(["seed=9"]), runs_max=3)
+    way = find(parse_assertion("clients(cart) > 9"), parse_settings(["seed=9"]), runs_max=3)
     assert way.run is None
     assert way.runs == 3
 
 
 def test_a_claim_about_a_node_that_is_not_there_is_refused_at_once() -> None:
     with pytest.raises(StoreError, match="n9"):
-        find(read_claim("down(n9)"), read_settings(), runs_max=3)
+        find(parse_assertion("down(n9)"), parse_settings(), runs_max=3)
 
 
 def test_a_run_is_shortened_to_what_leads_there() -> None:
     run = Run(None, ["put cart a", "fill 3", "get cart", "crash n3", "time 10s", "restart n3"])
-    short = shorten(Run(None, run.lines[:5]), lambda one: one.cluster.hosts["n3"].node is None)
+    short = shrink_run(Run(None, run.lines[:5]), lambda one: one.cluster.hosts["n3"].node is None)
     assert short.lines == ["crash n3"]
 
 
@@ -73,12 +73,12 @@ def test_the_fewest_parts_are_those_that_are_needed() -> None:
         asked.append(len(parts))
         return {3, 40} <= set(parts)
 
-    assert fewest(range(64), suffices) == [3, 40]
+    assert minimize(range(64), suffices) == [3, 40]
     assert len(asked) < 64
 
 
 def test_steps_that_only_let_a_timer_run_out_become_one_wait() -> None:
     steps = ["pause n3", *["where cart", "time 100ms"] * 80]
-    claim = read_claim("down(n3)")
-    short = shorten(Run(None, steps), lambda run: claim.look(run.cluster).holds)
+    claim = parse_assertion("down(n3)")
+    short = shrink_run(Run(None, steps), lambda run: claim.evaluate(run.cluster).holds)
     assert [line.split()[0] for line in short.lines] == ["pause", "time"]

@@ -8,8 +8,8 @@ import pytest
 
 from kvctl.errors import HomeError
 from kvctl.lab.puzzles.attempt import Attempt
-from kvctl.lab.puzzles.progress import Progress
-from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, puzzle_named
+from kvctl.lab.puzzles.progress import PuzzleProgress
+from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, find_puzzle
 from kvctl_node.errors import StoreError
 
 PUZZLES = all_puzzles()
@@ -22,9 +22,9 @@ def test_a_puzzle_is_solved_by_its_own_steps(puzzle: Puzzle) -> None:
     *before, last, expected = steps
     for line in before:
         attempt.take(line)
-        assert not attempt.finding.holds, line
+        assert not attempt.goal_result.holds, line
     attempt.take(last)
-    assert attempt.finding.holds, attempt.finding.why
+    assert attempt.goal_result.holds, attempt.goal_result.reason
     attempt.take(expected)
     assert attempt.run.text.rstrip().endswith(f"expect {puzzle.goal.text}")
 
@@ -54,7 +54,7 @@ def test_a_puzzle_has_a_lesson_that_its_task_does_not_reveal(puzzle: Puzzle) -> 
     ],
 )
 def test_a_lesson_names_the_anomaly_in_standard_terms(name: str, term: str) -> None:
-    assert term in puzzle_named(name).lesson[0]
+    assert term in find_puzzle(name).lesson[0]
 
 
 @pytest.mark.parametrize(
@@ -67,7 +67,7 @@ def test_a_lesson_names_the_anomaly_in_standard_terms(name: str, term: str) -> N
     ],
 )
 def test_an_attempt_keeps_to_the_rules_of_its_puzzle(name: str, line: str, message: str) -> None:
-    attempt = Attempt(puzzle_named(name))
+    attempt = Attempt(find_puzzle(name))
     with pytest.raises(StoreError) as caught:
         attempt.take(line)
     assert caught.value.message == message
@@ -76,22 +76,22 @@ def test_an_attempt_keeps_to_the_rules_of_its_puzzle(name: str, line: str, messa
 
 
 def test_a_saved_run_may_name_the_cluster_of_its_puzzle() -> None:
-    attempt = Attempt(puzzle_named("1"))
+    attempt = Attempt(find_puzzle("1"))
     assert attempt.take("cluster r=1 w=1") is None
     assert attempt.run.lines == []
 
 
 def test_progress_keeps_hints_and_the_shortest_solution(tmp_path: Path) -> None:
-    told = [Progress(tmp_path).next_hint(puzzle_named("sloppy")) for _ in range(3)]
+    told = [PuzzleProgress(tmp_path).next_hint(find_puzzle("sloppy")) for _ in range(3)]
     assert [one[:11] for one in told] == ["hint 1 of 2", "hint 2 of 2", "hint 1 of 2"]
-    Progress(tmp_path).solve("sloppy", ["a", "b"])
-    Progress(tmp_path).solve("sloppy", ["a", "b", "c"])
-    past = Progress(tmp_path).of("sloppy")
+    PuzzleProgress(tmp_path).record_solution("sloppy", ["a", "b"])
+    PuzzleProgress(tmp_path).record_solution("sloppy", ["a", "b", "c"])
+    past = PuzzleProgress(tmp_path).get("sloppy")
     assert (past.hints, past.solution) == (3, ["a", "b"])
-    assert Progress(tmp_path).of("old-value").solution == []
+    assert PuzzleProgress(tmp_path).get("old-value").solution == []
 
 
 def test_a_damaged_record_of_progress_is_named(tmp_path: Path) -> None:
     (tmp_path / "puzzles.json").write_bytes(b"{")
     with pytest.raises(HomeError, match="is corrupt"):
-        Progress(tmp_path)
+        PuzzleProgress(tmp_path)

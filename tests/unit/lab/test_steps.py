@@ -12,11 +12,11 @@ import pytest
 
 from kvctl.lab.examples import EXAMPLES, example_text
 from kvctl.lab.steps.diagram import draw
-from kvctl.lab.steps.journal import EVENTS_MAX, Entry, EntryKind, event_lines
-from kvctl.lab.steps.script import ScriptError, read_script
+from kvctl.lab.steps.journal import EVENTS_MAX, EntryKind, JournalEntry, event_lines
+from kvctl.lab.steps.script import ScriptError, parse_script
 from kvctl.lab.steps.session import FOLLOWERS, Run
-from kvctl.lab.steps.settings import read_settings
-from kvctl.lab.steps.state import document_of
+from kvctl.lab.steps.settings import parse_settings
+from kvctl.lab.steps.state import run_document
 from kvctl_node.errors import StoreError
 
 CRASH = """\
@@ -31,13 +31,13 @@ deliver n3>n1
 
 
 def said(*steps: str, settings: str = "") -> list[str]:
-    run = Run(read_settings(settings.split()))
-    return [run.take(step).said for step in steps]
+    run = Run(parse_settings(settings.split()))
+    return [run.take(step).summary for step in steps]
 
 
 def test_a_put_is_told_from_the_client_to_the_quorum() -> None:
     steps = ["put cart apples --via n1", "deliver n1>n2 put", "deliver n2>n1", "deliver", "deliver"]
-    assert [taken.events for taken in Run(None, steps).taken] == [
+    assert [taken.events for taken in Run(None, steps).history] == [
         ("n1 stored cart = apples", "n1 sent the write for cart to n2 and n3"),
         ("n2 stored cart = apples", "n2 sent n1 an acknowledgment for cart"),
         ("n1 has 2 of 2 required responses", "n1 replied to the client: OK (stored on n1 and n2)"),
@@ -53,7 +53,7 @@ def test_events_of_different_nodes_are_in_chronological_order() -> None:
 
 
 def test_a_long_step_keeps_its_first_and_last_events() -> None:
-    entries = [Entry(EntryKind.HAPPENED, "n1", f"stored k{number}") for number in range(100)]
+    entries = [JournalEntry(EntryKind.HAPPENED, "n1", f"stored k{number}") for number in range(100)]
     lines = event_lines(entries)
     assert (len(lines), lines[0], lines[-1]) == (EVENTS_MAX, "n1 stored k0", "n1 stored k99")
     assert f"... {100 - (EVENTS_MAX - 1)} events omitted ..." in lines
@@ -65,13 +65,13 @@ def test_braces_in_a_key_are_printed_literally() -> None:
 
 
 def test_a_node_that_dies_before_it_answers_has_stored_the_write() -> None:
-    run = read_script(CRASH).played()
-    assert run.taken[2].events[:2] == (
+    run = parse_script(CRASH).run_to_end()
+    assert run.history[2].events[:2] == (
         "n2 stored cart = apples",
         "n2 crashed after committing but before replying",
     )
-    assert run.taken[4].events[-1] == "n1 replied to the client: OK (stored on n1 and n3)"
-    nodes = {node.name: node for node in document_of(run).nodes}
+    assert run.history[4].events[-1] == "n1 replied to the client: OK (stored on n1 and n3)"
+    nodes = {node.name: node for node in run_document(run).nodes}
     assert nodes["n2"].state == "down"
     assert nodes["n2"].copies["cart"].values == ["apples"]
     assert nodes["n1"].hints == {"n2": ["cart"]}
@@ -83,42 +83,42 @@ def test_a_node_that_dies_before_it_answers_has_stored_the_write() -> None:
     ids=[*EXAMPLES, "not prepared", "partly prepared", "prepared"],
 )
 def test_steps_that_were_taken_back_can_be_taken_again(text: str, prepared: int) -> None:
-    run = read_script(text).played()
+    run = parse_script(text).run_to_end()
     for _ in range(prepared):
-        run.prepare()
+        run.prepare_undo()
     before = everything_of(run)
-    run.back(len(run.lines) // 2)
-    while run.forth():
+    run.undo(len(run.lines) // 2)
+    while run.redo():
         pass
     assert everything_of(run) == before
 
 
 @pytest.mark.slow
 def test_nodes_come_and_go_while_a_client_finds_all_it_wrote() -> None:
-    run = Run(read_settings(["partitions=8"]))
+    run = Run(parse_settings(["partitions=8"]))
     for step in ("fill 20 k$n", "add n4", "bench --time 2s", "settle 9s", "remove n4", "settle 9s"):
         run.take(step)
-    assert "with 0 errors" in run.taken[2].said
-    assert run.take("scan k").said == "the scan returned 20 keys"
-    assert [node.name for node in document_of(run).nodes] == ["n1", "n2", "n3"]
+    assert "with 0 errors" in run.history[2].summary
+    assert run.take("scan k").summary == "the scan returned 20 keys"
+    assert [node.name for node in run_document(run).nodes] == ["n1", "n2", "n3"]
     with pytest.raises(StoreError, match="n4"):
         run.take("restart n4")
     run.take("add n4")
     run.take("settle 9s")
-    before = document_of(run)
+    before = run_document(run)
     assert [node.state for node in before.nodes] == ["up"] * 4
     assert before.nodes[3].copies, "it is filled again"
-    run.back(len(run.taken))
-    while run.forth():
+    run.undo(len(run.history))
+    while run.redo():
         pass
-    assert document_of(run) == before
+    assert run_document(run) == before
 
 
 @pytest.mark.parametrize("change", ["capacity n1=3", "add n5", "remove n4"])
 def test_a_change_that_is_cancelled_leaves_the_nodes_as_they_were(change: str) -> None:
-    run = Run(read_settings(["nodes=4", "partitions=8"]), ["fill 20"])
+    run = Run(parse_settings(["nodes=4", "partitions=8"]), ["fill 20"])
     before = run.cluster.config.nodes, run.cluster.ring.owners
-    assert "pending" in run.take(change).said
+    assert "pending" in run.take(change).summary
     run.take("cancel")
     run.take("settle 3s")
     assert (run.cluster.config.nodes, run.cluster.ring.owners) == before
@@ -128,12 +128,12 @@ def test_a_change_that_is_cancelled_leaves_the_nodes_as_they_were(change: str) -
 @pytest.mark.parametrize("wiped", [("n1", "n2"), ("n1", "n2", "n3")])
 def test_members_can_change_after_most_disks_were_wiped(wiped: tuple[str, ...]) -> None:
     steps = [f"{verb} {name}" for verb in ("crash", "wipe", "restart") for name in wiped]
-    run = Run(read_settings(["partitions=8"]), [*steps, "settle 3s", "add n4", "settle 3s"])
+    run = Run(parse_settings(["partitions=8"]), [*steps, "settle 3s", "add n4", "settle 3s"])
     assert run.cluster.ring.partitions_of("n4")
 
 
 def test_a_node_with_more_capacity_owns_more() -> None:
-    run = Run(read_settings(["nodes=4", "partitions=8"]), ["capacity n1=3", "settle 3s"])
+    run = Run(parse_settings(["nodes=4", "partitions=8"]), ["capacity n1=3", "settle 3s"])
     assert len(run.cluster.ring.partitions_of("n1")) == 8
 
 
@@ -149,8 +149,8 @@ def test_a_client_counts_what_fails_while_it_measures() -> None:
 
 def test_the_name_of_a_message_chooses_it_among_those_that_are_alike() -> None:
     keys = ("cart", "7", "cart", "n1>n2", "put", "'a b'", "7")
-    air = Run(None, [f"put {key} v --via n1" for key in keys]).cluster.air
-    assert [air.chosen(shlex.split(name))[0] for name, _ in air.named()] == air.flights
+    air = Run(None, [f"put {key} v --via n1" for key in keys]).cluster.in_flight
+    assert [air.select(shlex.split(name))[0] for name, _ in air.with_selectors()] == air.flights
 
 
 def test_answers_of_all_data_centers_add_up() -> None:
@@ -159,20 +159,20 @@ def test_answers_of_all_data_centers_add_up() -> None:
 
 
 def test_the_first_line_puts_nodes_into_zones() -> None:
-    ring = Run(read_settings(["zones=aabb", "n=2"])).cluster.ring
+    ring = Run(parse_settings(["zones=aabb", "n=2"])).cluster.ring
     assert all(len({"n1", "n2"}.intersection(owners)) == 1 for owners in ring.owners)
 
 
 def test_a_run_is_the_text_that_it_was_read_from() -> None:
-    run = read_script(CRASH).played()
+    run = parse_script(CRASH).run_to_end()
     assert run.text == CRASH.partition("\n")[2]
 
 
 def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> None:
-    run = read_script(CRASH).played()
-    run.back(2)
-    again = read_script(run.text).opened()
-    assert (again.lines, again.undone) == (run.lines, run.undone)
+    run = parse_script(CRASH).run_to_end()
+    run.undo(2)
+    again = parse_script(run.text).run_to_marker()
+    assert (again.lines, again.redo_stack) == (run.lines, run.redo_stack)
 
 
 @pytest.mark.parametrize(
@@ -220,7 +220,7 @@ def test_what_other_clients_write_does_not_hide_a_retry() -> None:
         run.take(f"put cart {name} --as {name} --via n2")
         run.take("settle")
     run.take("retry --as ann --via n2")
-    assert "replied to ann: OK" in run.take("settle").said
+    assert "replied to ann: OK" in run.take("settle").summary
 
 
 def test_a_retry_waits_until_what_a_dead_node_passed_on_cannot_replace_a_later_write() -> None:
@@ -235,34 +235,34 @@ def test_a_retry_waits_until_what_a_dead_node_passed_on_cannot_replace_a_later_w
 
 def test_steps_back_that_were_prepared_repeat_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Run(None, ["where cart"] * 50)
-    while run.prepare():  # as the dashboard does while nothing happens
+    while run.prepare_undo():  # as the dashboard does while nothing happens
         pass
     repeated: list[str] = []
     monkeypatch.setattr("kvctl.lab.steps.session._apply", lambda _, line: repeated.append(line))
     for _ in range(FOLLOWERS):
-        run.back()
-        assert run.cluster.steps == len(run.taken)
+        run.undo()
+        assert run.cluster.steps == len(run.history)
     assert repeated == []
 
 
 @pytest.mark.parametrize("here", [0, 1, 2])
 def test_a_file_opens_where_it_says_and_has_the_rest_for_later(here: int) -> None:
     lines = ["put cart a", "settle"]
-    script = read_script("\n".join((*lines[:here], "here", *lines[here:])))
-    run = script.opened()
+    script = parse_script("\n".join((*lines[:here], "here", *lines[here:])))
+    run = script.run_to_marker()
     assert run.lines == lines[:here]
-    while run.forth():
+    while run.redo():
         pass
-    assert run.lines == script.played().lines == lines
+    assert run.lines == script.run_to_end().lines == lines
 
 
 def test_a_later_step_that_is_not_possible_stays_the_next_one() -> None:
-    run = read_script("here\nrestart n9\n").opened()
+    run = parse_script("here\nrestart n9\n").run_to_marker()
     for _ in range(2):
         with pytest.raises(StoreError, match="n9"):
-            run.forth()
+            run.redo()
     with pytest.raises(ScriptError, match="line 3"):
-        read_script("put cart a\nhere\nfly\n").opened()
+        parse_script("put cart a\nhere\nfly\n").run_to_marker()
 
 
 @pytest.mark.parametrize(
@@ -303,14 +303,14 @@ def test_a_bad_line_is_named_with_what_would_be_possible(
     text: str, message: str, hint: str
 ) -> None:
     with pytest.raises(ScriptError) as caught:
-        read_script(text, "f").played()
+        parse_script(text, "f").run_to_end()
     assert message in caught.value.message
     assert hint in caught.value.hint
 
 
 def test_a_step_that_is_not_possible_changes_nothing() -> None:
-    run = read_script(CRASH).played()
-    before = document_of(run)
+    run = parse_script(CRASH).run_to_end()
+    before = run_document(run)
     for step in (
         "deliver n1>n9",
         "crash n2",
@@ -321,7 +321,7 @@ def test_a_step_that_is_not_possible_changes_nothing() -> None:
     ):
         with pytest.raises(StoreError):
             run.take(step)
-    assert document_of(run) == before
+    assert run_document(run) == before
     run.take("cut n1 n2")
     assert [fault.id for fault in run.cluster.faults] == ["f1"], "as when the run is repeated"
 
@@ -352,8 +352,8 @@ def test_the_same_file_gives_the_same_run_whatever_the_hash_seed() -> None:
 
 
 def everything(text: str) -> str:
-    return everything_of(read_script(text).played())
+    return everything_of(parse_script(text).run_to_end())
 
 
 def everything_of(run: Run) -> str:
-    return f"{document_of(run)}{draw(run)}{run.cluster.node_events}"
+    return f"{run_document(run)}{draw(run)}{run.cluster.node_events}"

@@ -6,7 +6,7 @@ import pytest
 
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.lookups import LabLookups
-from kvctl.lab.tui.view import view_of
+from kvctl.lab.tui.view import build_view
 
 
 def test_the_log_has_what_the_nodes_tell_and_goes_back_with_the_run() -> None:
@@ -18,15 +18,15 @@ def test_the_log_has_what_the_nodes_tell_and_goes_back_with_the_run() -> None:
     told = lookups.new_log_lines()
     assert any(line.node == "n1" and "marked n3 down" in line.text for line in told)
     assert all(line.text.startswith(line.at) for line in told)
-    run.back(2)
-    lookups.begin_again()
+    run.undo(2)
+    lookups.reset_log()
     assert lookups.new_log_lines() == before
 
 
 @pytest.mark.slow
 def test_the_load_is_what_clients_asked_in_each_second_of_the_run() -> None:
     run = Run(None, ["time 2s", "bench --time 3s", "crash n3", "time 2s"])
-    load = view_of(run).nodes["n1"].load
+    load = build_view(run).nodes["n1"].load
     assert load[0].operations_per_s == 0
     assert max(sample.operations_per_s for sample in load) > 10
     assert not any(sample.failed for sample in load)
@@ -35,5 +35,5 @@ def test_the_load_is_what_clients_asked_in_each_second_of_the_run() -> None:
 
 def test_a_request_that_fails_counts_at_the_node_that_was_asked() -> None:
     run = Run(None, ["put cart a --via n2 --timeout 1s", "time 2s"])
-    nodes = view_of(run).nodes
+    nodes = build_view(run).nodes
     assert [sum(one.failed for one in nodes[name].load) for name in ("n1", "n2")] == [0, 1]

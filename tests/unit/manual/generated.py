@@ -20,7 +20,7 @@ import msgspec
 from msgspec import inspect as types
 
 from kvctl.check.guarantees import GUARANTEES
-from kvctl.cli.commands.schema import SCHEMAS, structs_within
+from kvctl.cli.commands.schema import SCHEMAS, find_structs
 from kvctl.cli.registry import COMMANDS
 from kvctl.cluster.config.diff import APPLIED_AT_START
 from kvctl.cluster.config.explain import explain, explain_levels
@@ -31,13 +31,13 @@ from kvctl.errors import ExitCode
 from kvctl.gateway.dispatch import COMMANDS as REDIS_COMMANDS
 from kvctl.gateway.dispatch import REASONS
 from kvctl.harness.workloads import WORKLOADS
-from kvctl.lab.assertions.metrics import MEASURES
-from kvctl.lab.examples import EXAMPLES, summary_of
+from kvctl.lab.assertions.metrics import METRICS
+from kvctl.lab.examples import EXAMPLES, example_summary
 from kvctl.lab.steps.grammar import STEPS
 from kvctl.manual.catalog import topics
 from kvctl.manual.pages import page_files
 from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
-from kvctl.schemas.base import class_definition, fields_of
+from kvctl.schemas.base import class_definition, documented_fields
 from kvctl_node import config
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import FailureKind
@@ -134,11 +134,13 @@ def _fields(struct: type, names: dict[type, str] | None) -> str:
     """Tabulate the fields. Without type `names`, types are shown as they are annotated."""
     hints = {field.encode_name: field.type for field in msgspec.structs.fields(struct)}
     rows = []
-    for field in fields_of(struct):
+    for field in documented_fields(struct):
         kind = (
-            _type_name(types.type_info(hints[field.name]), names) if names else _plain(field.kind)
+            _type_name(types.type_info(hints[field.name]), names)
+            if names
+            else _plain(field.annotation)
         )
-        rows.append((f"`{field.name}`", f"`{kind}`", field.about))
+        rows.append((f"`{field.name}`", f"`{kind}`", field.description))
     return _table(("Field", "Type", "Description"), rows)
 
 
@@ -165,7 +167,7 @@ def documents() -> str:
 
 def parts_of_documents() -> str:
     """Describe every nested object in alphabetical order, except the sections of the settings."""
-    nested = set(structs_within(_SCHEMA_NAMES)) - _SCHEMA_NAMES.keys()
+    nested = set(find_structs(_SCHEMA_NAMES)) - _SCHEMA_NAMES.keys()
     nested -= {getattr(config, f"{name.capitalize()}Config") for name in _TUNING_SECTIONS}
     titled = {f"## {struct.__name__}": struct for struct in nested}
     return _structs(sorted(titled.items()), _JSON_TYPES)
@@ -208,11 +210,11 @@ def all_settings() -> str:
     for name in ("quorum", *_TUNING_SECTIONS):
         section = getattr(config, f"{name.capitalize()}Config")
         rows = []
-        for field in fields_of(section):
+        for field in documented_fields(section):
             changes = f"{name}.{field.name}" in APPLIED_AT_START
             when = "on restart" if changes else "live" if field.name in ("r", "w", "mode") else "no"
             default = str(getattr(section(), field.name))
-            rows.append((f"`{field.name}`", default, when, field.about))
+            rows.append((f"`{field.name}`", default, when, field.description))
         head = ("Setting", "Default", "Changeable", "Description")
         parts += [f"## [{name}]", "", about(section), "", _table(head, rows), ""]
     return "\n".join(parts)
@@ -280,13 +282,13 @@ SECTIONS: dict[str, Callable[[], str]] = {
         ((one.usage.replace("|", " or "), one.summary) for one in STEPS.values()),
     ),
     "lab examples": lambda: _table(
-        ("Example", "What it shows"), [(f"`{one}`", summary_of(one)) for one in EXAMPLES]
+        ("Example", "What it shows"), [(f"`{one}`", example_summary(one)) for one in EXAMPLES]
     ),
     "lab claims": lambda: _named(
-        "Measure", "What it counts", ((one.usage, one.summary) for one in MEASURES.values())
+        "Measure", "What it counts", ((one.usage, one.summary) for one in METRICS.values())
     ),
     "workloads": lambda: _named(
-        "Workload", "Description", ((name, one.about) for name, one in WORKLOADS.items())
+        "Workload", "Description", ((name, one.description) for name, one in WORKLOADS.items())
     ),
     "checked guarantees": lambda: _named("Guarantee", "Definition", GUARANTEES.items()),
     "pages": pages,

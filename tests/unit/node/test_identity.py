@@ -9,7 +9,7 @@ import pytest
 from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.membership.identity import (
-    EPOCHS_UNSEEN,
+    ACTOR_EPOCH_GAP,
     IS_COPY,
     LOST_COMMITS,
     REBUILDING,
@@ -84,11 +84,11 @@ def test_what_a_second_start_finds(
     assert again.storage_uuid == uuid
     assert (storage.metadata(REBUILDING) or b"").decode() == rebuilds
     if rebuilds:
-        assert again.actor_epoch > EPOCHS_UNSEEN
-        assert again.actor_of(first.actor) == again.actor
+        assert again.actor_epoch > ACTOR_EPOCH_GAP
+        assert again.actor_for(first.actor) == again.actor
         assert storage.metadata(REBUILDING_PARTITIONS) == b"", "all of them"
         later = start(storage, **then | {"known_generation": 0, "disk_doubt": ""})
-        assert later.actor_of(first.actor) == later.actor, "also after the next restart"
+        assert later.actor_for(first.actor) == later.actor, "also after the next restart"
     else:
         assert again.actor_epoch == first.actor_epoch
 
@@ -105,9 +105,9 @@ def test_copies_go_on_minting_under_their_own_actors_when_others_were_dropped(
     storage: MemoryStorageEngine,
 ) -> None:
     identity = start(storage)
-    assert identity.actor_of("") == identity.actor
+    assert identity.actor_for("") == identity.actor
     identity.raise_actor_epoch(storage)
-    assert identity.actor_of("n1#1") == "n1#1" != identity.actor
+    assert identity.actor_for("n1#1") == "n1#1" != identity.actor
 
 
 def test_a_wiped_disk_never_gets_the_founders_vote(storage: MemoryStorageEngine) -> None:
@@ -149,7 +149,7 @@ def test_a_copied_cluster_takes_over_its_disks_without_a_rebuild(
 ) -> None:
     before = start(storage)
     after = start(storage, **COPIED)
-    assert after.actor_of(before.actor) == after.actor, "the other cluster mints under the old one"
+    assert after.actor_for(before.actor) == after.actor, "the other cluster mints under the old one"
     assert not storage.metadata(REBUILDING)
     start(storage, **COPIED | {"disk_doubt": "the end is missing"})
     assert storage.metadata(REBUILDING) == b"the end is missing"

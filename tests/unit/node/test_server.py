@@ -19,7 +19,7 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.config.loader import encode_config
 from kvctl_node.core.node import Node
 from kvctl_node.errors import StorageFullError
-from kvctl_node.membership.identity import EPOCHS_UNSEEN
+from kvctl_node.membership.identity import ACTOR_EPOCH_GAP
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import ClientStatus, StatusDone
 from kvctl_node.server import main
@@ -200,7 +200,7 @@ def test_every_start_has_a_higher_generation_than_any_known_one(
     assert [event["generation"] for event in started] == [1, 41, 42]
     epochs = [event["actor_epoch"] for event in started]
     assert epochs[0] == 1
-    assert epochs[1] > 6 + EPOCHS_UNSEEN, "above whatever the disk may have forgotten"
+    assert epochs[1] > 6 + ACTOR_EPOCH_GAP, "above whatever the disk may have forgotten"
     assert epochs[2] == epochs[1]
 
 
@@ -242,16 +242,16 @@ def test_a_node_that_ends_for_want_of_room_still_says_why(
 ) -> None:
     """Nothing can be written any more, not even to stderr, which is a file."""
     home.node.mkdir(parents=True, exist_ok=True)
-    server._set_room_aside(home.node)
+    server._reserve_exit_space(home.node)
 
     def full(*_: object, **__: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
     monkeypatch.setattr(Path, "write_bytes", full)
     with pytest.raises(StorageFullError, match="the disk is full"):
-        server._set_room_aside(home.directory)
+        server._reserve_exit_space(home.directory)
     monkeypatch.setattr("builtins.print", full)
-    options = server._parse(home.arguments())
+    options = server._parse_arguments(home.arguments())
     error = StorageFullError("The disk is full while committing a turn.", hint="free some space.")
-    assert server._report(options, error, 74) == 74
+    assert server._report_exit(options, error, 74) == 74
     assert home.exit_record()["message"] == "The disk is full while committing a turn."

@@ -27,14 +27,14 @@ from cassandra.connection import ConnectionShutdown
 from cassandra.protocol import OverloadedErrorMessage
 
 from kvctl.check.guarantees import Guarantee
-from kvctl.stores.base import Reading, Request
+from kvctl.stores.base import ReadResult, StoreRequest
 from kvctl.stores.cassandra import connection
-from kvctl.stores.cassandra.auth import login, tls
-from kvctl.stores.cassandra.connection import any_replica, failure_of
+from kvctl.stores.cassandra.auth import load_credentials, load_tls_context
+from kvctl.stores.cassandra.connection import routing_policy, translate_error
 from kvctl.stores.cassandra.replicas import UnknownTraceFormatError, replicas_differ
-from kvctl.stores.cassandra.store import CassandraStore, MachineClock, prepared
-from kvctl.stores.cassandra.target import levels_for, promises_of
-from kvctl.stores.target import Asked
+from kvctl.stores.cassandra.store import CassandraStore, HostClock, prepare_statements
+from kvctl.stores.cassandra.target import quorum_guarantees, resolve_levels
+from kvctl.stores.target import RequestOptions
 from kvctl.stores.url import parse_url
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
@@ -43,46 +43,46 @@ from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreErro
 @pytest.mark.parametrize(
     ("asked", "copies", "levels"),
     [
-        (Asked(), 3, ("QUORUM", "QUORUM", 2, 2)),
-        (Asked(r=1, w=3), 3, ("ONE", "THREE", 1, 3)),
-        (Asked(r=2), 3, ("TWO", "QUORUM", 2, 2)),
-        (Asked(r=4, w=6), 6, ("QUORUM", "ALL", 4, 6)),
-        (Asked(level="local"), 6, ("LOCAL_QUORUM", "LOCAL_QUORUM", 4, 4)),
-        (Asked(level="each"), 6, ("EACH_QUORUM", "EACH_QUORUM", 4, 4)),
+        (RequestOptions(), 3, ("QUORUM", "QUORUM", 2, 2)),
+        (RequestOptions(r=1, w=3), 3, ("ONE", "THREE", 1, 3)),
+        (RequestOptions(r=2), 3, ("TWO", "QUORUM", 2, 2)),
+        (RequestOptions(r=4, w=6), 6, ("QUORUM", "ALL", 4, 6)),
+        (RequestOptions(level="local"), 6, ("LOCAL_QUORUM", "LOCAL_QUORUM", 4, 4)),
+        (RequestOptions(level="each"), 6, ("EACH_QUORUM", "EACH_QUORUM", 4, 4)),
     ],
 )
 def test_r_w_and_level_become_consistency_levels(
-    asked: Asked, copies: int, levels: tuple[str, str, int, int]
+    asked: RequestOptions, copies: int, levels: tuple[str, str, int, int]
 ) -> None:
-    assert levels_for(asked, copies) == levels
+    assert resolve_levels(asked, copies) == levels
 
 
 @pytest.mark.parametrize(
     ("asked", "copies", "nearest"),
     [
-        (Asked(w=4), 3, "-w 3 for the nearest level, THREE"),
-        (Asked(r=2), 1, "-r 1 for the nearest level, ONE"),
-        (Asked(w=4), 9, "-w 5 for the nearest level, QUORUM"),
-        (Asked(w=6), 9, "-w 9 for the nearest level, ALL"),
+        (RequestOptions(w=4), 3, "-w 3 for the nearest level, THREE"),
+        (RequestOptions(r=2), 1, "-r 1 for the nearest level, ONE"),
+        (RequestOptions(w=4), 9, "-w 5 for the nearest level, QUORUM"),
+        (RequestOptions(w=6), 9, "-w 9 for the nearest level, ALL"),
     ],
 )
 def test_what_no_level_can_say_is_refused_with_the_nearest(
-    asked: Asked, copies: int, nearest: str
+    asked: RequestOptions, copies: int, nearest: str
 ) -> None:
     with pytest.raises(InvalidRequestError) as caught:
-        levels_for(asked, copies)
+        resolve_levels(asked, copies)
     assert nearest in caught.value.hint
 
 
 def test_only_levels_that_meet_promise_that_reads_see_writes() -> None:
-    assert Guarantee.RECENCY in promises_of(QuorumConfig(3, 2, 2, "strict"))
-    assert Guarantee.RECENCY not in promises_of(QuorumConfig(3, 1, 2, "strict"))
+    assert Guarantee.RECENCY in quorum_guarantees(QuorumConfig(3, 2, 2, "strict"))
+    assert Guarantee.RECENCY not in quorum_guarantees(QuorumConfig(3, 1, 2, "strict"))
 
 
 def test_every_replica_of_a_key_is_asked_so_that_an_old_one_shows() -> None:
     replicas = [Mock(name=name, datacenter="dc1") for name in ("a", "b", "c")]
     metadata = Mock(get_replicas=lambda keyspace, key: list(replicas))
-    policy = any_replica("dc1")
+    policy = routing_policy("dc1")
     policy.populate(Mock(metadata=metadata), replicas)
     request = SimpleNamespace(keyspace="kvctl", routing_key=b"k")
     asked = {next(policy.make_query_plan(query=request)) for _ in range(100)}
@@ -91,7 +91,7 @@ def test_every_replica_of_a_key_is_asked_so_that_an_old_one_shows() -> None:
 
 def test_concurrent_query_plans_each_visit_every_replica_before_other_nodes() -> None:
     *replicas, other = hosts = [Mock(name=name, datacenter="dc1") for name in "abcd"]
-    policy = any_replica("dc1")
+    policy = routing_policy("dc1")
     policy.populate(Mock(metadata=Mock(get_replicas=lambda keyspace, key: replicas)), hosts)
     request = SimpleNamespace(keyspace="kvctl", routing_key=b"k")
     plans = [policy.make_query_plan(query=request) for _ in range(100)]
@@ -107,25 +107,25 @@ def test_requests_reach_two_more_nodes_before_the_client_timeout(
 ) -> None:
     cluster = Mock()
     monkeypatch.setattr(connection, "Cluster", cluster)
-    connection.connected(URL, Asked(timeout_s=timeout_s))
+    connection.open_session(URL, RequestOptions(timeout_s=timeout_s))
     [profile] = cluster.call_args.kwargs["execution_profiles"].values()
     plan = profile.speculative_execution_policy.new_plan("kvctl", None)
     delays = [plan.next_execution(None) for _ in range(2)]
     assert min(delays) > 0
     assert sum(delays) < profile.request_timeout
     session = Mock(prepare=lambda text: SimpleNamespace())
-    statements = prepared(session, "kvctl.records", "QUORUM", "QUORUM")
+    statements = prepare_statements(session, "kvctl.records", "QUORUM", "QUORUM")
     assert all(statement.is_idempotent for statement in statements)
 
 
 def test_a_request_with_several_responses_is_answered_once() -> None:
     session, answers = Mock(), Mock()
-    CassandraStore(session, Mock(), {}, MachineClock()).begin(Request("k", b"v"), answers)
+    CassandraStore(session, Mock(), {}, HostClock()).submit(StoreRequest("k", b"v"), answers)
     on_result, on_error = session.execute_async.return_value.add_callbacks.call_args.args
     on_result(None)
     on_result(None)
     on_error(OperationTimedOut())
-    answers.assert_called_once_with(Reading(()))
+    answers.assert_called_once_with(ReadResult(()))
 
 
 def test_a_driver_without_an_event_loop_is_reported_with_a_remedy() -> None:
@@ -197,7 +197,7 @@ def test_a_failed_write_says_whether_it_may_have_been_stored(
     error: Exception, sent_to: Sequence[str], family: type[StoreError]
 ) -> None:
     future = SimpleNamespace(attempted_hosts=sent_to)
-    assert type(failure_of(error, future, writes=True)) is family
+    assert type(translate_error(error, future, writes=True)) is family
 
 
 @pytest.mark.parametrize(
@@ -213,7 +213,7 @@ def test_a_failed_write_says_whether_it_may_have_been_stored(
 def test_a_failed_read_is_never_in_doubt_and_told_in_a_sentence(
     error: Exception, told: str
 ) -> None:
-    failure = failure_of(error, SimpleNamespace(attempted_hosts=[A]), writes=False)
+    failure = translate_error(error, SimpleNamespace(attempted_hosts=[A]), writes=False)
     assert (type(failure), failure.message) == (UnavailableError, told)
 
 
@@ -242,14 +242,14 @@ def test_the_login_comes_from_the_environment_or_the_file_of_cqlsh(
     home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = "cassandra://a"
-    assert login(parse_url(url)) is None
+    assert load_credentials(parse_url(url)) is None
     keep(home / "credentials", "[PlainTextAuthProvider]\nusername = fred\npassword = 50%x\n")
-    assert login(parse_url(url)) == ("fred", "50%x")
-    assert login(parse_url("cassandra://fred@a")) == ("fred", "50%x")
-    assert login(parse_url("cassandra://eve@a")) == ("eve", "")
+    assert load_credentials(parse_url(url)) == ("fred", "50%x")
+    assert load_credentials(parse_url("cassandra://fred@a")) == ("fred", "50%x")
+    assert load_credentials(parse_url("cassandra://eve@a")) == ("eve", "")
     monkeypatch.setenv("CASSANDRA_USERNAME", "ann")
     monkeypatch.setenv("CASSANDRA_PASSWORD", "pw")
-    assert login(parse_url(url)) == ("ann", "pw")
+    assert load_credentials(parse_url(url)) == ("ann", "pw")
 
 
 @pytest.mark.parametrize(
@@ -260,29 +260,29 @@ def test_a_file_that_others_read_or_that_is_malformed_is_refused_without_its_sec
 ) -> None:
     keep(home / "credentials", text, mode)
     with pytest.raises(InvalidRequestError) as caught:
-        login(parse_url("cassandra://a"))
+        load_credentials(parse_url("cassandra://a"))
     assert "s3cret" not in f"{caught.value.message} {caught.value.hint}"
     assert caught.value.__cause__ is None
 
 
 def test_tls_is_set_where_cqlsh_has_it(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert tls(URL) is None
+    assert load_tls_context(URL) is None
     keep(home / "cqlshrc", "[connection]\nssl = true\n")
     with pytest.raises(InvalidRequestError, match="requires a CA certificate"):
-        tls(URL)
+        load_tls_context(URL)
     keep(home / "cqlshrc", "[connection]\nssl = true\n[ssl]\nvalidate = false\n")
-    context = tls(URL)
+    context = load_tls_context(URL)
     assert context is not None
     assert context.verify_mode is ssl.CERT_NONE
     monkeypatch.setenv("SSL_CERTFILE", str(home / "missing.pem"))
     with pytest.raises(InvalidRequestError, match="cannot load a TLS certificate"):
-        tls(URL)
+        load_tls_context(URL)
 
 
 def test_cqlshrc_supplies_the_login_unless_a_credentials_file_does(home: Path) -> None:
     keep(home / "cqlshrc", "[authentication]\nusername = fred\npassword = 50%x\n")
-    assert login(URL) == ("fred", "50%x")
-    assert login(parse_url("cassandra://eve@a")) == ("eve", "")
+    assert load_credentials(URL) == ("fred", "50%x")
+    assert load_credentials(parse_url("cassandra://eve@a")) == ("eve", "")
     keep(home / "cqlshrc", "[authentication]\nusername = fred\ncredentials = ~/.cassandra/other\n")
     keep(home / "other", "[PlainTextAuthProvider]\nusername = ann\npassword = pw\n")
-    assert login(URL) == ("ann", "pw")
+    assert load_credentials(URL) == ("ann", "pw")

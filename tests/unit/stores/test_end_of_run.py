@@ -21,19 +21,19 @@ Check = Callable[..., Verdict]
 @pytest.fixture
 def target() -> MemoryTarget:
     target = MemoryTarget()
-    target.promised = frozenset({Guarantee.DURABILITY, Guarantee.CONVERGENCE})
+    target.guarantees = frozenset({Guarantee.DURABILITY, Guarantee.CONVERGENCE})
     return target
 
 
 @pytest.fixture
 def check(target: MemoryTarget, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Check:
     """Return a function that runs a short check on `target` as if it were an external store."""
-    monkeypatch.setattr(phases, "LOOK_EVERY_S", 0.01)
-    monkeypatch.setattr(runner, "target_at", lambda url, asked: target)
+    monkeypatch.setattr(phases, "POLL_INTERVAL_S", 0.01)
+    monkeypatch.setattr(runner, "open_target", lambda url, asked: target)
     plan = Plan(workload="set", seed=1, seconds=600, clients=2, rate_hz=2000, target="memory")
     return lambda **options: (
         runner.run_check(
-            plan, out=tmp_path / "run", is_load_over=lambda: target.writes > 20, **options
+            plan, out=tmp_path / "run", should_stop_load=lambda: target.writes > 20, **options
         ).verdict
     )
 
@@ -66,7 +66,7 @@ def test_convergence_is_inconclusive_if_the_replicas_cannot_be_compared(
 def test_keys_are_deleted_even_if_the_run_is_interrupted(
     target: MemoryTarget, check: Check
 ) -> None:
-    target.settle = Mock(side_effect=KeyboardInterrupt)
+    target.wait_for_convergence = Mock(side_effect=KeyboardInterrupt)
     with pytest.raises(KeyboardInterrupt):
         check()
     assert target.versions

@@ -14,14 +14,14 @@ import pytest
 
 from kvctl.errors import ClusterUnreachableError
 from kvctl.stores import native_faults
-from kvctl.stores.fault_schedule import DiskHarm, FaultKind, PlannedFault, draw_schedule
-from kvctl.stores.native_faults import course_of, cut_tail, flip_bit
+from kvctl.stores.fault_schedule import DiskFault, FaultKind, PlannedFault, generate_schedule
+from kvctl.stores.native_faults import fault_lifecycle, flip_bit, truncate_log
 from kvctl_node.config import StorageConfig
 from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.errors import CorruptRecordError, InvalidRequestError
 from kvctl_node.ports import Instant, Record
 from kvctl_node.protocol.host_fault import MachineFault
-from kvctl_node.runtime.faults.host_faults import MachineFaults, SystemClock
+from kvctl_node.runtime.faults.host_faults import HostFaults, SystemClock
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.engine import SqliteStorageEngine
@@ -38,8 +38,8 @@ write(engine, 1)
 """
 
 
-def machine_at(home: Path) -> tuple[MachineFaults, SqliteStorageEngine]:
-    machine = MachineFaults(SystemClock(), partial(free_disk_bytes, home), tuple(CrashPoint))
+def machine_at(home: Path) -> tuple[HostFaults, SqliteStorageEngine]:
+    machine = HostFaults(SystemClock(), partial(free_disk_bytes, home), tuple(CrashPoint))
     engine = SqliteStorageEngine.open(
         home,
         StorageConfig(),
@@ -57,7 +57,7 @@ def write(engine: SqliteStorageEngine, turns: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("damage", [None, flip_bit, cut_tail])
+@pytest.mark.parametrize("damage", [None, flip_bit, truncate_log])
 def test_a_node_that_died_at_a_commit_doubts_its_disk_only_if_it_was_damaged(
     damage: Callable[[Path, int], int] | None, tmp_path: Path
 ) -> None:
@@ -70,7 +70,7 @@ def test_a_node_that_died_at_a_commit_doubts_its_disk_only_if_it_was_damaged(
     except CorruptRecordError:
         assert damage is not None
     else:
-        assert bool(engine.disk_doubt) == (damage is not None)
+        assert bool(engine.stale_disk_reason) == (damage is not None)
         engine.close()
 
 
@@ -91,7 +91,7 @@ def test_a_slow_and_a_full_disk_are_hit_until_they_are_mended(tmp_path: Path) ->
 
 def test_a_wrong_clock_is_wrong_by_what_was_asked_and_only_on_the_wall(tmp_path: Path) -> None:
     clock = SystemClock()
-    machine = MachineFaults(clock, partial(free_disk_bytes, tmp_path), tuple(CrashPoint))
+    machine = HostFaults(clock, partial(free_disk_bytes, tmp_path), tuple(CrashPoint))
     before = clock.now()
     machine.on_command(MachineFault(clock_offset_ms=-10_000_000), before)
     wrong = clock.now()
@@ -126,10 +126,12 @@ def test_a_fault_is_taken_back_from_a_node_that_answers_late(
             raise ClusterUnreachableError("n1 does not answer.")
         return hits
 
-    monkeypatch.setattr(native_faults, "_set", answer)
+    monkeypatch.setattr(native_faults, "_set_host_fault", answer)
     cluster = Mock(running_pids=lambda: {"n1": 1} if runs else {})
-    slow = PlannedFault(0, FaultKind.DISK, 0.0, 1.0, ("n1",), delay_ms=400, harm=DiskHarm.SLOW)
-    assert [*course_of(cluster, slow)] == [0, hits]
+    slow = PlannedFault(
+        0, FaultKind.DISK, 0.0, 1.0, ("n1",), delay_ms=400, disk_fault=DiskFault.SLOW
+    )
+    assert [*fault_lifecycle(cluster, slow)] == [0, hits]
 
 
 @pytest.mark.parametrize("opens", [True, False])
@@ -140,7 +142,7 @@ def test_a_node_comes_back_on_its_damaged_disk_or_on_a_new_one_and_nobody_waits_
     it died before it could answer."""
     (tmp_path / f"{DATABASE_FILE}-wal").write_bytes(bytes(100))
     died = Mock(side_effect=ClusterUnreachableError("n1 does not answer."))
-    monkeypatch.setattr(native_faults, "_set", died)
+    monkeypatch.setattr(native_faults, "_set_host_fault", died)
     cluster = Mock()
     cluster.directory.node = lambda _: tmp_path
     found = cluster.status().node()
@@ -151,12 +153,12 @@ def test_a_node_comes_back_on_its_damaged_disk_or_on_a_new_one_and_nobody_waits_
         found.pid = 1 if opens else None
 
     cluster.start = start
-    bit = PlannedFault(0, FaultKind.DISK, 0.0, 1.0, ("n1",), harm=DiskHarm.BIT)
-    assert [*course_of(cluster, bit)] == [0, 1]
+    bit = PlannedFault(0, FaultKind.DISK, 0.0, 1.0, ("n1",), disk_fault=DiskFault.BIT)
+    assert [*fault_lifecycle(cluster, bit)] == [0, 1]
     assert cluster.wipe.called == (not opens)
 
 
-@pytest.mark.parametrize("damage", [flip_bit, cut_tail])
+@pytest.mark.parametrize("damage", [flip_bit, truncate_log])
 def test_a_node_that_another_fault_has_stopped_cleanly_has_no_log_to_damage(
     damage: Callable[[Path, int], int], tmp_path: Path
 ) -> None:
@@ -166,7 +168,16 @@ def test_a_node_that_another_fault_has_stopped_cleanly_has_no_log_to_damage(
 def test_every_harm_comes_and_data_is_damaged_on_one_disk_only() -> None:
     nodes = ("n1", "n2", "n3", "n4", "n5")
     for seed in range(100):
-        faults = draw_schedule(seed, (FaultKind.DISK, FaultKind.KILL), nodes, 300.0)
-        harms = [DiskHarm(fault.harm) for fault in faults if fault.kind is FaultKind.DISK]
-        assert set(harms) == set(DiskHarm)
-        assert len({one.nodes for one in faults if one.harm and DiskHarm(one.harm).damages}) == 1
+        faults = generate_schedule(seed, (FaultKind.DISK, FaultKind.KILL), nodes, 300.0)
+        harms = [DiskFault(fault.disk_fault) for fault in faults if fault.kind is FaultKind.DISK]
+        assert set(harms) == set(DiskFault)
+        assert (
+            len(
+                {
+                    one.nodes
+                    for one in faults
+                    if one.disk_fault and DiskFault(one.disk_fault).corrupts_data
+                }
+            )
+            == 1
+        )

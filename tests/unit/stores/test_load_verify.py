@@ -6,7 +6,7 @@ from typing import cast
 
 import pytest
 
-from kvctl.cli.commands.load_verify import KEPT_AT_ONCE, Comparison
+from kvctl.cli.commands.load_verify import INSERT_BATCH_SIZE, LoadVerifier
 from kvctl.client import Client
 from kvctl.stores import client_adapter
 from kvctl.stores.client_adapter import StoreClient
@@ -16,24 +16,24 @@ from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
 
 
 def test_keys_that_are_missing_or_have_another_value_are_told_from_those_as_sent() -> None:
-    sent = Comparison()
+    sent = LoadVerifier()
     client = cast(Client, StoreClient(MemoryTarget()))
     with client, client.batch() as batch:
-        for number in range(KEPT_AT_ONCE + 5):
+        for number in range(INSERT_BATCH_SIZE + 5):
             key = b"k%d" % number
-            sent.note(key, b"an older line of the same key")
-            sent.note(key, b"")
+            sent.record(key, b"an older line of the same key")
+            sent.record(key, b"")
             batch.put(key, b"")
-        sent.note(b"deleted", None)
-        sent.note(b"k1", b"never stored")
-        sent.note(b"missing", b"v")
-        sent.note(b"refused", b"v")
-        sent.forget(b"refused")
+        sent.record(b"deleted", None)
+        sent.record(b"k1", b"never stored")
+        sent.record(b"missing", b"v")
+        sent.record(b"refused", b"v")
+        sent.discard(b"refused")
     with client:
-        sent.compare(client, in_flight=4)
-    assert sent.equal == KEPT_AT_ONCE + 5
-    assert sent.differing == ["k1", "missing"]
-    assert (sent.differ, sent.unread) == (2, 0)
+        sent.verify(client, in_flight=4)
+    assert sent.matched == INSERT_BATCH_SIZE + 5
+    assert sent.mismatched_keys == ["k1", "missing"]
+    assert (sent.mismatched, sent.unreadable) == (2, 0)
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def test_a_store_that_dies_is_not_asked_for_every_other_record(
 
     monkeypatch.setattr(MemoryStore, "write", ask)
     monkeypatch.setattr(MemoryStore, "read", ask)
-    monkeypatch.setattr(client_adapter, "target_at", lambda *_: MemoryTarget())
+    monkeypatch.setattr(client_adapter, "open_target", lambda *_: MemoryTarget())
     records = b"".join(b'{"key":"k%d","value":"v"}\n' % number for number in range(1000))
     done = Command(monkeypatch)("load", "--target", "redis://", "--in-flight", "1", stdin=records)
     assert (done.code, told in done.stderr) == (code, True)

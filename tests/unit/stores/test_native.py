@@ -10,7 +10,7 @@ from kvctl.api import Cluster
 from kvctl.check.guarantees import Guarantee
 from kvctl.errors import UndecidedError
 from kvctl.paths import cluster_directory
-from kvctl.stores.native import KvctlCluster, promises_of
+from kvctl.stores.native import KvctlTarget, config_guarantees
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 
 
@@ -24,7 +24,7 @@ def test_a_node_that_somebody_stopped_is_not_started_and_leaves_the_run_undecide
     directory.save(ClusterConfig(nodes, quorum=QuorumConfig(2, 1, 1), cluster_id="1" * 32))
     cluster = Cluster(name="shop", home=tmp_path)
     with pytest.raises(UndecidedError, match="n1, n2 are stopped") as refused:
-        KvctlCluster(cluster).settle(timeout_s=1.0)
+        KvctlTarget(cluster).wait_for_convergence(timeout_s=1.0)
     assert "kvctl start n1 n2" in (refused.value.hint or "")
     assert cluster.running_pids() == {}
 
@@ -36,4 +36,4 @@ def test_reads_of_one_data_center_promise_nothing_of_writes_in_another(
     nodes = (NodeSpec("n1", dc="a"), NodeSpec("n2", dc="b"))
     strict = QuorumConfig(2, 2, 2, mode="strict")
     config = ClusterConfig(nodes, quorum=strict, replicas={"a": 1, "b": 1}, level=level)
-    assert (Guarantee.RECENCY in promises_of(config)) == is_recent
+    assert (Guarantee.RECENCY in config_guarantees(config)) == is_recent

@@ -10,8 +10,8 @@ from threading import Thread
 import pytest
 from redis import exceptions as failures
 
-from kvctl.stores.etcd import EtcdStore, is_refusal
-from kvctl.stores.redis import is_open
+from kvctl.stores.etcd import EtcdStore, is_rejection
+from kvctl.stores.redis import is_indeterminate
 from kvctl.stores.url import parse_url
 
 SILENCE = failures.TimeoutError("Timeout reading from 127.0.0.1:1")
@@ -52,7 +52,7 @@ def hidden(*causes: Exception) -> failures.RedisClusterException:
 def test_redis_may_have_stored_what_it_did_not_refuse(
     error: Exception, may_be_stored: bool
 ) -> None:
-    assert is_open(error) is may_be_stored
+    assert is_indeterminate(error) is may_be_stored
 
 
 @pytest.mark.parametrize(
@@ -70,7 +70,7 @@ def test_redis_may_have_stored_what_it_did_not_refuse(
     ],
 )
 def test_etcd_may_have_stored_what_it_did_not_refuse(code: int, said: str, refused: bool) -> None:
-    assert is_refusal(code, said) is refused
+    assert is_rejection(code, said) is refused
 
 
 def test_etcd_is_asked_again_behind_a_proxy_that_closes_each_connection() -> None:

@@ -84,7 +84,7 @@ def test_an_ipv6_address_loses_its_brackets_for_connecting_and_is_quoted_for_the
 def test_a_plan_is_kept_without_the_password(tmp_path: Path) -> None:
     plan = Plan(workload="set", seed=1, target="redis://:secret@a:1/0")
     directory = RunDirectory(tmp_path)
-    directory.make(plan)
+    directory.create(plan)
     [kept] = tmp_path.iterdir()
     assert json.loads(kept.read_text())["target"] == "redis://a:1/0"
     assert "--target redis://a:1/0 " in plan.command

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.text.escaping import command, printable, printable_json, quoted
+from kvctl.text.escaping import escape_unprintable, escape_unprintable_json, shell_join, shell_quote
 
 BASH = shutil.which("bash")
 
@@ -34,12 +34,12 @@ BASH = shutil.which("bash")
     ],
 )
 def test_what_cannot_be_printed_is_shown_by_its_code(text: str, shown: str) -> None:
-    assert printable(text) == shown
+    assert escape_unprintable(text) == shown
 
 
 @given(st.text())
 def test_shown_text_is_printable_and_on_one_line(text: str) -> None:
-    assert printable(text).isprintable()
+    assert escape_unprintable(text).isprintable()
 
 
 @pytest.mark.skipif(BASH is None, reason="no bash here to read the words")
@@ -49,7 +49,7 @@ def test_a_shell_reads_back_the_very_words(words: list[str]) -> None:
         word.encode("utf-8", "surrogatepass").decode("utf-8", "surrogateescape") for word in words
     ]
     assert BASH is not None
-    line = command(BASH, "-c", 'printf "%s\\0" "$@"', "bash", *words)
+    line = shell_join(BASH, "-c", 'printf "%s\\0" "$@"', "bash", *words)
     assert line.isprintable()
     done = subprocess.run([BASH, "-c", line], capture_output=True, check=True)
     assert done.stdout.split(b"\0")[: len(words)] == ([os.fsencode(word) for word in words] or [])
@@ -62,16 +62,16 @@ def test_a_shell_reads_back_the_very_words(words: list[str]) -> None:
 def test_a_word_is_quoted_only_where_a_shell_would_read_something_else(
     word: str, shown: str
 ) -> None:
-    assert quoted(word) == shown
+    assert shell_quote(word) == shown
 
 
 @given(st.text(st.characters(exclude_categories=["Cs"])))
 def test_json_is_shown_as_another_spelling_of_the_same_document(text: str) -> None:
     document = msgspec.json.encode({"key": text}).decode()
-    shown = printable_json(document)
+    shown = escape_unprintable_json(document)
     assert shown.isprintable()
     assert json.loads(shown) == {"key": text}
 
 
 def test_a_layout_of_our_own_is_kept() -> None:
-    assert printable("a\tb\nc\x1b", keep="\n\t") == "a\tb\nc\\x1b"
+    assert escape_unprintable("a\tb\nc\x1b", keep="\n\t") == "a\tb\nc\\x1b"

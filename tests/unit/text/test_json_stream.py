@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.text.json_stream import json_texts
+from kvctl.text.json_stream import split_json_stream
 
 MAX = 1000
 
@@ -19,7 +19,7 @@ def found(text: str | bytes, bytes_max: int = MAX) -> list[tuple[int, object]]:
     """The objects with the lines where they begin; what is none as it is written."""
     data = text.encode() if isinstance(text, str) else text
     told: list[tuple[int, object]] = []
-    for line, one in json_texts(io.BytesIO(data), bytes_max=bytes_max):
+    for line, one in split_json_stream(io.BytesIO(data), bytes_max=bytes_max):
         try:
             told.append((line, None if one is None else json.loads(one)))
         except ValueError:
@@ -119,7 +119,7 @@ class EndlessArray(io.RawIOBase):
 
 
 def test_an_array_is_read_one_by_one_in_bounded_memory() -> None:
-    texts = json_texts(EndlessArray(), bytes_max=MAX)  # type: ignore[arg-type]
+    texts = split_json_stream(EndlessArray(), bytes_max=MAX)  # type: ignore[arg-type]
     assert list(islice(texts, 5)) == [(1, b'{"k":"a"}')] * 5
 
 

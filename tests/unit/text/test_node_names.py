@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvctl.text.node_names import listed_names, natural_order
+from kvctl.text.node_names import format_names, natural_order
 
 
 def test_numbers_at_the_end_count_as_numbers() -> None:
@@ -16,7 +16,7 @@ def test_numbers_at_the_end_count_as_numbers() -> None:
 
 
 def test_few_names_are_listed_and_many_are_told_as_ranges() -> None:
-    assert listed_names(["n3", "n2", "n1"]) == "n1,n2,n3"
+    assert format_names(["n3", "n2", "n1"]) == "n1,n2,n3"
     many = [f"n{number}" for number in range(1, 31) if number not in (7, 10)]
-    assert listed_names(many) == "n1..n6,n8,n9,n11..n30"
-    assert listed_names(["left", "right", *many[:6]]) == "left,n1..n6,right"
+    assert format_names(many) == "n1..n6,n8,n9,n11..n30"
+    assert format_names(["left", "right", *many[:6]]) == "left,n1..n6,right"

@@ -8,18 +8,18 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.text.escaping import command
-from kvctl.text.shell_split import words_of
+from kvctl.text.escaping import shell_join
+from kvctl.text.shell_split import split_command_line
 
 
 @given(st.lists(st.text(st.characters(codec="utf-8")), min_size=1))
 def test_what_is_written_as_a_command_is_read_as_the_same_words(words: list[str]) -> None:
-    assert words_of(command(*words)) == words
+    assert split_command_line(shell_join(*words)) == words
 
 
 @given(st.lists(st.text("ab \\'\"$()`\n*~", max_size=6), min_size=1))
 def test_what_other_programs_quote_is_read_too(words: list[str]) -> None:
-    assert words_of(shlex.join(words)) == words
+    assert split_command_line(shlex.join(words)) == words
 
 
 @pytest.mark.parametrize(
@@ -35,10 +35,10 @@ def test_what_other_programs_quote_is_read_too(words: list[str]) -> None:
     ],
 )
 def test_words_are_those_of_a_shell(line: str, words: list[str]) -> None:
-    assert words_of(line) == words
+    assert split_command_line(line) == words
 
 
 @pytest.mark.parametrize("line", ["put 'a", 'put "a', "put $'a", "put a\\"])
 def test_a_missing_quotation_mark_is_refused(line: str) -> None:
     with pytest.raises(ValueError, match="No "):
-        words_of(line)
+        split_command_line(line)

@@ -10,7 +10,15 @@ from hypothesis import strategies as st
 from rich.cells import cell_len
 from wcwidth import wcswidth
 
-from kvctl.text.width import MARKS_MAX, cut, cut_middle, fitted, steady, width_of, wrapped
+from kvctl.text.width import (
+    MARKS_MAX,
+    cell_width,
+    fit_to_width,
+    split_by_width,
+    stabilize_width,
+    truncate,
+    truncate_middle,
+)
 
 FAMILY = "\U0001f468\u200d\U0001f469\u200d\U0001f467"
 FLAG = "\U0001f1e9\U0001f1ea"
@@ -41,7 +49,7 @@ widths = st.integers(1, 12)
     ],
 )
 def test_what_has_no_certain_width_is_shown_by_its_code(text: str, shown: str) -> None:
-    assert steady(text) == shown
+    assert stabilize_width(text) == shown
 
 
 @pytest.mark.slow
@@ -52,8 +60,8 @@ def test_of_every_character_that_is_shown_all_agree_how_wide_it_is() -> None:
         text = "a" + chr(code)
         if (
             text.isprintable()
-            and steady(text) == text
-            and not width_of(text) == cell_len(text) == wcswidth(text)
+            and stabilize_width(text) == text
+            and not cell_width(text) == cell_len(text) == wcswidth(text)
         ):
             differing.append(hex(code))
     assert differing == []
@@ -63,32 +71,36 @@ def test_of_every_character_that_is_shown_all_agree_how_wide_it_is() -> None:
 def test_steady_text_is_printable_stays_as_it_is_and_is_as_wide_as_the_terminal_has_it(
     text: str,
 ) -> None:
-    shown = steady(text)
+    shown = stabilize_width(text)
     assert shown.isprintable()
-    assert steady(shown) == shown
-    assert width_of(shown) == cell_len(shown) == wcswidth(shown)
+    assert stabilize_width(shown) == shown
+    assert cell_width(shown) == cell_len(shown) == wcswidth(shown)
 
 
 @given(texts, widths)
 def test_cut_text_has_room_and_only_cut_text_has_a_mark(text: str, width: int) -> None:
-    shown = steady(text)
-    for made in (cut(shown, width, "…"), cut_middle(shown, width, "…")):
+    shown = stabilize_width(text)
+    for made in (truncate(shown, width, "…"), truncate_middle(shown, width, "…")):
         assert cell_len(made) <= width
         assert (made == shown) == (cell_len(shown) <= width)
-    assert cell_len(fitted(shown, width)) == width
-    assert cell_len(fitted(shown, width, right=True)) == width
+    assert cell_len(fit_to_width(shown, width)) == width
+    assert cell_len(fit_to_width(shown, width, right=True)) == width
 
 
 @given(texts, widths)
 def test_wrapped_text_is_complete_and_every_piece_has_room(text: str, width: int) -> None:
-    shown = steady(text)
-    pieces = wrapped(shown, max(2, width))
+    shown = stabilize_width(text)
+    pieces = split_by_width(shown, max(2, width))
     assert "".join(pieces) == shown
     assert all(cell_len(piece) <= max(2, width) for piece in pieces)
 
 
 @given(texts, widths)
 def test_no_mark_is_cut_off_its_letter(text: str, width: int) -> None:
-    shown = steady(text)
-    for piece in (*wrapped(shown, width), cut(shown, width), cut_middle(shown, width)):
-        assert steady(piece) == piece
+    shown = stabilize_width(text)
+    for piece in (
+        *split_by_width(shown, width),
+        truncate(shown, width),
+        truncate_middle(shown, width),
+    ):
+        assert stabilize_width(piece) == piece

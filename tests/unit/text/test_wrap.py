@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.text.wrap import rows_of
+from kvctl.text.wrap import wrap_text
 
 TOLD = (
     "hint: kvctl resolve 'my cart' --pick n1:3 keeps that version; --value and --merge put another "
@@ -14,7 +14,7 @@ TOLD = (
 
 @pytest.mark.parametrize("width", [40, 60, 80, 200])
 def test_no_row_breaks_a_word_or_a_command(width: int) -> None:
-    rows = rows_of(TOLD, width)
+    rows = wrap_text(TOLD, width)
     assert " ".join(row.strip() for row in rows) == TOLD
     assert all(len(row) <= width for row in rows)
     for command in ("kvctl resolve 'my cart' --pick n1:3", "kvctl -c shop node changes --watch"):
@@ -23,9 +23,9 @@ def test_no_row_breaks_a_word_or_a_command(width: int) -> None:
 
 @pytest.mark.parametrize("span", ["`kvctl help exit codes`", "`kvctl why 'a ` b'`", "`node rm`"])
 def test_a_span_in_backticks_is_never_broken(span: str) -> None:
-    assert f"  ({span})," in rows_of(f"the node's log (see) ({span}), if it's there", 12)
+    assert f"  ({span})," in wrap_text(f"the node's log (see) ({span}), if it's there", 12)
 
 
 def test_what_fits_nowhere_has_a_row_of_its_own_and_wide_letters_count_twice() -> None:
-    assert rows_of(f"a {'x' * 50} b", 20) == ["a", f"  {'x' * 50}", "  b"]
-    assert rows_of("中文 中文 中文", 10) == ["中文 中文", "  中文"]
+    assert wrap_text(f"a {'x' * 50} b", 20) == ["a", f"  {'x' * 50}", "  b"]
+    assert wrap_text("中文 中文 中文", 10) == ["中文 中文", "  中文"]

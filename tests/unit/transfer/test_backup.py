@@ -7,7 +7,7 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from kvctl.transfer.backup import RECORDS, SUMMARY, Restorer, read_summary, write_backup
+from kvctl.transfer.backup import MANIFEST_FILE, RECORDS_FILE, Restorer, read_manifest, write_backup
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -22,11 +22,11 @@ def test_of_two_backups_into_one_directory_the_first_to_end_stays_whole(tmp_path
     def overtake() -> None:
         write_backup(client_with("b", "c"), "shop", tmp_path, r=2)
 
-    (tmp_path / f"{RECORDS}.0123abcd").write_bytes(b"of one that was killed")
+    (tmp_path / f"{RECORDS_FILE}.0123abcd").write_bytes(b"of one that was killed")
     with pytest.raises(InvalidRequestError, match="already contains a backup"):
         write_backup(client_with("a"), "shop", tmp_path, r=2, on_key=overtake)
-    assert read_summary(tmp_path).keys == 2
-    assert {path.name for path in tmp_path.iterdir()} == {RECORDS, SUMMARY}
+    assert read_manifest(tmp_path).keys == 2
+    assert {path.name for path in tmp_path.iterdir()} == {RECORDS_FILE, MANIFEST_FILE}
 
 
 def test_a_restore_deletes_the_versions_that_it_found_though_a_read_would_miss_them(

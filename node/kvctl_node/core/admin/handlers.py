@@ -33,16 +33,16 @@ from kvctl_node.protocol.client_messages import (
 )
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.topology.active import QuorumDefaults, RingInForce
-from kvctl_node.topology.addresses import Addresses
+from kvctl_node.topology.active import ActiveRing, QuorumDefaults
+from kvctl_node.topology.addresses import AddressBook
 
 
-class OperatorRequests(msgspec.Struct, frozen=True):
+class AdminHandlers(msgspec.Struct, frozen=True):
     """Handlers for describe, status and quorum requests, and for dispatching admin commands."""
 
     config: ClusterConfig
-    ring: RingInForce
-    addresses: Addresses
+    ring: ActiveRing
+    addresses: AddressBook
     quorum: QuorumDefaults
     handoff: HintedHandoff
     outbox: Outbox
@@ -65,10 +65,10 @@ class OperatorRequests(msgspec.Struct, frozen=True):
                 request.id,
                 config.cluster_id,
                 config.name,
-                self.ring.for_clients.to_document(),
+                self.ring.client_map.to_document(),
                 (quorum.n, quorum.r, quorum.w, quorum.mode),
                 self.addresses.client_endpoints(self.ring.map.members),
-                dict(self.ring.centers),
+                dict(self.ring.dc_by_node),
             ),
         )
 
@@ -105,7 +105,7 @@ class OperatorRequests(msgspec.Struct, frozen=True):
 
     def on_hints_hold(self, arguments: HoldHints, now: Instant) -> HintsAnswer:
         """Pause hint delivery, or resume it if `held` is false."""
-        self.handoff.hold(arguments.held)
+        self.handoff.set_paused(arguments.held)
         return self.on_hints(arguments, now)
 
     def on_handoff(self, arguments: NoArguments, now: Instant) -> HintsAnswer:

@@ -10,30 +10,30 @@ from __future__ import annotations
 
 from collections import Counter
 
-from kvctl_node.membership.failure_detector import Belief
+from kvctl_node.membership.failure_detector import Liveness
 from kvctl_node.membership.member import Member, member_id
-from kvctl_node.membership.service import Membership
+from kvctl_node.membership.service import MembershipService
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot, PeerSnapshot, QuorumSnapshot
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.topology.active import QuorumDefaults, RingInForce
+from kvctl_node.topology.active import ActiveRing, QuorumDefaults
 
 
-def belief_row(membership: Membership, now: Instant) -> dict[str, MemberBelief]:
+def build_liveness_view(membership: MembershipService, now: Instant) -> dict[str, MemberBelief]:
     """Return this node's view of every member, including itself and members that have left."""
     gossip, detector = membership.gossip, membership.detector
     own = gossip.own
     view: dict[str, MemberBelief] = {
         own.name: MemberBelief(
-            state=Belief.UP.value,
+            state=Liveness.UP.value,
             generation=own.generation,
             heartbeat=own.heartbeat,
             uuid=own.storage_uuid,
         )
     }
-    for name in sorted(detector.watched):
-        watch = detector.watched[name]
+    for name in sorted(detector.members):
+        watch = detector.members[name]
         member = gossip.members.get(member_id(name)) or Member(member_id(name))
         view[name] = MemberBelief(
             state=watch.belief.value,
@@ -45,14 +45,14 @@ def belief_row(membership: Membership, now: Instant) -> dict[str, MemberBelief]:
             observers=tuple(detector.observers_of(name)),
         )
     for name, generation in sorted(detector.left.items()):
-        view[name] = MemberBelief(state=Belief.LEFT.value, generation=generation)
+        view[name] = MemberBelief(state=Liveness.LEFT.value, generation=generation)
     return view
 
 
-def snapshot_of(
-    ring: RingInForce,
+def build_snapshot(
+    ring: ActiveRing,
     quorum: QuorumDefaults,
-    membership: Membership,
+    membership: MembershipService,
     replica: Replica,
     handoff: HintedHandoff,
     now: Instant,
@@ -70,24 +70,24 @@ def snapshot_of(
         storage_uuid=identity.storage_uuid,
         generation=identity.generation,
         actor_epoch=identity.actor_epoch,
-        state=_state_of(replica),
+        state=_summarize_state(replica),
         share=len(ring.map.partitions_of(ring.name)) / (ring.map.n * ring.map.partitions),
         ring_epoch=ring.map.epoch,
         ring_hash=ring.map.hash.hex(),
         quorum=QuorumSnapshot(quorum.n, quorum.r, quorum.w, quorum.config.mode),
-        replicas=dict(Counter(ring.centers[name] for name in ring.map.owners[0]))
-        if ring.centers
+        replicas=dict(Counter(ring.dc_by_node[name] for name in ring.map.owners[0]))
+        if ring.dc_by_node
         else {},
         peers={
             peer: PeerSnapshot(
-                reachable=peer in liveness.reachable, heard_ms=liveness.heard_ms(peer, now)
+                reachable=peer in liveness.reachable, heard_ms=liveness.ms_since_received(peer, now)
             )
             for peer in liveness.peers
         },
         keys=replica.merkle.key_estimate(range(ring.map.partitions), stats.keys_estimate),
         hints=handoff.count,
         conflicts=len(replica.conflicted),
-        conflicts_of=replica.conflicts.by_owners(ring.map),
+        conflicts_of=replica.conflicts.counts_by_replica_set(ring.map),
         in_flight=in_flight,
         stale_requests=stale_requests,
         clock_correction_ms=membership.clock.correction_ms,
@@ -96,12 +96,12 @@ def snapshot_of(
     )
 
 
-def _state_of(replica: Replica) -> str:
+def _summarize_state(replica: Replica) -> str:
     """Return the replica's most serious problem, or `ok` if it is healthy."""
     stats = replica.storage.stats()
     if stats.corrupt_sstables:
         return "corrupt"
-    if replica.unproven:
+    if replica.rebuilding:
         return "rebuilding"
     if not replica.storage.accepts_writes():
         return "read-only"

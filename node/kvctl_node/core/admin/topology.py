@@ -11,17 +11,17 @@ from collections.abc import Collection, Sequence
 import msgspec
 from msgspec import structs
 
-from kvctl_node.consensus.coordinator import Agreement
+from kvctl_node.consensus.coordinator import ConsensusCoordinator
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ports import Instant
 from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.protocol.admin_messages import (
-    ASK_AGAIN,
     CANCEL,
     CHANGE,
     CHANGES,
     LOST,
+    RETRY_HINT,
     ChangeRequest,
     ChangesAnswer,
     LostRequest,
@@ -30,26 +30,26 @@ from kvctl_node.protocol.admin_messages import (
     PlanAnswer,
     ShareChange,
 )
-from kvctl_node.replication.handoff.cleanup import StrayCopies
+from kvctl_node.replication.handoff.cleanup import StrayCleanup
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.ring.node_spec import Server
-from kvctl_node.topology.active import QuorumDefaults, RingInForce
-from kvctl_node.topology.addresses import Addresses
+from kvctl_node.ring.node_spec import RingNode
+from kvctl_node.topology.active import ActiveRing, QuorumDefaults
+from kvctl_node.topology.addresses import AddressBook
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, can_decide
-from kvctl_node.topology.planning import Plan, make_plan
-from kvctl_node.topology.transitions import cancel, declare_lost, force_lost
+from kvctl_node.topology.planning import RebalancePlan, plan_rebalance
+from kvctl_node.topology.transitions import cancel_change, declare_lost, force_lost
 
 
-class ChangeRequests(msgspec.Struct, frozen=True):
+class TopologyHandlers(msgspec.Struct, frozen=True):
     """Handlers for the `changes`, `change`, `cancel` and `lost` admin commands."""
 
-    agreement: Agreement
-    ring: RingInForce
+    consensus: ConsensusCoordinator
+    ring: ActiveRing
     quorum: QuorumDefaults
     replica: Replica
     liveness: PeerLiveness
-    strays: StrayCopies
-    addresses: Addresses
+    cleanup: StrayCleanup
+    addresses: AddressBook
 
     def register(self, admin: AdminCommands) -> None:
         """Register the membership change commands with `admin`."""
@@ -62,36 +62,36 @@ class ChangeRequests(msgspec.Struct, frozen=True):
 
     def on_changes(self, arguments: object, now: Instant) -> ChangesAnswer:
         """Return the newest topology known to this node and the node's progress toward it."""
-        consensus = self.agreement
-        newest = consensus.chain.newest
-        gaining = self.replica.gaining
-        keys, size_bytes = self._held()
+        consensus = self.consensus
+        newest = consensus.topology_log.newest
+        gaining = self.replica.bootstrapping
+        keys, size_bytes = self._estimate_owned_data()
         return ChangesAnswer(
-            epoch=consensus.chain.epoch,
+            epoch=consensus.topology_log.epoch,
             phase=newest.phase.name.lower(),
-            pending=newest.has_work,
+            pending=newest.is_changing,
             uuid=consensus.uuid,
             members={member.name: member.uuid for member in newest.members},
-            standing={member.name: member.standing.name.lower() for member in newest.members},
+            standing={member.name: member.role.name.lower() for member in newest.members},
             lost=tuple(member.name for member in newest.members if member.lost),
-            waits=consensus.waits,
+            waits=consensus.blockers,
             gaining=len(gaining),
-            gained=len(self.ring.gained),
+            gained=len(self.ring.pending),
             owned=len(self.ring.map.partitions_of(self.ring.name)),
             keys=keys,
             bytes=size_bytes,
             since_ms=round(max(0.0, now.monotonic_s - consensus.learned_s) * 1000),
-            clean=self.strays.is_clean,
-            in_doubt=consensus.chain.in_doubt,
+            clean=self.cleanup.is_clean,
+            in_doubt=consensus.topology_log.may_be_stale,
             removed=consensus.is_removed,
-            may_stop=consensus.may_stop(),
+            may_stop=consensus.is_decommission_complete(),
             lacking=tuple(sorted(gaining)),
-            arrived=self.replica.merkle.undeleted_in(gaining),
+            arrived=self.replica.merkle.count_live_keys(gaining),
             capacities={member.name: member.capacity for member in newest.members},
             voting=consensus.is_voting,
         )
 
-    def _held(self) -> tuple[int, int]:
+    def _estimate_owned_data(self) -> tuple[int, int]:
         """Return the estimated key count and size in bytes of the ranges that this node owns.
 
         The storage statistics include obsolete and dropped records until the next compaction, so
@@ -110,13 +110,14 @@ class ChangeRequests(msgspec.Struct, frozen=True):
 
         Raises `ConfigError`, `InvalidRequestError` or `UnavailableError`.
         """
-        current = self._acting_by()
-        _check_known(current, {*request.capacities, *request.remove})
-        self._refuse_while_in_doubt(current, request)
+        current = self._require_active_topology()
+        _require_members(current, {*request.capacities, *request.remove})
+        self._require_healthy_replicas(current, request)
         joiners = [
-            _joining(current, member, is_plan=request.commit is None) for member in request.add
+            _build_joining_server(current, member, is_plan=request.commit is None)
+            for member in request.add
         ]
-        self.addresses.expect(joiners)
+        self.addresses.add_joining(joiners)
         staying = [member for member in current.members if member.name not in request.remove]
         plan = self._plan(
             current,
@@ -134,29 +135,29 @@ class ChangeRequests(msgspec.Struct, frozen=True):
                     f"plan {version} is out of date: the topology has changed since it was created",
                     "review the new plan, then apply it",
                 )
-            if plan.alters:
-                self.agreement.ask_for(plan.first_map)
-        return self._document(plan)
+            if plan.has_effect:
+                self.consensus.request_topology(plan.first_topology)
+        return self._describe_plan(plan)
 
-    def _plan(self, current: ClusterMap, servers: Sequence[Server]) -> Plan:
+    def _plan(self, current: ClusterMap, servers: Sequence[RingNode]) -> RebalancePlan:
         """Return a plan for moving to `servers`, based on the node's current default R and W."""
-        plan, defaults = make_plan(current, servers), self.quorum
+        plan, defaults = plan_rebalance(current, servers), self.quorum
         placement = current.old
         if plan.goal.placement.n == placement.n and (placement.r, placement.w) != (
             defaults.r,
             defaults.w,
         ):
-            plan = make_plan(current, servers, quorum=defaults.config)
+            plan = plan_rebalance(current, servers, quorum=defaults.config)
         return plan
 
-    def _acting_by(self) -> ClusterMap:
+    def _require_active_topology(self) -> ClusterMap:
         """Return the newest topology, or raise `UnavailableError` if it is not active yet."""
-        chain = self.agreement.chain
-        if chain.in_force is None or chain.in_force is not chain.newest:
-            raise UnavailableError("the node is switching to a newer topology", ASK_AGAIN)
+        chain = self.consensus.topology_log
+        if chain.active is None or chain.active is not chain.newest:
+            raise UnavailableError("the node is switching to a newer topology", RETRY_HINT)
         return chain.newest
 
-    def _refuse_while_in_doubt(self, current: ClusterMap, request: ChangeRequest) -> None:
+    def _require_healthy_replicas(self, current: ClusterMap, request: ChangeRequest) -> None:
         """Raise `UnavailableError` unless the cluster is healthy enough for the change.
 
         Moved ranges are verified against their replicas, so the replicas must be reachable and
@@ -165,18 +166,16 @@ class ChangeRequests(msgspec.Struct, frozen=True):
         """
         members, leaving = current.by_name, request.remove
         joining = {member.name for member in request.add}
-        affected_dcs = {members[name].center for name in (*request.capacities, *leaving)}
+        affected_dcs = {members[name].dc for name in (*request.capacities, *leaving)}
         affected_dcs.update(member.center for member in request.add)
         unreachable = {name for name in members if not self.liveness.can_reach(name)}
-        if any(members[name].center not in affected_dcs for name in unreachable):
+        if any(members[name].dc not in affected_dcs for name in unreachable):
             voters = {member.name for member in current.voters}
             for electorate in (voters, voters.difference(leaving) | joining):
-                self._refuse_without_majority(sorted(electorate), electorate - unreachable)
+                self._require_majority(sorted(electorate), electorate - unreachable)
         force_removed = leaving if request.gives_up and request.commit is None else ()
         lost = {*current.lost, *force_removed}
-        blocking = sorted(
-            name for name in unreachable - lost if members[name].center in affected_dcs
-        )
+        blocking = sorted(name for name in unreachable - lost if members[name].dc in affected_dcs)
         if blocking:
             hint = "start the stopped nodes first; run `kvctl status` to see their state"
             if set(blocking) <= set(leaving):
@@ -190,48 +189,48 @@ class ChangeRequests(msgspec.Struct, frozen=True):
                 f"the cluster has nodes that are marked as lost: {', '.join(sorted(lost))}",
                 "remove or replace the lost nodes first",
             )
-        if self.replica.unproven:
+        if self.replica.rebuilding:
             raise UnavailableError(
                 f"{self.ring.name} is still rebuilding", "run `kvctl wait converged`, then retry"
             )
-        if self.agreement.knows_new_disk and not force_removed:
+        if self.consensus.has_unadmitted_disk and not force_removed:
             raise UnavailableError(
                 "a node has a new disk and cannot vote on membership changes yet",
                 "make sure all nodes are running and retry shortly; run `kvctl node changes` to "
                 "see which node is affected",
             )
 
-    def _refuse_without_majority(self, voters: Sequence[str], there: Collection[str]) -> None:
+    def _require_majority(self, voters: Sequence[str], reachable: Collection[str]) -> None:
         """Raise `UnavailableError` if the reachable voters cannot reach consensus."""
-        if not can_decide(voters, there):
+        if not can_decide(voters, reachable):
             advice = "make the change from the majority side of the network partition"
-            if 2 * len(there) == len(voters):
+            if 2 * len(reachable) == len(voters):
                 advice = (
                     f"make the change from the side that includes {voters[0]}, which breaks the tie"
                 )
             raise UnavailableError(
                 f"membership changes require a majority of the {len(voters)} nodes, but "
-                f"{self.ring.name} can reach only {len(there)}",
+                f"{self.ring.name} can reach only {len(reachable)}",
                 f"{advice}; both sides continue to serve data",
             )
 
-    def _document(self, plan: Plan) -> PlanAnswer:
+    def _describe_plan(self, plan: RebalancePlan) -> PlanAnswer:
         """Return the response for a plan, with key and byte counts extrapolated from this node."""
-        keys, size_bytes = self._held()
+        keys, size_bytes = self._estimate_owned_data()
         owned = len(self.ring.map.partitions_of(self.ring.name))
-        share = plan.copies / owned if owned else 0.0
+        share = plan.replicas_to_stream / owned if owned else 0.0
         goal = plan.goal.placement
         return PlanAnswer(
             version=plan.version,
             epoch=plan.current.epoch,
-            moves=plan.copies,
+            moves=plan.replicas_to_stream,
             keys=round(share * keys),
             bytes=round(share * size_bytes),
             shares={
                 name: ShareChange(*before_and_after)
                 for name, before_and_after in plan.shares().items()
             },
-            alters=plan.alters,
+            alters=plan.has_effect,
             quorum=(goal.n, goal.r, goal.w),
         )
 
@@ -239,13 +238,13 @@ class ChangeRequests(msgspec.Struct, frozen=True):
 
     def on_cancel(self, arguments: NoArguments, now: Instant) -> ChangesAnswer:
         """Roll back the change in progress. Raises `InvalidRequestError` if that is impossible."""
-        current = self._acting_by()
-        if not current.has_work and self.agreement.is_voting:
+        current = self._require_active_topology()
+        if not current.is_changing and self.consensus.is_voting:
             raise InvalidRequestError(
                 "cannot cancel yet: the nodes are still voting on a membership change",
                 "try again once a majority of the nodes can reach each other",
             )
-        if not current.has_work:
+        if not current.is_changing:
             raise InvalidRequestError("no membership change is in progress")
         if current.phase == Phase.SWITCHED:
             raise InvalidRequestError(
@@ -253,13 +252,13 @@ class ChangeRequests(msgspec.Struct, frozen=True):
                 "replicas",
                 "wait for it to finish with `kvctl node changes --watch`, then reverse it",
             )
-        self.agreement.ask_for(cancel(current), gives_up="canceled on request")
+        self.consensus.request_topology(cancel_change(current), cancel_reason="canceled on request")
         return self.on_changes(arguments, now)
 
     def on_lost(self, request: LostRequest, now: Instant) -> ChangesAnswer:
         """Propose marking nodes as permanently lost. Raises `InvalidRequestError`."""
-        current = self._acting_by()
-        _check_known(current, (*request.names, *request.new_disks))
+        current = self._require_active_topology()
+        _require_members(current, (*request.names, *request.new_disks))
         running = [name for name in request.names if self.liveness.can_reach(name)]
         if running:
             raise InvalidRequestError(
@@ -267,25 +266,25 @@ class ChangeRequests(msgspec.Struct, frozen=True):
                 "omit --lost so that the data is handed off first",
             )
         are_lost = all(current.by_name[name].lost for name in request.names)
-        if are_lost and all(current.lists(*disk) for disk in request.new_disks.items()):
+        if are_lost and all(current.has_disk(*disk) for disk in request.new_disks.items()):
             return self.on_changes(request, now)
         if request.force_from is None:
-            self.agreement.ask_for(declare_lost(current, request.names))
+            self.consensus.request_topology(declare_lost(current, request.names))
         elif request.force_from != current.epoch:
-            raise UnavailableError("the node's topology differs from that of its peers", ASK_AGAIN)
+            raise UnavailableError("the node's topology differs from that of its peers", RETRY_HINT)
         else:
-            self.agreement.force(force_lost(current, request.names, request.new_disks), now)
+            self.consensus.force(force_lost(current, request.names, request.new_disks), now)
         return self.on_changes(request, now)
 
 
-def _check_known(current: ClusterMap, names: Collection[str]) -> None:
+def _require_members(current: ClusterMap, names: Collection[str]) -> None:
     """Raise `InvalidRequestError` if any of `names` is not a member of the cluster."""
     unknown = sorted(set(names) - current.by_name.keys())
     if unknown:
         raise InvalidRequestError(f"not a member of the cluster: {', '.join(unknown)}")
 
 
-def _joining(current: ClusterMap, new: NewMember, *, is_plan: bool) -> Server:
+def _build_joining_server(current: ClusterMap, new: NewMember, *, is_plan: bool) -> RingNode:
     """Return the topology entry for a joining node, or raise `InvalidRequestError`."""
     if new.name in current.by_name:
         raise InvalidRequestError(f"{new.name} is already a member of the cluster")
@@ -296,4 +295,4 @@ def _joining(current: ClusterMap, new: NewMember, *, is_plan: bool) -> Server:
         )
     if not new.uuid and not is_plan:
         raise InvalidRequestError(f"cannot add {new.name}: its disk ID is unknown")
-    return Server(**structs.asdict(new) | {"uuid": new.uuid or f"planned {new.name}"})
+    return RingNode(**structs.asdict(new) | {"uuid": new.uuid or f"planned {new.name}"})

@@ -34,13 +34,13 @@ from kvctl_node.protocol.admin_messages import (
     RootsAnswer,
     SessionsRequest,
 )
-from kvctl_node.replication.anti_entropy.exchange_plan import CompareMode
+from kvctl_node.replication.anti_entropy.exchange_plan import ExchangeMode
 from kvctl_node.replication.anti_entropy.key_listing import list_keys
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel, PairTree
-from kvctl_node.replication.anti_entropy.scheduler import AntiEntropy
+from kvctl_node.replication.anti_entropy.scheduler import AntiEntropyScheduler
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 
 PARENTS_MAX = 64
 """The most parents in one request, which limits their children's hashes to 64 KiB."""
@@ -49,8 +49,8 @@ PARENTS_MAX = 64
 class AntiEntropyCommands:
     """The handlers for the admin commands about exchanges and Merkle trees."""
 
-    def __init__(self, schedule: AntiEntropy, ring: RingInForce, replica: Replica) -> None:
-        self._schedule = schedule
+    def __init__(self, scheduler: AntiEntropyScheduler, ring: ActiveRing, replica: Replica) -> None:
+        self._scheduler = scheduler
         self._ring = ring
         self._replica = replica
 
@@ -67,48 +67,53 @@ class AntiEntropyCommands:
         """Start a repair with each peer. Raise `InvalidRequestError` if a name is not a peer."""
         if arguments.peers is None:
             peers = [
-                peer for peer in self._ring.peers() if self._schedule.pair_with(peer).partitions
+                peer for peer in self._ring.peers() if self._scheduler.pair_with(peer).partitions
             ]
         else:
-            peers = [self._peer_named(name) for name in arguments.peers]
+            peers = [self._require_peer(name) for name in arguments.peers]
         return RepairStarted(
-            {peer: self._schedule.command(peer, CompareMode.REPAIR, now) for peer in peers}
+            {
+                peer: self._scheduler.start_manual_exchange(peer, ExchangeMode.REPAIR, now)
+                for peer in peers
+            }
         )
 
     def on_merkle_command(self, arguments: CompareRequest, now: Instant) -> CompareStarted:
         """Start a read-only exchange. Raise `InvalidRequestError` for an invalid peer or range."""
-        peer, partition = self._peer_named(arguments.peer), arguments.partition
-        if partition is not None and partition not in self._schedule.pair_with(peer).partitions:
+        peer, partition = self._require_peer(arguments.peer), arguments.partition
+        if partition is not None and partition not in self._scheduler.pair_with(peer).partitions:
             raise InvalidRequestError(
                 f"{self._ring.name} and {peer} are not both replicas of range {partition}",
                 hint="run `kvctl where KEY` to see a key's token range and replicas",
             )
-        return CompareStarted(self._schedule.command(peer, CompareMode.READ_ONLY, now, partition))
+        return CompareStarted(
+            self._scheduler.start_manual_exchange(peer, ExchangeMode.READ_ONLY, now, partition)
+        )
 
     def on_status_command(self, arguments: SessionsRequest, now: Instant) -> ComparisonsAnswer:
         """Return the progress of the requested exchanges."""
-        rows = self._schedule.rows(arguments.sessions)
-        return ComparisonsAnswer(pairs=rows, rebuilding=self._schedule.filling.loss)
+        rows = self._scheduler.status_rows(arguments.sessions)
+        return ComparisonsAnswer(pairs=rows, rebuilding=self._scheduler.bootstrap.rebuild_reason)
 
     def on_roots_command(self, arguments: NoArguments, now: Instant) -> RootsAnswer:
         """Return the root hash of the tree shared with each peer."""
         roots = {}
         for peer in self._ring.peers():
-            pair = self._schedule.pair_with(peer)
-            usable = pair.ready and not pair.damaged
+            pair = self._scheduler.pair_with(peer)
+            usable = pair.is_ready and not pair.corrupt
             roots[peer] = pair.root().hex() if usable else None
-        return RootsAnswer(roots=roots, rebuilding=self._schedule.filling.loss)
+        return RootsAnswer(roots=roots, rebuilding=self._scheduler.bootstrap.rebuild_reason)
 
     def on_hashes_command(self, arguments: HashesRequest, now: Instant) -> HashesAnswer:
         """Return the parents' child hashes. Raise `InvalidRequestError` on bad input."""
-        pair = self._pair_named(arguments.peer)
+        pair = self._require_pair(arguments.peer)
         if arguments.level not in tuple(MerkleLevel):
             raise InvalidRequestError(f"invalid Merkle tree level {arguments.level}")
         if len(arguments.parents) > PARENTS_MAX:
             raise InvalidRequestError(
                 f"too many parent hashes requested (the limit is {PARENTS_MAX})"
             )
-        if not pair.ready:
+        if not pair.is_ready:
             return HashesAnswer(ready=False)
         level = MerkleLevel(arguments.level)
         return HashesAnswer(
@@ -119,7 +124,7 @@ class AntiEntropyCommands:
 
     def on_keys_command(self, arguments: KeysRequest, now: Instant) -> KeysAnswer:
         """Return the keys in a leaf. Raise `InvalidRequestError` on bad input or corrupt data."""
-        pair = self._pair_named(arguments.peer)
+        pair = self._require_pair(arguments.peer)
         partition, leaf = divmod(arguments.leaf, LEAVES_PER_PARTITION)
         if partition not in pair.partitions:
             raise InvalidRequestError(f"the two nodes are not both replicas of range {partition}")
@@ -130,13 +135,13 @@ class AntiEntropyCommands:
                 f"cannot read range {partition}: {error.message}",
                 hint="run `kvctl repair` to restore it from the other replicas",
             ) from error
-        keys = tuple(_described(key, record) for key, record in records.items())
+        keys = tuple(_to_key_row(key, record) for key, record in records.items())
         return KeysAnswer(keys=keys, next=end)
 
-    def _pair_named(self, peer: str) -> PairTree:
-        return self._schedule.pair_with(self._peer_named(peer))
+    def _require_pair(self, peer: str) -> PairTree:
+        return self._scheduler.pair_with(self._require_peer(peer))
 
-    def _peer_named(self, name: str) -> str:
+    def _require_peer(self, name: str) -> str:
         if name not in self._ring.peers():
             known = ", ".join(self._ring.peers())
             raise InvalidRequestError(
@@ -145,7 +150,7 @@ class AntiEntropyCommands:
         return name
 
 
-def _described(key: bytes, record: Record) -> KeyRow:
+def _to_key_row(key: bytes, record: Record) -> KeyRow:
     stored = decode_object(record.content)
     return KeyRow(
         key=key,

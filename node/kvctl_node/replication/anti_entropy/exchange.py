@@ -36,21 +36,21 @@ from kvctl_node.protocol.repair_messages import (
     MerkleState,
     RepairKeys,
     RepairKeysReply,
-    SentCopy,
+    RepairRecord,
 )
 from kvctl_node.replication.anti_entropy.exchange_plan import (
-    CompareMode,
-    CompareState,
-    ComparingNode,
-    ComparisonPlan,
+    ExchangeContext,
+    ExchangeMode,
+    ExchangePlan,
+    ExchangeState,
 )
 from kvctl_node.replication.anti_entropy.key_listing import KEYS_EXAMINED_MAX, list_keys
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel, PairTree
-from kvctl_node.replication.anti_entropy.repair_batch import Parcel
-from kvctl_node.replication.replica.bulk_insert import merge_copies
-from kvctl_node.replication.replica.local_replica import NO_COPY
-from kvctl_node.replication.replica.reap_watermark import note_reaped
-from kvctl_node.replication.task import A, Awaited, Conversation, Story
+from kvctl_node.replication.anti_entropy.repair_batch import RepairBatch
+from kvctl_node.replication.replica.bulk_insert import merge_records
+from kvctl_node.replication.replica.local_replica import NO_RECORD
+from kvctl_node.replication.replica.reap_watermark import advance_reap_watermark
+from kvctl_node.replication.task import A, Awaited, Task, TaskRunner
 from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION, leaf_of
 
 ATTEMPTS_MAX = 3
@@ -59,10 +59,10 @@ BUILDING_WAIT_MAX_S = 600.0
 BRANCHES_PER_QUERY = 8
 SPARSE_KEYS_MAX = 32
 """Up to this many keys, listing a partition costs less than comparing its 64 leaf hashes."""
-PAGES_TOGETHER = 16
-KEYS_PER_EXCHANGE = 256
+PAGES_IN_FLIGHT_MAX = 16
+KEYS_PER_REPAIR_BATCH = 256
 """Batches are large because every message waits for a turn on a busy node."""
-SUSPECTS_MAX = 20_000
+RECHECK_KEYS_MAX = 20_000
 """The most keys that a background exchange holds back for a second comparison.
 
 Writes in flight cannot explain more differences than this, so further keys are repaired
@@ -79,67 +79,67 @@ class _EndedEarlyError(Exception):
     """The exchange cannot continue."""
 
 
-class Comparison:
+class Exchange:
     """An exchange initiated by this node. Replies and ticks advance it until it is `finished`."""
 
-    def __init__(self, here: ComparingNode, plan: ComparisonPlan, pair: PairTree) -> None:
-        self.id = here.outbox.next_id()
+    def __init__(self, context: ExchangeContext, plan: ExchangePlan, pair: PairTree) -> None:
+        self.id = context.outbox.next_id()
         self.plan = plan
-        self.state = CompareState.COMPARING
-        self.peer_unproven: frozenset[int] | None = None
+        self.state = ExchangeState.COMPARING
+        self.peer_unverified: frozenset[int] | None = None
         """The shared partitions for which the peer was not authoritative at the end of a repair.
 
         None until the closing query completes.
         """
         self.repaired_keys: list[bytes] = []
         """The first few keys that were repaired on either side."""
-        self._here = here
-        self._storage = here.replica.storage
+        self._context = context
+        self._storage = context.replica.storage
         self._pair = pair
         self._reason = ""
         self._level = MerkleLevel.ROOT.name.lower()
         self._leaves: set[int] = set()
         """The leaves that contain differing keys."""
         self._differing = self._repaired = self._bytes = 0
-        self._suspects: list[bytes] = []
-        self._talk = Conversation(here.outbox, here.config.timing.replica_timeout_ms)
-        self._talk.begin(self._tell())
+        self._recheck_keys: list[bytes] = []
+        self._runner = TaskRunner(context.outbox, context.config.timing.replica_timeout_ms)
+        self._runner.start(self._run())
 
     # ------------------------------------------------------------ scheduler interface
 
     @property
     def finished(self) -> bool:
         """Whether the exchange has ended, successfully or not."""
-        return self.state not in (CompareState.COMPARING, CompareState.REPAIRING)
+        return self.state not in (ExchangeState.COMPARING, ExchangeState.REPAIRING)
 
     @property
     def succeeded(self) -> bool:
         """Whether the exchange ran to completion."""
-        return self.finished and self.state is not CompareState.INTERRUPTED
+        return self.finished and self.state is not ExchangeState.INTERRUPTED
 
     @property
     def wake_s(self) -> float:
         """The monotonic time at which `on_tick` is next due."""
-        return self._talk.next_s
+        return self._runner.next_s
 
     def on_tick(self, now: Instant) -> None:
         """Send the next request, or retry the last one, if it is due."""
         if not self.finished:
-            self._talk.on_tick(now)
+            self._runner.on_tick(now)
 
     def on_reply(self, message: Any, now: Instant) -> None:
         """Handle a reply from the peer. Raise `ProtocolError` if it contains a malformed record."""
         if self.finished:
             return
         try:
-            self._talk.on_answer(self.plan.peer, message, now)
+            self._runner.on_response(self.plan.peer, message, now)
         except ProtocolError as error:
             self.interrupt(error.message)
             raise
 
     def interrupt(self, reason: str) -> None:
         """End the exchange without a result."""
-        self.state, self._reason = CompareState.INTERRUPTED, reason
+        self.state, self._reason = ExchangeState.INTERRUPTED, reason
 
     def progress(self, last_success_ms: int | None) -> ComparisonRow:
         """Return the progress of the exchange as a status row."""
@@ -148,7 +148,7 @@ class Comparison:
             partitions = (plan.partition,)
         return ComparisonRow(
             session=self.id,
-            a=self._here.ring.name,
+            a=self._context.ring.name,
             b=plan.peer,
             trigger=plan.trigger,
             partitions=len(partitions),
@@ -166,66 +166,71 @@ class Comparison:
 
     # ------------------------------------------------------------ tree descent
 
-    def _tell(self) -> Story[None]:
+    def _run(self) -> Task[None]:
         mode, partition = self.plan.mode, self.plan.partition
         try:
             if partition is not None:
                 yield from self._compare_partitions([partition])
             else:
                 yield from self._compare_all()
-            yield from self._compare_again()
-            if mode is CompareMode.REPAIR:
+            yield from self._recheck()
+            if mode is ExchangeMode.REPAIR:
                 yield from self._close()
         except _EndedEarlyError as interruption:
             self.interrupt(str(interruption))
         else:
-            differed = CompareState.REPAIRED
-            if mode is CompareMode.READ_ONLY:
-                differed = CompareState.DIFFERENT
-            self.state = differed if self._differing else CompareState.EQUAL
+            differed = ExchangeState.REPAIRED
+            if mode is ExchangeMode.READ_ONLY:
+                differed = ExchangeState.DIFFERENT
+            self.state = differed if self._differing else ExchangeState.EQUAL
 
-    def _compare_all(self) -> Story[None]:
+    def _compare_all(self) -> Task[None]:
         """Compare all partitions that the two nodes share."""
-        if not (yield from self._find(MerkleLevel.ROOT, ())):
+        if not (yield from self._find_differing(MerkleLevel.ROOT, ())):
             return
-        groups = yield from self._find(MerkleLevel.GROUP, ())
+        groups = yield from self._find_differing(MerkleLevel.GROUP, ())
         partitions: list[int] = []
-        for batch in _parts(groups, BRANCHES_PER_QUERY):
-            partitions += yield from self._find(MerkleLevel.PARTITION, batch)
+        for batch in _chunks(groups, BRANCHES_PER_QUERY):
+            partitions += yield from self._find_differing(MerkleLevel.PARTITION, batch)
         yield from self._compare_partitions(partitions)
 
-    def _find(self, level: MerkleLevel, parents: Sequence[int]) -> Story[list[int]]:
+    def _find_differing(self, level: MerkleLevel, parents: Sequence[int]) -> Task[list[int]]:
         """Return the children of `parents` whose hashes differ from the peer's."""
         self._level = level.name.lower()
         reply = yield from self._query(level, parents)
         return sorted(set(self._pair.children(level, parents)).intersection(reply.differing))
 
-    def _compare_partitions(self, partitions: Sequence[int]) -> Story[None]:
+    def _compare_partitions(self, partitions: Sequence[int]) -> Task[None]:
         """Compare the keys in these partitions, skipping the equal leaves of dense partitions."""
         leaves = dict.fromkeys(partitions, _ALL_LEAVES)
         dense = [
-            index for index in partitions if self._pair.tree.keys_in((index,)) > SPARSE_KEYS_MAX
+            index for index in partitions if self._pair.tree.count_keys((index,)) > SPARSE_KEYS_MAX
         ]
-        for batch in _parts(dense, BRANCHES_PER_QUERY):
+        for batch in _chunks(dense, BRANCHES_PER_QUERY):
             leaves.update(dict.fromkeys(batch, 0))
-            for child in (yield from self._find(MerkleLevel.LEAF, batch)):
+            for child in (yield from self._find_differing(MerkleLevel.LEAF, batch)):
                 partition, leaf = divmod(child, LEAVES_PER_PARTITION)
                 leaves[partition] |= 1 << leaf
         self._level = "keys"
         pages = deque((partition, b"") for partition in partitions if leaves[partition])
         while pages:
-            taken = [pages.popleft() for _ in range(min(len(pages), PAGES_TOGETHER))]
+            taken = [pages.popleft() for _ in range(min(len(pages), PAGES_IN_FLIGHT_MAX))]
             keys_max = KEYS_EXAMINED_MAX // len(taken)
-            requests = [self._page(index, leaves[index], start, keys_max) for index, start in taken]
-            replies = yield from self._ask(requests, MerkleKeysReply)
+            requests = [
+                self._build_page_request(index, leaves[index], start, keys_max)
+                for index, start in taken
+            ]
+            replies = yield from self._request(requests, MerkleKeysReply)
             for request, reply in zip(requests, replies, strict=True):
                 # If the peer has more keys, its reply may cover less than the requested range.
                 end = request.stop if reply.next_key is None else reply.next_key
                 if end is not None and end > request.start:
                     pages.appendleft((request.partition, end))
-            yield from self._take(replies)
+            yield from self._process_listings(replies)
 
-    def _page(self, partition: int, leaves: int, start: bytes, keys_max: int) -> MerkleKeys:
+    def _build_page_request(
+        self, partition: int, leaves: int, start: bytes, keys_max: int
+    ) -> MerkleKeys:
         """Build the request for the next page of keys in the given leaves of a partition."""
         records: Mapping[bytes, Record] = {}
         stop = None
@@ -234,7 +239,7 @@ class Comparison:
         except CorruptRecordError:
             pass  # the peer lists its own keys, and each of them is looked up locally
         return MerkleKeys(
-            self._here.outbox.next_id(),
+            self._context.outbox.next_id(),
             partition,
             leaves,
             start,
@@ -242,60 +247,60 @@ class Comparison:
             tuple((key, record.digest) for key, record in records.items()),
             0,
             keys_max=keys_max,
-            with_copies=self.plan.mode is CompareMode.REPAIR,
+            with_copies=self.plan.mode is ExchangeMode.REPAIR,
         )
 
     # ------------------------------------------------------------ key repair
 
-    def _take(self, replies: Sequence[MerkleKeysReply]) -> Story[None]:
+    def _process_listings(self, replies: Sequence[MerkleKeysReply]) -> Task[None]:
         """Count and repair the differing keys. A background exchange defers them for a recheck."""
         theirs = {key: digest for reply in replies for key, digest in reply.entries}
-        differing = self._unequal(theirs)
-        partition_of = self._here.ring.map.partition_of
+        differing = self._differing_keys(theirs)
+        partition_of = self._context.ring.map.partition_of
         self._leaves.update(
             partition_of(key) * LEAVES_PER_PARTITION + leaf_of(key) for key in differing
         )
-        if self.plan.mode is CompareMode.BACKGROUND:
-            room = SUSPECTS_MAX - len(self._suspects)
-            self._suspects += differing[:room]
+        if self.plan.mode is ExchangeMode.BACKGROUND:
+            room = RECHECK_KEYS_MAX - len(self._recheck_keys)
+            self._recheck_keys += differing[:room]
             differing = differing[room:]
         self._differing += len(differing)
-        if self.plan.mode is not CompareMode.READ_ONLY:
+        if self.plan.mode is not ExchangeMode.READ_ONLY:
             changed = self._merge([copy for reply in replies for copy in reply.copies])
-            remaining = self._unequal({key: theirs[key] for key in differing})
-            yield from self._exchange(remaining, changed)
+            remaining = self._differing_keys({key: theirs[key] for key in differing})
+            yield from self._repair_keys(remaining, changed)
 
-    def _unequal(self, theirs: Mapping[bytes, bytes]) -> list[bytes]:
+    def _differing_keys(self, theirs: Mapping[bytes, bytes]) -> list[bytes]:
         """Return the keys whose local digest differs from the peer's."""
         return [key for key, digest in theirs.items() if self._digest(key) != digest]
 
-    def _compare_again(self) -> Story[None]:
+    def _recheck(self) -> Task[None]:
         """Pause, and then repair the deferred keys that still differ."""
-        if self._suspects:
-            yield self._talk.now.monotonic_s + self._here.config.repair.recheck_pause_ms / 1000
-        for batch in _parts(self._suspects, KEYS_PER_EXCHANGE):
+        if self._recheck_keys:
+            yield self._runner.now.monotonic_s + self._context.config.repair.recheck_pause_ms / 1000
+        for batch in _chunks(self._recheck_keys, KEYS_PER_REPAIR_BATCH):
             entries = tuple((key, self._digest(key)) for key in batch)
-            request = MerkleKeys(self._here.outbox.next_id(), -1, 0, b"", None, entries, 0)
-            [reply] = yield from self._ask([request], MerkleKeysReply)
-            differing = self._unequal(dict(reply.entries))
+            request = MerkleKeys(self._context.outbox.next_id(), -1, 0, b"", None, entries, 0)
+            [reply] = yield from self._request([request], MerkleKeysReply)
+            differing = self._differing_keys(dict(reply.entries))
             self._differing += len(differing)
-            yield from self._exchange(differing, set())
+            yield from self._repair_keys(differing, set())
 
-    def _exchange(self, keys: Sequence[bytes], changed: set[bytes]) -> Story[None]:
+    def _repair_keys(self, keys: Sequence[bytes], changed: set[bytes]) -> Task[None]:
         """Merge these keys in both directions between this node and the peer.
 
         `changed` holds the keys that have already been repaired on either side.
         """
         waiting, sent = deque(keys), set[bytes]()
         while waiting:
-            self.state, self._level = CompareState.REPAIRING, "exchange"
-            batch = Parcel()
-            for key in islice(waiting, KEYS_PER_EXCHANGE):
-                record = None if key in sent else self._readable(key)
-                if not batch.takes(key, record or NO_COPY):
+            self.state, self._level = ExchangeState.REPAIRING, "exchange"
+            batch = RepairBatch()
+            for key in islice(waiting, KEYS_PER_REPAIR_BATCH):
+                record = None if key in sent else self._read_record(key)
+                if not batch.try_add(key, record or NO_RECORD):
                     break
-            message = RepairKeys(self._here.outbox.next_id(), tuple(batch.copies), 0)
-            [reply] = yield from self._ask([message], RepairKeysReply)
+            message = RepairKeys(self._context.outbox.next_id(), tuple(batch.copies), 0)
+            [reply] = yield from self._request([message], RepairKeysReply)
             if reply.state == MerkleState.REFUSED:
                 raise _EndedEarlyError(f"{self.plan.peer} is not accepting writes")
             batch_keys = [waiting.popleft() for _ in batch.copies]
@@ -307,64 +312,64 @@ class Comparison:
         if len(self.repaired_keys) < KEYS_NAMED_MAX:
             self.repaired_keys += sorted(changed)
 
-    def _merge(self, copies: Sequence[SentCopy]) -> set[bytes]:
+    def _merge(self, copies: Sequence[RepairRecord]) -> set[bytes]:
         """Merge the peer's records, and return the keys whose local record changed."""
         if copies and not self._storage.accepts_writes():
-            raise _EndedEarlyError(f"{self._here.ring.name} is not accepting writes")
-        return merge_copies(self._here.replica, self._here.ring.map, copies)
+            raise _EndedEarlyError(f"{self._context.ring.name} is not accepting writes")
+        return merge_records(self._context.replica, self._context.ring.map, copies)
 
-    def _readable(self, key: bytes) -> Record | None:
-        return self._here.replica.readable(self._here.ring.map.partition_of(key), key)
+    def _read_record(self, key: bytes) -> Record | None:
+        return self._context.replica.read_or_none(self._context.ring.map.partition_of(key), key)
 
     def _digest(self, key: bytes) -> bytes:
-        record = self._readable(key)
+        record = self._read_record(key)
         return b"" if record is None else record.digest
 
     # ------------------------------------------------------------ requests
 
-    def _close(self) -> Story[None]:
+    def _close(self) -> Task[None]:
         """Fetch the partitions for which the peer is not authoritative, and its reap watermark."""
         reply = yield from self._query(MerkleLevel.ROOT, (), closing=True)
-        self.peer_unproven = frozenset(reply.unproven)
-        note_reaped(self._storage, reply.reaped_through_ms)
+        self.peer_unverified = frozenset(reply.unproven)
+        advance_reap_watermark(self._storage, reply.reaped_through_ms)
 
     def _query(
         self, level: MerkleLevel, parents: Sequence[int], *, closing: bool = False
-    ) -> Story[MerkleReply]:
+    ) -> Task[MerkleReply]:
         """Compare one level of hashes with the peer, waiting until both trees are built."""
-        until_s = self._talk.now.monotonic_s + BUILDING_WAIT_MAX_S
-        while self._talk.now.monotonic_s < until_s:
-            building_node = self._here.ring.name
-            if self._pair.ready:
+        until_s = self._runner.now.monotonic_s + BUILDING_WAIT_MAX_S
+        while self._runner.now.monotonic_s < until_s:
+            building_node = self._context.ring.name
+            if self._pair.is_ready:
                 building_node, hashes = self.plan.peer, self._pair.hashes(level, parents)
-                message_id = self._here.outbox.next_id()
+                message_id = self._context.outbox.next_id()
                 query = MerkleQuery(message_id, level, tuple(parents), hashes, 0, closing)
-                [reply] = yield from self._ask([query], MerkleReply)
+                [reply] = yield from self._request([query], MerkleReply)
                 if reply.state == MerkleState.READY:
                     self._reason = ""
                     return reply
             self._reason = f"{building_node} is still building its Merkle tree"
-            yield self._talk.now.monotonic_s + BUILDING_RETRY_S
+            yield self._runner.now.monotonic_s + BUILDING_RETRY_S
         raise _EndedEarlyError(self._reason)
 
-    def _ask(self, questions: Sequence[Q], expected: type[A]) -> Story[list[A]]:
+    def _request(self, requests: Sequence[Q], expected: type[A]) -> Task[list[A]]:
         """Send rate-limited requests, retrying lost ones, and return the responses in order."""
-        peer, rate, runner = self.plan.peer, self._here.rate, self._talk
+        peer, rate, runner = self.plan.peer, self._context.rate, self._runner
         responses: dict[int, A] = {}
         for _ in range(ATTEMPTS_MAX):
-            while runner.now.monotonic_s < rate.free_s:
-                yield rate.free_s
-            if not self._here.liveness.can_reach(peer):
+            while runner.now.monotonic_s < rate.next_allowed_s:
+                yield rate.next_allowed_s
+            if not self._context.liveness.can_reach(peer):
                 raise _EndedEarlyError(f"{peer} is unreachable")
             sent_s = runner.now.monotonic_s
-            deadline_ms = runner.now.wall_ms + self._here.config.timing.replica_timeout_ms
+            deadline_ms = runner.now.wall_ms + self._context.config.timing.replica_timeout_ms
             pending: list[Q] = [
                 msgspec.structs.replace(message, deadline_ms=deadline_ms)
-                for message in questions
+                for message in requests
                 if message.id not in responses
             ]
             for request in pending:
-                self._here.outbox.send(peer, request)
+                self._context.outbox.send(peer, request)
             received: Mapping[Awaited, A] = yield from runner.wait_for(
                 {(peer, message.id) for message in pending}, expected
             )
@@ -375,30 +380,30 @@ class Comparison:
             self._bytes += size_bytes
             rate.spend(
                 runner.now.monotonic_s,
-                keys=max(sum(map(_keys_in, pending)), sum(map(_keys_in, received.values()))),
+                keys=max(sum(map(_count_keys, pending)), sum(map(_count_keys, received.values()))),
                 size_bytes=size_bytes,
                 waited_s=runner.now.monotonic_s - sent_s,
             )
-            if len(responses) == len(questions):
-                return [responses[message.id] for message in questions]
+            if len(responses) == len(requests):
+                return [responses[message.id] for message in requests]
             # Discard the received records, because their keys could be deleted and reaped before
             # the last response arrives.
-            responses = {number: _without_copies(message) for number, message in responses.items()}
+            responses = {number: _without_records(message) for number, message in responses.items()}
         raise _EndedEarlyError(f"{peer} is not responding")
 
 
-def _without_copies(answer: A) -> A:
-    if isinstance(answer, MerkleKeysReply):
-        return msgspec.structs.replace(answer, copies=())
-    return answer
+def _without_records(response: A) -> A:
+    if isinstance(response, MerkleKeysReply):
+        return msgspec.structs.replace(response, copies=())
+    return response
 
 
-def _parts(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
+def _chunks(items: Sequence[T], size: int) -> Iterator[Sequence[T]]:
     """Split `items` into consecutive slices of at most `size` items."""
     return (items[start : start + size] for start in range(0, len(items), size))
 
 
-def _keys_in(message: object) -> int:
+def _count_keys(message: object) -> int:
     if isinstance(message, MerkleKeys | MerkleKeysReply):
         return len(message.entries)
     return len(message.copies) if isinstance(message, RepairKeys | RepairKeysReply) else 0

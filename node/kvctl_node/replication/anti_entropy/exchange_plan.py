@@ -19,29 +19,29 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 
 BURST_S = 0.05
 """The most unused budget that can accumulate, so that small steps can run back to back."""
 
 
-class RepairRate:
+class RepairRateLimiter:
     """The rate limiter shared by all exchanges of a node."""
 
     def __init__(self, *, keys_per_s: int, bytes_per_s: int) -> None:
         self._seconds_per_key = 1 / keys_per_s
         self._seconds_per_byte = 1 / bytes_per_s
-        self.free_s = 0.0
+        self.next_allowed_s = 0.0
         """The monotonic time at which the next step may start."""
 
     def spend(self, now_s: float, *, keys: int, size_bytes: int, waited_s: float) -> None:
         """Charge for a completed step whose response took `waited_s` to arrive."""
         cost_s = max(keys * self._seconds_per_key, size_bytes * self._seconds_per_byte)
-        self.free_s = max(self.free_s, now_s - BURST_S) + cost_s
-        self.free_s = max(self.free_s, now_s + waited_s)
+        self.next_allowed_s = max(self.next_allowed_s, now_s - BURST_S) + cost_s
+        self.next_allowed_s = max(self.next_allowed_s, now_s + waited_s)
 
 
-class CompareMode(Enum):
+class ExchangeMode(Enum):
     """What an exchange does with the keys that differ."""
 
     READ_ONLY = "compare"
@@ -49,7 +49,7 @@ class CompareMode(Enum):
     BACKGROUND = "background"
 
 
-class CompareState(Enum):
+class ExchangeState(Enum):
     """The state of an exchange. The last four states are final."""
 
     COMPARING = "comparing"
@@ -60,23 +60,23 @@ class CompareState(Enum):
     INTERRUPTED = "interrupted"
 
 
-class ComparisonPlan(msgspec.Struct, frozen=True):
+class ExchangePlan(msgspec.Struct, frozen=True):
     """The peer, mode, trigger and scope of an exchange."""
 
     peer: str
-    mode: CompareMode
+    mode: ExchangeMode
     trigger: str
     """The cause: `background`, `command`, or a value of `BootstrapTracker.trigger`."""
     partition: int | None = None
     """The only partition to compare, or None for all shared partitions."""
 
 
-class ComparingNode(msgspec.Struct, frozen=True):
+class ExchangeContext(msgspec.Struct, frozen=True):
     """The node components that all exchanges use."""
 
     config: ClusterConfig
-    ring: RingInForce
+    ring: ActiveRing
     replica: Replica
     liveness: PeerLiveness
     outbox: Outbox
-    rate: RepairRate
+    rate: RepairRateLimiter

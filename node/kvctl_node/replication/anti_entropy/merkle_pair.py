@@ -17,7 +17,7 @@ from enum import IntEnum
 import mmh3
 
 from kvctl_node.replication.replica.merkle_tree import HASH_BYTES, MerkleTree
-from kvctl_node.ring.partition_map import Row
+from kvctl_node.ring.partition_map import ReplicaSet
 from kvctl_node.ring.partitioner import GROUP_PARTITIONS, LEAVES_PER_PARTITION
 
 
@@ -30,9 +30,11 @@ class MerkleLevel(IntEnum):
     LEAF = 3
 
 
-def shared_partitions(held: Sequence[Row], left: str, right: str) -> tuple[int, ...]:
+def shared_partitions(
+    write_replicas: Sequence[ReplicaSet], left: str, right: str
+) -> tuple[int, ...]:
     """Return the partitions for which both nodes receive writes, in ascending order."""
-    return tuple(index for index, row in enumerate(held) if left in row and right in row)
+    return tuple(index for index, row in enumerate(write_replicas) if left in row and right in row)
 
 
 class PairTree:
@@ -47,14 +49,14 @@ class PairTree:
         self._shared = frozenset(partitions)
 
     @property
-    def ready(self) -> bool:
+    def is_ready(self) -> bool:
         """Whether every shared partition is ready to be compared."""
         return self.tree.is_ready(self.partitions)
 
     @property
-    def damaged(self) -> frozenset[int]:
+    def corrupt(self) -> frozenset[int]:
         """The shared partitions that this node cannot read completely."""
-        return self._shared & self.tree.damaged
+        return self._shared & self.tree.corrupt
 
     def root(self) -> bytes:
         """Return the root hash, which covers all shared partitions."""

@@ -22,25 +22,25 @@ from kvctl_node.protocol.repair_messages import (
     MerkleState,
     RepairKeys,
     RepairKeysReply,
-    SentCopy,
+    RepairRecord,
 )
 from kvctl_node.replication.anti_entropy.key_listing import list_keys
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel, PairTree
-from kvctl_node.replication.anti_entropy.repair_batch import Parcel
-from kvctl_node.replication.replica.bulk_insert import merge_copies
-from kvctl_node.replication.replica.local_replica import NO_COPY, Replica
+from kvctl_node.replication.anti_entropy.repair_batch import RepairBatch
+from kvctl_node.replication.replica.bulk_insert import merge_records
+from kvctl_node.replication.replica.local_replica import NO_RECORD, Replica
 from kvctl_node.replication.replica.merkle_tree import HASH_BYTES
 from kvctl_node.replication.replica.reap_watermark import reaped_through_ms
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 
-SMALL_COPY_BYTES = 2048
+INLINE_RECORD_BYTES_MAX = 2048
 """Records up to this size are sent along with their digests. One response holds only a few."""
 
 
-class AntiEntropyAnswers(msgspec.Struct, frozen=True):
+class AntiEntropyResponder(msgspec.Struct, frozen=True):
     """The handlers for requests from exchanges that other nodes initiated."""
 
-    ring: RingInForce
+    ring: ActiveRing
     replica: Replica
     outbox: Outbox
     pair_with: Callable[[str], PairTree]
@@ -56,7 +56,7 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
     def on_merkle_query(self, sender: str, message: MerkleQuery, now: Instant) -> None:
         """Reply with the hashes that differ from the sender's. Raise `ProtocolError` if invalid."""
         pair = self.pair_with(sender)
-        if not pair.ready:
+        if not pair.is_ready:
             self.outbox.send(sender, MerkleReply(message.id, MerkleState.BUILDING))
             return
         try:
@@ -64,7 +64,7 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
         except ValueError as error:
             raise ProtocolError(f"invalid Merkle tree level {message.level}") from error
         if message.closing:
-            unverified = tuple(sorted(self._unproven_of(pair)))
+            unverified = tuple(sorted(self._unverified_partitions(pair)))
             reaped_ms = reaped_through_ms(self.replica.storage)
             reply = MerkleReply(message.id, MerkleState.READY, (), unverified, reaped_ms)
             self.outbox.send(sender, reply)
@@ -74,12 +74,12 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
         differing = pair.differing(level, message.parents, message.hashes)
         if level is MerkleLevel.PARTITION:
             # This node repairs its corrupt partitions key by key, in exchanges that it initiates.
-            differing = [partition for partition in differing if partition not in pair.damaged]
+            differing = [partition for partition in differing if partition not in pair.corrupt]
         self.outbox.send(sender, MerkleReply(message.id, MerkleState.READY, tuple(differing)))
 
-    def _unproven_of(self, pair: PairTree) -> set[int]:
+    def _unverified_partitions(self, pair: PairTree) -> set[int]:
         """Return the shared partitions in which this node may have missing or corrupt data."""
-        return {*pair.damaged, *self.replica.partitions_in_doubt().intersection(pair.partitions)}
+        return {*pair.corrupt, *self.replica.unverified_partitions().intersection(pair.partitions)}
 
     def on_merkle_keys(self, sender: str, message: MerkleKeys, now: Instant) -> None:
         """Reply with the keys whose digests differ, including keys that the sender lacks."""
@@ -89,28 +89,28 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
             return
         theirs, end = dict(message.entries), None
         if message.partition < 0:
-            ours = self._copies_of(theirs)
+            ours = self._read_records(theirs)
         elif message.partition in self.pair_with(sender).partitions:
-            ours, end = self._page(message)
+            ours, end = self._read_page(message)
         else:
             raise ProtocolError("cannot compare a token range that the two nodes do not share")
         differing: list[tuple[bytes, bytes]] = []
-        copies: list[SentCopy] = []
+        copies: list[RepairRecord] = []
         for key in {**theirs, **ours}:
-            record = ours.get(key, NO_COPY)
+            record = ours.get(key, NO_RECORD)
             if record.digest == theirs.get(key, b"") or (end is not None and key >= end):
                 continue
             differing.append((key, record.digest))
             if (
                 message.with_copies
                 and key not in theirs
-                and len(record.content) <= SMALL_COPY_BYTES
+                and len(record.content) <= INLINE_RECORD_BYTES_MAX
             ):
                 copies.append((key, record.content, record.recent))
         reply = MerkleKeysReply(message.id, tuple(differing), end, copies=tuple(copies))
         self.outbox.send(sender, reply)
 
-    def _page(self, message: MerkleKeys) -> tuple[dict[bytes, Record], bytes | None]:
+    def _read_page(self, message: MerkleKeys) -> tuple[dict[bytes, Record], bytes | None]:
         """Return the local records in the requested leaves, and the end of the range covered.
 
         If the partition is corrupt, return only the keys that the sender listed.
@@ -122,12 +122,12 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
                 storage, partition, leaves, start, message.stop, keys_max=message.keys_max
             )
         except CorruptRecordError:
-            if partition not in merkle.damaged:
-                merkle.on_lost(partition)  # the closing reply must report this
-            return self._copies_of(key for key, _ in message.entries), message.stop
+            if partition not in merkle.corrupt:
+                merkle.invalidate(partition)  # the closing reply must report this
+            return self._read_records(key for key, _ in message.entries), message.stop
 
-    def _copies_of(self, keys: Iterable[bytes]) -> dict[bytes, Record]:
-        partition_of, readable = self.ring.map.partition_of, self.replica.readable
+    def _read_records(self, keys: Iterable[bytes]) -> dict[bytes, Record]:
+        partition_of, readable = self.ring.map.partition_of, self.replica.read_or_none
         records = ((key, readable(partition_of(key), key)) for key in keys)
         return {key: record for key, record in records if record is not None}
 
@@ -137,13 +137,13 @@ class AntiEntropyAnswers(msgspec.Struct, frozen=True):
             self.outbox.send(sender, RepairKeysReply(message.id, MerkleState.REFUSED))
             return
         ring = self.ring.map
-        changed = merge_copies(self.replica, ring, [copy for copy in message.copies if copy[1]])
-        batch, deferred = Parcel(), []
+        changed = merge_records(self.replica, ring, [copy for copy in message.copies if copy[1]])
+        batch, deferred = RepairBatch(), []
         for key, content, _ in message.copies:
-            record = self.replica.readable(ring.partition_of(key), key)
+            record = self.replica.read_or_none(ring.partition_of(key), key)
             if record is None or record.content == content:
                 continue
-            if not batch.takes(key, record):
+            if not batch.try_add(key, record):
                 deferred.append(key)
         indices = range(len(message.copies))
         reply = RepairKeysReply(

@@ -28,36 +28,36 @@ from typing import Any
 from kvctl_node.config import ClusterConfig
 from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ports import Instant
-from kvctl_node.ports.outbox import Outbox, names_of
+from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.repair_messages import MerkleKeysReply, MerkleReply, RepairKeysReply
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.replication.anti_entropy.exchange import Comparison
+from kvctl_node.replication.anti_entropy.exchange import Exchange
 from kvctl_node.replication.anti_entropy.exchange_plan import (
-    CompareMode,
-    ComparingNode,
-    ComparisonPlan,
-    RepairRate,
+    ExchangeContext,
+    ExchangeMode,
+    ExchangePlan,
+    RepairRateLimiter,
 )
 from kvctl_node.replication.anti_entropy.merkle_pair import PairTree, shared_partitions
-from kvctl_node.replication.anti_entropy.responder import AntiEntropyAnswers
+from kvctl_node.replication.anti_entropy.responder import AntiEntropyResponder
 from kvctl_node.replication.bootstrap.quarantine import Quarantine
-from kvctl_node.replication.bootstrap.rebuild import Filling
+from kvctl_node.replication.bootstrap.rebuild import BootstrapTracker
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 
-LOOK_AROUND_S = 0.5
+POLL_INTERVAL_S = 0.5
 """How often the scheduler checks for exchanges to start when nothing else is due."""
 SLICE_KEYS = 128
 SLICE_INTERVAL_S = 0.005
 """A slice of the tree build takes about 1 ms, which leaves 4 ms for the event loop."""
-AFTER_RETURN_S = 5.0
+RECONNECT_DELAY_S = 5.0
 """The delay before an exchange with a peer that has returned, so that hints arrive first."""
-AGAIN_S = 1.0
+RETRY_DELAY_S = 1.0
 """The delay before streaming again from a peer that could not supply everything."""
 RESULTS_KEPT_MAX = 256
 """The number of finished exchanges that `repair_status` can still report."""
-_TOLD = (
+_EVENT_FIELDS = (
     "trigger",
     "state",
     "partitions",
@@ -70,19 +70,19 @@ _TOLD = (
 """The fields of a status row that are copied into the `merkle_round` event."""
 
 
-class AntiEntropy:
+class AntiEntropyScheduler:
     """The scheduler for all anti-entropy exchanges of one node."""
 
     def __init__(
         self,
         config: ClusterConfig,
-        ring: RingInForce,
+        ring: ActiveRing,
         replica: Replica,
         liveness: PeerLiveness,
         outbox: Outbox,
         rng: random.Random,
         *,
-        filling: Filling,
+        bootstrap: BootstrapTracker,
         quarantine: Quarantine,
     ) -> None:
         self._config = config.repair
@@ -91,29 +91,31 @@ class AntiEntropy:
         self._liveness = liveness
         self._outbox = outbox
         self._rng = rng
-        self.filling = filling
+        self.bootstrap = bootstrap
         self._quarantine = quarantine
         self._tree = replica.merkle
-        rate = RepairRate(keys_per_s=self._config.keys_per_s, bytes_per_s=self._config.bytes_per_s)
-        self._here = ComparingNode(config, ring, replica, liveness, outbox, rate)
-        self._answers = AntiEntropyAnswers(ring, replica, outbox, self.pair_with)
+        rate = RepairRateLimiter(
+            keys_per_s=self._config.keys_per_s, bytes_per_s=self._config.bytes_per_s
+        )
+        self._context = ExchangeContext(config, ring, replica, liveness, outbox, rate)
+        self._responder = AntiEntropyResponder(ring, replica, outbox, self.pair_with)
         self._pairs: dict[str, PairTree] = {}
-        self._running: dict[str, Comparison] = {}
+        self._running: dict[str, Exchange] = {}
         """The running exchange with each peer."""
         self._results: dict[int, ComparisonRow] = {}
         """The final status of each finished exchange by session ID, oldest first."""
         self._last_success_ms: dict[str, int] = {}
         self._due_s: dict[str, float] = {}
         """When the next background exchange with each reachable peer is due."""
-        self._again_s: dict[str, float] = {}
+        self._retry_s: dict[str, float] = {}
         """The earliest time at which each peer may be used as a streaming source again."""
         self._next_slice_s = 0.0
-        self._look_s = 0.0
-        self._read_all_s = 0.0
+        self._next_poll_s = 0.0
+        self._next_tree_rebuild_s = 0.0
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
         return {
-            **self._answers.handlers(),
+            **self._responder.handlers(),
             MerkleReply: self.on_reply,
             MerkleKeysReply: self.on_reply,
             RepairKeysReply: self.on_reply,
@@ -123,7 +125,9 @@ class AntiEntropy:
         """Return this node's tree over the partitions that it shares with `peer`."""
         pair = self._pairs.get(peer)
         if pair is None:
-            pair = PairTree(self._tree, shared_partitions(self._ring.held, self._ring.name, peer))
+            pair = PairTree(
+                self._tree, shared_partitions(self._ring.write_replicas, self._ring.name, peer)
+            )
             self._pairs[peer] = pair
         return pair
 
@@ -131,24 +135,24 @@ class AntiEntropy:
 
     def start(self, now: Instant) -> None:
         """Start building the Merkle tree. Call this once, before the first tick."""
-        self._read_all(now)
+        self._start_tree_rebuild(now)
 
-    def _read_all(self, now: Instant) -> None:
-        self._read_all_s = now.monotonic_s + self._config.rebuild_interval_ms / 1000
-        self._tree.read_again(0, self._tree.partitions)
+    def _start_tree_rebuild(self, now: Instant) -> None:
+        self._next_tree_rebuild_s = now.monotonic_s + self._config.rebuild_interval_ms / 1000
+        self._tree.schedule_rebuild(0, self._tree.partitions)
 
     def on_new_ring(self, now: Instant) -> None:
         """Interrupt all exchanges and drop the pair trees, because the shared ranges changed."""
         for peer in list(self._running):
             self._interrupt(peer, "the ring changed", now)
         self._pairs.clear()
-        self._again_s.clear()
-        self._look_s = 0.0
+        self._retry_s.clear()
+        self._next_poll_s = 0.0
 
     def next_s(self) -> float:
         """Return the monotonic time at which `on_tick` is next due."""
-        next_s = self._look_s
-        if self._tree.building:
+        next_s = self._next_poll_s
+        if self._tree.is_building:
             next_s = min(next_s, self._next_slice_s)
         for exchange in self._running.values():
             next_s = min(next_s, exchange.wake_s)
@@ -156,64 +160,68 @@ class AntiEntropy:
 
     def on_tick(self, now: Instant) -> None:
         """Continue the tree build, advance running exchanges, and start any that are due."""
-        if self.filling.on_tick():
-            self._look_s = 0.0
+        if self.bootstrap.on_tick():
+            self._next_poll_s = 0.0
         if now.monotonic_s < self.next_s():
             return
-        if self._tree.building and now.monotonic_s >= self._next_slice_s:
-            self._build(now)
+        if self._tree.is_building and now.monotonic_s >= self._next_slice_s:
+            self._build_slice(now)
         for exchange in list(self._running.values()):
             exchange.on_tick(now)
-            self._settle(exchange, now)
-        if now.monotonic_s >= self._look_s:
-            self._look_s = now.monotonic_s + LOOK_AROUND_S
-            self._look_around(now)
+            self._collect_if_finished(exchange, now)
+        if now.monotonic_s >= self._next_poll_s:
+            self._next_poll_s = now.monotonic_s + POLL_INTERVAL_S
+            self._start_due_exchanges(now)
 
-    def _build(self, now: Instant) -> None:
+    def _build_slice(self, now: Instant) -> None:
         self._next_slice_s = now.monotonic_s + SLICE_INTERVAL_S
-        self._replica.conflicts.on_read(self._tree.build_slice(self._replica.storage, SLICE_KEYS))
-        if self._tree.building:
+        self._replica.conflicts.on_scanned(
+            self._tree.build_slice(self._replica.storage, SLICE_KEYS)
+        )
+        if self._tree.is_building:
             return
-        self._replica.conflicts.on_read_all()
-        self._look_s = 0.0
+        self._replica.conflicts.on_scan_complete()
+        self._next_poll_s = 0.0
         drifted, self._tree.drifted = self._tree.drifted, []
         self._outbox.record(
             "merkle_built",
             keys=self._tree.key_count(),
-            damaged=len(self._tree.damaged),
+            damaged=len(self._tree.corrupt),
             drifted=len(drifted),
         )
 
-    def _look_around(self, now: Instant) -> None:
+    def _start_due_exchanges(self, now: Instant) -> None:
         """Start the exchanges that are due with reachable peers.
 
         Streaming waits while an SSTable is quarantined, because that table's data may yet be
         discarded.
         """
-        self._quarantine.on_look()
-        if now.monotonic_s >= self._read_all_s:
-            self._read_all(now)
+        self._quarantine.poll()
+        if now.monotonic_s >= self._next_tree_rebuild_s:
+            self._start_tree_rebuild(now)
         is_urgent = any(item.plan.trigger != "background" for item in self._running.values())
-        if self.filling.trigger and not self._quarantine.tables and not is_urgent:
-            peer = self.filling.next_peer(self._askable(now))
+        if self.bootstrap.trigger and not self._quarantine.tables and not is_urgent:
+            peer = self.bootstrap.choose_streaming_source(self._available_sources(now))
             if peer:
-                self._begin(ComparisonPlan(peer, CompareMode.REPAIR, self.filling.trigger), now)
+                self._start_exchange(
+                    ExchangePlan(peer, ExchangeMode.REPAIR, self.bootstrap.trigger), now
+                )
         # Only one background exchange runs at a time, so start with the most overdue peer.
         for peer in sorted(self._ring.peers(), key=lambda item: self._due_s.get(item, 0.0)):
             if self._liveness.can_reach(peer):
-                self._consider_background(peer, now)
+                self._maybe_start_background(peer, now)
             else:
                 self._due_s.pop(peer, None)
 
-    def _askable(self, now: Instant) -> list[str]:
+    def _available_sources(self, now: Instant) -> list[str]:
         """Return the peers that this node may stream from now."""
         return [
             peer
             for peer in self._ring.peers()
-            if self._liveness.can_reach(peer) and now.monotonic_s >= self._again_s.get(peer, 0.0)
+            if self._liveness.can_reach(peer) and now.monotonic_s >= self._retry_s.get(peer, 0.0)
         ]
 
-    def _consider_background(self, peer: str, now: Instant) -> None:
+    def _maybe_start_background(self, peer: str, now: Instant) -> None:
         interval_s = self._config.compare_interval_ms / 1000
         if not interval_s or peer < self._ring.name or not self.pair_with(peer).partitions:
             return
@@ -222,19 +230,19 @@ class AntiEntropy:
         due_s = self._due_s.get(peer)
         if due_s is None:
             # Stagger the exchanges, so that they do not all start together after a cluster restart.
-            delay_s = AFTER_RETURN_S * (1 + self._turn_of(peer))
+            delay_s = RECONNECT_DELAY_S * (1 + self._stagger(peer))
             self._due_s[peer] = now.monotonic_s + min(delay_s, interval_s)
         elif now.monotonic_s >= due_s and not self._running:
             self._due_s[peer] = now.monotonic_s + interval_s
-            self._begin(ComparisonPlan(peer, CompareMode.BACKGROUND, "background"), now)
+            self._start_exchange(ExchangePlan(peer, ExchangeMode.BACKGROUND, "background"), now)
 
-    def _turn_of(self, peer: str) -> float:
+    def _stagger(self, peer: str) -> float:
         """Return a fraction from 0 to 1 that orders the exchange with a returning peer.
 
         The nodes of one data center each start with a different node of another. If they all
         started with the same node, they would all send it the same keys.
         """
-        dc_by_node = self._ring.centers
+        dc_by_node = self._ring.dc_by_node
         peer_dc_nodes, local_dc_nodes = (
             [
                 node
@@ -248,20 +256,20 @@ class AntiEntropy:
 
     # ------------------------------------------------------------ exchanges
 
-    def _begin(self, plan: ComparisonPlan, now: Instant) -> int:
+    def _start_exchange(self, plan: ExchangePlan, now: Instant) -> int:
         """Start an exchange, preempting any other with the same peer. Return its session ID."""
         self._interrupt(plan.peer, "preempted by a higher-priority repair", now)
-        exchange = Comparison(self._here, plan, self.pair_with(plan.peer))
+        exchange = Exchange(self._context, plan, self.pair_with(plan.peer))
         self._running[plan.peer] = exchange
         exchange.on_tick(now)
-        self._settle(exchange, now)
+        self._collect_if_finished(exchange, now)
         return exchange.id
 
     def _interrupt(self, peer: str, reason: str, now: Instant) -> None:
         running = self._running.get(peer)
         if running is not None:
             running.interrupt(reason)
-            self._settle(running, now)
+            self._collect_if_finished(running, now)
 
     def on_reply(
         self, sender: str, message: MerkleReply | MerkleKeysReply | RepairKeysReply, now: Instant
@@ -272,47 +280,47 @@ class AntiEntropy:
             try:
                 exchange.on_reply(message, now)
             finally:
-                self._settle(exchange, now)
+                self._collect_if_finished(exchange, now)
 
-    def _settle(self, comparison: Comparison, now: Instant) -> None:
+    def _collect_if_finished(self, exchange: Exchange, now: Instant) -> None:
         """Record and log the result of an exchange if it has finished."""
-        if not comparison.finished:
+        if not exchange.finished:
             return
         peer, is_streaming = (
-            comparison.plan.peer,
-            comparison.plan.trigger not in ("background", "command"),
+            exchange.plan.peer,
+            exchange.plan.trigger not in ("background", "command"),
         )
         del self._running[peer]
-        if is_streaming or not comparison.succeeded:
-            self._again_s[peer] = now.monotonic_s + AGAIN_S
+        if is_streaming or not exchange.succeeded:
+            self._retry_s[peer] = now.monotonic_s + RETRY_DELAY_S
         if is_streaming:
-            self._look_s = 0.0  # streaming from the next replica can start immediately
-        if comparison.succeeded:
+            self._next_poll_s = 0.0  # streaming from the next replica can start immediately
+        if exchange.succeeded:
             self._last_success_ms[peer] = now.wall_ms
-        if comparison.peer_unproven is not None and not self._quarantine.tables:
-            self.filling.on_compared(peer, comparison.id, comparison.peer_unproven)
-        row = comparison.progress(self._last_success_ms.get(peer))
-        self._results[comparison.id] = row
+        if exchange.peer_unverified is not None and not self._quarantine.tables:
+            self.bootstrap.on_exchange_complete(peer, exchange.id, exchange.peer_unverified)
+        row = exchange.progress(self._last_success_ms.get(peer))
+        self._results[exchange.id] = row
         if len(self._results) > RESULTS_KEPT_MAX:
             del self._results[next(iter(self._results))]
         self._outbox.record(
-            "merkle_round", peer=peer, **{field: getattr(row, field) for field in _TOLD}
+            "merkle_round", peer=peer, **{field: getattr(row, field) for field in _EVENT_FIELDS}
         )
         if row.keys_repaired:
-            keys = names_of(comparison.repaired_keys)
+            keys = format_event_keys(exchange.repaired_keys)
             self._outbox.record("keys_repaired", peer=peer, count=row.keys_repaired, keys=keys)
 
     # ------------------------------------------------------------ status and commands
 
     def fill_in(self, snapshot: NodeSnapshot) -> None:
         """Add the rebuild, verification and quarantine state to a node snapshot."""
-        snapshot.rebuilding = self.filling.loss
-        snapshot.unproven_partitions = len(self._replica.unproven)
-        snapshot.unproven = tuple(self._replica.unproven)
-        snapshot.doubted_copies = len(self._replica.doubted)
-        snapshot.quarantine_kept = self._quarantine.kept_because
+        snapshot.rebuilding = self.bootstrap.rebuild_reason
+        snapshot.unproven_partitions = len(self._replica.rebuilding)
+        snapshot.unproven = tuple(self._replica.rebuilding)
+        snapshot.doubted_copies = len(self._replica.unverified)
+        snapshot.quarantine_kept = self._quarantine.kept_reason
 
-    def rows(self, sessions: Sequence[int] | None) -> tuple[ComparisonRow, ...]:
+    def status_rows(self, sessions: Sequence[int] | None) -> tuple[ComparisonRow, ...]:
         """Return the status of these sessions, or of the latest with each peer if None."""
         running = {
             exchange.id: exchange.progress(self._last_success_ms.get(peer))
@@ -324,14 +332,14 @@ class AntiEntropy:
             sessions = [latest[peer] for peer in sorted(latest)]
         return tuple(known[session] for session in sessions if session in known)
 
-    def command(
-        self, peer: str, mode: CompareMode, now: Instant, partition: int | None = None
+    def start_manual_exchange(
+        self, peer: str, mode: ExchangeMode, now: Instant, partition: int | None = None
     ) -> int:
         """Start an exchange for an operator, or reuse an identical one. Return its session ID."""
         running = self._running.get(peer)
         if running is not None and (running.plan.mode, running.plan.partition) == (mode, partition):
             return running.id
-        return self._begin(ComparisonPlan(peer, mode, "command", partition), now)
+        return self._start_exchange(ExchangePlan(peer, mode, "command", partition), now)
 
     def check_invariants(self) -> None:
         """Assert that each peer has at most one running exchange, and that none has finished."""
@@ -339,5 +347,5 @@ class AntiEntropy:
             peer == exchange.plan.peer and not exchange.finished
             for peer, exchange in self._running.items()
         )
-        self.filling.check_invariants()
-        self._replica.doubted.check_invariants()
+        self.bootstrap.check_invariants()
+        self._replica.unverified.check_invariants()

@@ -4,23 +4,23 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl_node.replication.bootstrap.rebuild import Filling
-from kvctl_node.replication.handoff.cleanup import StrayCopies
+from kvctl_node.replication.bootstrap.rebuild import BootstrapTracker
+from kvctl_node.replication.handoff.cleanup import StrayCleanup
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
 
 
-class OwnProgress(msgspec.Struct, frozen=True):
+class StreamingProgress(msgspec.Struct, frozen=True):
     """A `ChangeProgress` that reads its values from the components that do the work."""
 
     replica: Replica
-    filling: Filling
+    filling: BootstrapTracker
     handoff: HintedHandoff
-    strays: StrayCopies
+    strays: StrayCleanup
 
     @property
-    def is_whole(self) -> bool:
-        return self.replica.all_authoritative and not self.filling.moving
+    def is_caught_up(self) -> bool:
+        return self.replica.all_authoritative and not self.filling.streaming
 
     @property
     def is_drained(self) -> bool:

@@ -26,9 +26,9 @@ from __future__ import annotations
 
 from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.replication.bootstrap.rebuild import Filling
+from kvctl_node.replication.bootstrap.rebuild import BootstrapTracker
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 
 
 class Quarantine:
@@ -36,77 +36,77 @@ class Quarantine:
 
     def __init__(
         self,
-        ring: RingInForce,
+        ring: ActiveRing,
         replica: Replica,
         liveness: PeerLiveness,
         outbox: Outbox,
-        filling: Filling,
+        bootstrap: BootstrapTracker,
     ) -> None:
         self.tables: frozenset[str] = frozenset()
         """The SSTables currently in quarantine."""
-        self.kept_because = ""
+        self.kept_reason = ""
         """Why the quarantined tables cannot be discarded, or "" if nothing prevents it."""
         self._ring = ring
         self._replica = replica
         self._liveness = liveness
         self._outbox = outbox
         self._identity, self._storage = replica.identity, replica.storage
-        self._filling = filling
+        self._bootstrap = bootstrap
         self._holes = frozenset[int]()
         """The partitions with unreadable data that have been reported to the Merkle tree."""
-        self._given_up: frozenset[int] | None = None
+        self._discarding: frozenset[int] | None = None
         """The partitions whose unreadable data the engine may drop, or None if there are none."""
 
-    def on_look(self) -> None:
+    def poll(self) -> None:
         """Check for corrupt SSTables, and discard them if it is safe."""
         tables = frozenset(self._storage.stats().corrupt_sstables)
         new, replaced = tables - self.tables, self.tables - tables
         self.tables = tables
         if new or not tables:
-            self._given_up = None
+            self._discarding = None
         if new:
             self._outbox.record("table_quarantined", tables=sorted(new))
         if replaced:
-            self._on_gone(replaced)
-        holes = self._storage.holes() if tables else frozenset[int]()
+            self._on_tables_replaced(replaced)
+        holes = self._storage.corrupt_partitions() if tables else frozenset[int]()
         if holes is None:
             return
-        self._read_again(holes - self._holes)
+        self._invalidate_tree(holes - self._holes)
         self._holes = holes
-        if tables and (self._given_up is None or not holes <= self._given_up):
-            self._consider(holes)
+        if tables and (self._discarding is None or not holes <= self._discarding):
+            self._discard_if_safe(holes)
 
-    def _read_again(self, partitions: frozenset[int]) -> None:
+    def _invalidate_tree(self, partitions: frozenset[int]) -> None:
         """Invalidate the Merkle leaves of these partitions, because their readable data changed."""
         for partition in partitions:
-            self._replica.merkle.on_lost(partition)
+            self._replica.merkle.invalidate(partition)
 
-    def _on_gone(self, gone: frozenset[str]) -> None:
+    def _on_tables_replaced(self, tables: frozenset[str]) -> None:
         """Restart the rebuild after the engine has replaced these tables with the salvaged data."""
-        self.kept_because = ""
-        self._outbox.record("table_replaced", tables=sorted(gone))
-        self._read_again(self._holes | self._replica.merkle.damaged)
-        self._filling.start_over()
+        self.kept_reason = ""
+        self._outbox.record("table_replaced", tables=sorted(tables))
+        self._invalidate_tree(self._holes | self._replica.merkle.corrupt)
+        self._bootstrap.restart_streaming()
 
-    def _consider(self, holes: frozenset[int]) -> None:
+    def _discard_if_safe(self, holes: frozenset[int]) -> None:
         owned = holes.intersection(self._ring.map.partitions_of(self._ring.name))
         if owned and self._ring.map.n == 1:
-            self._keep("the affected keys have no other replicas")
+            self._keep_quarantined("the affected keys have no other replicas")
             return
-        to_rebuild = owned | (holes & self._ring.gained)
-        missing = self._missing_co_owners(to_rebuild)
+        to_rebuild = owned | (holes & self._ring.pending)
+        missing = self._unreachable_sources(to_rebuild)
         if missing:
-            self._keep(
+            self._keep_quarantined(
                 "too few replicas of the affected keys are reachable (unreachable: "
                 f"{', '.join(missing)})"
             )
             return
-        self.kept_because = ""
-        self._given_up = holes
+        self.kept_reason = ""
+        self._discarding = holes
         self._identity.raise_actor_epoch(self._storage)
         if to_rebuild:
-            self._filling.rebuild("a damaged table was given up", to_rebuild)
-        self._storage.forget_quarantined(holes)
+            self._bootstrap.rebuild("a damaged table was given up", to_rebuild)
+        self._storage.discard_quarantined(holes)
         self._outbox.record(
             "table_given_up",
             tables=sorted(self.tables),
@@ -114,16 +114,18 @@ class Quarantine:
             actor_epoch=self._identity.actor_epoch,
         )
 
-    def _missing_co_owners(self, partitions: frozenset[int]) -> list[str]:
+    def _unreachable_sources(self, partitions: frozenset[int]) -> list[str]:
         """Return the unreachable replicas of the partitions that cannot be rebuilt without them."""
         reachable = set(self._liveness.reachable)
         missing: set[str] = set()
         for partition in partitions:
-            if not self._filling.is_enough(partition, whole=reachable, met=reachable):
+            if not self._bootstrap.has_enough_sources(
+                partition, authoritative=reachable, sources=reachable
+            ):
                 missing.update(self._ring.map.owners[partition])
         return sorted(missing - reachable - {self._ring.name})
 
-    def _keep(self, reason: str) -> None:
-        if reason != self.kept_because:
-            self.kept_because = reason
+    def _keep_quarantined(self, reason: str) -> None:
+        if reason != self.kept_reason:
+            self.kept_reason = reason
             self._outbox.record("quarantine_kept", tables=sorted(self.tables), reason=reason)

@@ -45,117 +45,123 @@ from kvctl_node.config.data_centers import majority
 from kvctl_node.membership.identity import REBUILDING, REBUILDING_PARTITIONS
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.topology.active import QuorumDefaults, RingInForce
+from kvctl_node.topology.active import ActiveRing, QuorumDefaults
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(list[int])
 
 
-class Filling:
+class BootstrapTracker:
     """The partitions that this node must bootstrap or rebuild, and its streaming progress."""
 
     def __init__(
-        self, ring: RingInForce, quorum: QuorumDefaults, replica: Replica, outbox: Outbox
+        self, ring: ActiveRing, quorum: QuorumDefaults, replica: Replica, outbox: Outbox
     ) -> None:
         self._ring = ring
         self._quorum = quorum
         self._replica = replica
         self._outbox = outbox
         self._storage = replica.storage
-        self._has_map_in_force = False
+        self._has_active_topology = False
         """Until a topology is active, the node may own or gain more than its stored one shows."""
-        self._since = 0
+        self._obsolete_through_id = 0
         """Exchanges up to this ID no longer count. IDs are assigned in start order."""
-        self._met: dict[str, frozenset[int]] = {}
+        self._sources: dict[str, frozenset[int]] = {}
         """The peers with a completed exchange since the last reset.
 
         Each maps to the partitions for which it was not authoritative in any of those exchanges.
         """
-        self._tries: Counter[str] = Counter()
+        self._attempts: Counter[str] = Counter()
         """How often each peer has been chosen as a source since the last reset."""
-        self.moving: set[int] = set()
+        self.streaming: set[int] = set()
         """The partitions that this node must stream before reads switch to the new replicas."""
-        self.loss = (self._storage.metadata(REBUILDING) or b"").decode()
+        self.rebuild_reason = (self._storage.metadata(REBUILDING) or b"").decode()
         """A description of the data loss, or "" if no rebuild is in progress."""
-        self._lost: frozenset[int] | None = None
+        self._lost_partitions: frozenset[int] | None = None
         """The partitions affected by the data loss, or None for all."""
         stored = self._storage.metadata(REBUILDING_PARTITIONS)
-        if self.loss and stored:
-            self._lost = frozenset(_decoder.decode(stored))
-        if self.loss:
-            self._start_to_rebuild()
+        if self.rebuild_reason and stored:
+            self._lost_partitions = frozenset(_decoder.decode(stored))
+        if self.rebuild_reason:
+            self._start_rebuild()
 
     # ------------------------------------------------------------ triggers
 
     def on_tick(self) -> bool:
         """React to newly found corrupt records. Return True if streaming must start now."""
-        if self._replica.doubted.overflowed:
+        if self._replica.unverified.overflowed:
             self.rebuild("too many of its records were damaged")
-        elif self._replica.doubted.is_news:
-            self._replica.doubted.is_news = False
-            self.start_over()
+        elif self._replica.unverified.has_new_keys:
+            self._replica.unverified.has_new_keys = False
+            self.restart_streaming()
         else:
             return False
         return True
 
-    def rebuild(self, loss: str, partitions: Collection[int] | None = None) -> None:
+    def rebuild(self, reason: str, partitions: Collection[int] | None = None) -> None:
         """Start rebuilding `partitions` (None for all), which stop counting toward reads.
 
         The change is durable with this turn. Any rebuild in progress restarts from the beginning.
         """
-        if partitions is None or (self.loss and self._lost is None):
-            self._lost = None
-            self._replica.doubted.clear()
+        if partitions is None or (self.rebuild_reason and self._lost_partitions is None):
+            self._lost_partitions = None
+            self._replica.unverified.clear()
         else:
-            self._lost = frozenset(partitions).union(self._replica.unproven)
-        self._note_loss(loss)
-        self._start_to_rebuild()
+            self._lost_partitions = frozenset(partitions).union(self._replica.rebuilding)
+        self._persist_rebuild_state(reason)
+        self._start_rebuild()
 
-    def _note_loss(self, loss: str) -> None:
-        self.loss = loss
-        lost = _encode(sorted(self._lost)) if loss and self._lost is not None else b""
-        self._storage.set_metadata(REBUILDING, loss.encode())
+    def _persist_rebuild_state(self, reason: str) -> None:
+        self.rebuild_reason = reason
+        lost = (
+            _encode(sorted(self._lost_partitions))
+            if reason and self._lost_partitions is not None
+            else b""
+        )
+        self._storage.set_metadata(REBUILDING, reason.encode())
         self._storage.set_metadata(REBUILDING_PARTITIONS, lost)
 
-    def _start_to_rebuild(self) -> None:
-        self._forget_compared()
-        remaining = self._find_unproven()
-        self._outbox.record("rebuild_started", reason=self.loss, partitions=len(remaining))
-        self._note_whole()
+    def _start_rebuild(self) -> None:
+        self._clear_sources()
+        remaining = self._update_rebuilding()
+        self._outbox.record(
+            "rebuild_started", reason=self.rebuild_reason, partitions=len(remaining)
+        )
+        self._update_progress()
 
-    def on_first_map(self) -> None:
+    def on_first_topology(self) -> None:
         """Handle the first active topology, ending a rebuild that affects none of its ranges."""
-        self._has_map_in_force = True
-        self._note_whole()
+        self._has_active_topology = True
+        self._update_progress()
 
     def on_new_ring(self) -> None:
         """Start bootstrapping the ranges that the new ring assigns, and reset all progress."""
-        self.moving = set(self._ring.to_compare)
-        self._replica.gaining = set(self._ring.gained)
-        if self.moving:
-            self._outbox.record("gain_started", partitions=len(self.moving))
-        self.start_over()
+        self.streaming = set(self._ring.stream_sources)
+        self._replica.bootstrapping = set(self._ring.pending)
+        if self.streaming:
+            self._outbox.record("gain_started", partitions=len(self.streaming))
+        self.restart_streaming()
 
-    def start_over(self) -> None:
+    def restart_streaming(self) -> None:
         """Discard streaming progress, so that earlier exchanges no longer count."""
-        self._forget_compared()
-        self._note_whole()
+        self._clear_sources()
+        self._update_progress()
 
-    def _forget_compared(self) -> None:
-        self._since = self._outbox.next_id()
-        self._met.clear()
-        self._tries.clear()
+    def _clear_sources(self) -> None:
+        self._obsolete_through_id = self._outbox.next_id()
+        self._sources.clear()
+        self._attempts.clear()
 
     # ------------------------------------------------------------ streaming
 
     @property
     def trigger(self) -> str:
         """The reason for streaming: `rebuild`, `move`, `doubt`, or "" if none is needed."""
-        if self.loss:
+        if self.rebuild_reason:
             return "rebuild"
-        return "move" if self.moving else "doubt" if self._replica.doubted else ""
+        return "move" if self.streaming else "doubt" if self._replica.unverified else ""
 
-    def next_peer(self, reachable: Collection[str]) -> str:
+    def choose_streaming_source(self, reachable: Collection[str]) -> str:
         """Return the replica to stream from next, or "" if there is none.
 
         The least-tried replica goes first, so that an unresponsive or non-authoritative one cannot
@@ -165,95 +171,115 @@ class Filling:
         ring = self._ring
         candidates = {
             owner
-            for partition in self._replica.partitions_in_doubt() | self.moving
-            for owner in set(ring.map.owners[partition]) - self._whole(partition)
+            for partition in self._replica.unverified_partitions() | self.streaming
+            for owner in set(ring.map.owners[partition]) - self._authoritative_sources(partition)
         } - {ring.name}
-        partition_counts = Counter(ring.to_compare[partition] for partition in self.moving)
-        local = ring.near(tuple(candidates))
+        partition_counts = Counter(ring.stream_sources[partition] for partition in self.streaming)
+        local = ring.in_local_dc(tuple(candidates))
         chosen = min(
             candidates.intersection(reachable),
-            key=lambda peer: (self._tries[peer], -partition_counts[peer], peer not in local, peer),
+            key=lambda peer: (
+                self._attempts[peer],
+                -partition_counts[peer],
+                peer not in local,
+                peer,
+            ),
             default="",
         )
-        self._tries[chosen] += 1
+        self._attempts[chosen] += 1
         return chosen
 
-    def on_compared(self, peer: str, session: int, unproven: frozenset[int]) -> None:
+    def on_exchange_complete(self, peer: str, session: int, unverified: frozenset[int]) -> None:
         """Record a completed repair with `peer`, which is not authoritative for `unverified`."""
-        is_late = self._replica.doubted.is_news  # a corrupt record was found in this turn
-        if self.trigger and session > self._since and not is_late:
-            self._met[peer] = self._met.get(peer, unproven) & unproven
-            self._note_whole()
+        is_late = self._replica.unverified.has_new_keys  # a corrupt record was found in this turn
+        if self.trigger and session > self._obsolete_through_id and not is_late:
+            self._sources[peer] = self._sources.get(peer, unverified) & unverified
+            self._update_progress()
 
-    def _whole(self, partition: int) -> set[str]:
+    def _authoritative_sources(self, partition: int) -> set[str]:
         """Return the partition's replicas that completed an exchange while authoritative for it."""
-        owners, sources = self._ring.map.owners[partition], self._met
+        owners, sources = self._ring.map.owners[partition], self._sources
         return {owner for owner in owners if owner in sources and partition not in sources[owner]}
 
-    def is_enough(self, partition: int, *, whole: set[str], met: Collection[str]) -> bool:
+    def has_enough_sources(
+        self, partition: int, *, authoritative: set[str], sources: Collection[str]
+    ) -> bool:
         """Return whether streaming from these replicas recovers all of a partition's data.
 
         `sources` holds all the replicas, and `authoritative` those that are not missing data
         themselves.
         """
         ring, quorum, owners = self._ring, self._quorum, self._ring.map.owners[partition]
-        if ({*owners} - ring.lost - {ring.name}).issubset(met):
+        if ({*owners} - ring.lost - {ring.name}).issubset(sources):
             return True
-        if len(whole.intersection(owners)) < max(quorum.r, len(owners) - quorum.w + 1):
+        if len(authoritative.intersection(owners)) < max(quorum.r, len(owners) - quorum.w + 1):
             return False
-        local = {*ring.near(owners)} if ring.centers else set()
-        return local - {ring.name} <= whole or len(whole & local) >= majority(len(local))
+        local = {*ring.in_local_dc(owners)} if ring.dc_by_node else set()
+        return local - {ring.name} <= authoritative or len(authoritative & local) >= majority(
+            len(local)
+        )
 
-    def _note_whole(self) -> None:
+    def _update_progress(self) -> None:
         """Mark the partitions and keys that have caught up."""
-        sources = sorted(self._met)
-        remaining = self.loss and self._find_unproven()
-        if not (sources or self._has_map_in_force):
+        sources = sorted(self._sources)
+        remaining = self.rebuild_reason and self._update_rebuilding()
+        if not (sources or self._has_active_topology):
             return
-        if self.loss and not remaining:
+        if self.rebuild_reason and not remaining:
             self._outbox.record("rebuild_finished", compared_with=sources)
-            self._lost = None
-            self._note_loss("")
-        if self.moving:
-            done = {partition for partition in self.moving if self._may_switch(partition)}
-            self.moving -= done
-            self._replica.gaining -= done
-            if not self.moving:
+            self._lost_partitions = None
+            self._persist_rebuild_state("")
+        if self.streaming:
+            done = {partition for partition in self.streaming if self._is_bootstrapped(partition)}
+            self.streaming -= done
+            self._replica.bootstrapping -= done
+            if not self.streaming:
                 self._outbox.record("gain_finished", compared_with=sources)
-        self._settle_doubts()
+        self._verify_keys()
 
-    def _settle_doubts(self) -> None:
+    def _verify_keys(self) -> None:
         """Make unverified keys authoritative once enough replicas have been consulted."""
-        unverified, partition_of = self._replica.doubted, self._ring.map.partition_of
-        verified = [key for key in unverified.keys if not self._may_lack(partition_of(key))]
+        unverified, partition_of = self._replica.unverified, self._ring.map.partition_of
+        verified = [key for key in unverified.keys if not self._needs_streaming(partition_of(key))]
         if verified:
-            unverified.settle(verified)
+            unverified.discard(verified)
             self._outbox.record("copies_proven", count=len(verified), doubted=len(unverified))
 
-    def _may_lack(self, partition: int) -> bool:
+    def _needs_streaming(self, partition: int) -> bool:
         """Return whether this node owns or gains the partition and has not caught up on it."""
-        if partition in self._ring.gained:
-            return not self._may_switch(partition)
+        if partition in self._ring.pending:
+            return not self._is_bootstrapped(partition)
         if not self._ring.owns(partition):
             return False
-        return not self.is_enough(partition, whole=self._whole(partition), met=self._met)
+        return not self.has_enough_sources(
+            partition, authoritative=self._authoritative_sources(partition), sources=self._sources
+        )
 
-    def _find_unproven(self) -> set[int]:
+    def _update_rebuilding(self) -> set[int]:
         """Recompute and return the partitions that still need to be rebuilt."""
-        lost = range(self._ring.map.partitions) if self._lost is None else self._lost
-        self._replica.unproven = set(filter(self._may_lack, lost))
-        return self._replica.unproven
+        lost = (
+            range(self._ring.map.partitions)
+            if self._lost_partitions is None
+            else self._lost_partitions
+        )
+        self._replica.rebuilding = set(filter(self._needs_streaming, lost))
+        return self._replica.rebuilding
 
-    def _may_switch(self, partition: int) -> bool:
+    def _is_bootstrapped(self, partition: int) -> bool:
         """Return whether this node has caught up on a moving partition, so reads can switch."""
         ring = self._ring
-        authoritative = self._whole(partition)
-        if ring.to_compare[partition] in authoritative:
+        authoritative = self._authoritative_sources(partition)
+        if ring.stream_sources[partition] in authoritative:
             return True
-        if ring.owns(partition) and partition not in self._replica.unproven:
+        if ring.owns(partition) and partition not in self._replica.rebuilding:
             authoritative.add(ring.name)
-        return self.is_enough(partition, whole=authoritative, met=self._met)
+        return self.has_enough_sources(
+            partition, authoritative=authoritative, sources=self._sources
+        )
 
     def check_invariants(self) -> None:
         """Assert that partitions are marked for rebuild exactly while a rebuild is in progress."""
-        assert bool(self.loss) == bool(self._replica.unproven) or not self._has_map_in_force
+        assert (
+            bool(self.rebuild_reason) == bool(self._replica.rebuilding)
+            or not self._has_active_topology
+        )

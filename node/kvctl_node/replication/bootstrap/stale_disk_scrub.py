@@ -51,28 +51,28 @@ from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import decode_context, decode_object, encode_context
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.membership.identity import LOST_COMMITS, REBUILDING, UNSCREENED
+from kvctl_node.membership.identity import LOST_COMMITS, NEEDS_SCRUB, REBUILDING
 from kvctl_node.ports import Instant, Position
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import ScreenAnswer, ScreenQuestion
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.replication.replica.paging import read_on
+from kvctl_node.replication.replica.paging import read_page
 from kvctl_node.replication.replica.reap_watermark import (
-    oldest_ms,
+    newest_stamp_ms,
+    oldest_stamp_ms,
+    pruned_through_ms,
     reaped_through_ms,
-    shortened_through_ms,
-    youngest_ms,
 )
-from kvctl_node.replication.task import Conversation, Story
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.replication.task import Task, TaskRunner
+from kvctl_node.topology.active import ActiveRing
 
 PAGE_KEYS = 256
 PAGE_BYTES_MAX = 4 * 1024 * 1024
 
 
-class _Suspect(msgspec.Struct, frozen=True):
+class _Candidate(msgspec.Struct, frozen=True):
     """A local record whose key may have been deleted and reaped."""
 
     partition: int
@@ -85,13 +85,13 @@ def _actors(context: CausalContext) -> set[str]:
     return {actor for actor, _, _ in (*context.vector, *context.detached)}
 
 
-class DiskScreening:
+class StaleDiskScrub:
     """The scrub of this node's disk, and the responder for the scrubs of other nodes."""
 
     def __init__(
         self,
         config: ClusterConfig,
-        ring: RingInForce,
+        ring: ActiveRing,
         replica: Replica,
         handoff: HintedHandoff,
         outbox: Outbox,
@@ -102,42 +102,42 @@ class DiskScreening:
         self._handoff = handoff
         self._outbox = outbox
         self._storage = replica.storage
-        self.active = bool(self._storage.metadata(UNSCREENED))
+        self.active = bool(self._storage.metadata(NEEDS_SCRUB))
         """Whether the disk still needs scrubbing. No data may be served until it is done."""
         self.dropped = 0
         """The number of obsolete records dropped since startup."""
         self._witnesses: dict[str, int] = {}
         """The newest write that each member may have reaped or pruned, or -1 for a non-witness."""
-        self._talk = Conversation(outbox, config.timing.replica_timeout_ms)
+        self._runner = TaskRunner(outbox, config.timing.replica_timeout_ms)
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
-        return {ScreenQuestion: self.on_question, ScreenAnswer: self.on_answer}
+        return {ScreenQuestion: self.on_query, ScreenAnswer: self.on_response}
 
     # ------------------------------------------------------------ scheduling
 
     def begin(self) -> None:
         """Start the scrub, after the disk has been found to be stale."""
         self.active = True
-        self._storage.set_metadata(UNSCREENED, b"1")
-        candidates, next_position = self._read_on(Position(0, b""))
+        self._storage.set_metadata(NEEDS_SCRUB, b"1")
+        candidates, next_position = self._read_candidates(Position(0, b""))
         if self._ring.map.n == 1 or not (candidates or next_position):
-            self._trust()
+            self._finish()
         else:
             self._outbox.record("screening_started")
-            self._talk.begin(self._screen())
+            self._runner.start(self._scrub())
 
     def next_s(self) -> float:
         """Return the monotonic time at which `on_tick` is next due."""
-        return self._talk.next_s
+        return self._runner.next_s
 
     def wake(self) -> None:
         """Query the members again when a peer becomes reachable, if none has responded yet."""
         if self.active and not self._witnesses:
-            self._talk.begin(self._screen())
+            self._runner.start(self._scrub())
 
     def on_tick(self, now: Instant) -> None:
         """Resume the scrub if it is due."""
-        self._talk.on_tick(now)
+        self._runner.on_tick(now)
 
     def fill_in(self, snapshot: NodeSnapshot) -> None:
         """Add the scrub's state and its count of dropped records to a node snapshot."""
@@ -150,36 +150,36 @@ class DiskScreening:
 
     # ------------------------------------------------------------ scrubbing
 
-    def _screen(self) -> Story[None]:
+    def _scrub(self) -> Task[None]:
         """Check every record page by page, unless no witness has ever reaped or pruned anything."""
         cursor: Position | None = Position(0, b"")
         self._witnesses.clear()
         yield from self._find_witnesses()
         while cursor is not None and max(self._witnesses.values()) > 0:
-            candidates, cursor = self._read_on(cursor)
+            candidates, cursor = self._read_candidates(cursor)
             while candidates:
-                candidates = yield from self._ask_about(candidates)
-            yield self._talk.now.monotonic_s
-        self._trust()
+                candidates = yield from self._check_candidates(candidates)
+            yield self._runner.now.monotonic_s
+        self._finish()
         self._outbox.record("screening_finished", dropped=self.dropped)
 
-    def _find_witnesses(self) -> Story[None]:
+    def _find_witnesses(self) -> Task[None]:
         """Ask all members whether they can be witnesses, until enough have responded."""
-        while not self._is_enough():
+        while not self._has_enough_witnesses():
             query = ScreenQuestion(self._outbox.next_id(), ())
-            yield from self._talk.ask(dict.fromkeys(self._ring.peers(), query), ScreenAnswer)
+            yield from self._runner.request(dict.fromkeys(self._ring.peers(), query), ScreenAnswer)
 
-    def on_answer(self, sender: str, message: ScreenAnswer, now: Instant) -> None:
+    def on_response(self, sender: str, message: ScreenAnswer, now: Instant) -> None:
         """Handle a member's witness status, or its report of which records are obsolete."""
         if not message.forgotten:
-            was_enough = self._is_enough()
+            was_enough = self._has_enough_witnesses()
             through_ms = max(message.reaped_through_ms, message.shortened_through_ms)
             self._witnesses[sender] = through_ms if message.can_tell else -1
-            if self._is_enough() and not was_enough:
-                self._talk.next_s = 0.0  # continue without waiting for the other members
-        self._talk.on_answer(sender, message, now)
+            if self._has_enough_witnesses() and not was_enough:
+                self._runner.next_s = 0.0  # continue without waiting for the other members
+        self._runner.on_response(sender, message, now)
 
-    def _is_enough(self) -> bool:
+    def _has_enough_witnesses(self) -> bool:
         """Return whether every partition has a witness or is known to have none."""
         witnesses, own_name = self._witnesses, self._ring.name
         return all(
@@ -188,29 +188,31 @@ class DiskScreening:
             for row in set(self._ring.map.owners)
         )
 
-    def _read_on(self, cursor: Position) -> tuple[list[_Suspect], Position | None]:
+    def _read_candidates(self, cursor: Position) -> tuple[list[_Candidate], Position | None]:
         """Return a page of records and the next position, reading singly near corrupt data."""
         stop = self._ring.map.partitions
         for keys_max in (PAGE_KEYS, 1):
-            page = read_on(self._storage, cursor, stop, keys_max=keys_max, bytes_max=PAGE_BYTES_MAX)
-            if not page.damaged:
+            page = read_page(
+                self._storage, cursor, stop, keys_max=keys_max, bytes_max=PAGE_BYTES_MAX
+            )
+            if not page.corrupt:
                 break
         candidates = [
-            _Suspect(partition, key, record.digest, decode_object(record.content).context)
+            _Candidate(partition, key, record.digest, decode_object(record.content).context)
             for partition, key, record in page.entries
         ]
         return candidates, page.next
 
-    def _ask_about(self, suspects: Sequence[_Suspect]) -> Story[list[_Suspect]]:
+    def _check_candidates(self, candidates: Sequence[_Candidate]) -> Task[list[_Candidate]]:
         """Ask a witness about each record that is old enough, and drop the obsolete ones.
 
         Return the records whose witness did not respond.
         """
         through_ms = max(self._witnesses.values())
-        by_witness: dict[str, list[_Suspect]] = {}
-        for candidate in suspects:
-            witness = self._witness_of(candidate.partition)
-            if witness and youngest_ms(candidate.context) <= through_ms:
+        by_witness: dict[str, list[_Candidate]] = {}
+        for candidate in candidates:
+            witness = self._witness_for(candidate.partition)
+            if witness and newest_stamp_ms(candidate.context) <= through_ms:
                 by_witness.setdefault(witness, []).append(candidate)
         message_id = self._outbox.next_id()
         queries = {
@@ -220,7 +222,7 @@ class DiskScreening:
             )
             for node, batch in by_witness.items()
         }
-        responses = yield from self._talk.ask(queries, ScreenAnswer)
+        responses = yield from self._runner.request(queries, ScreenAnswer)
         unchecked = []
         for node, batch in by_witness.items():
             response = responses.get(node)
@@ -239,18 +241,18 @@ class DiskScreening:
             yield from self._find_witnesses()
         return unchecked
 
-    def _witness_of(self, partition: int) -> str:
+    def _witness_for(self, partition: int) -> str:
         owners = self._ring.map.owners[partition]
         return next((owner for owner in owners if self._witnesses.get(owner, -1) >= 0), "")
 
-    def _drop(self, suspects: Sequence[_Suspect]) -> None:
+    def _drop(self, candidates: Sequence[_Candidate]) -> None:
         """Drop these records, except any that an in-flight request has changed in the meantime."""
         dropped = 0
-        for candidate in suspects:
-            record = self._replica.readable(candidate.partition, candidate.key)
+        for candidate in candidates:
+            record = self._replica.read_or_none(candidate.partition, candidate.key)
             if record is not None and record.digest == candidate.digest:
                 self._handoff.release(record)
-                self._replica.forget(candidate.partition, candidate.key)
+                self._replica.drop(candidate.partition, candidate.key)
                 dropped += 1
         if dropped:
             self.dropped += dropped
@@ -261,31 +263,31 @@ class DiskScreening:
                 "disk was out of date",
             )
 
-    def _trust(self) -> None:
+    def _finish(self) -> None:
         """End the scrub. The node then responds to probes, so its peers see that it is back."""
         self.active = False
-        self._storage.set_metadata(UNSCREENED, b"")
+        self._storage.set_metadata(NEEDS_SCRUB, b"")
 
     # ------------------------------------------------------------ witness
 
-    def on_question(self, sender: str, message: ScreenQuestion, now: Instant) -> None:
+    def on_query(self, sender: str, message: ScreenQuestion, now: Instant) -> None:
         """Report which records on the sender's stale disk have been reaped or pruned here."""
         reaped_ms = reaped_through_ms(self._storage)
         lost_commits_only = self._storage.metadata(REBUILDING) == LOST_COMMITS.encode()
         is_authoritative = self._replica.all_authoritative or lost_commits_only
         is_witness = not self.active and is_authoritative
         obsolete = [
-            is_witness and self._is_forgotten(key, decode_context(context), reaped_ms)
+            is_witness and self._is_obsolete(key, decode_context(context), reaped_ms)
             for key, context in message.copies
         ]
         if not is_witness:
             obsolete.clear()
-        pruned_ms = shortened_through_ms(self._storage)
+        pruned_ms = pruned_through_ms(self._storage)
         response = ScreenAnswer(message.id, is_witness, reaped_ms, tuple(obsolete), pruned_ms)
         self._outbox.send(sender, response)
 
-    def _is_forgotten(self, key: bytes, context: CausalContext, reaped_ms: int) -> bool:
-        partition, last_write_ms = self._ring.map.partition_of(key), youngest_ms(context)
+    def _is_obsolete(self, key: bytes, context: CausalContext, reaped_ms: int) -> bool:
+        partition, last_write_ms = self._ring.map.partition_of(key), newest_stamp_ms(context)
         if not self._ring.owns(partition):
             return False
         try:
@@ -298,8 +300,8 @@ class DiskScreening:
         if not _actors(local_context).isdisjoint(_actors(context)):
             return False
         is_full = len(local_context.vector) >= self._config.limits.clock_entries
-        return last_write_ms <= max(reaped_ms, oldest_ms(local_context) if is_full else 0)
+        return last_write_ms <= max(reaped_ms, oldest_stamp_ms(local_context) if is_full else 0)
 
     def check_invariants(self) -> None:
         """Assert that this node is not waiting for a response from itself."""
-        self._talk.check_invariants(self._ring.name)
+        self._runner.check_invariants(self._ring.name)

@@ -9,58 +9,58 @@ from collections import defaultdict
 from typing import Final, NamedTuple
 
 from kvctl_node.ports import Hint, HintedKey, Instant
-from kvctl_node.ports.outbox import Outbox, names_of
+from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.admin_messages import HintQueueRow
-from kvctl_node.replication.task import Conversation
+from kvctl_node.replication.task import TaskRunner
 
-CENTER_MARK: Final = "@"
+DC_PREFIX: Final = "@"
 """The prefix that marks a hint target as a data center."""
 
 
-class Sent(NamedTuple):
+class SentHint(NamedTuple):
     """A hint whose record has been sent and is awaiting acknowledgment."""
 
-    place: HintedKey
-    there: list[str]
+    entry: HintedKey
+    recipients: list[str]
     """The nodes that must acknowledge the record."""
-    absent: tuple[str, ...]
+    unreachable: tuple[str, ...]
     """The replicas in the target data center that the record could not be sent to."""
 
 
-class Queue:
+class HintQueue:
     """The size, counters and delivery task of one target's hints."""
 
-    def __init__(self, talk: Conversation) -> None:
-        self.talk = talk
+    def __init__(self, runner: TaskRunner) -> None:
+        self.runner = runner
         self.cursor = 0
         """The number of the last hint read, or 0 to start from the first hint."""
         self.count = 0
         self.bytes = 0
         self.oldest_ms = 0
         self.delivered = 0
-        self._news: dict[str, list[bytes]] = defaultdict(list)
+        self._pending_events: dict[str, list[bytes]] = defaultdict(list)
         """The keys that have not been logged yet, by event kind."""
 
-    def on_kept(self, hint: Hint, key: bytes) -> None:
+    def on_stored(self, hint: Hint, key: bytes) -> None:
         """Count a hint stored for a write that the target missed."""
         self.count += 1
         self.bytes += hint.size_bytes
         self.oldest_ms = min(self.oldest_ms or hint.since_ms, hint.since_ms)
-        self._news["hint_stored"].append(key)
+        self._pending_events["hint_stored"].append(key)
 
     def on_delivered(self, key: bytes) -> None:
         """Count a hint that the target has acknowledged."""
         self.delivered += 1
-        self._news["hint_delivered"].append(key)
+        self._pending_events["hint_delivered"].append(key)
 
-    def on_gone(self, size_bytes: int) -> None:
+    def on_removed(self, size_bytes: int) -> None:
         """Subtract a removed hint from the queue's totals."""
         self.count -= 1
         self.bytes -= size_bytes
         if not self.count:
             self.oldest_ms = 0
 
-    def row(self, target: str, now: Instant, *, held: bool) -> HintQueueRow:
+    def status_row(self, target: str, now: Instant, *, held: bool) -> HintQueueRow:
         """Return the state of the queue for status output."""
         return HintQueueRow(
             target=target,
@@ -71,9 +71,9 @@ class Queue:
             held=held,
         )
 
-    def tell(self, target: str, outbox: Outbox) -> None:
+    def flush_events(self, target: str, outbox: Outbox) -> None:
         """Log the hints that were stored and delivered since the last call."""
-        for kind, keys in self._news.items():
-            key_names = names_of(keys)
+        for kind, keys in self._pending_events.items():
+            key_names = format_event_keys(keys)
             outbox.record(kind, target=target, count=len(keys), queued=self.count, keys=key_names)
-        self._news.clear()
+        self._pending_events.clear()

@@ -42,14 +42,14 @@ from kvctl_node.ports import Hint, HintedKey, Instant, Record, StorageEngine
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
-from kvctl_node.replication.handoff.hint_queue import CENTER_MARK, Queue, Sent
+from kvctl_node.replication.handoff.hint_queue import DC_PREFIX, HintQueue, SentHint
 from kvctl_node.replication.handoff.hint_targets import HintTargets
-from kvctl_node.replication.task import Conversation, Story
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.replication.task import Task, TaskRunner
+from kvctl_node.topology.active import ActiveRing
 
-FAR_WINDOWS = 8
+REMOTE_WINDOW_FACTOR = 8
 """The window multiplier for a remote data center, whose latency may be 100 ms."""
-TURN_UP_S = 2.0
+RECONNECT_GRACE_S = 2.0
 """How long to wait for the rest of a data center, whose nodes reconnect one at a time."""
 
 
@@ -58,7 +58,7 @@ class HintedHandoff:
 
     def __init__(
         self,
-        ring: RingInForce,
+        ring: ActiveRing,
         storage: StorageEngine,
         liveness: PeerLiveness,
         outbox: Outbox,
@@ -71,11 +71,11 @@ class HintedHandoff:
         self._outbox = outbox
         self._limits = limits
         self._timing = timing
-        self._queues: dict[str, Queue] = {}
-        self._report_s = 0.0
+        self._queues: dict[str, HintQueue] = {}
+        self._next_report_s = 0.0
         """When to log the next batch of hint events."""
-        self._held = False
-        self._given_up: Counter[tuple[str, str]] = Counter()
+        self._is_paused = False
+        self._unreported_drops: Counter[tuple[str, str]] = Counter()
         """The number of hints dropped since the last report, by (target, reason)."""
         self.dropped = 0
         """The number of hints dropped without delivery.
@@ -101,9 +101,9 @@ class HintedHandoff:
         """Return whether there is room for a hint for `target`, or for a local node by default."""
         used_bytes = sum(queue.bytes for queue in self._queues.values())
         limit_bytes = self._limits.hints_bytes_max
-        return used_bytes < (limit_bytes // 2 if self.targets.is_far(target) else limit_bytes)
+        return used_bytes < (limit_bytes // 2 if self.targets.is_remote(target) else limit_bytes)
 
-    def keep(
+    def store_hints(
         self,
         missed_by: Iterable[str],
         partition: int,
@@ -118,13 +118,13 @@ class HintedHandoff:
         caller must check `has_room` before it acknowledges the write.
         """
         targets = [
-            resolved for name in missed_by for resolved in self.targets.owed(name, partition)
+            resolved for name in missed_by for resolved in self.targets.resolve(name, partition)
         ]
         try:
             record = self._storage.get(partition, key)
         except CorruptRecordError:  # anti-entropy delivers the key instead
             for target in targets:
-                self._drop(target, "damaged")
+                self._count_drop(target, "damaged")
             return
         if record is None:
             return
@@ -134,10 +134,10 @@ class HintedHandoff:
             if target == self._ring.name:
                 continue
             if existing is None and not counted and not self.has_room(target):
-                self._drop(target, "limit")
+                self._count_drop(target, "limit")
                 continue
             if existing is not None:
-                self._take_out(target, existing)
+                self._dequeue(target, existing)
             size_bytes = len(record.content)
             since_ms = now.wall_ms if existing is None else existing.since_ms
             number = self._storage.hints.add(
@@ -145,92 +145,94 @@ class HintedHandoff:
             )
             is_counted = counted or (existing is not None and existing.counted)
             hints[target] = Hint(target, number, since_ms, size_bytes, is_counted)
-            self._queue(target).on_kept(hints[target], key)
-        self._rewrite(partition, key, record, hints.values())
+            self._queue(target).on_stored(hints[target], key)
+        self._write_hints(partition, key, record, hints.values())
 
-    def _take_out(self, target: str, hint: Hint | HintedKey) -> None:
+    def _dequeue(self, target: str, hint: Hint | HintedKey) -> None:
         """Remove a hint from its target's queue."""
         self._storage.hints.remove(target, hint.number)
-        self._queue(target).on_gone(hint.size_bytes)
+        self._queue(target).on_removed(hint.size_bytes)
 
-    def _rewrite(self, partition: int, key: bytes, record: Record, hints: Iterable[Hint]) -> None:
+    def _write_hints(
+        self, partition: int, key: bytes, record: Record, hints: Iterable[Hint]
+    ) -> None:
         """Replace the hints in a record, if they differ."""
         new_hints = tuple(hints)
         if new_hints != record.hints:
             self._storage.put(partition, key, structs.replace(record, hints=new_hints))
 
-    def _queue(self, target: str) -> Queue:
+    def _queue(self, target: str) -> HintQueue:
         queue = self._queues.get(target)
         if queue is None:
-            runner = Conversation(self._outbox, self._timing.replica_timeout_ms)
-            queue = self._queues[target] = Queue(runner)
-            runner.begin(self._tend(target, queue))
+            runner = TaskRunner(self._outbox, self._timing.replica_timeout_ms)
+            queue = self._queues[target] = HintQueue(runner)
+            runner.start(self._deliver_loop(target, queue))
         return queue
 
-    def _drop(self, target: str, reason: str) -> None:
+    def _count_drop(self, target: str, reason: str) -> None:
         """Count a dropped hint, to be logged with the next report."""
         self.dropped += 1
-        self._given_up[target, reason] += 1
+        self._unreported_drops[target, reason] += 1
 
-    def _record_at(self, place: HintedKey) -> Record | None:
+    def _read_record(self, entry: HintedKey) -> Record | None:
         """Return a hint's record, or None if it is missing or corrupt and left to anti-entropy."""
         try:
-            return self._storage.get(place.partition, place.key)
+            return self._storage.get(entry.partition, entry.key)
         except CorruptRecordError:
             return None
 
-    def settle(self, place: HintedKey) -> Hint | None:
+    def remove_hint(self, entry: HintedKey) -> Hint | None:
         """Remove and return a hint that has been delivered or abandoned.
 
         Return None if the target has missed a newer write in the meantime, or if the record is
         gone.
         """
-        record = self._record_at(place)
+        record = self._read_record(entry)
         if record is None:
             return None
-        hint = _hint_at(place, record)
+        hint = _find_hint(entry, record)
         if hint is None:
             return None
         remaining = [other for other in record.hints if other is not hint]
-        self._rewrite(place.partition, place.key, record, remaining)
-        self._take_out(hint.target, hint)
+        self._write_hints(entry.partition, entry.key, record, remaining)
+        self._dequeue(hint.target, hint)
         if not remaining:
-            self.on_unhinted(place.partition, place.key)
+            self.on_unhinted(entry.partition, entry.key)
         return hint
 
     def release(self, record: Record, delivered_to: Iterable[str] = ()) -> None:
         """Remove all hints of a record that is about to be dropped."""
         for hint in record.hints:
-            self._take_out(hint.target, hint)
+            self._dequeue(hint.target, hint)
             if hint.target not in delivered_to:
-                self._drop(hint.target, "copy dropped")
+                self._count_drop(hint.target, "copy dropped")
 
     # ------------------------------------------------------------ scheduling
 
     def on_new_ring(self) -> None:
         """Restart every queue, because the new ring may change the targets of its hints."""
         for target, queue in self._queues.items():
-            queue.talk.begin(self._tend(target, queue))
+            queue.runner.start(self._deliver_loop(target, queue))
 
     def next_s(self) -> float:
         """Return the monotonic time at which `on_tick` is next due, or infinity if idle."""
-        if not (self._queues or self._given_up):
+        if not (self._queues or self._unreported_drops):
             return math.inf
-        return min([self._report_s, *[queue.talk.next_s for queue in self._queues.values()]])
+        return min([self._next_report_s, *[queue.runner.next_s for queue in self._queues.values()]])
 
     def wake(self) -> None:
         """Check all queues immediately, because a target may have become reachable."""
         for queue in self._queues.values():
-            queue.talk.wake()
+            queue.runner.wake()
 
     def on_tick(self, now: Instant) -> None:
         """Resume every delivery task that is due, and log hint events periodically."""
         if now.monotonic_s < self.next_s():
             return
         for queue in list(self._queues.values()):
-            queue.talk.on_tick(now)
-        if now.monotonic_s >= self._report_s:
-            self._report_s = now.monotonic_s + self._timing.handoff_interval_ms / 1000
+            queue.runner.on_tick(now)
+        if now.monotonic_s >= self._next_report_s:
+            self._next_report_s = now.monotonic_s + self._timing.handoff_interval_ms / 1000
             self._report()
             self._queues = {
                 target: hint_queue
@@ -238,13 +240,13 @@ class HintedHandoff:
                 if hint_queue.count
             }
 
-    def _tend(self, target: str, queue: Queue) -> Story[None]:
+    def _deliver_loop(self, target: str, queue: HintQueue) -> Task[None]:
         """Deliver a target's hints in repeated passes whenever the target is reachable.
 
         Delivery pauses while the disk is full, because removing a hint rewrites its entire record.
         """
-        node_dcs, runner = self._ring.centers.items(), queue.talk
-        nodes = {node for node, dc in node_dcs if CENTER_MARK + dc == target} or {target}
+        node_dcs, runner = self._ring.dc_by_node.items(), queue.runner
+        nodes = {node for node, dc in node_dcs if DC_PREFIX + dc == target} or {target}
         has_new_owners, reachable_since_s = True, math.inf
         queue.cursor = 0
         while True:
@@ -258,14 +260,16 @@ class HintedHandoff:
                 )  # start from the first hint
             if (
                 reachable != nodes
-                and reachable_since_s <= runner.now.monotonic_s < reachable_since_s + TURN_UP_S
+                and reachable_since_s
+                <= runner.now.monotonic_s
+                < reachable_since_s + RECONNECT_GRACE_S
             ):
-                yield reachable_since_s + TURN_UP_S
+                yield reachable_since_s + RECONNECT_GRACE_S
                 continue
-            if reachable and not self._held and self._storage.accepts_writes():
-                yield from self._settle_sent(queue, self._send(target, queue, runner.now))
-            elif not reachable and (has_new_owners or self._ring.drains):
-                self._pass_on(target, queue, runner.now)
+            if reachable and not self._is_paused and self._storage.accepts_writes():
+                yield from self._await_acks(queue, self._send_batch(target, queue, runner.now))
+            elif not reachable and (has_new_owners or self._ring.is_decommissioning):
+                self._redirect_hints(target, queue, runner.now)
                 has_new_owners = bool(queue.cursor)
             pause_s = self._timing.handoff_interval_ms / 1000
             if queue.cursor:
@@ -275,10 +279,10 @@ class HintedHandoff:
     def _window(self, target: str) -> int:
         """Return how many hints may be in flight to `target`. Data centers get a larger window."""
         window = min(self._limits.handoff_in_flight_max, self._limits.handoff_per_s)
-        return FAR_WINDOWS * window if target[0] == CENTER_MARK else window
+        return REMOTE_WINDOW_FACTOR * window if target[0] == DC_PREFIX else window
 
-    def _next(
-        self, target: str, queue: Queue, now: Instant
+    def _next_hints(
+        self, target: str, queue: HintQueue, now: Instant
     ) -> Iterator[tuple[HintedKey, Record, Hint]]:
         """Yield the next page of hints with their records.
 
@@ -288,133 +292,139 @@ class HintedHandoff:
         page = self._storage.hints.page(target, queue.cursor, self._window(target))
         queue.cursor = page[-1].number if page else 0
         for entry in page:
-            record = self._record_at(entry)
-            hint = None if record is None else _hint_at(entry, record)
+            record = self._read_record(entry)
+            hint = None if record is None else _find_hint(entry, record)
             if record is None or hint is None:
-                self._renew(target, entry, now)
-            elif target[0] != CENTER_MARK and target not in self._ring.final[entry.partition]:
-                self._replace(entry, [target], now)
+                self._restore_hint(target, entry, now)
+            elif (
+                target[0] != DC_PREFIX and target not in self._ring.final_replicas[entry.partition]
+            ):
+                self._replace_hint(entry, [target], now)
             else:
                 yield entry, record, hint
 
-    def _pass_on(self, target: str, queue: Queue, now: Instant) -> None:
+    def _redirect_hints(self, target: str, queue: HintQueue, now: Instant) -> None:
         """Redirect an unreachable target's hints for an ownership change or decommission."""
-        for entry, _, _ in self._next(target, queue, now):
-            if self._ring.drains:
-                self._give_away(target, entry)
+        for entry, _, _ in self._next_hints(target, queue, now):
+            if self._ring.is_decommissioning:
+                self._abandon_for_decommission(target, entry)
 
-    def _replace(self, place: HintedKey, missed_by: Sequence[str], now: Instant) -> None:
+    def _replace_hint(self, entry: HintedKey, missed_by: Sequence[str], now: Instant) -> None:
         """Remove a hint, and store hints for the nodes in `missed_by` instead."""
-        hint = self.settle(place)
+        hint = self.remove_hint(entry)
         if hint is not None and missed_by:
-            self.keep(missed_by, place.partition, place.key, now, counted=hint.counted)
+            self.store_hints(missed_by, entry.partition, entry.key, now, counted=hint.counted)
 
-    def _give_away(self, target: str, place: HintedKey) -> None:
+    def _abandon_for_decommission(self, target: str, entry: HintedKey) -> None:
         """Give up on an unreachable target because this node is being decommissioned.
 
         For a range that this node replicated, the new replicas already have the record, or reads
         would not have switched. Any other record goes to the reachable replicas through stray
         cleanup.
         """
-        if self._ring.holds(place.partition):
-            self._drop(target, "this node leaves")
-            self.settle(place)
+        if self._ring.receives_writes(entry.partition):
+            self._count_drop(target, "this node leaves")
+            self.remove_hint(entry)
         else:
-            self.on_unhinted(place.partition, place.key)
+            self.on_unhinted(entry.partition, entry.key)
 
     # ------------------------------------------------------------ delivery
 
-    def _send(self, target: str, queue: Queue, now: Instant) -> dict[int, Sent]:
+    def _send_batch(self, target: str, queue: HintQueue, now: Instant) -> dict[int, SentHint]:
         """Send the next batch of hinted records, and return them by message ID."""
-        sent: dict[int, Sent] = {}
-        for entry, record, hint in self._next(target, queue, now):
+        sent: dict[int, SentHint] = {}
+        for entry, record, hint in self._next_hints(target, queue, now):
             if not hint.counted and now.wall_ms - hint.since_ms > self._timing.hint_ttl_ms:
-                self._drop(target, "expired")
-                self.settle(entry)
+                self._count_drop(target, "expired")
+                self.remove_hint(entry)
             else:
-                self._send_one(target, entry, record, sent, now)
+                self._send_hint(target, entry, record, sent, now)
         return sent
 
-    def _send_one(
-        self, target: str, place: HintedKey, record: Record, sent: dict[int, Sent], now: Instant
+    def _send_hint(
+        self, target: str, entry: HintedKey, record: Record, sent: dict[int, SentHint], now: Instant
     ) -> None:
         """Send a record to one of its recipients, which forwards it to the others."""
-        recipients, unreachable = self._in_center(target, place.partition)
+        recipients, unreachable = self._recipients(target, entry.partition)
         if not recipients:  # the hint would block the head of its queue
-            self._replace(place, unreachable, now)
+            self._replace_hint(entry, unreachable, now)
             return
         message_id = self._outbox.next_id()
-        sent[message_id] = Sent(place, recipients, unreachable)
+        sent[message_id] = SentHint(entry, recipients, unreachable)
         receiver = recipients[message_id % len(recipients)]
         onward = tuple(node for node in recipients if node != receiver)
         deadline_ms = now.wall_ms + self._timing.replica_timeout_ms
         message = HandoffPut(
-            message_id, place.key, record.content, record.recent, deadline_ms, onward=onward
+            message_id, entry.key, record.content, record.recent, deadline_ms, onward=onward
         )
         self._outbox.send(receiver, message)
 
-    def _settle_sent(self, queue: Queue, sent: Mapping[int, Sent]) -> Story[None]:
+    def _await_acks(self, queue: HintQueue, sent: Mapping[int, SentHint]) -> Task[None]:
         """Wait for acknowledgments, and remove the hints that were delivered."""
         awaited = {
-            (node, message_id) for message_id, sent_hint in sent.items() for node in sent_hint.there
+            (node, message_id)
+            for message_id, sent_hint in sent.items()
+            for node in sent_hint.recipients
         }
-        acks = yield from queue.talk.wait_for(awaited, HandoffAck)
+        acks = yield from queue.runner.wait_for(awaited, HandoffAck)
         for message_id, (entry, recipients, unreachable) in sent.items():
             if all((node, message_id) in acks for node in recipients):
-                self._replace(entry, unreachable, queue.talk.now)
+                self._replace_hint(entry, unreachable, queue.runner.now)
                 queue.on_delivered(entry.key)
 
-    def _renew(self, target: str, place: HintedKey, now: Instant) -> None:
+    def _restore_hint(self, target: str, entry: HintedKey, now: Instant) -> None:
         """Restore a hint that was lost to corruption, or drop it if the record is unreadable."""
-        self._take_out(target, place)
-        record = self._record_at(place)
+        self._dequeue(target, entry)
+        record = self._read_record(entry)
         if record is None:
-            self._drop(target, "damaged")
+            self._count_drop(target, "damaged")
         elif target not in [hint.target for hint in record.hints]:
-            self.keep([target], place.partition, place.key, now, counted=True)
+            self.store_hints([target], entry.partition, entry.key, now, counted=True)
 
-    def _in_center(self, target: str, partition: int) -> tuple[list[str], tuple[str, ...]]:
+    def _recipients(self, target: str, partition: int) -> tuple[list[str], tuple[str, ...]]:
         """Return the reachable and the unreachable nodes that a hint target represents."""
-        if target[0] != CENTER_MARK:
+        if target[0] != DC_PREFIX:
             return [target], ()
-        dc_by_node, reachable = self._ring.centers, self._liveness.reachable
-        owners = [node for node in self._ring.final[partition] if dc_by_node[node] == target[1:]]
+        dc_by_node, reachable = self._ring.dc_by_node, self._liveness.reachable
+        owners = [
+            node for node in self._ring.final_replicas[partition] if dc_by_node[node] == target[1:]
+        ]
         recipients = [node for node in owners if node in reachable]
         return recipients, tuple(node for node in owners if node not in reachable)
 
     def on_handoff_ack(self, sender: str, message: HandoffAck, now: Instant) -> None:
         """Pass an acknowledgment to the queues of the sender and of its data center."""
-        for target in (sender, CENTER_MARK + self._ring.centers.get(sender, "")):
+        for target in (sender, DC_PREFIX + self._ring.dc_by_node.get(sender, "")):
             if target in self._queues:
-                self._queues[target].talk.on_answer(sender, message, now)
+                self._queues[target].runner.on_response(sender, message, now)
 
     def on_link_lost(self, peer: str) -> None:
         """Stop waiting for a peer's acknowledgments, because the messages may have been lost."""
         if peer in self._queues:
-            self._queues[peer].talk.next_s = 0.0
+            self._queues[peer].runner.next_s = 0.0
 
     # ------------------------------------------------------------ status and control
 
-    def hold(self, held: bool) -> None:
+    def set_paused(self, paused: bool) -> None:
         """Pause or resume all hint delivery. A restart clears the pause."""
-        self._held = held
+        self._is_paused = paused
         self.wake()
 
     def summary(self, now: Instant) -> tuple[HintQueueRow, ...]:
         """Return the status of each non-empty queue, sorted by target."""
         return tuple(
-            queue.row(target, now, held=self._held)
+            queue.status_row(target, now, held=self._is_paused)
             for target, queue in sorted(self._queues.items())
             if queue.count
         )
 
     def _report(self) -> None:
         """Log hint activity, aggregated per target and interval rather than per hint."""
-        for (target, reason), count in self._given_up.items():
+        for (target, reason), count in self._unreported_drops.items():
             self._outbox.record("hint_dropped", target=target, count=count, reason=reason)
-        self._given_up.clear()
+        self._unreported_drops.clear()
         for target, queue in self._queues.items():
-            queue.tell(target, self._outbox)
+            queue.flush_events(target, self._outbox)
 
     def check_invariants(self) -> None:
         """Assert that the in-memory totals match storage. Used by tests and the simulator."""
@@ -424,6 +434,6 @@ class HintedHandoff:
             assert queue.bytes == (stored[target].bytes if target in stored else 0)
 
 
-def _hint_at(place: HintedKey, record: Record) -> Hint | None:
+def _find_hint(entry: HintedKey, record: Record) -> Hint | None:
     """Return the hint in `record` that corresponds to a queue entry, or None."""
-    return next((hint for hint in record.hints if hint.number == place.number), None)
+    return next((hint for hint in record.hints if hint.number == entry.number), None)

@@ -17,20 +17,24 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT, Dot
 from kvctl_node.causality.dvvset import (
     Sibling,
     StoredObject,
+    compute_digest,
     decode_objects,
-    digest_of,
     encode_object,
 )
-from kvctl_node.causality.idempotency import RecentRequests, check_all_recent, encode_recent
+from kvctl_node.causality.idempotency import (
+    IdempotencyLog,
+    encode_idempotency_log,
+    validate_idempotency_logs,
+)
 from kvctl_node.ports import Record
 from kvctl_node.protocol.client_messages import ClientPut
-from kvctl_node.protocol.repair_messages import SentCopy
-from kvctl_node.replication.replica.local_replica import Minted, Replica
+from kvctl_node.protocol.repair_messages import RepairRecord
+from kvctl_node.replication.replica.local_replica import MintedVersion, Replica
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.partitioner import PlacedKeys
 
 
-def may_be_held(replica: Replica, placed: PlacedKeys) -> Collection[int]:
+def find_maybe_existing(replica: Replica, placed: PlacedKeys) -> Collection[int]:
     """Return the indices of the keys that may already exist here, or all if a key repeats."""
     keys = placed.keys
     return range(len(keys)) if len(set(keys)) < len(keys) else replica.storage.may_hold(placed)
@@ -38,7 +42,7 @@ def may_be_held(replica: Replica, placed: PlacedKeys) -> Collection[int]:
 
 def mint_new(
     replica: Replica, placed: PlacedKeys, requests: Sequence[ClientPut], stamp_ms: int
-) -> list[Minted]:
+) -> list[MintedVersion]:
     """Store each put as the first version of a new key, minted by this node's actor."""
     actor = replica.identity.actor
     dot = Dot(actor, 1)
@@ -48,9 +52,11 @@ def mint_new(
         for put in requests
     ]
     contents = list(map(encode_object, objects))
-    digests = map(digest_of, contents)
+    digests = map(compute_digest, contents)
     recents = [
-        encode_recent(RecentRequests(0, ((stamp_ms, put.client, put.sequence, actor, 1, 0, 0),)))
+        encode_idempotency_log(
+            IdempotencyLog(0, ((stamp_ms, put.client, put.sequence, actor, 1, 0, 0),))
+        )
         for put in requests
     ]
     records = [
@@ -58,7 +64,7 @@ def mint_new(
         for content, digest, recent in zip(contents, digests, recents, strict=True)
     ]
     replica.store_new(placed, records, objects)
-    return [Minted(record, dot, 1, context) for record in records]
+    return [MintedVersion(record, dot, 1, context) for record in records]
 
 
 def apply_new(
@@ -69,17 +75,19 @@ def apply_new(
     Raise `ProtocolError` without storing anything if a record is malformed.
     """
     objects = decode_objects(contents)
-    check_all_recent(recents)
-    records = list(map(Record, contents, map(digest_of, contents), recents))
+    validate_idempotency_logs(recents)
+    records = list(map(Record, contents, map(compute_digest, contents), recents))
     replica.store_new(placed, records, objects)
 
 
-def merge_copies(replica: Replica, ring: PartitionMap, copies: Sequence[SentCopy]) -> set[bytes]:
+def merge_records(
+    replica: Replica, ring: PartitionMap, copies: Sequence[RepairRecord]
+) -> set[bytes]:
     """Merge another replica's records, batching the new keys. Return the keys that changed."""
     if not copies:
         return set()
     placed = ring.placed([key for key, _, _ in copies])
-    existing = may_be_held(replica, placed)
+    existing = find_maybe_existing(replica, placed)
     new = [index for index in range(len(copies)) if index not in existing]
     if new:
         _, contents, recents = zip(*[copies[index] for index in new], strict=True)
@@ -87,7 +95,7 @@ def merge_copies(replica: Replica, ring: PartitionMap, copies: Sequence[SentCopy
     changed = {copies[index][0] for index in new}
     for index in existing:
         partition, (key, content, recent) = placed.partitions[index], copies[index]
-        before = replica.readable(partition, key)
+        before = replica.read_or_none(partition, key)
         after = replica.apply(partition, key, content, recent)
         if before is None or after.digest != before.digest:
             changed.add(key)

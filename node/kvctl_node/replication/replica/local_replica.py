@@ -16,24 +16,24 @@ from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     Sibling,
     StoredObject,
+    compute_digest,
     decode_object,
-    digest_of,
+    drop_superseded_attempts,
     encode_object,
-    end_with_their_requests,
     merge_objects,
     put_version,
 )
 from kvctl_node.causality.idempotency import (
     HARD_CAP_FACTOR,
     PER_CLIENT,
-    Applied,
-    RecentRequests,
-    decode_recent,
-    encode_recent,
-    fingerprint_of,
-    mentions,
+    IdempotencyLog,
+    IdempotencyRecord,
+    decode_idempotency_log,
+    encode_idempotency_log,
+    fingerprint_log,
+    may_contain_request,
 )
-from kvctl_node.causality.pruning import truncate_context
+from kvctl_node.causality.pruning import prune_context
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.errors import CorruptRecordError, OverloadedError
 from kvctl_node.membership.identity import NodeIdentity
@@ -41,28 +41,28 @@ from kvctl_node.ports import Record, StorageEngine
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientPut
 from kvctl_node.protocol.peer_messages import ObjectPut
-from kvctl_node.replication.replica.conflicts import Conflicts
+from kvctl_node.replication.replica.conflicts import ConflictTracker
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
-from kvctl_node.replication.replica.reap_watermark import note_full_clock
-from kvctl_node.replication.replica.stability import SharedCopies
-from kvctl_node.replication.replica.unverified_keys import DoubtedCopies
+from kvctl_node.replication.replica.reap_watermark import advance_prune_watermark
+from kvctl_node.replication.replica.stability import StabilityTracker
+from kvctl_node.replication.replica.unverified_keys import UnverifiedKeys
 from kvctl_node.ring.partitioner import PlacedKeys
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 
-NO_COPY: Final = Record(b"", b"")
+NO_RECORD: Final = Record(b"", b"")
 """A placeholder for a missing record."""
 
 
-class Minted(msgspec.Struct, frozen=True, gc=False):
+class MintedVersion(msgspec.Struct, frozen=True, gc=False):
     """A new version, stored locally and ready to be replicated."""
 
     record: Record
     dot: Dot
     versions: int
-    """The record's `StoredObject.versions_left`."""
+    """The record's `StoredObject.version_count`."""
     answer: CausalContext
     """The causal context for the client: the versions that the put superseded, plus the new dot."""
-    base: Record = NO_COPY
+    base: Record = NO_RECORD
     """The record that the version was built on. A replica with the same record needs no merge."""
     may_shrink: bool = False
     """Whether the record has metadata that can be pruned once all primaries hold it."""
@@ -73,7 +73,7 @@ class Replica:
 
     def __init__(
         self,
-        ring: RingInForce,
+        ring: ActiveRing,
         storage: StorageEngine,
         identity: NodeIdentity,
         limits: LimitsConfig,
@@ -85,27 +85,27 @@ class Replica:
         self.storage = storage
         self.merkle = merkle
         """The Merkle tree, which is updated in the same turn as every record change."""
-        self.unproven: set[int] = set()
+        self.rebuilding: set[int] = set()
         """Owned or pending partitions that do not count toward reads because of data loss.
 
         `bootstrap.rebuild` maintains this set.
         """
-        self.gaining: set[int] = set()
+        self.bootstrapping: set[int] = set()
         """Pending partitions that are still streaming. `bootstrap.rebuild` maintains this set."""
-        self.doubted = DoubtedCopies(storage)
+        self.unverified = UnverifiedKeys(storage)
         """The keys whose record replaced a corrupt one and is not authoritative yet."""
         self.identity = identity
         self.limits = limits
         self._timing = timing
         self._outbox = outbox
-        self.shared = SharedCopies()
+        self.stability = StabilityTracker()
         """The records that all primaries are known to hold."""
-        self.conflicts = Conflicts(storage, merkle.partitions, outbox)
+        self.conflicts = ConflictTracker(storage, merkle.partitions, outbox)
         self.conflicted = self.conflicts.keys
         self._first_stamp_ms = 0
         """When this process first minted a version. Older ones may predate the restart."""
 
-    def witness(self, partition: int, key: bytes) -> tuple[Record | None, bool]:
+    def read_for_quorum(self, partition: int, key: bytes) -> tuple[Record | None, bool]:
         """Return the record or None, and whether that result counts toward R. HOT PATH.
 
         A corrupt or unverified record does not count. A missing record counts only on a primary
@@ -114,13 +114,13 @@ class Replica:
         try:
             record = self.storage.get(partition, key)
         except CorruptRecordError:
-            if partition not in self.merkle.damaged:
-                self.merkle.on_lost(partition)  # this is how anti-entropy finds out
+            if partition not in self.merkle.corrupt:
+                self.merkle.invalidate(partition)  # this is how anti-entropy finds out
             return None, False
         if record is None and not self._ring.owns(partition):
             return None, False
-        is_caught_up = partition not in self.unproven and partition not in self.gaining
-        return record, is_caught_up and key not in self.doubted.keys
+        is_caught_up = partition not in self.rebuilding and partition not in self.bootstrapping
+        return record, is_caught_up and key not in self.unverified.keys
 
     @property
     def all_authoritative(self) -> bool:
@@ -129,13 +129,13 @@ class Replica:
         Bootstrapping partitions are ignored, because they receive no reads until they have caught
         up.
         """
-        return not (self.unproven or self.doubted.keys)
+        return not (self.rebuilding or self.unverified.keys)
 
-    def partitions_in_doubt(self) -> set[int]:
+    def unverified_partitions(self) -> set[int]:
         """Return the partitions that are being rebuilt or that contain an unverified key."""
-        return self.unproven.union(map(self._ring.map.partition_of, self.doubted.keys))
+        return self.rebuilding.union(map(self._ring.map.partition_of, self.unverified.keys))
 
-    def readable(self, partition: int, key: bytes) -> Record | None:
+    def read_or_none(self, partition: int, key: bytes) -> Record | None:
         """Return the record, or None if it is missing or corrupt. Repair treats both alike."""
         try:
             return self.storage.get(partition, key)
@@ -147,7 +147,7 @@ class Replica:
 
         Raise `ProtocolError` if the object is malformed.
         """
-        local = self.read_or_lose(partition, key)
+        local = self.read_for_update(partition, key)
         return self.merge_into(local, partition, (key, content, recent, b"", 0))
 
     def merge_into(self, local: Record | None, partition: int, put: ObjectPut) -> Record:
@@ -159,47 +159,52 @@ class Replica:
         """
         key, content, recent, base, base_recent = put
         if local is None:
-            decode_recent(recent)
-            merged, record = decode_object(content), Record(content, digest_of(content), recent)
+            decode_idempotency_log(recent)
+            merged, record = (
+                decode_object(content),
+                Record(content, compute_digest(content), recent),
+            )
         else:
             merged = decode_object(content)
             if local.digest != base and local.content != content:
-                requests = self._union_of(local.recent, recent)
+                requests = self._union_requests(local.recent, recent)
                 merged = merge_objects(decode_object(local.content), merged, requests.applied)
                 content = encode_object(merged)
-            if base_recent and fingerprint_of(local.recent) == base_recent:
-                decode_recent(recent)
+            if base_recent and fingerprint_log(local.recent) == base_recent:
+                decode_idempotency_log(recent)
             else:
                 recent = self._merge_recent(local.recent, recent)
             if content == local.content and recent == local.recent:
                 return local
-            record = Record(content, digest_of(content), recent, local.my_actor, local.hints)
+            record = Record(content, compute_digest(content), recent, local.my_actor, local.hints)
         self.store(partition, key, local, record, merged)
         return record
 
-    def overwrite(self, partition: int, put: ClientPut, stamp_ms: int) -> Minted | None:
+    def overwrite(self, partition: int, put: ClientPut, stamp_ms: int) -> MintedVersion | None:
         """Mint a version that supersedes everything in the local record.
 
         Return None if the other replicas must be read first, because the local record is not
         authoritative or the request may already have been applied.
         """
-        local, is_authoritative = self.witness(partition, put.key)
+        local, is_authoritative = self.read_for_quorum(partition, put.key)
         if not is_authoritative or (
-            local is not None and mentions(local.recent, put.client, put.sequence)
+            local is not None and may_contain_request(local.recent, put.client, put.sequence)
         ):
             return None
         return self._mint_on(local, partition, put, None, stamp_ms)
 
     def mint(
         self, partition: int, put: ClientPut, seen: CausalContext | None, stamp_ms: int
-    ) -> Minted:
+    ) -> MintedVersion:
         """Store a put as a new version that supersedes the versions covered by `seen`.
 
         If `seen` is None, the put supersedes everything in the local record. Raise
         `OverloadedError` without storing anything if the siblings would exceed the count or size
         limit.
         """
-        return self._mint_on(self.read_or_lose(partition, put.key), partition, put, seen, stamp_ms)
+        return self._mint_on(
+            self.read_for_update(partition, put.key), partition, put, seen, stamp_ms
+        )
 
     def _mint_on(
         self,
@@ -208,10 +213,10 @@ class Replica:
         put: ClientPut,
         seen: CausalContext | None,
         stamp_ms: int,
-    ) -> Minted:
-        key, base = put.key, local or NO_COPY
+    ) -> MintedVersion:
+        key, base = put.key, local or NO_RECORD
         stored = EMPTY_OBJECT if local is None else decode_object(local.content)
-        actor = self.identity.actor_of(base.my_actor)
+        actor = self.identity.actor_for(base.my_actor)
         minted, write = put_version(
             stored,
             put.value,
@@ -222,11 +227,11 @@ class Replica:
             attempt=put.attempt,
         )
         if len(minted.siblings) > 1:
-            minted = end_with_their_requests(minted, decode_recent(base.recent).applied)
+            minted = drop_superseded_attempts(minted, decode_idempotency_log(base.recent).applied)
         if len(minted.siblings) > 1:
             self._check_limits(len(minted.siblings), len(encode_object(minted)))
         if len(minted.context.vector) > self.limits.clock_entries:
-            minted = self._truncate(key, minted, actor, base.digest)
+            minted = self._prune_clock(key, minted, actor, base.digest)
         if seen is None or seen is stored.context:
             client_context = minted.context
         else:
@@ -257,26 +262,30 @@ class Replica:
         minted: StoredObject,
         write: Sibling,
         stamp_ms: int,
-        answer: CausalContext,
-    ) -> Minted:
+        client_context: CausalContext,
+    ) -> MintedVersion:
         """Replace `local` with `minted`, adding an idempotency record for its new `write`."""
-        base, content = local or NO_COPY, encode_object(minted)
-        requests = self._remember(key, base.recent, write, stamp_ms)
-        recent = encode_recent(requests)
-        record = Record(content, digest_of(content), recent, write.actor, base.hints)
+        base, content = local or NO_RECORD, encode_object(minted)
+        requests = self._add_idempotency_record(key, base.recent, write, stamp_ms)
+        recent = encode_idempotency_log(requests)
+        record = Record(content, compute_digest(content), recent, write.actor, base.hints)
         self.store(partition, key, local, record, minted)
         may_shrink = (
             len(requests.applied) >= PER_CLIENT
             or len(minted.context.vector) >= self.limits.clock_entries
         )
-        return Minted(record, write.dot, minted.versions_left, answer, base, may_shrink)
+        return MintedVersion(
+            record, write.dot, minted.version_count, client_context, base, may_shrink
+        )
 
-    def _remember(self, key: bytes, recent: bytes, write: Sibling, stamp_ms: int) -> RecentRequests:
+    def _add_idempotency_record(
+        self, key: bytes, recent: bytes, write: Sibling, stamp_ms: int
+    ) -> IdempotencyLog:
         """Return a key's idempotency records with `write` added and evictable entries removed."""
-        before, entries_max = decode_recent(recent), self.limits.recent_requests_max
+        before, entries_max = decode_idempotency_log(recent), self.limits.recent_requests_max
         self._first_stamp_ms = self._first_stamp_ms or stamp_ms
         if len(before.applied) >= HARD_CAP_FACTOR * entries_max:
-            before = before.after_restart(
+            before = before.pin_after_restart(
                 self._ring.name, started_ms=self._first_stamp_ms, entries_max=entries_max
             )
         applied = (
@@ -288,24 +297,24 @@ class Replica:
             write.attempt,
             write.basis,
         )
-        stable: Collection[Applied] = ()
+        stable: Collection[IdempotencyRecord] = ()
         if len(before.applied) >= PER_CLIENT:
-            stable = self.shared.settled_requests(key, recent, before)
+            stable = self.stability.stable_requests(key, recent, before)
         updated = before.with_request(
             applied,
             entries_max=entries_max,
             retry_window_ms=self._timing.retry_window_ms,
-            settled=stable,
+            stable=stable,
         )
         if stable is not before.applied and len(updated.applied) <= len(before.applied):
-            self._tell_forgotten(key, {*before.applied}.difference(updated.applied, stable))
+            self._log_evicted_requests(key, {*before.applied}.difference(updated.applied, stable))
         return updated
 
-    def _tell_forgotten(self, key: bytes, forgotten: Collection[Applied]) -> None:
+    def _log_evicted_requests(self, key: bytes, evicted: Collection[IdempotencyRecord]) -> None:
         """Log the eviction of idempotency records that some replica may not have seen yet."""
-        if forgotten:
+        if evicted:
             self._outbox.record(
-                "requests_forgotten", key=key.decode("utf-8", "replace"), count=len(forgotten)
+                "requests_forgotten", key=key.decode("utf-8", "replace"), count=len(evicted)
             )
 
     def store(
@@ -313,9 +322,9 @@ class Replica:
     ) -> None:
         """Replace `local` with `record`, whose decoded content is `stored`. HOT PATH."""
         if len(stored.context.vector) >= self.limits.clock_entries:
-            note_full_clock(self.storage, stored.context)
+            advance_prune_watermark(self.storage, stored.context)
         if len(stored.siblings) > 1 or self.conflicted:
-            self.conflicts.note(key, stored)
+            self.conflicts.update(key, stored)
         self.storage.put(partition, key, record)
         self.merkle.on_change(partition, key, local, record)
 
@@ -326,30 +335,30 @@ class Replica:
         entries_max, conflicted = self.limits.clock_entries, self.conflicted
         for key, stored in zip(placed.keys, objects, strict=True):
             if len(stored.context.vector) >= entries_max:
-                note_full_clock(self.storage, stored.context)
+                advance_prune_watermark(self.storage, stored.context)
             if len(stored.siblings) > 1 or conflicted:
-                self.conflicts.note(key, stored)
+                self.conflicts.update(key, stored)
         self.storage.put_new(placed, records)
         self.merkle.on_new(placed, records)
 
     def adopt(
-        self, partition: int, key: bytes, merged: StoredObject, recent: RecentRequests
+        self, partition: int, key: bytes, merged: StoredObject, recent: IdempotencyLog
     ) -> Record:
         """Merge the result of a quorum read locally, so that this node can replicate it."""
-        return self.apply(partition, key, encode_object(merged), encode_recent(recent))
+        return self.apply(partition, key, encode_object(merged), encode_idempotency_log(recent))
 
-    def forget(self, partition: int, key: bytes) -> None:
+    def drop(self, partition: int, key: bytes) -> None:
         """Drop a record, first starting a new actor epoch if it minted dots in the current one."""
-        record = self.read_or_lose(partition, key)
+        record = self.read_for_update(partition, key)
         if record is not None and record.my_actor == self.identity.actor:
             self.identity.raise_actor_epoch(self.storage)
-        self.conflicts.note(key, EMPTY_OBJECT)
-        if key in self.doubted:
-            self.doubted.settle([key])
+        self.conflicts.update(key, EMPTY_OBJECT)
+        if key in self.unverified:
+            self.unverified.discard([key])
         self.storage.drop(partition, key)
         self.merkle.on_change(partition, key, record, None)
 
-    def read_or_lose(self, partition: int, key: bytes) -> Record | None:
+    def read_for_update(self, partition: int, key: bytes) -> Record | None:
         """Return the record that a write will replace, or None if it is missing or corrupt.
 
         The counters of a corrupt record are lost, so a new actor epoch starts. The key also becomes
@@ -359,10 +368,10 @@ class Replica:
             return self.storage.get(partition, key)
         except CorruptRecordError as error:
             self.identity.raise_actor_epoch(self.storage)
-            self.merkle.on_lost(partition)
-            self.doubted.add(key)
-            if self.doubted.overflowed:
-                self.unproven.update(self._ring.map.partitions_of(self._ring.name))
+            self.merkle.invalidate(partition)
+            self.unverified.add(key)
+            if self.unverified.overflowed:
+                self.rebuilding.update(self._ring.map.partitions_of(self._ring.name))
             self._outbox.record(
                 "copy_lost",
                 key=key.decode("utf-8", "replace"),
@@ -371,19 +380,21 @@ class Replica:
             )
             return None
 
-    def _union_of(self, ours: bytes, theirs: bytes) -> RecentRequests:
-        return decode_recent(ours).union(
-            decode_recent(theirs), entries_max=self.limits.recent_requests_max
+    def _union_requests(self, ours: bytes, theirs: bytes) -> IdempotencyLog:
+        return decode_idempotency_log(ours).union(
+            decode_idempotency_log(theirs), entries_max=self.limits.recent_requests_max
         )
 
     def _merge_recent(self, ours: bytes, theirs: bytes) -> bytes:
         if ours == theirs or not theirs:
             return ours
-        return encode_recent(self._union_of(ours, theirs))
+        return encode_idempotency_log(self._union_requests(ours, theirs))
 
-    def _truncate(self, key: bytes, minted: StoredObject, actor: str, base: bytes) -> StoredObject:
-        shared_by_all = self.shared.is_everywhere(key, base)
-        pruned, dropped = truncate_context(
+    def _prune_clock(
+        self, key: bytes, minted: StoredObject, actor: str, base: bytes
+    ) -> StoredObject:
+        shared_by_all = self.stability.is_stable(key, base)
+        pruned, dropped = prune_context(
             minted,
             own_actor=actor,
             entries_max=self.limits.clock_entries,

@@ -32,15 +32,15 @@ import mmh3
 
 from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.ports import Position, Record, StorageEngine, StoredEntry
-from kvctl_node.replication.replica.paging import read_on
+from kvctl_node.replication.replica.paging import read_page
 from kvctl_node.ring.partitioner import LEAF_SHIFT, LEAVES_PER_PARTITION, PlacedKeys, hash_of
 
 HASH_BYTES = 16
 SLICE_BYTES_MAX = 1024 * 1024
 """The most content that one build slice reads, although it always reads at least one record."""
 
-_NOWHERE = Position(-1, b"")
-_DAMAGED_HASH = b"\xff" * HASH_BYTES
+_IDLE = Position(-1, b"")
+_CORRUPT_HASH = b"\xff" * HASH_BYTES
 _hash_of = mmh3.mmh3_x64_128_uintdigest
 
 
@@ -51,7 +51,7 @@ class PartitionLeaves:
         # A list with one integer per leaf is the fastest structure to XOR into in Python.
         self.leaves = [0] * LEAVES_PER_PARTITION
         self.keys = 0
-        self.deletes = 0
+        self.tombstones = 0
         """How many of the keys are deleted and remain only as tombstones."""
         self.content_bytes = 0
         self.sum = 0
@@ -66,15 +66,15 @@ class PartitionLeaves:
         else:
             change = _hash_of(old.digest + key)
             self.content_bytes -= len(old.content)
-            if self.deletes:
-                self.deletes -= is_deleted(old.content)
+            if self.tombstones:
+                self.tombstones -= is_deleted(old.content)
         if new is None:
             self.keys -= 1
             self.content_bytes -= len(key)
         else:
             change ^= _hash_of(new.digest + key)
             self.content_bytes += len(new.content)
-            self.deletes += is_deleted(new.content)
+            self.tombstones += is_deleted(new.content)
         self.leaves[hash_of(key)[1] >> LEAF_SHIFT] ^= change  # `leaf_of`, inlined
         self.sum ^= change
 
@@ -88,7 +88,7 @@ class MerkleTree:
 
     def __init__(self, partitions: int) -> None:
         self.partitions = partitions
-        self.damaged: set[int] = set()
+        self.corrupt: set[int] = set()
         """The partitions that contain unreadable records."""
         self.drifted: list[int] = []
         """The partitions whose rebuilt leaves differed from the maintained ones, to be logged."""
@@ -96,7 +96,7 @@ class MerkleTree:
         """The leaves of each built partition that has or had records."""
         self._unbuilt = set(range(partitions))
         self._queue: deque[tuple[int, int]] = deque()
-        self._cursor = _NOWHERE
+        self._cursor = _IDLE
         """The next position to scan. Everything before it in the current range has been read."""
         self._stop = 0
         self._draft = PartitionLeaves()
@@ -129,49 +129,49 @@ class MerkleTree:
             leaves = leaves_by_partition[partition]
             change = _hash_of(record.digest + key)
             leaves.keys += 1
-            leaves.deletes += is_deleted(record.content)
+            leaves.tombstones += is_deleted(record.content)
             leaves.content_bytes += len(key) + len(record.content)
             leaves.leaves[second >> LEAF_SHIFT] ^= change
             leaves.sum ^= change
 
-    def on_lost(self, partition: int) -> None:
+    def invalidate(self, partition: int) -> None:
         """Discard and rescan a partition's leaves, because a corrupt record's hash is unknown."""
-        self._forget(partition)
+        self._mark_unbuilt(partition)
         if partition == self._cursor.partition:
-            self._go_to(partition)
+            self._start_partition(partition)
         else:
-            self.read_again(partition, partition + 1)
+            self.schedule_rebuild(partition, partition + 1)
 
     # ------------------------------------------------------------ building
 
-    def read_again(self, first: int, stop: int) -> None:
+    def schedule_rebuild(self, first: int, stop: int) -> None:
         """Queue the partitions first <= p < stop. Their current leaves stay in use meanwhile."""
         if (first, stop) not in self._queue:
             self._queue.append((first, stop))
 
     @property
-    def building(self) -> bool:
+    def is_building(self) -> bool:
         """Whether `build_slice` has work to do."""
-        return self._cursor is not _NOWHERE or bool(self._queue)
+        return self._cursor is not _IDLE or bool(self._queue)
 
     def build_slice(self, storage: StorageEngine, keys_max: int) -> Sequence[StoredEntry]:
         """Scan up to `keys_max` more records, and install the completed partitions.
 
         Return the entries that were read.
         """
-        if self._cursor is _NOWHERE:
+        if self._cursor is _IDLE:
             if not self._queue:
                 return ()
             first, self._stop = self._queue.popleft()
-            self._go_to(first)
+            self._start_partition(first)
         partition = self._cursor.partition
-        page = read_on(
+        page = read_page(
             storage, self._cursor, self._stop, keys_max=keys_max, bytes_max=SLICE_BYTES_MAX
         )
-        if page.damaged:
-            self._forget(partition)
-            self.damaged.add(partition)
-            self._go_to(partition + 1)
+        if page.corrupt:
+            self._mark_unbuilt(partition)
+            self.corrupt.add(partition)
+            self._start_partition(partition + 1)
             return ()
         for entry in page.entries:
             self._install_before(entry.partition)
@@ -181,9 +181,9 @@ class MerkleTree:
             self._cursor = page.next
         return page.entries
 
-    def _go_to(self, partition: int) -> None:
+    def _start_partition(self, partition: int) -> None:
         """Move the cursor to the start of a partition, or stop if it is past the queued range."""
-        self._cursor = Position(partition, b"") if partition < self._stop else _NOWHERE
+        self._cursor = Position(partition, b"") if partition < self._stop else _IDLE
         self._draft = PartitionLeaves()
 
     def _install_before(self, partition: int) -> None:
@@ -193,7 +193,7 @@ class MerkleTree:
         """
         for complete in range(self._cursor.partition, partition):
             self._install(complete, self._draft)
-            self._go_to(complete + 1)
+            self._start_partition(complete + 1)
 
     def _install(self, partition: int, read: PartitionLeaves) -> None:
         before = self._leaves.pop(partition, _EMPTY)
@@ -202,9 +202,9 @@ class MerkleTree:
         if read.keys:
             self._leaves[partition] = read
         self._unbuilt -= {partition}  # unlike `discard`, this shrinks the set for fast lookups
-        self.damaged.discard(partition)
+        self.corrupt.discard(partition)
 
-    def _forget(self, partition: int) -> None:
+    def _mark_unbuilt(self, partition: int) -> None:
         self._leaves.pop(partition, None)
         self._unbuilt.add(partition)
 
@@ -212,7 +212,7 @@ class MerkleTree:
 
     def is_ready(self, partitions: tuple[int, ...]) -> bool:
         """Return whether each of these partitions is either built or known to be corrupt."""
-        return not self._unbuilt or (self._unbuilt - self.damaged).isdisjoint(partitions)
+        return not self._unbuilt or (self._unbuilt - self.corrupt).isdisjoint(partitions)
 
     def is_empty(self, partition: int) -> bool:
         """Return whether the partition is known to have no records."""
@@ -220,8 +220,8 @@ class MerkleTree:
 
     def partition_hash(self, partition: int) -> bytes:
         """Return the 16-byte XOR of a partition's leaves, or a sentinel if it is corrupt."""
-        if partition in self.damaged:
-            return _DAMAGED_HASH
+        if partition in self.corrupt:
+            return _CORRUPT_HASH
         return self._leaves.get(partition, _EMPTY).sum.to_bytes(HASH_BYTES, "little")
 
     def leaf_bytes(self, partition: int) -> bytes:
@@ -231,19 +231,19 @@ class MerkleTree:
 
     def content_bytes(self, partitions: tuple[int, ...]) -> int:
         """Return the key and content bytes in these partitions, which a full copy would send."""
-        return sum(leaves.content_bytes for leaves in self._held(partitions))
+        return sum(leaves.content_bytes for leaves in self._leaves_for(partitions))
 
-    def keys_in(self, partitions: Iterable[int]) -> int:
+    def count_keys(self, partitions: Iterable[int]) -> int:
         """Count the keys, including tombstones, in those of the partitions that are built."""
-        return sum(leaves.keys for leaves in self._held(partitions))
+        return sum(leaves.keys for leaves in self._leaves_for(partitions))
 
-    def undeleted_in(self, partitions: Iterable[int]) -> int:
+    def count_live_keys(self, partitions: Iterable[int]) -> int:
         """Count the keys, excluding tombstones, in those of the partitions that are built."""
-        return sum(leaves.keys - leaves.deletes for leaves in self._held(partitions))
+        return sum(leaves.keys - leaves.tombstones for leaves in self._leaves_for(partitions))
 
     def key_count(self) -> int:
         """Return the number of keys in all partitions built so far."""
-        return self.keys_in(range(self.partitions))
+        return self.count_keys(range(self.partitions))
 
     def key_estimate(self, partitions: Sequence[int], stored: int) -> int:
         """Estimate the live keys in these partitions. The result is exact once all are built.
@@ -254,12 +254,12 @@ class MerkleTree:
         """
         built = len(partitions) - len(self._unbuilt.intersection(partitions))
         if built == len(partitions):
-            return self.undeleted_in(partitions)
+            return self.count_live_keys(partitions)
         if not built:
             return stored
-        return min(stored, round(self.undeleted_in(partitions) * len(partitions) / built))
+        return min(stored, round(self.count_live_keys(partitions) * len(partitions) / built))
 
-    def _held(self, partitions: Iterable[int]) -> Iterable[PartitionLeaves]:
+    def _leaves_for(self, partitions: Iterable[int]) -> Iterable[PartitionLeaves]:
         """Return the leaves of each of these partitions that has any."""
         return filter(None, map(self._leaves.get, partitions))
 
@@ -267,13 +267,13 @@ class MerkleTree:
         """Assert that built partitions match a full recomputation. This is slow and for tests."""
         assert self._unbuilt.isdisjoint(self._leaves)
         fresh = MerkleTree(self.partitions)
-        fresh.read_again(0, self.partitions)
-        while fresh.building:
+        fresh.schedule_rebuild(0, self.partitions)
+        while fresh.is_building:
             fresh.build_slice(storage, 1024)
         for partition in range(self.partitions):
-            if partition not in self._unbuilt and partition not in fresh.damaged:
+            if partition not in self._unbuilt and partition not in fresh.corrupt:
                 assert self.partition_hash(partition) == fresh.partition_hash(partition)
                 assert self.leaf_bytes(partition) == fresh.leaf_bytes(partition)
                 assert self.content_bytes((partition,)) == fresh.content_bytes((partition,))
-                assert self.keys_in((partition,)) == fresh.keys_in((partition,))
-                assert self.undeleted_in((partition,)) == fresh.undeleted_in((partition,))
+                assert self.count_keys((partition,)) == fresh.count_keys((partition,))
+                assert self.count_live_keys((partition,)) == fresh.count_live_keys((partition,))

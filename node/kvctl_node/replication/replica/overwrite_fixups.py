@@ -14,19 +14,19 @@ from msgspec import structs
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.dvvset import (
     StoredObject,
+    compute_digest,
     decode_object,
-    digest_of,
     encode_object,
-    has_ended,
+    is_superseded,
     merge_objects,
     replace_version,
 )
-from kvctl_node.causality.idempotency import decode_recent, encode_recent
+from kvctl_node.causality.idempotency import decode_idempotency_log, encode_idempotency_log
 from kvctl_node.ports import Instant, Record
-from kvctl_node.replication.replica.local_replica import Minted, Replica
+from kvctl_node.replication.replica.local_replica import MintedVersion, Replica
 
 
-def replace(
+def reissue_version(
     replica: Replica,
     partition: int,
     key: bytes,
@@ -34,24 +34,24 @@ def replace(
     known: StoredObject,
     seen: CausalContext,
     now: Instant,
-) -> Minted | None:
+) -> MintedVersion | None:
     """Give the write at `dot` a second dot that also supersedes `known`.
 
     `seen` is the causal context owed to the client so far. Return None if the write has been
     superseded in the meantime, either locally or in `known`.
     """
-    local = replica.read_or_lose(partition, key)
+    local = replica.read_for_update(partition, key)
     if local is None:
         return None
     stored, stamp_ms = decode_object(local.content), now.wall_ms
-    if dot not in [sibling.dot for sibling in stored.siblings] or has_ended(known, dot):
+    if dot not in [sibling.dot for sibling in stored.siblings] or is_superseded(known, dot):
         return None
     replaced, write = replace_version(stored, dot, known, stamp_ms=stamp_ms)
     client_context = seen.union(known.context).with_dot(write.actor, write.counter, stamp_ms)
     return replica.store_minted(partition, key, local, replaced, write, stamp_ms, client_context)
 
 
-def retract(
+def retract_version(
     replica: Replica,
     partition: int,
     key: bytes,
@@ -61,14 +61,14 @@ def retract(
     *,
     applied: Dot,
     given: CausalContext,
-) -> Minted | None:
+) -> MintedVersion | None:
     """Retract the version at `dot`, because `known` shows that its request was already applied.
 
     Return the earlier version, `applied`, merged with everything that followed it, ready to be
     replicated. `given` is the request's causal context. Return None if the new version is no longer
     live here, or if it superseded a version in `base` that `known` has not also superseded.
     """
-    local = replica.read_or_lose(partition, key)
+    local = replica.read_for_update(partition, key)
     if local is None:
         return None
     stored = decode_object(local.content)
@@ -82,26 +82,28 @@ def retract(
     remaining = merge_objects(
         StoredObject(stored.context, others, stored.overtaken),
         known,
-        decode_recent(local.recent).applied,
+        decode_idempotency_log(local.recent).applied,
     )
     content = encode_object(remaining)
-    record = structs.replace(local, content=content, digest=digest_of(content))
+    record = structs.replace(local, content=content, digest=compute_digest(content))
     replica.store(partition, key, local, record, remaining)
     client_context = given.with_dot(applied.actor, applied.counter, 0)
-    return Minted(record, applied, remaining.versions_left, client_context)
+    return MintedVersion(record, applied, remaining.version_count, client_context)
 
 
-def remember_unanswered(
+def pin_idempotency_record(
     replica: Replica, partition: int, key: bytes, request: tuple[int, int]
 ) -> None:
     """Keep a request's idempotency record, if any, until all replicas have it.
 
     `request` is (client, sequence). The client received no acknowledgment and may retry.
     """
-    local = replica.readable(partition, key)
+    local = replica.read_or_none(partition, key)
     if local is None or not replica.storage.accepts_writes():
         return
-    before = decode_recent(local.recent)
-    after = before.doubting(*request, entries_max=replica.limits.recent_requests_max)
+    before = decode_idempotency_log(local.recent)
+    after = before.pin(*request, entries_max=replica.limits.recent_requests_max)
     if after != before:
-        replica.storage.put(partition, key, structs.replace(local, recent=encode_recent(after)))
+        replica.storage.put(
+            partition, key, structs.replace(local, recent=encode_idempotency_log(after))
+        )

@@ -11,7 +11,7 @@ PAGE_KEYS_MAX = 512
 PAGE_BYTES_MAX = 1024 * 1024
 CONFLICTS_SORTED_MAX = 20_000
 """Above this many conflicted keys, scanning all keys is cheaper than sorting them per page."""
-THE_END = Position(-1, b"")
+END_OF_SCAN = Position(-1, b"")
 """The position that a reply carries after the last page."""
 
 Entry = tuple[int, bytes, bytes, bytes]
@@ -28,11 +28,11 @@ def read_range(replica: Replica, scan: ReplicaScan) -> ReplicaScanReply:
     read = _read_conflicts if use_conflict_list else _read_all
     start, limit = Position(scan.partition, scan.key), min(scan.limit, PAGE_KEYS_MAX)
     entries, after = read(replica, start, scan.prefix, limit)
-    all_unverified = sorted(replica.partitions_in_doubt())
+    all_unverified = sorted(replica.unverified_partitions())
     unverified = tuple(
         partition for partition in all_unverified if after is None or partition <= after.partition
     )
-    return ReplicaScanReply(scan.id, tuple(entries), *(after or THE_END), unverified)
+    return ReplicaScanReply(scan.id, tuple(entries), *(after or END_OF_SCAN), unverified)
 
 
 def _read_all(

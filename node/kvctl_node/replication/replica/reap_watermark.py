@@ -14,7 +14,7 @@ from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.ports import StorageEngine
 
 _REAPED_THROUGH = "reaped_through"
-_SHORTENED_THROUGH = "shortened_through"
+_PRUNED_THROUGH = "shortened_through"
 
 
 def reaped_through_ms(storage: StorageEngine) -> int:
@@ -26,32 +26,32 @@ def reaped_through_ms(storage: StorageEngine) -> int:
     return int(storage.metadata(_REAPED_THROUGH) or b"0")
 
 
-def note_reaped(storage: StorageEngine, through_ms: int) -> None:
+def advance_reap_watermark(storage: StorageEngine, through_ms: int) -> None:
     """Record that keys last written up to `through_ms` may be reaped, durably with this turn."""
     if through_ms > reaped_through_ms(storage):
         storage.set_metadata(_REAPED_THROUGH, str(through_ms).encode())
 
 
-def shortened_through_ms(storage: StorageEngine) -> int:
+def pruned_through_ms(storage: StorageEngine) -> int:
     """Return the prune watermark: no later entry was pruned from a local clock. 0 means none."""
-    return int(storage.metadata(_SHORTENED_THROUGH) or b"0")
+    return int(storage.metadata(_PRUNED_THROUGH) or b"0")
 
 
-def note_full_clock(storage: StorageEngine, context: CausalContext) -> None:
+def advance_prune_watermark(storage: StorageEngine, context: CausalContext) -> None:
     """Record that a full vector clock may have lost entries older than its oldest one.
 
     The update is durable with this turn.
     """
-    through_ms = oldest_ms(context)
-    if through_ms > shortened_through_ms(storage):
-        storage.set_metadata(_SHORTENED_THROUGH, str(through_ms).encode())
+    through_ms = oldest_stamp_ms(context)
+    if through_ms > pruned_through_ms(storage):
+        storage.set_metadata(_PRUNED_THROUGH, str(through_ms).encode())
 
 
-def youngest_ms(context: CausalContext) -> int:
+def newest_stamp_ms(context: CausalContext) -> int:
     """Return the timestamp of the latest write in a causal context, or 0 if it is empty."""
     return max((stamp for _, _, stamp in (*context.vector, *context.detached)), default=0)
 
 
-def oldest_ms(context: CausalContext) -> int:
+def oldest_stamp_ms(context: CausalContext) -> int:
     """Return the oldest timestamp in a context's vector clock, or 0 if the clock is empty."""
     return min((stamp for _, _, stamp in context.vector), default=0)

@@ -32,13 +32,13 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.replication.replica.bulk_insert import apply_new, may_be_held
-from kvctl_node.replication.replica.local_replica import NO_COPY, Replica
+from kvctl_node.replication.replica.bulk_insert import apply_new, find_maybe_existing
+from kvctl_node.replication.replica.local_replica import NO_RECORD, Replica
 from kvctl_node.replication.replica.range_scan import read_range
 from kvctl_node.ring.partitioner import PlacedKeys
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 
-Testimony = tuple[ReplicaState, bytes, bytes]
+ReplicaReport = tuple[ReplicaState, bytes, bytes]
 """The (state, content, idempotency records) of a `ReplicaGetReply` or `ReplicaPutReport`."""
 
 
@@ -47,7 +47,7 @@ class ReplicaService:
 
     def __init__(
         self,
-        ring: RingInForce,
+        ring: ActiveRing,
         replica: Replica,
         handoff: HintedHandoff,
         outbox: Outbox,
@@ -77,7 +77,7 @@ class ReplicaService:
             HandoffAck: self._handoff.on_handoff_ack,
         }
 
-    def refuse(self, peer: str, message_id: int, kind: FailureKind, reason: str) -> None:
+    def reject(self, peer: str, message_id: int, kind: FailureKind, reason: str) -> None:
         """Tell a peer that its request was definitely not applied."""
         self._outbox.send(peer, ReplicaRefused(message_id, kind, reason))
 
@@ -87,10 +87,10 @@ class ReplicaService:
         Raise `ProtocolError` if the object is malformed.
         """
         key, hint_target = message.key, message.stands_for
-        if self._refuses_puts(sender, message, now):
+        if self._reject_if_unwritable(sender, message, now):
             return
         if hint_target and not self._handoff.has_room():
-            self.refuse(sender, message.id, FailureKind.OVERLOADED, "hint storage is full")
+            self.reject(sender, message.id, FailureKind.OVERLOADED, "hint storage is full")
             return
         partition = self._ring.map.partition_of(key)
         put = (key, message.content, message.recent, message.base, message.base_recent)
@@ -99,23 +99,25 @@ class ReplicaService:
             self._outbox.send(sender, ReplicaPutAck(message.id))
         else:
             self._outbox.send(sender, ReplicaPutReport(message.id, *report))
-        if self._outbox.may_tell(now.monotonic_s):
+        if self._outbox.sample_write_event(now.monotonic_s):
             self._log_stored(key, sender, stands_for=hint_target)
         if hint_target:
-            self._handoff.keep([hint_target], partition, key, now, counted=True)
+            self._handoff.store_hints([hint_target], partition, key, now, counted=True)
 
     def on_replica_puts(self, sender: str, message: ReplicaPuts, now: Instant) -> None:
         """Merge a batch of puts, and acknowledge it once this turn is durable."""
-        self.on_many_puts(sender, (message,), now)
+        self.on_put_batches(sender, (message,), now)
 
-    def on_many_puts(self, sender: str, messages: Sequence[ReplicaPuts], now: Instant) -> None:
+    def on_put_batches(self, sender: str, messages: Sequence[ReplicaPuts], now: Instant) -> None:
         """Merge the puts in all messages, storing the new keys in bulk. HOT PATH.
 
         If a message requests reports, each local record that differed from its put's base is
         reported. Raise `ProtocolError` if an object is malformed. Some of the other puts may be
         stored in that case, but none is acknowledged.
         """
-        messages = [batch for batch in messages if not self._refuses_puts(sender, batch, now)]
+        messages = [
+            batch for batch in messages if not self._reject_if_unwritable(sender, batch, now)
+        ]
         puts = [put for message in messages for put in message.puts]
         placed = self._ring.map.placed([put[0] for put in puts])
         new = self._store_new(puts, placed)
@@ -141,7 +143,7 @@ class ReplicaService:
         )
         if not new or not replica.all_authoritative or self._ring.moving:
             return set()
-        existing = may_be_held(replica, placed.at(new))
+        existing = find_maybe_existing(replica, placed.at(new))
         new = [index for position, index in enumerate(new) if position not in existing]
         if new:
             _, contents, recents, _, _ = zip(*[puts[index] for index in new], strict=True)
@@ -161,31 +163,33 @@ class ReplicaService:
         else:
             self.on_replica_puts(origin, put, now)
 
-    def _refuses_puts(self, sender: str, message: ReplicaPut | ReplicaPuts, now: Instant) -> bool:
+    def _reject_if_unwritable(
+        self, sender: str, message: ReplicaPut | ReplicaPuts, now: Instant
+    ) -> bool:
         """Reject the puts and return True if they have expired or storage cannot accept writes."""
-        if self._clock.is_over(message.deadline_ms, now):
+        if self._clock.is_expired(message.deadline_ms, now):
             self.stale_requests += len(message.puts) if type(message) is ReplicaPuts else 1
-            self.refuse(sender, message.id, FailureKind.UNAVAILABLE, "deadline exceeded")
+            self.reject(sender, message.id, FailureKind.UNAVAILABLE, "deadline exceeded")
             return True
         if not self._storage.accepts_writes():
-            self.refuse(sender, message.id, FailureKind.OVERLOADED, "not accepting writes")
+            self.reject(sender, message.id, FailureKind.OVERLOADED, "not accepting writes")
             return True
         return False
 
-    def _merge(self, partition: int, put: ObjectPut) -> Testimony | None:
+    def _merge(self, partition: int, put: ObjectPut) -> ReplicaReport | None:
         """Merge a put. Return a report unless the record was authoritative and equal to the base.
 
         HOT PATH.
         """
         replica, (key, content, recent, base, _) = self._replica, put
-        record, is_authoritative = replica.witness(partition, key)
+        record, is_authoritative = replica.read_for_quorum(partition, key)
         if record is None and not is_authoritative:  # the record may be corrupt
             replica.apply(partition, key, content, recent)
         else:
             replica.merge_into(record, partition, put)
-        if is_authoritative and (record or NO_COPY).digest == base:
+        if is_authoritative and (record or NO_RECORD).digest == base:
             return None
-        return testimony_of(record, counts=is_authoritative)
+        return make_replica_report(record, is_authoritative=is_authoritative)
 
     def on_handoff_put(self, sender: str, message: HandoffPut, now: Instant) -> None:
         """Merge a hinted write, and acknowledge it once this turn is durable.
@@ -202,11 +206,13 @@ class ReplicaService:
             return
         if message.target:
             self._replica.apply(partition, key, content, recent)
-            self._handoff.keep([message.target], partition, key, now, counted=message.counted)
+            self._handoff.store_hints(
+                [message.target], partition, key, now, counted=message.counted
+            )
             self._outbox.send(sender, HandoffAck(message.id))
-        elif self._ring.name in self._ring.final[partition]:
+        elif self._ring.name in self._ring.final_replicas[partition]:
             self._replica.apply(partition, key, content, recent)
-            if self._outbox.may_tell(now.monotonic_s):
+            if self._outbox.sample_write_event(now.monotonic_s):
                 self._log_stored(key, holder, was_hint=True)
             self._outbox.send(holder, HandoffAck(message.id))
 
@@ -223,10 +229,10 @@ class ReplicaService:
 
     def on_replica_get(self, sender: str, message: ReplicaGet, now: Instant) -> None:
         """Respond with the record, or with a short confirmation if the digests match."""
-        if self._clock.is_over(message.deadline_ms, now):
+        if self._clock.is_expired(message.deadline_ms, now):
             self.stale_requests += 1
             return
-        report = self._look(message.key, message.known)
+        report = self._report_if_different(message.key, message.known)
         if report is None:
             self._outbox.send(sender, ReplicaSame(message.id))
         else:
@@ -234,7 +240,7 @@ class ReplicaService:
 
     def on_replica_gets(self, sender: str, message: ReplicaGets, now: Instant) -> None:
         """Respond to a batch of reads, sending only the records that differ. HOT PATH."""
-        if self._clock.is_over(message.deadline_ms, now):
+        if self._clock.is_expired(message.deadline_ms, now):
             self.stale_requests += len(message.gets)
             return
         read, partition_of = self._storage.get, self._ring.map.partition_of
@@ -248,30 +254,32 @@ class ReplicaService:
                     record = None
                 if record is not None and record.digest == known:
                     continue
-            report = self._look(key, known)
+            report = self._report_if_different(key, known)
             if report is not None:
                 except_indices.append(index)
                 self._outbox.send(sender, ReplicaGetReply(message.id, *report, index))
         self._outbox.send(sender, ReplicaSame(message.id, except_indices))
 
-    def _look(self, key: bytes, known: bytes) -> Testimony | None:
+    def _report_if_different(self, key: bytes, known: bytes) -> ReplicaReport | None:
         """Return a report, or None if the record is authoritative and its digest is `known`."""
-        record, is_authoritative = self._replica.witness(self._ring.map.partition_of(key), key)
+        record, is_authoritative = self._replica.read_for_quorum(
+            self._ring.map.partition_of(key), key
+        )
         if is_authoritative and record is not None and record.digest == known:
             return None
-        return testimony_of(record, counts=is_authoritative)
+        return make_replica_report(record, is_authoritative=is_authoritative)
 
     def on_replica_scan(self, sender: str, message: ReplicaScan, now: Instant) -> None:
         """Respond with a page of local records."""
         try:
             self._outbox.send(sender, read_range(self._replica, message))
         except CorruptRecordError:
-            self.refuse(sender, message.id, FailureKind.UNAVAILABLE, "corrupt records")
+            self.reject(sender, message.id, FailureKind.UNAVAILABLE, "corrupt records")
 
 
-def testimony_of(record: Record | None, *, counts: bool) -> Testimony:
+def make_replica_report(record: Record | None, *, is_authoritative: bool) -> ReplicaReport:
     """Build a replica's report of a record, or of its absence."""
     if record is None:
-        return ReplicaState.ABSENT if counts else ReplicaState.NOT_AUTHORITATIVE, b"", b""
-    state = ReplicaState.DIFFERENT if counts else ReplicaState.UNPROVEN
+        return ReplicaState.ABSENT if is_authoritative else ReplicaState.NOT_AUTHORITATIVE, b"", b""
+    state = ReplicaState.DIFFERENT if is_authoritative else ReplicaState.UNPROVEN
     return state, record.content, record.recent

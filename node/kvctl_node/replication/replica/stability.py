@@ -18,11 +18,15 @@ from collections import OrderedDict
 from collections.abc import Collection
 from typing import Final
 
-from kvctl_node.causality.idempotency import Applied, RecentRequests, decode_recent
+from kvctl_node.causality.idempotency import (
+    IdempotencyLog,
+    IdempotencyRecord,
+    decode_idempotency_log,
+)
 from kvctl_node.ports import Record
 
-NOTED_KEYS_MAX: Final = 16384
-COMPARED_FROM: Final = 8
+TRACKED_KEYS_MAX: Final = 16384
+PARTIAL_CHECK_MIN: Final = 8
 """The fewest idempotency records for which stability is checked entry by entry.
 
 A shorter list is pruned only if all of it is stable, because checking individual entries costs more
@@ -30,45 +34,45 @@ than keeping a few extra.
 """
 
 
-class SharedCopies:
+class StabilityTracker:
     """The stable records among the keys that this node has coordinated most recently."""
 
     def __init__(self) -> None:
-        self._noted: OrderedDict[bytes, tuple[bytes, bytes]] = OrderedDict()
+        self._stable: OrderedDict[bytes, tuple[bytes, bytes]] = OrderedDict()
         """The digest and idempotency records of each key. Values can be large and are not kept."""
-        self.nobody_keeps_hints = False
+        self.is_cluster_clean = False
         """Whether all members are reachable and none holds a hint or a stray record."""
 
-    def note(self, key: bytes, record: Record) -> None:
+    def mark_stable(self, key: bytes, record: Record) -> None:
         """Record that all N primaries hold `record` and all held its predecessor."""
-        stable = self._noted
+        stable = self._stable
         stable[key] = (record.digest, record.recent)
         stable.move_to_end(key)
-        if len(stable) > NOTED_KEYS_MAX:
+        if len(stable) > TRACKED_KEYS_MAX:
             stable.popitem(last=False)
 
-    def forget_all(self) -> None:
+    def clear(self) -> None:
         """Clear the cache, because the primaries have changed."""
-        self._noted.clear()
+        self._stable.clear()
 
-    def settled_requests(
-        self, key: bytes, recent: bytes, requests: RecentRequests
-    ) -> Collection[Applied]:
+    def stable_requests(
+        self, key: bytes, recent: bytes, requests: IdempotencyLog
+    ) -> Collection[IdempotencyRecord]:
         """Return the idempotency records whose dots are known to every primary.
 
         `recent` is the encoded form of `requests`. If all entries are stable, the result is the
         `requests.applied` tuple itself.
         """
-        stable = self._noted.get(key)
-        if stable is None or not self.nobody_keeps_hints:
+        stable = self._stable.get(key)
+        if stable is None or not self.is_cluster_clean:
             return ()
         if stable[1] == recent:
             return requests.applied
-        if len(requests.applied) < COMPARED_FROM:
+        if len(requests.applied) < PARTIAL_CHECK_MIN:
             return ()
-        return frozenset(decode_recent(stable[1]).applied)
+        return frozenset(decode_idempotency_log(stable[1]).applied)
 
-    def is_everywhere(self, key: bytes, digest: bytes) -> bool:
+    def is_stable(self, key: bytes, digest: bytes) -> bool:
         """Return whether all primaries hold the record with this digest and no member has hints."""
-        stable = self._noted.get(key)
-        return self.nobody_keeps_hints and stable is not None and stable[0] == digest
+        stable = self._stable.get(key)
+        return self.is_cluster_clean and stable is not None and stable[0] == digest

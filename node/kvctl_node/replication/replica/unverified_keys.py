@@ -28,24 +28,24 @@ import msgspec
 
 from kvctl_node.ports import StorageEngine
 
-DOUBTED_MAX = 256
-DOUBTED_KEYS = "doubted_keys"
+UNVERIFIED_KEYS_MAX = 256
+UNVERIFIED_KEYS = "doubted_keys"
 """Metadata key: the encoded list of unverified keys."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(list[bytes])
 
 
-class DoubtedCopies:
+class UnverifiedKeys:
     """The durable set of this node's unverified keys."""
 
     def __init__(self, storage: StorageEngine) -> None:
         self._storage = storage
-        stored = storage.metadata(DOUBTED_KEYS)
+        stored = storage.metadata(UNVERIFIED_KEYS)
         self.keys = set(_decoder.decode(stored) if stored else ())
         self.overflowed = False
         """Whether the set exceeded its limit, which starts a full rebuild in this turn."""
-        self.is_news = bool(self.keys)
+        self.has_new_keys = bool(self.keys)
         """Whether a key was added since anti-entropy last checked, as it does in the same turn."""
 
     def __contains__(self, key: bytes) -> bool:
@@ -56,26 +56,26 @@ class DoubtedCopies:
 
     def add(self, key: bytes) -> None:
         """Mark a key as unverified because its record is corrupt, durably with this turn."""
-        self.is_news = True
-        if key not in self.keys and len(self.keys) >= DOUBTED_MAX:
+        self.has_new_keys = True
+        if key not in self.keys and len(self.keys) >= UNVERIFIED_KEYS_MAX:
             self.overflowed = True
             return
         self.keys.add(key)
-        self._keep()
+        self._persist()
 
-    def settle(self, keys: Iterable[bytes]) -> None:
+    def discard(self, keys: Iterable[bytes]) -> None:
         """Remove keys that have been verified or dropped, durably with this turn."""
         self.keys.difference_update(keys)
-        self._keep()
+        self._persist()
 
     def clear(self) -> None:
         """Empty the set, because a full rebuild covers every key."""
         self.overflowed = False
-        self.settle(tuple(self.keys))
+        self.discard(tuple(self.keys))
 
-    def _keep(self) -> None:
-        self._storage.set_metadata(DOUBTED_KEYS, _encode(sorted(self.keys)))
+    def _persist(self) -> None:
+        self._storage.set_metadata(UNVERIFIED_KEYS, _encode(sorted(self.keys)))
 
     def check_invariants(self) -> None:
         """Assert that the set is within its size limit."""
-        assert len(self.keys) <= DOUBTED_MAX
+        assert len(self.keys) <= UNVERIFIED_KEYS_MAX

@@ -39,11 +39,11 @@ from kvctl_node.protocol.admin_messages import (
 from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault, decode_faults, encode_faults
 from kvctl_node.runtime.faults.link_faults import LinkFaults
 
-LOOK_INTERVAL_S = 1.0
+FILE_POLL_INTERVAL_S = 1.0
 
 logger = logging.getLogger(__name__)
 
-Stamp = tuple[int, int, int] | None
+FileVersion = tuple[int, int, int] | None
 """(mtime, inode, size), which changes whenever the file does. None if the file does not exist."""
 
 
@@ -58,8 +58,8 @@ class FaultControl:
         self._node = node
         self._path = home / FAULTS_FILE
         self._record = record
-        self._stamp: Stamp = None
-        self._look_s = 0.0
+        self._loaded_version: FileVersion = None
+        self._next_poll_s = 0.0
         self._expiry_s = math.inf
 
     # ------------------------------------------------------------ commands
@@ -70,15 +70,15 @@ class FaultControl:
         admin.register(FAULT_LIFT, self.on_lift_command)
         admin.register(FAULTS, self.on_list_command)
 
-    def on_set_command(self, wanted: LinkFault, now: Instant) -> FaultsAnswer:
+    def on_set_command(self, requested: LinkFault, now: Instant) -> FaultsAnswer:
         """Persist and activate a fault before replying.
 
         A fault with the same ID is replaced, and its hit count carries over. Raises
         `InvalidRequestError`, or `StorageError` if the fault cannot be saved.
         """
         self._reload_if_changed()
-        wanted.validate()
-        fault = wanted.at(self._node)
+        requested.validate()
+        fault = requested.at(self._node)
         if not fault.links:
             raise InvalidRequestError(
                 f"fault {fault.id} does not affect any link to or from {self._node}"
@@ -89,9 +89,9 @@ class FaultControl:
                 f"{self._node} already has the maximum of {FAULTS_MAX} faults",
                 hint="run `kvctl heal` to remove them",
             )
-        faults = self._counted([*others, fault])
+        faults = self._with_current_hits([*others, fault])
         self._save(faults)
-        self._put_in_force(faults, "command")
+        self._activate(faults, "command")
         return FaultsAnswer((faults[-1],))
 
     def on_lift_command(self, arguments: LiftRequest, now: Instant) -> LiftedAnswer:
@@ -104,7 +104,7 @@ class FaultControl:
         remaining = [
             fault for fault in self._faults.reports() if arguments.id not in ("", fault.id)
         ]
-        removed = self._put_in_force(remaining, "command")
+        removed = self._activate(remaining, "command")
         self._save(
             remaining,
             hint="heal the faults again; they are inactive but would return after a restart",
@@ -120,14 +120,14 @@ class FaultControl:
 
     def on_tick(self, now: Instant) -> None:
         """Reload the file if it has changed, and remove expired faults."""
-        if now.monotonic_s >= self._look_s:
-            self._look_s = now.monotonic_s + LOOK_INTERVAL_S
+        if now.monotonic_s >= self._next_poll_s:
+            self._next_poll_s = now.monotonic_s + FILE_POLL_INTERVAL_S
             self._reload_if_changed()
         if self._next_expiry_ms() <= now.wall_ms:
             remaining = [
                 fault for fault in self._faults.reports() if _expiry_ms(fault) > now.wall_ms
             ]
-            self._put_in_force(remaining, "expired")
+            self._activate(remaining, "expired")
             self._save_if_possible()
         self._expiry_s = now.monotonic_s + (self._next_expiry_ms() - now.wall_ms) / 1000
 
@@ -142,14 +142,14 @@ class FaultControl:
 
     def load(self) -> None:
         """Replace the active faults with those in the file."""
-        self._stamp = _stamp_of(self._path)
+        self._loaded_version = _file_version(self._path)
         saved = [fault.at(self._node) for fault in self._read()]
         applicable = [fault for fault in saved if fault.links][:FAULTS_MAX]
-        self._put_in_force(self._counted(applicable), "file")
+        self._activate(self._with_current_hits(applicable), "file")
 
     def _reload_if_changed(self) -> None:
         """Apply changes made to the file during a pause, so that a save cannot overwrite them."""
-        if _stamp_of(self._path) != self._stamp:
+        if _file_version(self._path) != self._loaded_version:
             self.load()
 
     def _read(self) -> tuple[LinkFault, ...]:
@@ -166,7 +166,7 @@ class FaultControl:
                 "renamed unreadable %s to %s: %s", self._path.name, aside.name, error.message
             )
             self._path.replace(aside)
-            self._stamp = None
+            self._loaded_version = None
             return ()
 
     def _save(self, faults: Sequence[LinkFault], hint: str = "") -> None:
@@ -181,7 +181,7 @@ class FaultControl:
         except OSError as error:
             message = f"cannot write {self._path.name}: {error.strerror}"
             raise StorageError(message, hint) from error
-        self._stamp = _stamp_of(self._path)
+        self._loaded_version = _file_version(self._path)
 
     def _save_if_possible(self) -> None:
         try:
@@ -192,29 +192,29 @@ class FaultControl:
 
     def close(self) -> None:
         """Save the hit counts, unless the file has been changed externally."""
-        if self._faults.active and _stamp_of(self._path) == self._stamp:
+        if self._faults.active and _file_version(self._path) == self._loaded_version:
             self._save_if_possible()
 
     # ------------------------------------------------------------ activation
 
-    def _counted(self, wanted: Iterable[LinkFault]) -> list[LinkFault]:
+    def _with_current_hits(self, faults: Iterable[LinkFault]) -> list[LinkFault]:
         """Return the faults, with hit counts carried over from active faults with the same IDs."""
         hits = {fault.id: fault.hits for fault in self._faults.reports()}
         return [
-            msgspec.structs.replace(fault, hits=hits.get(fault.id, fault.hits)) for fault in wanted
+            msgspec.structs.replace(fault, hits=hits.get(fault.id, fault.hits)) for fault in faults
         ]
 
-    def _put_in_force(self, wanted: Sequence[LinkFault], by: str) -> tuple[LinkFault, ...]:
+    def _activate(self, faults: Sequence[LinkFault], by: str) -> tuple[LinkFault, ...]:
         """Replace the active faults, emit an event per change, and return the removed faults."""
         previous = {fault.id: fault for fault in self._faults.reports()}
-        ids = {fault.id for fault in wanted}
+        ids = {fault.id for fault in faults}
         removed = tuple(fault for fault in previous.values() if fault.id not in ids)
-        self._faults.put_in_force(wanted)
+        self._faults.activate(faults)
         for fault in removed:
             self._record(
                 "fault_lifted", fault=fault.id, fault_kind=fault.kind, hits=fault.hits, by=by
             )
-        for fault in wanted:
+        for fault in faults:
             if fault != previous.get(fault.id):
                 self._record(
                     "fault_set",
@@ -230,7 +230,7 @@ def _expiry_ms(fault: LinkFault) -> float:
     return math.inf if fault.expires_ms is None else fault.expires_ms
 
 
-def _stamp_of(path: Path) -> Stamp:
+def _file_version(path: Path) -> FileVersion:
     try:
         status = path.stat()
     except OSError:

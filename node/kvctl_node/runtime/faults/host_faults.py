@@ -38,7 +38,7 @@ class SystemClock:
         return Instant(time.monotonic(), time.time_ns() // 1_000_000 + self.ahead_ms)
 
 
-class MachineFaults:
+class HostFaults:
     """Injector of clock, disk and crash faults. Initially, no fault is active."""
 
     def __init__(
@@ -57,20 +57,20 @@ class MachineFaults:
         """Register the `machine_fault` admin command."""
         admin.register(MACHINE_FAULT, self.on_command)
 
-    def on_command(self, wanted: MachineFault, now: Instant) -> MachineFaultAnswer:
+    def on_command(self, fault: MachineFault, now: Instant) -> MachineFaultAnswer:
         """Apply a fault and return the previous fault's hit count. Raises `InvalidRequestError`."""
-        wanted.validate()
-        if wanted.dies_at and wanted.dies_at not in self._steps:
+        fault.validate()
+        if fault.dies_at and fault.dies_at not in self._steps:
             raise InvalidRequestError(
-                f"unknown crash point {wanted.dies_at!r}",
+                f"unknown crash point {fault.dies_at!r}",
                 hint=f"use one of: {', '.join(self._steps)}",
             )
         response = MachineFaultAnswer(self._hits)
         self._hits = 0
-        self._fault = None if wanted == MachineFault() else wanted
+        self._fault = None if fault == MachineFault() else fault
         if self.storage is not None:
             self.storage.on_step = None if self._fault is None else self.on_step
-        self._clock.ahead_ms = wanted.clock_offset_ms
+        self._clock.ahead_ms = fault.clock_offset_ms
         return response
 
     def on_step(self, point: str) -> None:

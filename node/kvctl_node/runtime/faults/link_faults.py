@@ -35,17 +35,17 @@ class ActiveFault:
         self.hits = fault.hits
         self._types = MESSAGE_KINDS.get(fault.messages, (object,))
 
-    def concerns(self, message: object) -> bool:
+    def applies_to(self, message: object) -> bool:
         """Return whether the fault matches the message's type and is below its hit limit."""
         first = self.fault.first
         return isinstance(message, self._types) and (not first or self.hits < first)
 
 
-class Departures(Generic[Message]):
+class DeliveryPlan(Generic[Message]):
     """One turn's messages to one peer, split into immediate, delayed and lost."""
 
     def __init__(self) -> None:
-        self.at_once: list[Message] = []
+        self.immediate: list[Message] = []
         self.delayed: dict[int, list[Message]] = {}
         """Messages by delay in milliseconds, each list in its original order."""
         self.lost = 0
@@ -59,28 +59,29 @@ class LinkFaults:
         """Whether any fault is set. The hot path checks only this flag."""
         self._node = node
         self._rng = rng
-        self._in_force: list[ActiveFault] = []
+        self._active_faults: list[ActiveFault] = []
         self._outgoing: dict[str, list[ActiveFault]] = {}
         """Faults on the link to each peer, in the order in which they were set."""
         self._cut_incoming: dict[str, list[ActiveFault]] = {}
         """Faults that cut the link from each peer to this node."""
 
-    def put_in_force(self, faults: Iterable[LinkFault]) -> None:
+    def activate(self, faults: Iterable[LinkFault]) -> None:
         """Replace the active faults. Each fault's count continues from its `hits` field."""
-        self._in_force = [ActiveFault(fault) for fault in faults]
+        self._active_faults = [ActiveFault(fault) for fault in faults]
         self._outgoing, self._cut_incoming = {}, {}
-        for active in self._in_force:
+        for active in self._active_faults:
             for sender, receiver in dict.fromkeys(active.fault.links):
                 if sender == self._node:
                     self._outgoing.setdefault(receiver, []).append(active)
                 elif receiver == self._node and active.fault.drop:
                     self._cut_incoming.setdefault(sender, []).append(active)
-        self.active = bool(self._in_force)
+        self.active = bool(self._active_faults)
 
     def reports(self) -> list[LinkFault]:
         """Return the active faults with their hit counts, in the order in which they were set."""
         return [
-            msgspec.structs.replace(active.fault, hits=active.hits) for active in self._in_force
+            msgspec.structs.replace(active.fault, hits=active.hits)
+            for active in self._active_faults
         ]
 
     def cut_peers(self) -> list[str]:
@@ -92,38 +93,40 @@ class LinkFaults:
         }
         return sorted(cut.union(self._cut_incoming))
 
-    def outgoing(self, peer: str, messages: Sequence[Message]) -> Departures[Message] | None:
+    def plan_delivery(self, peer: str, messages: Sequence[Message]) -> DeliveryPlan[Message] | None:
         """Apply faults to messages for a peer. Return None if the link has no faults."""
         faults = self._outgoing.get(peer)
         if faults is None:
             return None
-        plan: Departures[Message] = Departures()
-        if _stopped(faults, len(messages)):
+        plan: DeliveryPlan[Message] = DeliveryPlan()
+        if _drop_if_cut(faults, len(messages)):
             plan.lost = len(messages)
             return plan
         for message in messages:
-            delays_ms = self._fate([active for active in faults if active.concerns(message)])
+            delays_ms = self._sample_delays(
+                [active for active in faults if active.applies_to(message)]
+            )
             if not delays_ms:
                 plan.lost += 1
             for delay_ms in delays_ms:
                 if delay_ms:
                     plan.delayed.setdefault(delay_ms, []).append(message)
                 else:
-                    plan.at_once.append(message)
+                    plan.immediate.append(message)
         return plan
 
-    def stops(self, peer: str, messages: int) -> bool:
+    def drops_outgoing(self, peer: str, messages: int) -> bool:
         """Return whether the link to `peer` is cut, and if so count `messages` as hits.
 
         The transport checks this when a delayed frame becomes due.
         """
-        return _stopped(self._outgoing.get(peer, ()), messages)
+        return _drop_if_cut(self._outgoing.get(peer, ()), messages)
 
-    def refuses(self, peer: str, messages: int) -> bool:
+    def drops_incoming(self, peer: str, messages: int) -> bool:
         """Return whether the link from `peer` is cut, and if so count `messages` as hits."""
-        return _stopped(self._cut_incoming.get(peer, ()), messages)
+        return _drop_if_cut(self._cut_incoming.get(peer, ()), messages)
 
-    def _fate(self, faults: Iterable[ActiveFault]) -> list[int]:
+    def _sample_delays(self, faults: Iterable[ActiveFault]) -> list[int]:
         """Return the delay in ms of each copy of a message, or an empty list if it is lost."""
         rng = self._rng
         for active in faults:
@@ -148,7 +151,7 @@ class LinkFaults:
         return fault.delay_ms + self._rng.randint(-fault.jitter_ms, fault.jitter_ms)
 
 
-def _stopped(faults: Iterable[ActiveFault], messages: int) -> bool:
+def _drop_if_cut(faults: Iterable[ActiveFault], messages: int) -> bool:
     """Return whether any fault is a cut, and add `messages` to the hit count of each cut."""
     is_cut = False
     for active in faults:

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from kvctl_node.config.node_layout import TRACE_FILE
-from kvctl_node.protocol.otlp import Span, Value, trace_line
+from kvctl_node.protocol.otlp import AttributeValue, Span, encode_trace
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
 
 
@@ -20,7 +20,7 @@ class SpanFile:
 
     def __init__(self, home: Path, cluster: str) -> None:
         self._file = RotatingFile(home / TRACE_FILE)
-        self._resource: dict[str, Value] = {
+        self._resource: dict[str, AttributeValue] = {
             "service.namespace": cluster,
             "kvctl.clock": "this node's wall clock",
         }
@@ -30,7 +30,7 @@ class SpanFile:
         """Append (trace ID, span) pairs, converting their monotonic times to wall-clock times."""
         epoch_ns = time.time_ns() - time.monotonic_ns()
         lines = [
-            trace_line(trace_id, [span], self._resource, epoch_ns=epoch_ns) + b"\n"
+            encode_trace(trace_id, [span], self._resource, epoch_ns=epoch_ns) + b"\n"
             for trace_id, span in spans
         ]
         self._file.append_if_possible(b"".join(lines))

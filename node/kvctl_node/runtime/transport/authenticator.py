@@ -47,7 +47,7 @@ class Authenticator:
     def __init__(self, context: zmq.Context[zmq.Socket[bytes]], keys_dir: Path, clock: Clock):
         self.accepted = 0
         """Number of handshakes accepted."""
-        self.refused = 0
+        self.rejected = 0
         """Number of handshakes rejected."""
         self._keys_dir = keys_dir
         self._clock = clock
@@ -58,7 +58,7 @@ class Authenticator:
         self.socket.bind(ZAP_ENDPOINT)
         self._read_keys()
 
-    def answer_waiting(self) -> bool:
+    def handle_pending(self) -> bool:
         """Reply to a bounded number of ZAP requests. Return False if more may be waiting."""
         for _ in range(HANDSHAKES_PER_TURN_MAX):
             try:
@@ -75,27 +75,27 @@ class Authenticator:
     def _reply(self, request: list[bytes]) -> list[bytes]:
         """Return the ZAP reply: version, request ID, status code and text, user ID, metadata."""
         request_id = request[1] if len(request) > 1 else b""
-        owner = self._admitted(request)
+        owner = self._authenticate(request)
         if owner is None:
-            self.refused += 1
+            self.rejected += 1
             logger.warning("rejected a connection: its public key is not in the allowlist")
             return [ZAP_VERSION, request_id, b"400", b"unknown key", b"", b""]
         self.accepted += 1
         return [ZAP_VERSION, request_id, b"200", b"OK", owner.encode("ascii"), b""]
 
-    def _admitted(self, request: list[bytes]) -> str | None:
+    def _authenticate(self, request: list[bytes]) -> str | None:
         """Return the owner of the request's key if it may connect to the domain, or else None."""
         if len(request) != 7:
             return None
         version, _, domain, _, _, mechanism, key = request
         if version != ZAP_VERSION or mechanism != b"CURVE" or len(key) != _PUBLIC_KEY_BYTES:
             return None
-        owner = self._owner_of(key)
+        owner = self._find_owner(key)
         if owner is None or domain not in (PEER_DOMAIN, CLIENT_DOMAIN):
             return None
         return owner if (owner == CLIENT_KEY_NAME) == (domain == CLIENT_DOMAIN) else None
 
-    def _owner_of(self, key: bytes) -> str | None:
+    def _find_owner(self, key: bytes) -> str | None:
         """Return a key's owner. For an unknown key, reread the directory at most once a second."""
         owner = self._owners.get(key)
         if owner is None and self._clock.now().monotonic_s >= self._read_at_s + REREAD_INTERVAL_S:

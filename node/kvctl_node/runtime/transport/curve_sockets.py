@@ -34,7 +34,7 @@ def server_socket(
     context: zmq.Context[zmq.Socket[bytes]],
     kind: int,
     *,
-    own: CurveKey,
+    own_key: CurveKey,
     domain: bytes,
     limits: LimitsConfig,
 ) -> zmq.Socket[bytes]:
@@ -43,15 +43,15 @@ def server_socket(
     socket.setsockopt(zmq.BACKLOG, _LOOPBACK_BACKLOG)
     socket.setsockopt(zmq.ZAP_DOMAIN, domain)
     socket.setsockopt(zmq.CURVE_SERVER, 1)
-    socket.setsockopt(zmq.CURVE_SECRETKEY, own.secret.encode("ascii"))
+    socket.setsockopt(zmq.CURVE_SECRETKEY, own_key.secret.encode("ascii"))
     return socket
 
 
 def link_socket(
     context: zmq.Context[zmq.Socket[bytes]],
     *,
-    own: CurveKey,
-    server: CurveKey,
+    own_key: CurveKey,
+    server_key: CurveKey,
     limits: LimitsConfig,
     silence_max_ms: int,
 ) -> zmq.Socket[bytes]:
@@ -66,9 +66,9 @@ def link_socket(
     socket.setsockopt(zmq.RECONNECT_IVL, RECONNECT_FIRST_MS)
     socket.setsockopt(zmq.RECONNECT_IVL_MAX, RECONNECT_MAX_MS)
     socket.setsockopt(zmq.TCP_MAXRT, silence_max_ms)
-    socket.setsockopt(zmq.CURVE_SERVERKEY, server.public.encode("ascii"))
-    socket.setsockopt(zmq.CURVE_PUBLICKEY, own.public.encode("ascii"))
-    socket.setsockopt(zmq.CURVE_SECRETKEY, own.secret.encode("ascii"))
+    socket.setsockopt(zmq.CURVE_SERVERKEY, server_key.public.encode("ascii"))
+    socket.setsockopt(zmq.CURVE_PUBLICKEY, own_key.public.encode("ascii"))
+    socket.setsockopt(zmq.CURVE_SECRETKEY, own_key.secret.encode("ascii"))
     return socket
 
 
@@ -91,7 +91,7 @@ def bind(socket: zmq.Socket[bytes], endpoint: str, node: str) -> None:
         raise ConfigError(f"{node} cannot listen on {endpoint}: {error.strerror}") from error
 
 
-def sender(socket: zmq.Socket[bytes]) -> Callable[[bytes, int], object]:
+def fast_send_method(socket: zmq.Socket[bytes]) -> Callable[[bytes, int], object]:
     """Return the socket's low-level `send(data, flags)` method, bound for reuse.
 
     pyzmq's wrapper also handles options that apply only to other socket types, and looking the

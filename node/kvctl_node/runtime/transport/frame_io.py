@@ -37,7 +37,7 @@ _WITHOUT_COPY: Final = False
 
 logger = logging.getLogger(__name__)
 
-_Taken = TypeVar("_Taken")
+_Decoded = TypeVar("_Decoded")
 _Message = TypeVar("_Message")
 
 
@@ -56,7 +56,7 @@ class TrafficCounters:
         self.malformed: Counter[str] = Counter()
         """Discarded incoming frames by reason: a codec error, `multipart` or `impostor`."""
 
-    def sent(self, messages: int, size_bytes: int) -> None:
+    def count_sent(self, messages: int, size_bytes: int) -> None:
         """Count one frame that was queued for sending."""
         self.frames_out += 1
         self.messages_out += messages
@@ -67,7 +67,7 @@ class TrafficCounters:
         return msgspec.convert(self, TrafficSnapshot, from_attributes=True)
 
 
-class Inbox(Generic[_Taken]):
+class Inbox(Generic[_Decoded]):
     """Reader of the incoming frames of one ROUTER socket."""
 
     def __init__(
@@ -75,7 +75,7 @@ class Inbox(Generic[_Taken]):
         socket: zmq.Socket[bytes],
         poll: SocketPoll,
         traffic: TrafficCounters,
-        accept: Callable[[bytes, zmq.Frame], tuple[_Taken, int]],
+        decode: Callable[[bytes, zmq.Frame], tuple[_Decoded, int]],
     ) -> None:
         """`decode(identity, frame)` returns the decoded frame and the number of messages in it.
 
@@ -83,15 +83,15 @@ class Inbox(Generic[_Taken]):
         """
         self.descriptor = poll.add_socket(socket)
         self._socket, self._poll = socket, poll
-        self._traffic, self._accept = traffic, accept
+        self._traffic, self._decode = traffic, decode
         self._receive, self._get = socket.recv, socket.get
         self._rounds = (None,) * FRAMES_PER_TURN_MAX
         """Preallocated loop counter, because creating a `range` costs more than one iteration."""
 
-    def take(self) -> list[_Taken]:
+    def read_frames(self) -> list[_Decoded]:
         """Return the valid frames that are waiting. Call this when the descriptor is readable."""
         receive, traffic = self._receive, self._traffic
-        frames: list[_Taken] = []
+        frames: list[_Decoded] = []
         stop_at = traffic.bytes_in + BYTES_PER_TURN_MAX
         for _ in self._rounds:
             try:
@@ -101,8 +101,8 @@ class Inbox(Generic[_Taken]):
             frame = receive(_NOBLOCK, _WITHOUT_COPY)
             try:
                 if frame.more:
-                    raise self._multipart()
-                decoded, messages = self._accept(identity, frame)
+                    raise self._discard_multipart()
+                decoded, messages = self._decode(identity, frame)
             except MalformedFrameError as error:
                 traffic.malformed[error.reason] += 1
                 logger.warning("dropped a frame (%s): %s", error.reason, error.message)
@@ -116,10 +116,10 @@ class Inbox(Generic[_Taken]):
                 return frames
             if traffic.bytes_in >= stop_at:
                 break
-        self._poll.ask_again(self.descriptor)
+        self._poll.recheck(self.descriptor)
         return frames
 
-    def _multipart(self) -> MalformedFrameError:
+    def _discard_multipart(self) -> MalformedFrameError:
         """Discard the remaining parts of a multipart message, and return the error to raise."""
         while self._socket.getsockopt(zmq.RCVMORE):
             self._socket.recv(zmq.NOBLOCK)
@@ -128,7 +128,7 @@ class Inbox(Generic[_Taken]):
 
 def split_into_frames(
     messages: list[_Message],
-    frame_of: Callable[[list[_Message]], PeerFrame | list[ReplyMessage]],
+    make_frame: Callable[[list[_Message]], PeerFrame | list[ReplyMessage]],
     limits: LimitsConfig,
     traffic: TrafficCounters,
 ) -> list[tuple[list[_Message], bytes]]:
@@ -139,7 +139,7 @@ def split_into_frames(
     dropped and counted.
     """
     if len(messages) <= MESSAGES_PER_FRAME_MAX:
-        data = encode_frame(frame_of(messages))
+        data = encode_frame(make_frame(messages))
         if len(data) <= limits.frame_bytes_max // 2:
             return [(messages, data)]
         if len(messages) == 1:
@@ -152,6 +152,6 @@ def split_into_frames(
             return []
     middle = len(messages) // 2
     return [
-        *split_into_frames(messages[:middle], frame_of, limits, traffic),
-        *split_into_frames(messages[middle:], frame_of, limits, traffic),
+        *split_into_frames(messages[:middle], make_frame, limits, traffic),
+        *split_into_frames(messages[middle:], make_frame, limits, traffic),
     ]

@@ -27,9 +27,9 @@ from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import ConfigError
 from kvctl_node.ports import Instant
 from kvctl_node.runtime.curve_keys import CurveKey, key_path, load_public_key
-from kvctl_node.runtime.transport.curve_sockets import link_socket, sender
+from kvctl_node.runtime.transport.curve_sockets import fast_send_method, link_socket
 from kvctl_node.runtime.transport.poller import SocketPoll
-from kvctl_node.topology.addresses import Addresses
+from kvctl_node.topology.addresses import AddressBook
 
 _UP = int(zmq.EVENT_HANDSHAKE_SUCCEEDED)
 _DOWN = int(zmq.EVENT_DISCONNECTED)
@@ -45,7 +45,7 @@ class PeerLink:
 
     def __init__(self, spec: NodeSpec, socket: zmq.Socket[bytes]) -> None:
         self.spec, self.peer = spec, spec.name
-        self.socket, self.send = socket, sender(socket)
+        self.socket, self.send = socket, fast_send_method(socket)
         self.connected = False
         self.broken = False
         """Whether libzmq has stopped trying to reconnect."""
@@ -122,15 +122,15 @@ class PeerLinks:
         self._own_key = own_key
         self._monitors: dict[int, PeerLink] = {}
         """Links by the file descriptor of their monitor."""
-        self._addresses = Addresses(config)
-        self._settled: Mapping[str, NodeSpec] | None = self._addresses.specs
+        self._addresses = AddressBook(config)
+        self._linked_specs: Mapping[str, NodeSpec] | None = self._addresses.specs
         """The addresses that all links match, or None if links still need to be updated."""
         self._retry_s = 0.0
         for spec in config.nodes:
             if spec.name != own_name:
                 self._connect(spec)
 
-    def follow(self, addresses: Addresses) -> None:
+    def use_addresses(self, addresses: AddressBook) -> None:
         """Take peer addresses from `addresses`, which includes the members of the topology."""
         self._addresses = addresses
 
@@ -142,10 +142,10 @@ class PeerLinks:
         removal.
         """
         specs = self._addresses.specs
-        if specs is self._settled or now.monotonic_s < self._retry_s:
+        if specs is self._linked_specs or now.monotonic_s < self._retry_s:
             return
         self._retry_s = now.monotonic_s + RETRY_S
-        self._settled = specs
+        self._linked_specs = specs
         for name, spec in specs.items():
             link = self.by_peer.get(name)
             if name == self._own_name or (link and link.spec == spec and not link.broken):
@@ -155,16 +155,16 @@ class PeerLinks:
                 self._connect(spec)
             except ConfigError as error:
                 logger.warning("cannot connect to %s yet: %s", name, error.message)
-                self._settled = None
+                self._linked_specs = None
         for name in self.by_peer.keys() - specs.keys():
             if self.by_peer[name].connected:
-                self._settled = None
+                self._linked_specs = None
             else:
                 self._close(name)
 
     def next_s(self) -> float:
         """Return the monotonic time of the next retry, or infinity if all links are up to date."""
-        return math.inf if self._addresses.specs is self._settled else self._retry_s
+        return math.inf if self._addresses.specs is self._linked_specs else self._retry_s
 
     def receive_changes(self, ready: Collection[int]) -> list[tuple[str, bool]]:
         """Return (peer, connected) for each link state change, in order.
@@ -177,15 +177,15 @@ class PeerLinks:
                 if descriptor in ready:
                     changes += [(link.peer, connected) for connected in link.receive_changes()]
                     if link.broken:
-                        self._settled = None
+                        self._linked_specs = None
         return changes
 
     def _connect(self, spec: NodeSpec) -> None:
         """Create a link to a peer, replacing any existing one."""
         socket = link_socket(
             self._context,
-            own=self._own_key,
-            server=load_public_key(key_path(self._keys_dir, spec.name)),
+            own_key=self._own_key,
+            server_key=load_public_key(key_path(self._keys_dir, spec.name)),
             limits=self._config.limits,
             silence_max_ms=LINK_SILENCE_FACTOR * self._config.timing.link_dead_after_ms,
         )

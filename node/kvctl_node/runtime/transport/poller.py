@@ -24,8 +24,8 @@ import sys
 import zmq
 
 # These are plain integers because combining enum flags costs as much as receiving a frame.
-_EVENTS, _TO_READ = int(zmq.EVENTS), int(zmq.POLLIN)
-TO_READ_OR_SEND = int(zmq.POLLIN | zmq.POLLOUT)
+_EVENTS, _POLLIN = int(zmq.EVENTS), int(zmq.POLLIN)
+POLL_IN_OUT = int(zmq.POLLIN | zmq.POLLOUT)
 
 
 class SocketPoll:
@@ -40,21 +40,21 @@ class SocketPoll:
             self._poll, self._unit_ms = select.poll(), 1
         self._sockets: dict[int, tuple[zmq.Socket[bytes], int]] = {}
         """(socket, event mask) by descriptor."""
-        self._doubtful: set[int] = set()
+        self._needs_recheck: set[int] = set()
         """Descriptors that may not signal even though their socket is ready."""
 
-    def add_socket(self, socket: zmq.Socket[bytes], events: int = _TO_READ) -> int:
+    def add_socket(self, socket: zmq.Socket[bytes], events: int = _POLLIN) -> int:
         """Watch a socket, and return the descriptor by which `wait` identifies it."""
         descriptor = int(socket.getsockopt(zmq.FD))
         self._poll.register(descriptor, select.POLLIN)
         self._sockets[descriptor] = socket, events
-        self._doubtful.add(descriptor)
+        self._needs_recheck.add(descriptor)
         return descriptor
 
-    def watch_for(self, descriptor: int, events: int = _TO_READ) -> None:
+    def set_events(self, descriptor: int, events: int = _POLLIN) -> None:
         """Change the events that a socket is watched for."""
         self._sockets[descriptor] = self._sockets[descriptor][0], events
-        self._doubtful.add(descriptor)
+        self._needs_recheck.add(descriptor)
 
     def add(self, descriptor: int) -> None:
         """Watch a plain file descriptor for readability."""
@@ -64,22 +64,22 @@ class SocketPoll:
         """Stop watching a descriptor."""
         self._poll.unregister(descriptor)
         self._sockets.pop(descriptor, None)
-        self._doubtful.discard(descriptor)
+        self._needs_recheck.discard(descriptor)
 
-    def ask_again(self, descriptor: int) -> None:
+    def recheck(self, descriptor: int) -> None:
         """Make the next `wait` query this socket directly. Unwatched descriptors are ignored."""
         if descriptor in self._sockets:
-            self._doubtful.add(descriptor)
+            self._needs_recheck.add(descriptor)
 
     def wait(self, timeout_ms: int) -> set[int]:
         """Return the descriptors that may be ready, or an empty set on timeout."""
         ready: set[int] = set()
-        if self._doubtful:
-            for descriptor in self._doubtful:
+        if self._needs_recheck:
+            for descriptor in self._needs_recheck:
                 socket, events = self._sockets[descriptor]
                 if int(socket.get(_EVENTS)) & events:
                     ready.add(descriptor)
-            self._doubtful.clear()
+            self._needs_recheck.clear()
         for descriptor, _ in self._poll.poll(0 if ready else timeout_ms / self._unit_ms):
             ready.add(descriptor)
         return ready

@@ -34,10 +34,10 @@ from kvctl_node.protocol.peer_frames import decode_peer_frame, decode_requests
 from kvctl_node.protocol.peer_messages import PeerFrame, PeerMessage
 from kvctl_node.protocol.status import LinkSnapshot, TransportSnapshot
 from kvctl_node.runtime.curve_keys import key_path, load_key
-from kvctl_node.runtime.faults.link_delays import HeldFrame, LinkDelays
+from kvctl_node.runtime.faults.link_delays import DelayedFrame, LinkDelays
 from kvctl_node.runtime.faults.link_faults import LinkFaults
 from kvctl_node.runtime.transport.authenticator import CLIENT_DOMAIN, PEER_DOMAIN, Authenticator
-from kvctl_node.runtime.transport.curve_sockets import bind, sender, server_socket
+from kvctl_node.runtime.transport.curve_sockets import bind, fast_send_method, server_socket
 from kvctl_node.runtime.transport.frame_io import Inbox, TrafficCounters, split_into_frames
 from kvctl_node.runtime.transport.peer_links import PeerLink, PeerLinks
 from kvctl_node.runtime.transport.poller import SocketPoll
@@ -46,7 +46,7 @@ from kvctl_node.runtime.transport.poller import SocketPoll
 _NOBLOCK = int(zmq.NOBLOCK)
 _MORE = int(zmq.SNDMORE) | _NOBLOCK
 
-_Framing = Callable[[list[PeerMessage]], PeerFrame]
+_FrameFactory = Callable[[list[PeerMessage]], PeerFrame]
 
 
 class ZmqTransport:
@@ -78,7 +78,7 @@ class ZmqTransport:
         self._poll = SocketPoll()
         self._ready: set[int] = set()
         """Descriptors that the last poll reported, including those of monitors and `watch`."""
-        self.holds_frames = False
+        self.has_delayed_frames = False
         """Whether an injected delay is holding back any frames."""
         try:
             # The authenticator must come first, because without it libzmq accepts any key.
@@ -90,26 +90,26 @@ class ZmqTransport:
             self._context.destroy(linger=0)
             raise
 
-    def _bind_all(self, own: NodeSpec) -> None:
+    def _bind_all(self, spec: NodeSpec) -> None:
         """Listen on the node's three ports."""
         self._peers = self._server(zmq.ROUTER, PEER_DOMAIN)
         self._clients = self._server(zmq.ROUTER, CLIENT_DOMAIN)
         self._events = self._server(zmq.PUB, CLIENT_DOMAIN)
         # Make an unroutable reply raise an error, so that it is counted instead of silently lost.
         self._clients.setsockopt(zmq.ROUTER_MANDATORY, 1)
-        bind(self._peers, own.peer_endpoint, self.name)
-        bind(self._clients, own.client_endpoint, self.name)
-        bind(self._events, own.event_endpoint, self.name)
-        self._frames_in = Inbox(self._peers, self._poll, self.peer_traffic, self._accept_peer_frame)
+        bind(self._peers, spec.peer_endpoint, self.name)
+        bind(self._clients, spec.client_endpoint, self.name)
+        bind(self._events, spec.event_endpoint, self.name)
+        self._frames_in = Inbox(self._peers, self._poll, self.peer_traffic, self._decode_peer_frame)
         self._requests_in = Inbox(
-            self._clients, self._poll, self.client_traffic, self._accept_requests
+            self._clients, self._poll, self.client_traffic, self._decode_requests
         )
-        self._of_frames = {self._frames_in.descriptor, self._requests_in.descriptor}
-        self._reply = sender(self._clients)
+        self._inbox_descriptors = {self._frames_in.descriptor, self._requests_in.descriptor}
+        self._reply = fast_send_method(self._clients)
 
     def _server(self, kind: int, domain: bytes) -> zmq.Socket[bytes]:
         return server_socket(
-            self._context, kind, own=self._own_key, domain=domain, limits=self._limits
+            self._context, kind, own_key=self._own_key, domain=domain, limits=self._limits
         )
 
     # ------------------------------------------------------------ receiving
@@ -132,33 +132,33 @@ class ZmqTransport:
         links: Sequence[tuple[str, bool]] = ()
         frames: Sequence[PeerFrame] = ()
         requests: Sequence[tuple[bytes, list[ClientRequest]]] = ()
-        if not ready <= self._of_frames:
-            self._answer_handshakes()
+        if not ready <= self._inbox_descriptors:
+            self._handle_handshakes()
             links = self.links.receive_changes(ready)
         if self._frames_in.descriptor in ready:
-            frames = self._frames_in.take()
+            frames = self._frames_in.read_frames()
             if self.faults.active:
-                frames = self._let_through(frames)
+                frames = self._apply_incoming_faults(frames)
         if self._requests_in.descriptor in ready:
-            requests = self._requests_in.take()
+            requests = self._requests_in.read_frames()
         return Arrivals(links, frames, requests)
 
-    def _answer_handshakes(self) -> None:
+    def _handle_handshakes(self) -> None:
         descriptor = self._auth_descriptor
-        if descriptor in self._ready and not self._authenticator.answer_waiting():
-            self._poll.ask_again(descriptor)
+        if descriptor in self._ready and not self._authenticator.handle_pending():
+            self._poll.recheck(descriptor)
 
-    def _let_through(self, frames: list[PeerFrame]) -> list[PeerFrame]:
+    def _apply_incoming_faults(self, frames: list[PeerFrame]) -> list[PeerFrame]:
         """Drop and count frames that arrived over a cut link, and return the rest."""
         passed = []
         for frame in frames:
-            if self.faults.refuses(frame.sender, len(frame.messages)):
+            if self.faults.drops_incoming(frame.sender, len(frame.messages)):
                 self.peer_traffic.dropped["link_fault"] += len(frame.messages)
             else:
                 passed.append(frame)
         return passed
 
-    def _accept_peer_frame(self, _identity: bytes, part: zmq.Frame) -> tuple[PeerFrame, int]:
+    def _decode_peer_frame(self, _identity: bytes, part: zmq.Frame) -> tuple[PeerFrame, int]:
         """Decode a peer frame, and verify that its sender owns the connection's CURVE key."""
         frame = decode_peer_frame(part.bytes, self._frame_bytes_max)
         owner = part.get("User-Id")
@@ -168,7 +168,7 @@ class ZmqTransport:
             )
         return frame, len(frame.messages)
 
-    def _accept_requests(
+    def _decode_requests(
         self, identity: bytes, part: zmq.Frame
     ) -> tuple[tuple[bytes, list[ClientRequest]], int]:
         """Decode the requests in a client's frame."""
@@ -181,13 +181,15 @@ class ZmqTransport:
         """Send all messages in the outbox. The caller must have committed the turn first."""
         if outbox.to_peers:
             make_frame = partial(
-                PeerFrame, self.name, outbox.ring_epoch, clock=outbox.trace.encoded
+                PeerFrame, self.name, outbox.ring_epoch, clock=outbox.event_clock.encoded
             )
             self._send_to_peers(outbox.to_peers, make_frame)
         for client, replies in outbox.to_clients.items():
             self._send_to_client(client, replies)
 
-    def _send_to_peers(self, to_peers: Mapping[str, list[PeerMessage]], frame_of: _Framing) -> None:
+    def _send_to_peers(
+        self, to_peers: Mapping[str, list[PeerMessage]], make_frame: _FrameFactory
+    ) -> None:
         """Send messages to each peer, encoding consecutive identical lists only once."""
         links, traffic = self.links.by_peer, self.peer_traffic
         last_encoded: list[PeerMessage] = []
@@ -198,29 +200,29 @@ class ZmqTransport:
                 traffic.dropped["peer_unreachable"] += len(messages)
                 continue
             if self.faults.active:
-                messages = self._past_faults(peer, messages, frame_of)  # noqa: PLW2901
+                messages = self._apply_outgoing_faults(peer, messages, make_frame)  # noqa: PLW2901
                 if not messages:
                     continue
             if messages != last_encoded:
-                frames = split_into_frames(messages, frame_of, self._limits, traffic)
+                frames = split_into_frames(messages, make_frame, self._limits, traffic)
                 last_encoded = messages if frames and frames[0][0] is messages else []
             for part, data in frames:
-                self._hand_over(link, data, len(part))
+                self._send_frame(link, data, len(part))
 
-    def _hand_over(self, link: PeerLink, data: bytes, messages: int) -> None:
+    def _send_frame(self, link: PeerLink, data: bytes, messages: int) -> None:
         try:
             link.send(data, _NOBLOCK)
         except zmq.Again:
             self.peer_traffic.dropped["peer_queue_full"] += messages
         else:
-            self.peer_traffic.sent(messages, len(data))
+            self.peer_traffic.count_sent(messages, len(data))
             link.sent_bytes += len(data)
 
-    def _past_faults(
-        self, peer: str, messages: list[PeerMessage], frame_of: _Framing
+    def _apply_outgoing_faults(
+        self, peer: str, messages: list[PeerMessage], make_frame: _FrameFactory
     ) -> list[PeerMessage]:
         """Drop or delay messages according to the active faults, and return those to send now."""
-        plan = self.faults.outgoing(peer, messages)
+        plan = self.faults.plan_delivery(peer, messages)
         if plan is None:
             return messages
         dropped = self.peer_traffic.dropped
@@ -230,13 +232,13 @@ class ZmqTransport:
             now_s = self._clock.now().monotonic_s
             for delay_ms, delayed in plan.delayed.items():
                 for part, data in split_into_frames(
-                    delayed, frame_of, self._limits, self.peer_traffic
+                    delayed, make_frame, self._limits, self.peer_traffic
                 ):
-                    frame = HeldFrame(peer, data, len(part))
+                    frame = DelayedFrame(peer, data, len(part))
                     if not self._delays.hold(frame, now_s + delay_ms / 1000):
                         dropped["delay_queue_full"] += len(part)
-            self.holds_frames = self._delays.bytes > 0
-        return plan.at_once
+            self.has_delayed_frames = self._delays.bytes > 0
+        return plan.immediate
 
     def on_tick(self, now: Instant) -> None:
         """Send the delayed frames that are due.
@@ -247,11 +249,11 @@ class ZmqTransport:
             link = self.links.by_peer.get(frame.peer)
             if link is None or not link.connected:
                 self.peer_traffic.dropped["peer_unreachable"] += frame.messages
-            elif self.faults.stops(frame.peer, frame.messages):
+            elif self.faults.drops_outgoing(frame.peer, frame.messages):
                 self.peer_traffic.dropped["link_fault"] += frame.messages
             else:
-                self._hand_over(link, frame.data, frame.messages)
-        self.holds_frames = self._delays.bytes > 0
+                self._send_frame(link, frame.data, frame.messages)
+        self.has_delayed_frames = self._delays.bytes > 0
 
     def next_s(self) -> float:
         """Return the monotonic time at which the next delayed frame is due."""
@@ -264,10 +266,10 @@ class ZmqTransport:
                 self._reply(client, _MORE)
                 self._reply(data, _NOBLOCK)
             except zmq.ZMQError as error:
-                traffic.dropped[_why_not_to_client(error)] += len(part)
+                traffic.dropped[_client_drop_reason(error)] += len(part)
             else:
-                traffic.sent(len(part), len(data))
-        self._poll.ask_again(self._requests_in.descriptor)
+                traffic.count_sent(len(part), len(data))
+        self._poll.recheck(self._requests_in.descriptor)
 
     def publish(self, topic: bytes, line: bytes) -> None:
         """Publish an event. Subscribers whose queue is full miss it."""
@@ -287,7 +289,7 @@ class ZmqTransport:
             },
             handshakes_accepted=self._authenticator.accepted,
             handshakes_failed=self.links.handshakes_failed,
-            handshakes_refused=self._authenticator.refused,
+            handshakes_refused=self._authenticator.rejected,
             faults=tuple(fault.id for fault in self.faults.reports()),
             cut_peers=tuple(self.faults.cut_peers()),
             delayed_frames=len(self._delays),
@@ -303,7 +305,7 @@ class ZmqTransport:
         self._context.term()
 
 
-def _why_not_to_client(error: zmq.ZMQError) -> str:
+def _client_drop_reason(error: zmq.ZMQError) -> str:
     """Return the drop reason for a reply that could not be sent. Re-raise unexpected errors."""
     if error.errno == zmq.EHOSTUNREACH:
         return "client_gone"

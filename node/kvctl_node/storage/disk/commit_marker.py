@@ -45,11 +45,11 @@ from kvctl_node.errors import DataDirectoryError, DirectoryGoneError, StorageErr
 from kvctl_node.membership.identity import IS_COPY
 from kvctl_node.storage.disk.durable_file import sync_directory
 
-MARK_FILE = "disk.mark"
-NOTED_INODE = "disk_mark"
+MARKER_FILE = "disk.mark"
+MARKER_INODE_KEY = "disk_mark"
 """Metadata key under which the database records the marker's inode."""
-IS_BEHIND = "the end of its commit log is missing"
-IS_UNMARKED = "its disk.mark is missing or damaged"
+REASON_LOG_TRUNCATED = "the end of its commit log is missing"
+REASON_MARKER_MISSING = "its disk.mark is missing or damaged"
 
 _MAGIC = b"kvctl-mk"
 _BODY = struct.Struct("<8sQQI")
@@ -57,11 +57,11 @@ _CHECKSUM = struct.Struct("<I")
 _BYTES = _BODY.size + _CHECKSUM.size
 _TOLERANCE_NS = 250_000_000
 """How much later a file's ctime may be than the clock reading taken just before the write."""
-_BEFORE_ANY_NS = 1 << 63
+_NEVER_WRITTEN_NS = 1 << 63
 """Later than any clock reading, so the first write is handled as if the clock had been set back."""
 
 
-class DiskMark:
+class CommitMarker:
     """The open marker file of a data directory. Call `open` while holding the directory lock."""
 
     def __init__(self, path: Path, descriptor: int) -> None:
@@ -72,14 +72,14 @@ class DiskMark:
         self._changed_ns = status.st_ctime_ns
         self._clock_ahead_ns = 0
         """How far the file system's clock is ahead of ours, as it can be on a network mount."""
-        self._written_ns = _BEFORE_ANY_NS
+        self._written_ns = _NEVER_WRITTEN_NS
         """Our wall-clock time at the last write."""
-        self._found = _parse(os.pread(descriptor, _BYTES, 0))
+        self._initial_content = _parse(os.pread(descriptor, _BYTES, 0))
 
     @classmethod
-    def open(cls, directory: Path) -> DiskMark:
+    def open(cls, directory: Path) -> CommitMarker:
         """Open the marker, or create an empty one. Raises `DataDirectoryError`."""
-        path = directory / MARK_FILE
+        path = directory / MARKER_FILE
         try:
             is_new = not path.exists()
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -95,8 +95,8 @@ class DiskMark:
         except OSError as error:
             raise DataDirectoryError(f"cannot access {path}: {error.strerror}") from error
 
-    def doubt(
-        self, noted_inode: bytes | None, last_sequence: int, *, lost_its_tail: bool = False
+    def stale_reason(
+        self, recorded_inode: bytes | None, last_sequence: int, *, has_lost_wal_tail: bool = False
     ) -> str:
         """Return the reason why the disk may be stale, or "" if it is current.
 
@@ -104,17 +104,17 @@ class DiskMark:
         `last_sequence` is the last batch in the database. `has_lost_wal_tail` reports corruption in
         the write-ahead log (`wal_tail`).
         """
-        if noted_inode is None:
+        if recorded_inode is None:
             # The database is new. If a marker exists, an earlier database has been lost.
-            return IS_BEHIND if self._found is not None else ""
-        if not noted_inode.isdigit():
-            return noted_inode.decode()  # A migration stored the reason in place of the inode.
-        if self._found is None:
-            return IS_UNMARKED
-        sequence, written_ns = self._found
-        if lost_its_tail or last_sequence < sequence:
-            return IS_BEHIND
-        if noted_inode != self.inode or self._changed_ns > written_ns + _TOLERANCE_NS:
+            return REASON_LOG_TRUNCATED if self._initial_content is not None else ""
+        if not recorded_inode.isdigit():
+            return recorded_inode.decode()  # A migration stored the reason in place of the inode.
+        if self._initial_content is None:
+            return REASON_MARKER_MISSING
+        sequence, written_ns = self._initial_content
+        if has_lost_wal_tail or last_sequence < sequence:
+            return REASON_LOG_TRUNCATED
+        if recorded_inode != self.inode or self._changed_ns > written_ns + _TOLERANCE_NS:
             return IS_COPY
         return ""
 
@@ -124,7 +124,7 @@ class DiskMark:
         Raises `DirectoryGoneError` if the file was deleted, or `StorageError` if the write fails.
         """
         if os.fstat(self._descriptor).st_nlink == 0:
-            raise self._gone("removed")
+            raise self._directory_gone_error("removed")
         now_ns = time.time_ns()
         is_later, self._written_ns = now_ns >= self._written_ns, now_ns
         body = _BODY.pack(_MAGIC, sequence, now_ns + self._clock_ahead_ns, 0)
@@ -133,10 +133,10 @@ class DiskMark:
         except OSError as error:
             raise StorageError(f"cannot write {self._path}: {error.strerror}") from error
         if not is_later:
-            self._compare_clocks()
+            self._measure_clock_offset()
             self.write(sequence)  # Repeat the write with the corrected time.
 
-    def _compare_clocks(self) -> None:
+    def _measure_clock_offset(self) -> None:
         """Measure the file system's clock offset from the ctime of the marker just written.
 
         Runs after the first write, and whenever our clock has been set back.
@@ -150,13 +150,13 @@ class DiskMark:
             status = self._path.stat()
         except (FileNotFoundError, NotADirectoryError) as error:
             is_removed = os.fstat(self._descriptor).st_nlink == 0
-            raise self._gone("removed" if is_removed else "moved") from error
+            raise self._directory_gone_error("removed" if is_removed else "moved") from error
         except OSError:
             return  # Inconclusive; the next check will try again.
         if not os.path.samestat(status, os.fstat(self._descriptor)):
-            raise self._gone("replaced")
+            raise self._directory_gone_error("replaced")
 
-    def _gone(self, what_happened: str) -> DirectoryGoneError:
+    def _directory_gone_error(self, what_happened: str) -> DirectoryGoneError:
         return DirectoryGoneError(
             f"data directory {self._path.parent} was {what_happened} while the node was running",
             hint="run `kvctl up` to restart the node from the cluster's current directory",

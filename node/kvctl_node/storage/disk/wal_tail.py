@@ -40,11 +40,11 @@ class Frame(NamedTuple):
 
 def has_unreplayed_commits(path: Path, replayed_frames: int) -> bool:
     """Return whether complete transactions follow the replayed frames. Raises `OSError`."""
-    ends = [frame.ends_transaction for frame in frames(path, skip=replayed_frames)]
+    ends = [frame.ends_transaction for frame in read_frames(path, skip=replayed_frames)]
     return any(ends[:-1])
 
 
-def frames(path: Path, skip: int = 0) -> Iterator[Frame]:
+def read_frames(path: Path, skip: int = 0) -> Iterator[Frame]:
     """Yield the WAL's frames after the first `skip`, without verifying them. Raises `OSError`."""
     try:
         file = path.open("rb")

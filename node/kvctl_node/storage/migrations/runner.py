@@ -23,37 +23,42 @@ from kvctl_node.storage.database import (
     PAGE_BYTES,
     WAL_SUFFIX,
     Database,
-    opening_error,
-    table_sql,
+    adapt_table_sql,
+    translate_open_error,
 )
-from kvctl_node.storage.disk.commit_marker import IS_BEHIND, NOTED_INODE
+from kvctl_node.storage.disk.commit_marker import MARKER_INODE_KEY, REASON_LOG_TRUNCATED
 from kvctl_node.storage.disk.directory_lock import lock_directory
-from kvctl_node.storage.disk.wal_tail import frames
+from kvctl_node.storage.disk.wal_tail import read_frames
 from kvctl_node.storage.hint_queues import SqliteHintQueues
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.metadata import Metadata
 from kvctl_node.storage.migrations import FORMAT_VERSION, v4
-from kvctl_node.storage.migrations.v5_hints import Changes, OldHint, all_hints, with_hint
-from kvctl_node.storage.sstable.manifest import list_table
+from kvctl_node.storage.migrations.v5_hints import (
+    HintChanges,
+    LegacyHint,
+    attach_hint,
+    read_legacy_hints,
+)
+from kvctl_node.storage.sstable.manifest import update_manifest
 from kvctl_node.storage.sstable.reader import SSTable
 from kvctl_node.storage.sstable.table_set import TABLES_DIRECTORY, TableSet
 from kvctl_node.storage.sstable.writer import flush
 
-LOST_RECORDS = "some of its records were damaged"
+REASON_RECORDS_LOST = "some of its records were damaged"
 """Stale-disk reason that makes the node repair its data from the other replicas."""
 BLOOM_BITS_PER_KEY = StorageConfig().bloom_bits_per_key
 MEMTABLE_BYTES = StorageConfig().memtable_bytes
-_VERSION_AT = 60
+_VERSION_OFFSET = 60
 """Offset of `user_version` in the first page of an SQLite database."""
 _VERSION = Struct(">I")
 
-_OldBatch = tuple[list[LogEntry], list[tuple[str, bytes, OldHint | None]]]
+_OldBatch = tuple[list[LogEntry], list[tuple[str, bytes, LegacyHint | None]]]
 """A commit log batch in formats 4 and 5: records and hints. A hint is None if it was removed."""
 _BATCH_DECODER = msgspec.msgpack.Decoder(_OldBatch)
-Advance = Callable[[int], object]
+ProgressCallback = Callable[[int], object]
 
 
-def format_of(home: Path) -> int:
+def read_format_version(home: Path) -> int:
     """Return the data format of a stopped node's directory, or 0 if it holds no data.
 
     Reads the file directly, because opening the database would replay and delete the write-ahead
@@ -62,24 +67,24 @@ def format_of(home: Path) -> int:
     path = home / DATABASE_FILE
     try:
         with path.open("rb") as file:
-            page = file.read(_VERSION_AT + _VERSION.size)
+            page = file.read(_VERSION_OFFSET + _VERSION.size)
     except FileNotFoundError:
         return 0
-    version = _VERSION.unpack_from(page, _VERSION_AT)[0] if len(page) > _VERSION_AT else 0
-    return version or _format_in_log(path.with_name(DATABASE_FILE + WAL_SUFFIX))
+    version = _VERSION.unpack_from(page, _VERSION_OFFSET)[0] if len(page) > _VERSION_OFFSET else 0
+    return version or _read_format_from_wal(path.with_name(DATABASE_FILE + WAL_SUFFIX))
 
 
-def _format_in_log(path: Path) -> int:
+def _read_format_from_wal(path: Path) -> int:
     """Return the format set by the first transaction of a database that was never checkpointed."""
-    for frame in frames(path):
+    for frame in read_frames(path):
         if frame.page_number == 1 and len(frame.page) == PAGE_BYTES:
-            return int(_VERSION.unpack_from(frame.page, _VERSION_AT)[0])
+            return int(_VERSION.unpack_from(frame.page, _VERSION_OFFSET)[0])
     return 0
 
 
-def is_older(version: int) -> bool:
+def needs_migration(version: int) -> bool:
     """Return whether `version` is an earlier data format that can be migrated."""
-    return v4.FROM <= version < FORMAT_VERSION
+    return v4.SOURCE_FORMAT <= version < FORMAT_VERSION
 
 
 def data_bytes(home: Path) -> int:
@@ -88,7 +93,9 @@ def data_bytes(home: Path) -> int:
     return sum(path.stat().st_size for path in files)
 
 
-def bring_up_to_date(home: Path, *, owner: str, reap_grace_ms: int, advance: Advance) -> None:
+def run_migration(
+    home: Path, *, owner: str, reap_grace_ms: int, on_progress: ProgressCallback
+) -> None:
     """Migrate a stopped node's directory to the current format, unless it is already current.
 
     `owner` is `<cluster id> <node name>`. `on_progress` is called repeatedly with the number of
@@ -99,15 +106,17 @@ def bring_up_to_date(home: Path, *, owner: str, reap_grace_ms: int, advance: Adv
     """
     descriptor = lock_directory(home)
     try:
-        if is_older(format_of(home)):
+        if needs_migration(read_format_version(home)):
             last_write_ms = _last_write_ms(home)
-            formats = range(v4.FROM, FORMAT_VERSION + 1)
+            formats = range(v4.SOURCE_FORMAT, FORMAT_VERSION + 1)
             with closing(Database(home / DATABASE_FILE, "fsync", formats)) as database:
                 # An interrupted migration may have committed only to the write-ahead log.
                 if database.format < FORMAT_VERSION:
-                    _Conversion(home, database, advance).run(owner, last_write_ms - reap_grace_ms)
+                    _Migration(home, database, on_progress).run(
+                        owner, last_write_ms - reap_grace_ms
+                    )
     except (sqlite3.Error, UnicodeDecodeError) as error:
-        raise opening_error(error, home) from error
+        raise translate_open_error(error, home) from error
     except OSError as error:
         raise DataDirectoryError(f"cannot access {home}: {error.strerror}") from error
     finally:
@@ -124,77 +133,77 @@ def _last_write_ms(home: Path) -> int:
     return max(file.st_mtime_ns for file in files if file.st_size) // 1_000_000
 
 
-class _Conversion:
+class _Migration:
     """The migration of one data directory."""
 
-    def __init__(self, home: Path, database: Database, advance: Advance) -> None:
+    def __init__(self, home: Path, database: Database, on_progress: ProgressCallback) -> None:
         self._home = home
         self._database = database
-        self._advance = advance
-        self._is_first = database.format == v4.FROM
+        self._on_progress = on_progress
+        self._is_v4 = database.format == v4.SOURCE_FORMAT
         self._tables = TableSet(home / TABLES_DIRECTORY, database)
         self._metadata = Metadata(database)
-        segment, sequence = self._tables.released
+        segment, sequence = self._tables.flushed_position
         self._sequence = sequence
         """Sequence number of the last commit log batch that was read."""
         self._memtable = Memtable(segment + 1)
 
-    def run(self, owner: str, forgotten_ms: int) -> None:
+    def run(self, owner: str, reaped_through_ms: int) -> None:
         """Run the entire migration in one transaction."""
         with self._database.transaction():
-            self._note(owner, forgotten_ms)
-            if self._is_first:
+            self._migrate_metadata(owner, reaped_through_ms)
+            if self._is_v4:
                 for old in reversed(self._tables.newest_first):
                     table_id = next(self._tables.new_ids)
-                    self._take(v4.renewed_table(old, table_id, self._advance), [old])
+                    self._install(v4.migrate_table(old, table_id, self._on_progress), [old])
             changes = self._replay_log()
-            self._make_notes_of_hints(changes)
+            self._migrate_hints(changes)
             self._flush()
             self._database.execute(f"PRAGMA user_version = {FORMAT_VERSION}")
-            self._advance(0)
-        self._advance(0)
+            self._on_progress(0)
+        self._on_progress(0)
         self._tables.remove_unlisted()
         self._tables.close()
 
-    def _note(self, owner: str, forgotten_ms: int) -> None:
+    def _migrate_metadata(self, owner: str, reaped_through_ms: int) -> None:
         metadata = self._metadata
-        if self._is_first:
+        if self._is_v4:
             metadata.set("owner", owner.encode())
-            metadata.set("reaped_through", str(max(0, forgotten_ms)).encode())
-            recorded_ns, actual_ns = v4.began_ns(self._home, metadata.get(NOTED_INODE))
-            metadata.set(NOTED_INODE, b"" if recorded_ns == actual_ns else IS_COPY.encode())
-        if self._database.lost_its_tail:
+            metadata.set("reaped_through", str(max(0, reaped_through_ms)).encode())
+            recorded_ns, actual_ns = v4.marker_times_ns(self._home, metadata.get(MARKER_INODE_KEY))
+            metadata.set(MARKER_INODE_KEY, b"" if recorded_ns == actual_ns else IS_COPY.encode())
+        if self._database.has_lost_wal_tail:
             # The node checks its write-ahead log at startup, but the migration replaces that log.
-            metadata.set(NOTED_INODE, IS_BEHIND.encode())
+            metadata.set(MARKER_INODE_KEY, REASON_LOG_TRUNCATED.encode())
 
-    def _take(self, added: SSTable, replaced: Sequence[SSTable]) -> None:
+    def _install(self, added: SSTable, replaced: Sequence[SSTable]) -> None:
         added.open()
-        list_table(self._database, added, replaced)
+        update_manifest(self._database, added, replaced)
         self._tables.replace(added, replaced)
 
-    def _renew(self, copy: v4.Copy) -> v4.Copy:
-        return v4.renewed(copy) if self._is_first else copy
+    def _migrate_record(self, record: v4.RecordOrHint) -> v4.RecordOrHint:
+        return v4.migrate_record(record) if self._is_v4 else record
 
-    def _replay_log(self) -> Changes:
+    def _replay_log(self) -> HintChanges:
         """Apply the commit log's records, empty the log, and return its changes to hints."""
-        changes: Changes = {}
+        changes: HintChanges = {}
         for sequence, _, batch in read_log(self._database, self._sequence):
             self._sequence = sequence
             entries, hints = decode_batch(batch, _BATCH_DECODER)
             for partition, key, record in entries:
-                self._put(partition, key, None if record is None else self._renew(record))
+                self._put(partition, key, None if record is None else self._migrate_record(record))
             changes.update({(target, key): hint for target, key, hint in hints})
-            self._advance(len(batch))
+            self._on_progress(len(batch))
         self._database.execute("DELETE FROM log")
         return changes
 
-    def _make_notes_of_hints(self, changes: Changes) -> None:
+    def _migrate_hints(self, changes: HintChanges) -> None:
         database = self._database
         database.execute("ALTER TABLE hints RENAME TO old_hints")
-        database.execute(table_sql(HINTS_TABLE))
+        database.execute(adapt_table_sql(HINTS_TABLE))
         queues = SqliteHintQueues(database)
-        for hint in all_hints(database, changes):
-            record = with_hint(self._held(hint), self._renew(hint), queues)
+        for hint in read_legacy_hints(database, changes):
+            record = attach_hint(self._find_record(hint), self._migrate_record(hint), queues)
             self._put(hint.partition, hint.key, record)
         database.execute("DROP TABLE old_hints")
 
@@ -208,13 +217,15 @@ class _Conversion:
         full, tables = self._memtable, self._tables
         full.last_sequence = self._sequence
         table_id = next(tables.new_ids)
-        self._take(flush(tables.directory, full, table_id, BLOOM_BITS_PER_KEY, self._on_step), ())
-        tables.answers.clear()
+        self._install(
+            flush(tables.directory, full, table_id, BLOOM_BITS_PER_KEY, self._on_step), ()
+        )
+        tables.row_cache.clear()
         self._memtable = Memtable(full.segment + 1)
-        self._database.write_notes()
-        self._database.notes.clear()
+        self._database.run_pending_statements()
+        self._database.pending_statements.clear()
 
-    def _held(self, hint: OldHint) -> Record | None:
+    def _find_record(self, hint: LegacyHint) -> Record | None:
         """Return the node's record for a hinted key, or None if it is missing or corrupt."""
         if hint.key in self._memtable.entries:
             return self._memtable.entries[hint.key]
@@ -222,8 +233,8 @@ class _Conversion:
             return self._tables.find(hint.partition, hint.key)
         except CorruptRecordError:
             # The hint's object replaces the corrupt record and may be older, so force a repair.
-            self._metadata.set(NOTED_INODE, LOST_RECORDS.encode())
+            self._metadata.set(MARKER_INODE_KEY, REASON_RECORDS_LOST.encode())
             return None
 
     def _on_step(self, point: CrashPoint) -> None:
-        self._advance(0)
+        self._on_progress(0)

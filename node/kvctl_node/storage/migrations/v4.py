@@ -23,42 +23,42 @@ import msgspec
 from mmh3 import mmh3_x64_128_digest
 
 from kvctl_node.ports import Record
-from kvctl_node.storage.disk.commit_marker import MARK_FILE, NOTED_INODE
+from kvctl_node.storage.disk.commit_marker import MARKER_FILE, MARKER_INODE_KEY
 from kvctl_node.storage.disk.durable_file import sync_directory, sync_file
-from kvctl_node.storage.migrations.v5_hints import OldHint
+from kvctl_node.storage.migrations.v5_hints import LegacyHint
 from kvctl_node.storage.offline_identity import read_metadata
 from kvctl_node.storage.sstable.block import Block, BlockHeader, header_checksum
 from kvctl_node.storage.sstable.reader import SSTable
 from kvctl_node.storage.sstable.record_codec import decode_payload, encode_payload
-from kvctl_node.storage.sstable.scanner import sound_blocks
-from kvctl_node.storage.sstable.writer import NEW_FILE
+from kvctl_node.storage.sstable.scanner import read_intact_blocks
+from kvctl_node.storage.sstable.writer import CREATE_SSTABLE_SQL
 
-FROM = 4
+SOURCE_FORMAT = 4
 
 _UNKNOWN_BASIS = 1
-Copy = TypeVar("Copy", Record, OldHint)
+RecordOrHint = TypeVar("RecordOrHint", Record, LegacyHint)
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder().decode
 
 
-def disk_mark(home: Path) -> tuple[int, int]:
+def read_marker_times(home: Path) -> tuple[int, int]:
     """Return the marker's creation time in ns: (recorded in the database, found on disk).
 
     The second value is 0 if the marker is missing. The values differ if the directory is a copy.
     Raises `sqlite3.Error` or `OSError`.
     """
-    return began_ns(home, read_metadata(home).get(NOTED_INODE))
+    return marker_times_ns(home, read_metadata(home).get(MARKER_INODE_KEY))
 
 
-def began_ns(home: Path, noted: bytes | None) -> tuple[int, int]:
+def marker_times_ns(home: Path, recorded: bytes | None) -> tuple[int, int]:
     """Return the same pair as `read_marker_times`, given the value recorded in the database."""
-    marker = home / MARK_FILE
+    marker = home / MARKER_FILE
     actual_ns = marker.stat().st_ctime_ns if marker.exists() else 0
-    return int(noted) if noted else actual_ns, actual_ns
+    return int(recorded) if recorded else actual_ns, actual_ns
 
 
-def renewed_table(old: SSTable, table_id: int, advance: Callable[[int], object]) -> SSTable:
+def migrate_table(old: SSTable, table_id: int, on_progress: Callable[[int], object]) -> SSTable:
     """Write a copy of an SSTable in format 5, and return it unopened.
 
     `on_progress` is called with the size of each block. Raises `sqlite3.Error` or `OSError`.
@@ -67,12 +67,12 @@ def renewed_table(old: SSTable, table_id: int, advance: Callable[[int], object])
     path = old.path.with_name(description.file_name)
     path.unlink(missing_ok=True)
     with closing(sqlite3.connect(path, isolation_level=None)) as database:
-        database.executescript(NEW_FILE)
-        for block in sound_blocks(old):
-            header, records = _renewed_block(block)
-            row = (block.header.places[0], header_checksum(table_id, header), header, records)
+        database.executescript(CREATE_SSTABLE_SQL)
+        for block in read_intact_blocks(old):
+            header, records = _migrate_block(block)
+            row = (block.header.sort_keys[0], header_checksum(table_id, header), header, records)
             database.execute("INSERT INTO blocks VALUES (?, ?, ?, ?)", row)
-            advance(len(header) + len(block.records))
+            on_progress(len(header) + len(block.records))
         database.execute("COMMIT")
     sync_file(path)
     sync_directory(path.parent)
@@ -80,7 +80,7 @@ def renewed_table(old: SSTable, table_id: int, advance: Callable[[int], object])
     return SSTable(path.parent, description, old.bloom)
 
 
-def _renewed_block(block: Block) -> tuple[bytes, bytes]:
+def _migrate_block(block: Block) -> tuple[bytes, bytes]:
     """Return the block's encoded header and records in format 5."""
     content, ends, checksums = b"", [], []
     for index, old_checksum in enumerate(block.header.checksums):
@@ -91,28 +91,30 @@ def _renewed_block(block: Block) -> tuple[bytes, bytes]:
             )  # An empty payload has checksum 0, so this never matches.
         else:
             record = decode_payload(intact[0])
-            payload = encode_payload(record and renewed(record))
+            payload = encode_payload(record and migrate_record(record))
             content += payload
             checksums.append(crc32(payload))
         ends.append(len(content))
-    header = _encode(BlockHeader(block.header.following, block.header.places, ends, checksums))
+    header = _encode(
+        BlockHeader(block.header.next_sort_key, block.header.sort_keys, ends, checksums)
+    )
     return header, content
 
 
-def renewed(copy: Copy) -> Copy:
+def migrate_record(record: RecordOrHint) -> RecordOrHint:
     """Convert a record or hint to format 5."""
-    content = _with_bases(copy.content)
-    recent = copy.recent and _with_attempts(copy.recent)
+    content = _add_bases(record.content)
+    recent = record.recent and _add_attempts(record.recent)
     return msgspec.structs.replace(
-        copy, content=content, digest=mmh3_x64_128_digest(content), recent=recent
+        record, content=content, digest=mmh3_x64_128_digest(content), recent=recent
     )
 
 
-def _with_bases(content: bytes) -> bytes:
+def _add_bases(content: bytes) -> bytes:
     context, siblings, overtaken = _decode(content)
     return _encode([context, [[*sibling, 0, _UNKNOWN_BASIS] for sibling in siblings], overtaken])
 
 
-def _with_attempts(recent: bytes) -> bytes:
+def _add_attempts(recent: bytes) -> bytes:
     floor_ms, applied = _decode(recent)
     return _encode([floor_ms, [[*entry, 0, 0] for entry in applied]])

@@ -7,13 +7,13 @@ from zlib import crc32
 
 import msgspec
 
-from kvctl_node.causality.dvvset import decode_object, digest_of, encode_object, merge_objects
-from kvctl_node.causality.idempotency import decode_recent, encode_recent
+from kvctl_node.causality.dvvset import compute_digest, decode_object, encode_object, merge_objects
+from kvctl_node.causality.idempotency import decode_idempotency_log, encode_idempotency_log
 from kvctl_node.ports import Hint, HintQueues, Record
 from kvctl_node.storage.database import Database
 
 
-class OldHint(msgspec.Struct, array_like=True):
+class LegacyHint(msgspec.Struct, array_like=True):
     """A hint in format 4 or 5: a complete object, stored for delivery to `target`."""
 
     target: str
@@ -26,13 +26,13 @@ class OldHint(msgspec.Struct, array_like=True):
     counted: bool
 
 
-_decoder = msgspec.msgpack.Decoder(OldHint)
+_decoder = msgspec.msgpack.Decoder(LegacyHint)
 
-Changes = dict[tuple[str, bytes], OldHint | None]
+HintChanges = dict[tuple[str, bytes], LegacyHint | None]
 """Hint changes from the commit log, by (target, key). None means that the hint was removed."""
 
 
-def all_hints(database: Database, changes: Changes) -> Iterator[OldHint]:
+def read_legacy_hints(database: Database, changes: HintChanges) -> Iterator[LegacyHint]:
     """Yield every hint from the `old_hints` table and the commit log. Raises `sqlite3.Error`.
 
     Corrupt hints are skipped, because another replica also has their data.
@@ -46,12 +46,12 @@ def all_hints(database: Database, changes: Changes) -> Iterator[OldHint]:
     yield from filter(None, changes.values())
 
 
-def with_hint(record: Record | None, old: OldHint, queues: HintQueues) -> Record:
+def attach_hint(record: Record | None, old: LegacyHint, queues: HintQueues) -> Record:
     """Merge a legacy hint's object into `record`, queue the key, and return the hinted record."""
     if record is None:
         record = Record(old.content, old.digest, old.recent)
     elif record.content != old.content:
-        record = _merged(record, old)
+        record = _merge_hinted_object(record, old)
     size_bytes, since_ms = len(record.content), old.created_ms
     number = queues.add(
         old.target, old.partition, old.key, size_bytes=size_bytes, since_ms=since_ms
@@ -60,13 +60,16 @@ def with_hint(record: Record | None, old: OldHint, queues: HintQueues) -> Record
     return msgspec.structs.replace(record, hints=(*record.hints, hint))
 
 
-def _merged(record: Record, old: OldHint) -> Record:
-    ours, theirs = decode_recent(record.recent), decode_recent(old.recent)
+def _merge_hinted_object(record: Record, old: LegacyHint) -> Record:
+    ours, theirs = decode_idempotency_log(record.recent), decode_idempotency_log(old.recent)
     requests = ours.union(theirs, entries_max=len(ours.applied) + len(theirs.applied))
     merged = merge_objects(
         decode_object(record.content), decode_object(old.content), requests.applied
     )
     content = encode_object(merged)
     return msgspec.structs.replace(
-        record, content=content, digest=digest_of(content), recent=encode_recent(requests)
+        record,
+        content=content,
+        digest=compute_digest(content),
+        recent=encode_idempotency_log(requests),
     )

@@ -44,9 +44,9 @@ _encode = msgspec.msgpack.Encoder().encode
 class BlockHeader(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """The index of a block. Each list has one item per record."""
 
-    following: bytes
+    next_sort_key: bytes
     """First sort key of the next block, or empty in the last block."""
-    places: list[bytes]
+    sort_keys: list[bytes]
     """Sort keys of the records, in ascending order. Never empty."""
     ends: list[int]
     checksums: list[int]
@@ -71,10 +71,15 @@ _decode_header = msgspec.msgpack.Decoder(BlockHeader).decode
 
 
 def encode_block(
-    following: bytes, places: Sequence[bytes], payloads: Sequence[bytes]
+    next_sort_key: bytes, sort_keys: Sequence[bytes], payloads: Sequence[bytes]
 ) -> tuple[bytes, bytes]:
     """Return the encoded header and the concatenated records of a block."""
-    header = (following, places, list(accumulate(map(len, payloads))), list(map(crc32, payloads)))
+    header = (
+        next_sort_key,
+        sort_keys,
+        list(accumulate(map(len, payloads))),
+        list(map(crc32, payloads)),
+    )
     return _encode(header), b"".join(payloads)
 
 
@@ -88,27 +93,29 @@ def decode_block(header: bytes, records: bytes) -> Block:
     return Block(_decode_header(header), records)
 
 
-def entries_per_block(places: Sequence[bytes], payloads: Sequence[bytes]) -> int:
+def entries_per_block(sort_keys: Sequence[bytes], payloads: Sequence[bytes]) -> int:
     """Return how many entries of this average size fit in `BLOCK_BYTES` (at least one)."""
-    size = sum(map(len, places)) + sum(map(len, payloads)) + _ENTRY_OVERHEAD_BYTES * len(places)
-    return max(1, BLOCK_BYTES * len(places) // size)
+    size = (
+        sum(map(len, sort_keys)) + sum(map(len, payloads)) + _ENTRY_OVERHEAD_BYTES * len(sort_keys)
+    )
+    return max(1, BLOCK_BYTES * len(sort_keys) // size)
 
 
-def place_of(partition: int, key: bytes) -> bytes:
+def encode_sort_key(partition: int, key: bytes) -> bytes:
     """Return the byte string that orders a key by (partition, key)."""
     return _pack_partition(partition) + key
 
 
-def places_of(partition: int, keys: Sequence[bytes]) -> list[bytes]:
+def encode_sort_keys(partition: int, keys: Sequence[bytes]) -> list[bytes]:
     """Return the sort keys of several keys in the same token range."""
     prefix = _pack_partition(partition)
     return [prefix + key for key in keys]
 
 
-key_of: Callable[[bytes], bytes] = itemgetter(slice(_PARTITION_BYTES, None))
+extract_key: Callable[[bytes], bytes] = itemgetter(slice(_PARTITION_BYTES, None))
 """Return the key part of a sort key."""
 
 
-def position_of(place: bytes) -> Position:
+def decode_sort_key(sort_key: bytes) -> Position:
     """Split a sort key into its token range and key."""
-    return Position(int.from_bytes(place[:_PARTITION_BYTES], "big"), key_of(place))
+    return Position(int.from_bytes(sort_key[:_PARTITION_BYTES], "big"), extract_key(sort_key))

@@ -39,7 +39,7 @@ _SHIFTS: Final = range(0, 6 * PATTERN_BITS, 6)
 """Offsets of the 6-bit fields of a hash, each of which selects one of a word's 64 bits."""
 
 
-def bits_of(number: int) -> tuple[int, ...]:
+def pattern_bits(number: int) -> tuple[int, ...]:
     """Return `PATTERN_BITS` distinct bit positions, derived by hashing the pattern's number."""
     attempt = 0
     while True:
@@ -53,7 +53,7 @@ def bits_of(number: int) -> tuple[int, ...]:
 @cache
 def _patterns() -> tuple[int, ...]:
     """Compute all bit patterns. This is done lazily, because a new node has no filters."""
-    return tuple(sum(1 << bit for bit in bits_of(number)) for number in range(PATTERN_COUNT))
+    return tuple(sum(1 << bit for bit in pattern_bits(number)) for number in range(PATTERN_COUNT))
 
 
 class BloomFilter:
@@ -103,7 +103,7 @@ class BloomFilter:
         pattern = self._patterns[second & PATTERN_MASK]
         return self.words[first % self.word_count] & pattern == pattern
 
-    def any_of(self, hashes: Iterable[KeyHash]) -> list[int]:
+    def matching_indexes(self, hashes: Iterable[KeyHash]) -> list[int]:
         """Return the indexes of the hashes that may be in the filter. HOT PATH."""
         words, count, patterns = self.words, self.word_count, self._patterns
         return [

@@ -23,16 +23,16 @@ from typing import Final
 import msgspec
 
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.storage.sstable.block import header_checksum, key_of
+from kvctl_node.storage.sstable.block import extract_key, header_checksum
 
 RUN_KEYS: Final = 8192
 """Keys per run. Runs are short because sorting blocks the node's event loop."""
 ROW_KEYS: Final = 128
-FOUND_MAX: Final = 2048
+MATCHES_MAX: Final = 2048
 """A prefix with more matches in one SSTable occurs in most token ranges, so the index saves little.
 """
 
-_NEW: Final = """
+_CREATE_TABLE: Final = """
 CREATE TABLE key_index (
     run      INTEGER NOT NULL,
     first    BLOB NOT NULL,
@@ -42,7 +42,7 @@ CREATE TABLE key_index (
 )
 """
 _EXISTS: Final = "SELECT 1 FROM sqlite_master WHERE name = 'key_index'"
-_AT: Final = """
+_SELECT_ROW: Final = """
 SELECT checksum, content FROM key_index WHERE run = ? AND first <= ? ORDER BY first DESC LIMIT 1
 """
 
@@ -50,9 +50,9 @@ SELECT checksum, content FROM key_index WHERE run = ? AND first <= ? ORDER BY fi
 class _Row(msgspec.Struct, array_like=True, frozen=True, gc=False):
     run: int
     first: bytes
-    following: bytes
+    next_key: bytes
     """First key of the next row, or empty in the last row of a run."""
-    places: list[bytes]
+    sort_keys: list[bytes]
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -63,27 +63,27 @@ class KeyIndexWriter:
     """Writer for the key index of a new SSTable. Its methods raise `sqlite3.Error`."""
 
     def __init__(self, database: sqlite3.Connection, table_id: int) -> None:
-        database.execute(_NEW)
+        database.execute(_CREATE_TABLE)
         self._database = database
         self._table_id = table_id
         self._run = 0
-        self._places: list[bytes] = []
+        self._sort_keys: list[bytes] = []
 
-    def append(self, places: Sequence[bytes]) -> None:
+    def append(self, sort_keys: Sequence[bytes]) -> None:
         """Add the sort keys of the SSTable's next records."""
-        self._places += places
-        while len(self._places) >= RUN_KEYS:
+        self._sort_keys += sort_keys
+        while len(self._sort_keys) >= RUN_KEYS:
             self.write_run()
 
     def write_run(self) -> None:
         """Write one full run, or the remaining keys at the end of the SSTable."""
-        sort_keys = sorted(self._places[:RUN_KEYS], key=key_of)
-        del self._places[:RUN_KEYS]
+        sort_keys = sorted(self._sort_keys[:RUN_KEYS], key=extract_key)
+        del self._sort_keys[:RUN_KEYS]
         values: list[bytes | int] = []
         first = b""
         for start in range(0, len(sort_keys), ROW_KEYS):
             end = start + ROW_KEYS
-            next_key = key_of(sort_keys[end]) if end < len(sort_keys) else b""
+            next_key = extract_key(sort_keys[end]) if end < len(sort_keys) else b""
             content = _encode(_Row(self._run, first, next_key, sort_keys[start:end]))
             values += (self._run, first, header_checksum(self._table_id, content), content)
             first = next_key
@@ -93,7 +93,7 @@ class KeyIndexWriter:
             self._run += 1
 
 
-def places_with(
+def find_by_prefix(
     connection: sqlite3.Connection, table_id: int, row_count: int, prefix: bytes
 ) -> list[bytes] | None:
     """Return the sort keys of all keys that start with `prefix`, which must not be empty.
@@ -107,23 +107,23 @@ def places_with(
     for run in range(math.ceil(row_count / RUN_KEYS)):
         search_key = prefix
         while search_key.startswith(prefix):
-            row = _row_at(connection, table_id, run, search_key)
-            begin = bisect_left(row.places, prefix, key=key_of)
+            row = _read_row(connection, table_id, run, search_key)
+            begin = bisect_left(row.sort_keys, prefix, key=extract_key)
             end = bisect_right(
-                row.places, prefix, key=lambda sort_key: key_of(sort_key)[: len(prefix)]
+                row.sort_keys, prefix, key=lambda sort_key: extract_key(sort_key)[: len(prefix)]
             )
-            matches += row.places[begin:end]
-            if len(matches) > FOUND_MAX:
+            matches += row.sort_keys[begin:end]
+            if len(matches) > MATCHES_MAX:
                 return None
-            search_key = row.following
+            search_key = row.next_key
     return matches
 
 
-def _row_at(connection: sqlite3.Connection, table_id: int, run: int, key: bytes) -> _Row:
-    checksum, content = connection.execute(_AT, (run, key)).fetchone()
+def _read_row(connection: sqlite3.Connection, table_id: int, run: int, key: bytes) -> _Row:
+    checksum, content = connection.execute(_SELECT_ROW, (run, key)).fetchone()
     if header_checksum(table_id, content) != checksum:
         raise CorruptRecordError("row checksum mismatch")
     row = _decode(content)
-    if row.run != run or row.first > key or (row.following and row.following <= key):
+    if row.run != run or row.first > key or (row.next_key and row.next_key <= key):
         raise CorruptRecordError("rows are missing")
     return row

@@ -25,7 +25,7 @@ _encode = msgspec.msgpack.Encoder().encode
 _FIELDS = TableDescription.__struct_fields__
 
 
-def listed_tables(directory: Path, database: Database) -> list[SSTable]:
+def load_manifest(directory: Path, database: Database) -> list[SSTable]:
     """Return the SSTables in the manifest, newest first and unopened.
 
     Raises `CorruptRecordError` or `sqlite3.Error`.
@@ -33,7 +33,7 @@ def listed_tables(directory: Path, database: Database) -> list[SSTable]:
     # Earlier releases wrote the filter before the manifest entry, and could crash in between.
     database.execute("DELETE FROM bloom WHERE table_id NOT IN (SELECT table_id FROM manifest)")
     descriptions = sorted(
-        map(_description_of, database.execute("SELECT * FROM manifest")),
+        map(_decode_entry, database.execute("SELECT * FROM manifest")),
         key=lambda description: description.first_segment,
     )
     segment = 0
@@ -44,12 +44,12 @@ def listed_tables(directory: Path, database: Database) -> list[SSTable]:
             )
         segment = description.last_segment
     return [
-        SSTable(directory, description, _bloom_of(description, database))
+        SSTable(directory, description, _load_bloom_filter(description, database))
         for description in reversed(descriptions)
     ]
 
 
-def _bloom_of(description: TableDescription, database: Database) -> BloomFilter:
+def _load_bloom_filter(description: TableDescription, database: Database) -> BloomFilter:
     rows = database.execute(
         "SELECT bits FROM bloom WHERE table_id = ? ORDER BY chunk", (description.table_id,)
     )
@@ -61,7 +61,7 @@ def _bloom_of(description: TableDescription, database: Database) -> BloomFilter:
     return BloomFilter.from_bytes(bits)
 
 
-def list_table(database: Database, added: SSTable, replaced: Iterable[SSTable]) -> None:
+def update_manifest(database: Database, added: SSTable, replaced: Iterable[SSTable]) -> None:
     """Add an SSTable to the manifest and remove those that it replaces.
 
     Call this inside a transaction. Raises `sqlite3.Error`.
@@ -70,20 +70,20 @@ def list_table(database: Database, added: SSTable, replaced: Iterable[SSTable]) 
         table_id = (old.description.table_id,)
         database.execute("DELETE FROM manifest WHERE table_id = ?", table_id)
         database.execute("DELETE FROM bloom WHERE table_id = ?", table_id)
-    row = _row_of(added.description)
+    row = _encode_entry(added.description)
     database.execute(f"INSERT INTO manifest VALUES ({', '.join('?' * len(row))})", row)
     bits = added.bloom.to_bytes()
     database.execute("INSERT INTO bloom VALUES (?, 0, ?)", (added.description.table_id, bits))
 
 
-def _row_of(description: TableDescription) -> tuple[int | bytes | None, ...]:
+def _encode_entry(description: TableDescription) -> tuple[int | bytes | None, ...]:
     """Return the manifest row for an SSTable: its fields in order, followed by their checksum."""
     fields = msgspec.structs.astuple(description)
     low, high = (end or (None, None) for end in fields[7:9])
     return (*fields[:7], *low, *high, *fields[9:], crc32(_encode(description)))
 
 
-def _description_of(row: Sequence[int | bytes | None]) -> TableDescription:
+def _decode_entry(row: Sequence[int | bytes | None]) -> TableDescription:
     """Decode and verify a manifest row. Raises `CorruptRecordError`."""
     low, high = (None if row[column] is None else row[column : column + 2] for column in (7, 9))
     fields = zip(_FIELDS, (*row[:7], low, high, *row[11:13]), strict=True)

@@ -32,21 +32,23 @@ from kvctl_node.ports import Position, Record
 from kvctl_node.storage.sstable.block import (
     Block,
     decode_block,
+    decode_sort_key,
+    encode_sort_key,
     header_checksum,
-    place_of,
-    position_of,
 )
 from kvctl_node.storage.sstable.bloom_filter import BloomFilter
-from kvctl_node.storage.sstable.key_index import places_with
+from kvctl_node.storage.sstable.key_index import find_by_prefix
 from kvctl_node.storage.sstable.record_codec import ABSENT, Absent, decode_payload
 
 PAGE_CACHE_KIB = 256
 COLUMNS = "first, checksum, header, records"
-_AT = "SELECT checksum, header, records FROM blocks WHERE first <= ? ORDER BY first DESC LIMIT 1"
+_SELECT_BLOCK = (
+    "SELECT checksum, header, records FROM blocks WHERE first <= ? ORDER BY first DESC LIMIT 1"
+)
 
-RECORD_DAMAGED = "record checksum mismatch"
+RECORD_CORRUPT = "record checksum mismatch"
 
-UNREADABLE = (sqlite3.Error, TypeError, UnicodeDecodeError, msgspec.DecodeError)
+CORRUPTION_ERRORS = (sqlite3.Error, TypeError, UnicodeDecodeError, msgspec.DecodeError)
 """Errors that reading a corrupt page can raise: SQLite's own errors, a column of an unexpected
 type, an SQLite error message that quotes invalid UTF-8, and an undecodable header.
 """
@@ -90,27 +92,27 @@ class SSTable:
         self.description = description
         self.bloom = bloom
         self.path = directory / description.file_name
-        self.damage = ""
+        self.corruption = ""
         """Why the SSTable is quarantined, or "" if it is not. A quarantined SSTable still serves
         the reads that it can verify.
         """
-        self.holes = frozenset[int]()
+        self.corrupt_partitions = frozenset[int]()
         """Token ranges with unreadable data. Empty until a salvage has identified them."""
-        self.given_up = frozenset[int]()
+        self.abandoned_partitions = frozenset[int]()
         """Token ranges in which the node has abandoned this SSTable's unreadable data."""
-        self.low = b"" if description.low is None else place_of(*description.low)
-        self.high = b"" if description.high is None else place_of(*description.high)
+        self.low = b"" if description.low is None else encode_sort_key(*description.low)
+        self.high = b"" if description.high is None else encode_sort_key(*description.high)
         self._connection: sqlite3.Connection | None = None
-        self._latest: Block | None = None
+        self._cached_block: Block | None = None
         """The last block read. Bulk reads are in key order, so the next key is often in it."""
-        self._prefix = b""
+        self._cached_prefix = b""
         """The prefix of the last key index lookup."""
-        self._of_prefix: set[int] | None = None
+        self._prefix_partitions: set[int] | None = None
         """Token ranges that contain `_cached_prefix`, or None if the index cannot tell."""
 
-    def condemn(self, reason: str) -> None:
+    def quarantine(self, reason: str) -> None:
         """Mark the SSTable as corrupt. The first reason is kept."""
-        self.damage = self.damage or reason
+        self.corruption = self.corruption or reason
 
     def connect(self) -> sqlite3.Connection | None:
         """Return a new connection. If the file cannot be opened, quarantine it and return None.
@@ -126,13 +128,13 @@ class SSTable:
             )
             connection.execute(f"PRAGMA cache_size = -{PAGE_CACHE_KIB}")
             connection.execute("PRAGMA mmap_size = 0")
-        except (OSError, *UNREADABLE) as error:
+        except (OSError, *CORRUPTION_ERRORS) as error:
             if isinstance(error, OSError) and error.errno in (errno.EMFILE, errno.ENFILE):
                 raise
-            self.condemn(f"cannot open the file ({error})")
+            self.quarantine(f"cannot open the file ({error})")
             return None
         if size != self.description.file_bytes:
-            self.condemn(f"file size is {size} bytes, expected {self.description.file_bytes}")
+            self.quarantine(f"file size is {size} bytes, expected {self.description.file_bytes}")
         return connection
 
     def open(self) -> None:
@@ -140,26 +142,26 @@ class SSTable:
         self._connection = self.connect()
 
     def close(self) -> None:
-        self._latest = None
+        self._cached_block = None
         if self._connection is not None:
             self._connection.close()
             self._connection = None
 
-    def find(self, place: bytes) -> Record | Absent | None:
+    def find(self, sort_key: bytes) -> Record | Absent | None:
         """Return a key's record, None if it was dropped, or `ABSENT` if it is not in this table.
 
         Raises `CorruptRecordError`.
         """
-        if not self.low <= place <= self.high:
+        if not self.low <= sort_key <= self.high:
             return ABSENT
-        block = self._block_at(place)
-        sort_keys = block.header.places
-        index = bisect_left(sort_keys, place)
-        if index == len(sort_keys) or sort_keys[index] != place:
+        block = self._block_at(sort_key)
+        sort_keys = block.header.sort_keys
+        index = bisect_left(sort_keys, sort_key)
+        if index == len(sort_keys) or sort_keys[index] != sort_key:
             return ABSENT
         payloads = block.payloads(index, index + 1)
         if payloads is None:
-            self._corrupt(RECORD_DAMAGED)
+            self._raise_corrupt(RECORD_CORRUPT)
         return decode_payload(payloads[0])
 
     def scan(self, start: bytes, stop: bytes) -> Iterator[tuple[bytes, bytes]]:
@@ -170,65 +172,71 @@ class SSTable:
         sort_key = max(start, self.low)
         while sort_key < stop and sort_key <= self.high:
             block = self._block_at(sort_key)
-            sort_keys = block.header.places
+            sort_keys = block.header.sort_keys
             begin, end = bisect_left(sort_keys, sort_key), bisect_left(sort_keys, stop)
             payloads = block.payloads(begin, end)
             if payloads is None:
-                self._corrupt(RECORD_DAMAGED)
+                self._raise_corrupt(RECORD_CORRUPT)
             yield from zip(sort_keys[begin:end], payloads, strict=True)
-            if end < len(sort_keys) or not block.header.following:
+            if end < len(sort_keys) or not block.header.next_sort_key:
                 return
-            sort_key = block.header.following
+            sort_key = block.header.next_sort_key
 
-    def may_have(self, partition: int, prefix: bytes) -> bool:
+    def may_contain_prefix(self, partition: int, prefix: bytes) -> bool:
         """Return False if the token range definitely has no key that starts with `prefix`.
 
         Raises `CorruptRecordError`.
         """
-        if prefix != self._prefix:
-            self._of_prefix, self._prefix = self._partitions_with(prefix), prefix
-        return self._of_prefix is None or partition in self._of_prefix
+        if prefix != self._cached_prefix:
+            self._prefix_partitions, self._cached_prefix = (
+                self._find_prefix_partitions(prefix),
+                prefix,
+            )
+        return self._prefix_partitions is None or partition in self._prefix_partitions
 
-    def _partitions_with(self, prefix: bytes) -> set[int] | None:
+    def _find_prefix_partitions(self, prefix: bytes) -> set[int] | None:
         connection, table = self._connection, self.description
-        if connection is None or self.damage:
+        if connection is None or self.corruption:
             return None
         try:
-            sort_keys = places_with(connection, table.table_id, table.row_count, prefix)
-        except (CorruptRecordError, *UNREADABLE) as error:
-            self._corrupt(f"cannot read the key index ({error})", error)
+            sort_keys = find_by_prefix(connection, table.table_id, table.row_count, prefix)
+        except (CorruptRecordError, *CORRUPTION_ERRORS) as error:
+            self._raise_corrupt(f"cannot read the key index ({error})", error)
         return (
             None
             if sort_keys is None
-            else {position_of(sort_key).partition for sort_key in sort_keys}
+            else {decode_sort_key(sort_key).partition for sort_key in sort_keys}
         )
 
-    def _block_at(self, place: bytes) -> Block:
+    def _block_at(self, sort_key: bytes) -> Block:
         """Return the verified block whose key range covers `sort_key`."""
-        cached = self._latest
-        if cached is not None and cached.header.places[0] <= place < cached.header.following:
+        cached = self._cached_block
+        if (
+            cached is not None
+            and cached.header.sort_keys[0] <= sort_key < cached.header.next_sort_key
+        ):
             return cached
         if self._connection is None:
-            self._corrupt(self.damage or "the file is closed")
+            self._raise_corrupt(self.corruption or "the file is closed")
         try:
-            row = self._connection.execute(_AT, (place,)).fetchone()
+            row = self._connection.execute(_SELECT_BLOCK, (sort_key,)).fetchone()
             if row is None:
-                self._corrupt("the first rows are missing")
+                self._raise_corrupt("the first rows are missing")
             checksum, header, records = row
             if header_checksum(self.description.table_id, header) != checksum:
-                self._corrupt("block checksum mismatch")
+                self._raise_corrupt("block checksum mismatch")
             block = decode_block(header, records)
-        except UNREADABLE as error:
-            self._corrupt(str(error), error)
-        if block.header.places[0] > place:
-            self._corrupt("rows are out of order")
-        if block.header.following and block.header.following <= place:
-            self._corrupt("rows are missing")
-        self._latest = block
+        except CORRUPTION_ERRORS as error:
+            self._raise_corrupt(str(error), error)
+        if block.header.sort_keys[0] > sort_key:
+            self._raise_corrupt("rows are out of order")
+        if block.header.next_sort_key and block.header.next_sort_key <= sort_key:
+            self._raise_corrupt("rows are missing")
+        self._cached_block = block
         return block
 
-    def _corrupt(self, reason: str, cause: Exception | None = None) -> NoReturn:
-        self.condemn(reason)
+    def _raise_corrupt(self, reason: str, cause: Exception | None = None) -> NoReturn:
+        self.quarantine(reason)
         raise CorruptRecordError(
             f"SSTable {self.description.file_name} is corrupt: {reason}",
             hint="repair or rebuild this node from the other replicas, which can still serve the "

@@ -26,11 +26,11 @@ from kvctl_node.storage.sstable.record_codec import ABSENT, Absent
 BUDGET_BYTES = 16 * 1024 * 1024
 """Combined size of both generations. After a flush, the old one is briefly as large as a memtable.
 """
-ANSWER_OVERHEAD_BYTES = 400
+CACHE_ENTRY_OVERHEAD_BYTES = 400
 """CPython's memory overhead per entry: `memtable.ENTRY_OVERHEAD_BYTES` plus one more object."""
 
 
-class AnswerCache:
+class RowCache:
     """A bounded map from key to record, or to None for a key that the SSTables do not hold."""
 
     def __init__(self, budget_bytes: int = BUDGET_BYTES) -> None:
@@ -49,16 +49,16 @@ class AnswerCache:
                 self.put(key, record)
         return record
 
-    def put(self, key: bytes, answer: Record | None) -> None:
+    def put(self, key: bytes, record: Record | None) -> None:
         """Cache the result of an SSTable lookup."""
-        self._young[key] = answer
-        self._bytes += ANSWER_OVERHEAD_BYTES + len(key)
-        if answer is not None:
-            self._bytes += len(answer.content) + len(answer.recent)
+        self._young[key] = record
+        self._bytes += CACHE_ENTRY_OVERHEAD_BYTES + len(key)
+        if record is not None:
+            self._bytes += len(record.content) + len(record.recent)
         if self._bytes >= self._generation_bytes:
             self._old, self._young, self._bytes = self._young, {}, 0
 
-    def begin_with(self, flushed: dict[bytes, Record | None]) -> None:
+    def replace_with(self, flushed: dict[bytes, Record | None]) -> None:
         """Replace the cache with the entries of a flushed memtable, as all others may be stale."""
         self._young, self._old, self._bytes = {}, flushed, 0
 

@@ -19,27 +19,27 @@ from collections.abc import Iterator
 from contextlib import closing
 
 from kvctl_node.ring.partitioner import hash_of
-from kvctl_node.storage.memtable import BATCH_ROWS, Batch
+from kvctl_node.storage.memtable import BATCH_ROWS, EntryBatch
 from kvctl_node.storage.sstable.block import (
     Block,
     decode_block,
+    decode_sort_key,
+    extract_key,
     header_checksum,
-    key_of,
-    position_of,
 )
-from kvctl_node.storage.sstable.reader import COLUMNS, UNREADABLE, SSTable
+from kvctl_node.storage.sstable.reader import COLUMNS, CORRUPTION_ERRORS, SSTable
 
 READ_AHEAD_ROWS = BATCH_ROWS // 4
-_ROW = f"SELECT {COLUMNS} FROM blocks WHERE rowid = ?"
+_SELECT_ROW = f"SELECT {COLUMNS} FROM blocks WHERE rowid = ?"
 
 
-class TableReader:
+class TableScanner:
     """A single-use, buffered scan of one SSTable. Runs in a background thread."""
 
     def __init__(self, table: SSTable) -> None:
         self.lost_partitions: set[int] = set()
         """Token ranges in which unreadable data has been found so far."""
-        self.places: list[bytes] = []
+        self.sort_keys: list[bytes] = []
         """Buffered sort keys that have not been taken yet, in ascending order."""
         self._payloads: list[bytes] = []
         """Payload of each entry in `sort_keys`."""
@@ -50,71 +50,71 @@ class TableReader:
 
     def read_ahead(self) -> bool:
         """Buffer `READ_AHEAD_ROWS` entries, or all that remain. Return False if there are none."""
-        while len(self.places) < READ_AHEAD_ROWS:
+        while len(self.sort_keys) < READ_AHEAD_ROWS:
             batch = next(self._batches, None)
             if batch is None:
                 break
-            self.places += batch[0]
+            self.sort_keys += batch[0]
             self._payloads += batch[1]
-        return bool(self.places)
+        return bool(self.sort_keys)
 
     def take(self, bound: bytes) -> Iterator[tuple[bytes, bytes]]:
         """Remove and return the buffered entries up to and including the sort key `bound`."""
-        count = bisect_right(self.places, bound)
-        taken = zip(self.places[:count], self._payloads[:count], strict=True)
-        del self.places[:count], self._payloads[:count]
+        count = bisect_right(self.sort_keys, bound)
+        taken = zip(self.sort_keys[:count], self._payloads[:count], strict=True)
+        del self.sort_keys[:count], self._payloads[:count]
         return taken
 
-    def hides(self, place: bytes) -> bool:
+    def may_have_lost(self, sort_key: bytes) -> bool:
         """Return whether `sort_key` falls into a hole and matches the SSTable's Bloom filter.
 
         Pass sort keys in ascending order, and only those that the scan has already reached.
         """
         holes = self._holes
-        while holes and holes[0][1] < place:
+        while holes and holes[0][1] < sort_key:
             holes.popleft()
         may_hold = self._table.bloom.may_contain
-        return bool(holes) and holes[0][0] <= place and may_hold(hash_of(key_of(place)))
+        return bool(holes) and holes[0][0] <= sort_key and may_hold(hash_of(extract_key(sort_key)))
 
-    def _read(self) -> Iterator[Batch]:
+    def _read(self) -> Iterator[EntryBatch]:
         """Yield every verified record in ascending order, one block at a time."""
         expected, last = self._table.low, self._table.high
         if not last:
             return
-        for block in sound_blocks(self._table):
-            sort_keys = block.header.places
+        for block in read_intact_blocks(self._table):
+            sort_keys = block.header.sort_keys
             if sort_keys[0] < expected or sort_keys[-1] > last:
                 continue  # The block is misplaced or belongs to another SSTable.
             if sort_keys[0] > expected:
-                self._lose(expected, sort_keys[0])
+                self._add_hole(expected, sort_keys[0])
             payloads = block.payloads()
-            yield self._sound_records(block) if payloads is None else (sort_keys, payloads)
+            yield self._intact_records(block) if payloads is None else (sort_keys, payloads)
             if sort_keys[-1] == last:
                 return
             # A block that has no successor but is not the last cannot belong to this SSTable.
-            expected = block.header.following or sort_keys[-1]
-        self._lose(expected, last)
+            expected = block.header.next_sort_key or sort_keys[-1]
+        self._add_hole(expected, last)
 
-    def _sound_records(self, block: Block) -> Batch:
+    def _intact_records(self, block: Block) -> EntryBatch:
         sort_keys: list[bytes] = []
         payloads: list[bytes] = []
-        for index, sort_key in enumerate(block.header.places):
+        for index, sort_key in enumerate(block.header.sort_keys):
             intact = block.payloads(index, index + 1)
             if intact is None:
-                self._lose(sort_key, sort_key)
+                self._add_hole(sort_key, sort_key)
             else:
                 sort_keys.append(sort_key)
                 payloads += intact
         return sort_keys, payloads
 
-    def _lose(self, start: bytes, stop: bytes) -> None:
-        self._table.condemn("some records are unreadable")
+    def _add_hole(self, start: bytes, stop: bytes) -> None:
+        self._table.quarantine("some records are unreadable")
         self._holes.append((start, stop))
-        first, last = position_of(start).partition, position_of(stop).partition
+        first, last = decode_sort_key(start).partition, decode_sort_key(stop).partition
         self.lost_partitions.update(range(first, last + 1))
 
 
-def sound_blocks(table: SSTable) -> Iterator[Block]:
+def read_intact_blocks(table: SSTable) -> Iterator[Block]:
     """Yield every block that SQLite can read and whose header is intact.
 
     A corrupt file cannot report its number of blocks, so the number of records serves as an upper
@@ -125,18 +125,18 @@ def sound_blocks(table: SSTable) -> Iterator[Block]:
         return  # The entire SSTable is one hole.
     with closing(connection):
         for number in range(1, table.description.row_count + 1):
-            block = _block(connection, table.description.table_id, number)
+            block = _read_block(connection, table.description.table_id, number)
             if block is not None:
                 yield block
-                if block.header.places[-1] == table.high:
+                if block.header.sort_keys[-1] == table.high:
                     return
 
 
-def _block(connection: sqlite3.Connection, table_id: int, number: int) -> Block | None:
+def _read_block(connection: sqlite3.Connection, table_id: int, number: int) -> Block | None:
     try:
-        _, checksum, header, records = connection.execute(_ROW, (number,)).fetchone()
+        _, checksum, header, records = connection.execute(_SELECT_ROW, (number,)).fetchone()
         if header_checksum(table_id, header) == checksum:
             return decode_block(header, records)
-    except UNREADABLE:  # A missing row raises `TypeError`.
+    except CORRUPTION_ERRORS:  # A missing row raises `TypeError`.
         return None
     return None

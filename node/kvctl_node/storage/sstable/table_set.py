@@ -16,11 +16,11 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Record
 from kvctl_node.ring.partitioner import KeyHash, hash_of
 from kvctl_node.storage.database import Database
-from kvctl_node.storage.sstable.block import place_of
-from kvctl_node.storage.sstable.manifest import list_table, listed_tables
+from kvctl_node.storage.sstable.block import encode_sort_key
+from kvctl_node.storage.sstable.manifest import load_manifest, update_manifest
 from kvctl_node.storage.sstable.reader import SSTable
 from kvctl_node.storage.sstable.record_codec import ABSENT
-from kvctl_node.storage.sstable.row_cache import AnswerCache
+from kvctl_node.storage.sstable.row_cache import RowCache
 
 TABLES_DIRECTORY = "sstables"
 
@@ -34,12 +34,12 @@ class TableSet:
         Raises `CorruptRecordError`, `sqlite3.Error` or `OSError`.
         """
         self.directory = directory
-        self.newest_first = listed_tables(directory, database)
+        self.newest_first = load_manifest(directory, database)
         self.new_ids = count(
             1 + max((table.description.table_id for table in self.newest_first), default=0)
         )
         """Source of IDs for new SSTables."""
-        self.answers = AnswerCache()
+        self.row_cache = RowCache()
         """Recent lookup results. Code that changes the SSTables' contents must invalidate them."""
         self.bloom_negatives = 0
         self.bloom_hits = 0
@@ -51,7 +51,7 @@ class TableSet:
             table.open()
 
     @property
-    def released(self) -> tuple[int, int]:
+    def flushed_position(self) -> tuple[int, int]:
         """The last (segment, sequence) of the commit log that has been flushed, or (0, 0)."""
         if not self.newest_first:
             return 0, 0
@@ -62,10 +62,10 @@ class TableSet:
         """Return the key's newest record in any SSTable, or None. Raises `CorruptRecordError`."""
         if not self.newest_first:
             return None
-        cached = self.answers.get(key)
-        return self._search(place_of(partition, key), key) if cached is ABSENT else cached
+        cached = self.row_cache.get(key)
+        return self._search(encode_sort_key(partition, key), key) if cached is ABSENT else cached
 
-    def _search(self, place: bytes, key: bytes) -> Record | None:
+    def _search(self, sort_key: bytes, key: bytes) -> Record | None:
         key_hash = hash_of(key)
         candidates = [table for table in self.newest_first if table.bloom.may_contain(key_hash)]
         self.bloom_negatives += len(self.newest_first) - len(candidates)
@@ -73,23 +73,23 @@ class TableSet:
             return None  # Not cached, because the Bloom filters are just as fast as the cache.
         try:
             for table in candidates:
-                record = table.find(place)
+                record = table.find(sort_key)
                 if record is not ABSENT:
                     self.bloom_hits += 1
-                    self.answers.put(key, record)
+                    self.row_cache.put(key, record)
                     return record
                 self.bloom_false_positives += 1
         except CorruptRecordError:
             self.corrupt_records += 1
             raise
-        self.answers.put(key, None)
+        self.row_cache.put(key, None)
         return None
 
     def may_hold(self, hashes: Sequence[KeyHash]) -> set[int]:
         """Return the indexes of the hashes that the Bloom filters cannot rule out. HOT PATH."""
         candidates: set[int] = set()
         for table in self.newest_first:
-            candidates.update(table.bloom.any_of(hashes))
+            candidates.update(table.bloom.matching_indexes(hashes))
         self.bloom_negatives += len(self.newest_first) * (len(hashes) - len(candidates))
         return candidates
 
@@ -98,13 +98,13 @@ class TableSet:
 
         Raises `OSError` or `sqlite3.Error`, after which the call can be retried.
         """
-        added.damage = ""  # A previous attempt may have failed for a transient reason.
+        added.corruption = ""  # A previous attempt may have failed for a transient reason.
         added.open()
         try:
-            if added.damage:
-                raise OSError(f"new SSTable {added.path.name} is corrupt: {added.damage}")
+            if added.corruption:
+                raise OSError(f"new SSTable {added.path.name} is corrupt: {added.corruption}")
             with self._database.transaction(added.description.bloom_bytes):
-                list_table(self._database, added, replaced)
+                update_manifest(self._database, added, replaced)
         except (OSError, sqlite3.Error):
             added.close()
             raise
@@ -119,9 +119,9 @@ class TableSet:
             [added, *kept], key=lambda table: table.description.first_segment, reverse=True
         )
 
-    def damaged(self) -> list[SSTable]:
+    def quarantined_tables(self) -> list[SSTable]:
         """Return the quarantined SSTables, oldest first."""
-        return [table for table in reversed(self.newest_first) if table.damage]
+        return [table for table in reversed(self.newest_first) if table.corruption]
 
     def remove_unlisted(self) -> None:
         """Delete files that are not in the manifest. Never call this while writing an SSTable."""

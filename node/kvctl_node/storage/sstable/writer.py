@@ -23,19 +23,19 @@ from zlib import crc32
 from kvctl_node.ring.partitioner import hash_of
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
 from kvctl_node.storage.disk.durable_file import sync_directory, sync_file
-from kvctl_node.storage.memtable import Batch, Memtable
+from kvctl_node.storage.memtable import EntryBatch, Memtable
 from kvctl_node.storage.sstable.block import (
+    decode_sort_key,
     encode_block,
     entries_per_block,
+    extract_key,
     header_checksum,
-    key_of,
-    position_of,
 )
 from kvctl_node.storage.sstable.bloom_filter import BloomFilter
 from kvctl_node.storage.sstable.key_index import KeyIndexWriter
 from kvctl_node.storage.sstable.reader import COLUMNS, SSTable, TableDescription, table_file_name
 
-NEW_FILE = """
+CREATE_SSTABLE_SQL = """
 PRAGMA page_size = 4096;
 PRAGMA journal_mode = OFF;
 PRAGMA synchronous = OFF;
@@ -52,7 +52,7 @@ CREATE TABLE blocks (
 """
 
 
-class Span(NamedTuple):
+class SegmentSpan(NamedTuple):
     """The commit log segments whose net effect an SSTable holds."""
 
     first_segment: int
@@ -69,10 +69,10 @@ class _BlockWriter:
         """First and last sort key appended so far."""
         self._database = database
         self._table_id = table_id
-        self._places: list[bytes] = []
+        self._sort_keys: list[bytes] = []
         self._payloads: list[bytes] = []
 
-    def append(self, batch: Batch) -> None:
+    def append(self, batch: EntryBatch) -> None:
         """Append records, whose sort keys must be strictly ascending. Raises `sqlite3.Error`."""
         sort_keys, payloads = batch
         if not sort_keys:
@@ -80,13 +80,13 @@ class _BlockWriter:
         assert self.high < sort_keys[0]
         self.low, self.high = self.low or sort_keys[0], sort_keys[-1]
         self.row_count += len(sort_keys)
-        self._places += sort_keys
+        self._sort_keys += sort_keys
         self._payloads += payloads
         self.write()
 
     def write(self, *, last: bool = False) -> None:
         """Write each full block whose successor is known. With `last`, write all that remain."""
-        sort_keys, payloads = self._places, self._payloads
+        sort_keys, payloads = self._sort_keys, self._payloads
         if not sort_keys:
             return
         count = entries_per_block(sort_keys, payloads)
@@ -109,11 +109,11 @@ class _BlockWriter:
 def build_table(
     directory: Path,
     table_id: int,
-    span: Span,
-    batches: Iterable[Batch],
+    span: SegmentSpan,
+    batches: Iterable[EntryBatch],
     bloom: BloomFilter,
     *,
-    work: str,
+    job_name: str,
     on_step: OnStep,
 ) -> SSTable:
     """Write the sorted `batches` to a new SSTable that covers the log segments in `span`.
@@ -131,30 +131,30 @@ def build_table(
         cleanup.callback(path.unlink, missing_ok=True)
         temporary.unlink(missing_ok=True)
         with closing(sqlite3.connect(temporary, isolation_level=None)) as database:
-            database.executescript(NEW_FILE)
+            database.executescript(CREATE_SSTABLE_SQL)
             writer = _BlockWriter(database, table_id)
             index = KeyIndexWriter(database, table_id)
             for batch in batches:
-                bloom.add(map(hash_of, map(key_of, batch[0])))
+                bloom.add(map(hash_of, map(extract_key, batch[0])))
                 writer.append(batch)
                 index.append(batch[0])
-                on_step(CrashPoint(f"{work}.batch_written"))
+                on_step(CrashPoint(f"{job_name}.batch_written"))
             writer.write(last=True)
             index.write_run()
             database.execute("COMMIT")
-        on_step(CrashPoint(f"{work}.written"))
+        on_step(CrashPoint(f"{job_name}.written"))
         sync_file(temporary)
         temporary.rename(path)
         sync_directory(directory)
-        on_step(CrashPoint(f"{work}.renamed"))
+        on_step(CrashPoint(f"{job_name}.renamed"))
         filter_bytes = bloom.to_bytes()
         description = TableDescription(
             table_id=table_id,
             **span._asdict(),
             row_count=writer.row_count,
             file_bytes=path.stat().st_size,
-            low=position_of(writer.low) if writer.low else None,
-            high=position_of(writer.high) if writer.high else None,
+            low=decode_sort_key(writer.low) if writer.low else None,
+            high=decode_sort_key(writer.high) if writer.high else None,
             bloom_bytes=len(filter_bytes),
             bloom_checksum=crc32(filter_bytes),
         )
@@ -166,7 +166,7 @@ def flush(
     directory: Path, memtable: Memtable, table_id: int, bloom_bits_per_key: int, on_step: OnStep
 ) -> SSTable:
     """Write a frozen memtable to a new SSTable. See `build_table` for the errors."""
-    span = Span(memtable.segment, memtable.segment, memtable.last_sequence)
+    span = SegmentSpan(memtable.segment, memtable.segment, memtable.last_sequence)
     bloom = BloomFilter.for_keys(len(memtable.entries), bloom_bits_per_key)
     batches = memtable.batches()
-    return build_table(directory, table_id, span, batches, bloom, work="flush", on_step=on_step)
+    return build_table(directory, table_id, span, batches, bloom, job_name="flush", on_step=on_step)

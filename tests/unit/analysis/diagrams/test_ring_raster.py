@@ -8,9 +8,9 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.diagrams.ring_raster import (
-    arcs_of,
-    inner_label,
+    inner_label_origin,
     inner_line,
+    layout_arcs,
     partition_at,
     ring_raster,
     ring_strip,
@@ -38,7 +38,7 @@ def test_the_circle_begins_at_the_top_and_runs_clockwise() -> None:
 def test_lines_inside_the_ring_never_touch_it(size: tuple[int, int], end: float) -> None:
     raster = ring_raster(*size)
     line = inner_line(0.0, end, *size)
-    x, y = inner_label(end, 3, *size)
+    x, y = inner_label_origin(end, 3, *size)
     inside = [*(cell for cell, _ in line[1:-1]), *((x + at, y) for at in range(3))]
     assert all(raster[y][x] == (None, None) for x, y in inside)
 
@@ -50,12 +50,12 @@ def test_every_position_has_a_partition() -> None:
 
 def test_each_owner_has_one_arc_and_what_moves_lies_at_its_end() -> None:
     ring, moving = ring_of(partitions=1024), frozenset(range(0, 1024, 3))
-    arcs = arcs_of(ring, moving)
+    arcs = layout_arcs(ring, moving)
     assert sorted(arcs.order) == [*range(1024)]
     pieces = [it for it, _ in groupby(arcs.order, lambda one: (arcs.owners[one], one in moving))]
     assert pieces == [(name, moves) for name in NAMES for moves in (False, True)]
-    assert [arcs.places[one] for one in arcs.order] == sorted(arcs.places), "marks fit"
-    for node, middle in arcs.middles.items():
+    assert [arcs.positions[one] for one in arcs.order] == sorted(arcs.positions), "marks fit"
+    for node, middle in arcs.midpoints.items():
         assert arcs.owners[arcs.order[int(middle * 1024)]] == node
 
 
@@ -63,9 +63,9 @@ def test_nodes_of_every_data_center_have_arcs_side_by_side() -> None:
     """The map names the owners of one center first."""
     ring = ring_of(NAMES[:4], n=4, partitions=1024)
     ring = replace(ring, owners=tuple(tuple(sorted(row)) for row in ring.owners))
-    assert [*arcs_of(ring).middles] == ["n1"]
+    assert [*layout_arcs(ring).midpoints] == ["n1"]
     centers = (frozenset({"n2", "n4"}), frozenset({"n1", "n3"}))
-    assert [*arcs_of(ring, centers=centers).middles] == ["n2", "n1"]
+    assert [*layout_arcs(ring, dcs=centers).midpoints] == ["n2", "n1"]
 
 
 @pytest.mark.parametrize(

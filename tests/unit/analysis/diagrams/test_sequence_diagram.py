@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvctl.analysis.diagrams.sequence_diagram import mermaid_diagram
-from kvctl.analysis.happened_before import key_of
+from kvctl.analysis.happened_before import event_key
 from kvctl_node.protocol.events import NodeEvent
 
 
@@ -14,7 +14,7 @@ def event(node: str, seq: int, kind: str, **clock: int) -> NodeEvent:
 def test_an_arrow_leads_from_what_a_node_had_heard_of() -> None:
     started = event("n3", 1, "node_started", n3=1)
     alive = event("n1", 1, "member_alive", n1=1, n3=1)
-    diagram = mermaid_diagram([started, alive], ["n1", "n3"], {key_of(alive): "member=n3"})
+    diagram = mermaid_diagram([started, alive], ["n1", "n3"], {event_key(alive): "member=n3"})
     assert diagram.splitlines() == [
         "sequenceDiagram",
         "    participant p0 as n1",
@@ -27,7 +27,7 @@ def test_an_arrow_leads_from_what_a_node_had_heard_of() -> None:
 
 def test_nothing_in_an_event_means_anything_to_mermaid() -> None:
     wild = event("end", 1, "kind", end=1)
-    diagram = mermaid_diagram([wild], [], {key_of(wild): 'a;b#c\n%%{init}%% <b> "' + "x" * 99})
+    diagram = mermaid_diagram([wild], [], {event_key(wild): 'a;b#c\n%%{init}%% <b> "' + "x" * 99})
     [_, participant, note] = diagram.splitlines()
     assert participant == "    participant p0 as end"
     text = note.removeprefix("    Note over p0: ")

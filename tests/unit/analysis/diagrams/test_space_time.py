@@ -6,7 +6,12 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvctl.analysis.diagrams.space_time import diagram_row, timeline_svg, timeline_text, with_column
+from kvctl.analysis.diagrams.space_time import (
+    column_nodes,
+    diagram_row,
+    timeline_svg,
+    timeline_text,
+)
 from kvctl_node.protocol.events import NodeEvent
 from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, NAMES
 
@@ -38,7 +43,7 @@ def test_events_stand_in_the_columns_of_their_nodes_linked_to_the_one_they_are_a
 
 def test_nodes_that_left_have_a_column_after_the_members() -> None:
     events = [told("n10"), told("n9", member="n2"), told("n2"), told("n9")]
-    nodes = with_column(NAMES, events)
+    nodes = column_nodes(NAMES, events)
     assert nodes == (*NAMES, "n9", "n10")
     assert diagram_row([events[1]], nodes, 2) == "│ ◇╌┼╌┼╌┼╌● │ "
 

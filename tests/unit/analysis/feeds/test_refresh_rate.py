@@ -9,35 +9,35 @@ import pytest
 
 from kvctl.analysis.feeds.refresh_rate import (
     BUSY_INTERVAL_MS,
-    QUIET_AFTER_MS,
-    QUIET_INTERVAL_MS,
-    SOONEST_MS,
-    Pace,
-    until_next_paint_s,
+    IDLE_AFTER_MS,
+    IDLE_INTERVAL_MS,
+    POLL_GAP_MIN_MS,
+    PollSchedule,
+    next_paint_delay_s,
 )
-from kvctl.analysis.model.observation import NodeAnswered
+from kvctl.analysis.model.observation import NodeResponse
 from kvctl_node.protocol.events import NodeEvent
 
 BEGAN_MS = 1_700_000_000_000
-QUIET_MS = BEGAN_MS + QUIET_AFTER_MS
+QUIET_MS = BEGAN_MS + IDLE_AFTER_MS
 
 
 def test_rounds_begin_together_on_the_clock_and_seldom_when_nothing_happens() -> None:
-    pace = Pace(BEGAN_MS)
-    nearly = BEGAN_MS + BUSY_INTERVAL_MS - SOONEST_MS + 1
+    pace = PollSchedule(BEGAN_MS)
+    nearly = BEGAN_MS + BUSY_INTERVAL_MS - POLL_GAP_MIN_MS + 1
     for now_ms, wait_ms in (
         (BEGAN_MS, BUSY_INTERVAL_MS),
         (BEGAN_MS + 400, 600),
-        (nearly, SOONEST_MS - 1 + BUSY_INTERVAL_MS),
-        (QUIET_MS, QUIET_INTERVAL_MS),
-        (QUIET_MS + 500, QUIET_INTERVAL_MS - 500),
+        (nearly, POLL_GAP_MIN_MS - 1 + BUSY_INTERVAL_MS),
+        (QUIET_MS, IDLE_INTERVAL_MS),
+        (QUIET_MS + 500, IDLE_INTERVAL_MS - 500),
     ):
-        assert pace.until_next_round_s(now_ms) == pytest.approx(wait_ms / 1000)
+        assert pace.next_poll_delay_s(now_ms) == pytest.approx(wait_ms / 1000)
 
 
 def test_no_paint_comes_between_the_answers_of_a_round() -> None:
     for began_ms in range(BEGAN_MS, BEGAN_MS + 1000):
-        paint_ms = began_ms + 1000 * until_next_paint_s(began_ms, 3)
+        paint_ms = began_ms + 1000 * next_paint_delay_s(began_ms, 3)
         assert 0 < paint_ms - began_ms < 334
         assert round(paint_ms) % 1000 in (167, 500, 833)
 
@@ -57,9 +57,9 @@ def test_no_paint_comes_between_the_answers_of_a_round() -> None:
 def test_the_first_news_after_a_quiet_time_is_told_apart_and_routine_is_none(
     kind: str, said: dict[str, Any], is_news: bool
 ) -> None:
-    pace, event = Pace(BEGAN_MS), NodeEvent(BEGAN_MS, "n1", 1, 1, kind, said)
+    pace, event = PollSchedule(BEGAN_MS), NodeEvent(BEGAN_MS, "n1", 1, 1, kind, said)
     assert pace.on_event(event, QUIET_MS) is is_news
-    assert pace.is_quiet(QUIET_MS) is not is_news
+    assert pace.is_idle(QUIET_MS) is not is_news
     assert not pace.on_event(event, QUIET_MS + 1) or not is_news
 
 
@@ -77,7 +77,7 @@ def test_the_first_news_after_a_quiet_time_is_told_apart_and_routine_is_none(
 def test_an_answer_that_tells_of_something_going_on_keeps_it_lively(
     said: dict[str, Any], is_quiet: bool
 ) -> None:
-    pace = Pace(BEGAN_MS)
+    pace = PollSchedule(BEGAN_MS)
     answer = {"at_ms": BEGAN_MS, "node": "n1", "rtt_ms": 1.0, "snapshot": {}, **said}
-    pace.on_answer(msgspec.convert(answer, NodeAnswered), QUIET_MS)
-    assert pace.is_quiet(QUIET_MS) is is_quiet
+    pace.on_response(msgspec.convert(answer, NodeResponse), QUIET_MS)
+    assert pace.is_idle(QUIET_MS) is is_quiet

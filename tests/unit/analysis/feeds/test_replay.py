@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from kvctl.analysis.feeds.base import FeedError
-from kvctl.analysis.feeds.recorder import EVENTS_PER_S_MAX, Recorder
+from kvctl.analysis.feeds.recorder import EVENTS_PER_S_MAX, FeedRecorder
 from kvctl.analysis.feeds.replay import CHECKPOINT_EVERY, Recording, ReplayFeed, read_recording
 from kvctl.analysis.model.observation import EventsMissed, Observation
 from kvctl.analysis.model.reducer import reduce
@@ -53,7 +53,7 @@ def story() -> list[Observation]:
 
 
 def recorded(path: Path, observations: list[Observation]) -> Recording:
-    with Recorder(path, cluster="demo", began_ms=BEGAN_MS) as recorder:
+    with FeedRecorder(path, cluster="demo", began_ms=BEGAN_MS) as recorder:
         for observation in observations:
             recorder.record(observation)
     return read_recording(path)
@@ -104,7 +104,7 @@ def test_a_recording_that_was_cut_off_ends_at_its_last_whole_line(tmp_path: Path
     (tmp_path / "r").write_bytes((tmp_path / "r").read_bytes()[:-20])
     cut_off = read_recording(tmp_path / "r")
     assert cut_off.between(0, cut_off.ended_ms) == all_up()[:-1]
-    assert cut_off.is_cut_off
+    assert cut_off.is_truncated
 
 
 HEAD = b'{"format":"kvctl-recording","version":1,"cluster":"demo","began_ms":1}\n'
@@ -132,7 +132,7 @@ def test_what_cannot_be_played_is_refused(tmp_path: Path, content: bytes, reason
 def test_an_existing_file_is_never_recorded_over(tmp_path: Path) -> None:
     (tmp_path / "r").write_bytes(b"mine")
     with pytest.raises(FeedError, match="cannot record"):
-        Recorder(tmp_path / "r", cluster="demo", began_ms=BEGAN_MS)
+        FeedRecorder(tmp_path / "r", cluster="demo", began_ms=BEGAN_MS)
     assert (tmp_path / "r").read_bytes() == b"mine"
 
 
@@ -142,7 +142,7 @@ def test_a_full_disk_ends_the_recording_and_nothing_else(
     def full(descriptor: int, data: bytes) -> int:
         raise OSError(28, "No space left on device")
 
-    with Recorder(tmp_path / "r", cluster="demo", began_ms=BEGAN_MS) as recorder:
+    with FeedRecorder(tmp_path / "r", cluster="demo", began_ms=BEGAN_MS) as recorder:
         monkeypatch.setattr(os, "write", full)
         for name in ("n1", "n2"):
             recorder.record(answered(name, BEGAN_MS))

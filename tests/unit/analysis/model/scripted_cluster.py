@@ -8,18 +8,18 @@ from typing import Any
 import msgspec
 
 from kvctl.analysis.model.observation import (
-    ClusterSeen,
+    ClusterObservation,
     DeclaredNode,
-    NodeAnswered,
+    NodeResponse,
     NodeSilent,
     Observation,
-    OperationSeen,
-    ProcessWord,
+    OperationObservation,
+    ProcessStatus,
 )
 from kvctl.analysis.model.reducer import reduce
 from kvctl.analysis.model.state import ClusterView
 from kvctl_node.protocol.events import NodeEvent
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import PartitionMap
 from tests.placing import first_ring
 
@@ -29,7 +29,7 @@ NAMES = ("n1", "n2", "n3", "n4", "n5")
 
 def ring_of(names: tuple[str, ...] = NAMES, *, n: int = 3, partitions: int = 64) -> PartitionMap:
     """A ring of equal nodes."""
-    return first_ring([Server(name) for name in names], partitions=partitions, n=n)
+    return first_ring([RingNode(name) for name in names], partitions=partitions, n=n)
 
 
 def cluster_seen(
@@ -41,14 +41,14 @@ def cluster_seen(
     mode: str = "sloppy",
     at_ms: int = BEGAN_MS,
     cluster_id: str = "",
-) -> ClusterSeen:
+) -> ClusterObservation:
     """What a feed tells first."""
     nodes = tuple(
         DeclaredNode(name, endpoint=f"tcp://127.0.0.1:{7000 + place}", zone="", capacity=1.0)
         for place, name in enumerate(names)
     )
     ring = ring_of(names, n=n).to_document()
-    return ClusterSeen(at_ms, "demo", nodes, ring, n, r, w, mode, cluster_id)
+    return ClusterObservation(at_ms, "demo", nodes, ring, n, r, w, mode, cluster_id)
 
 
 def beliefs(names: tuple[str, ...] = NAMES, *, age_ms: int = 400, **states: str) -> dict[str, Any]:
@@ -66,8 +66,8 @@ def beliefs(names: tuple[str, ...] = NAMES, *, age_ms: int = 400, **states: str)
     }
 
 
-def answered(node: str, at_ms: int, **changes: Any) -> NodeAnswered:
-    """An answer. `changes` go into the snapshot, but those that `NodeAnswered` has itself."""
+def answered(node: str, at_ms: int, **changes: Any) -> NodeResponse:
+    """An answer. `changes` go into the snapshot, but those that `NodeResponse` has itself."""
     own = {
         name: tuple(changes.pop(name))
         for name in ("hints", "repair", "faults", "operations")
@@ -96,10 +96,10 @@ def answered(node: str, at_ms: int, **changes: Any) -> NodeAnswered:
     }
     snapshot.update(changes)
     said = {"at_ms": at_ms, "node": node, "rtt_ms": 1.5, "snapshot": snapshot, **own}
-    return msgspec.convert(said, NodeAnswered)
+    return msgspec.convert(said, NodeResponse)
 
 
-def silent(node: str, at_ms: int, word: ProcessWord = ProcessWord.DEAD) -> NodeSilent:
+def silent(node: str, at_ms: int, word: ProcessStatus = ProcessStatus.DEAD) -> NodeSilent:
     """No answer."""
     return NodeSilent(at_ms, node, word)
 
@@ -118,10 +118,10 @@ def event(
     return NodeEvent(at_ms, node, own, seq, kind, fields, {**after, node: seq})
 
 
-def put_seen(key: str, at_ms: int, **hinted: str) -> OperationSeen:
+def put_seen(key: str, at_ms: int, **hinted: str) -> OperationObservation:
     """A put that two nodes acknowledged."""
     asked = ("n1", "n2", *(hinted or ("n3",)))
-    return OperationSeen(at_ms, "put", key, "n1", ("n1", "n2"), hinted, "ok", 2.5, asked)
+    return OperationObservation(at_ms, "put", key, "n1", ("n1", "n2"), hinted, "ok", 2.5, asked)
 
 
 def all_up(at_ms: int = BEGAN_MS + 1000) -> list[Observation]:

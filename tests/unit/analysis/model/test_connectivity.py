@@ -6,8 +6,8 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.analysis.feeds.base import STALE_AFTER_MS, FeedKind, is_stale
-from kvctl.analysis.model.connectivity import conditions_of, phis_of
-from kvctl.analysis.model.observation import ProcessWord
+from kvctl.analysis.model.connectivity import median_phis, node_conditions
+from kvctl.analysis.model.observation import ProcessStatus
 from kvctl.analysis.model.state import ClusterView, Condition
 from kvctl.analysis.ring_walk import walk_key
 from tests.unit.analysis.model.scripted_cluster import (
@@ -28,15 +28,15 @@ LATER_MS = BEGAN_MS + 2000
 @pytest.mark.parametrize(
     ("word", "condition"),
     [
-        (ProcessWord.PAUSED, Condition.PAUSED),
-        (ProcessWord.DEAD, Condition.DOWN),
-        (ProcessWord.STOPPED, Condition.DOWN),
-        (ProcessWord.RUNNING, Condition.SUSPECT),
+        (ProcessStatus.PAUSED, Condition.PAUSED),
+        (ProcessStatus.DEAD, Condition.DOWN),
+        (ProcessStatus.STOPPED, Condition.DOWN),
+        (ProcessStatus.RUNNING, Condition.SUSPECT),
     ],
 )
-def test_a_silent_node_is_what_its_process_shows(word: ProcessWord, condition: Condition) -> None:
-    assert {*conditions_of(view_after(cluster_seen())).values()} == {Condition.UNKNOWN}
-    conditions = conditions_of(view_after(*all_up(), silent("n2", LATER_MS, word)))
+def test_a_silent_node_is_what_its_process_shows(word: ProcessStatus, condition: Condition) -> None:
+    assert {*node_conditions(view_after(cluster_seen())).values()} == {Condition.UNKNOWN}
+    conditions = node_conditions(view_after(*all_up(), silent("n2", LATER_MS, word)))
     assert (conditions["n2"], conditions["n1"]) == (condition, Condition.UP)
 
 
@@ -49,7 +49,7 @@ def test_a_node_is_suspect_if_most_of_its_living_peers_doubt_it() -> None:
         (told, Condition.SUSPECT),
         ([*told, *dead], Condition.UP),  # what dead nodes believed counts no more
     ):
-        assert conditions_of(view_after(*all_up(), *seen))["n3"] is condition
+        assert node_conditions(view_after(*all_up(), *seen))["n3"] is condition
 
 
 @pytest.mark.parametrize("is_injected", [True, False])
@@ -61,14 +61,14 @@ def test_a_node_that_is_cut_off_stands_out_and_the_others_are_up(is_injected: bo
     told = [answered(name, LATER_MS, members=sees[name], faults=faults) for name in NAMES]
     view = view_after(*all_up(), *told)
     ill = Condition.CUT if is_injected else Condition.SUSPECT
-    assert conditions_of(view) == {**dict.fromkeys(NAMES, Condition.UP), "n2": ill}
-    assert phis_of(view) == {**dict.fromkeys(NAMES, 0.2), "n2": 9.0}
+    assert node_conditions(view) == {**dict.fromkeys(NAMES, Condition.UP), "n2": ill}
+    assert median_phis(view) == {**dict.fromkeys(NAMES, 0.2), "n2": 9.0}
 
 
 def test_the_only_living_node_is_up_and_nobody_knows_its_phi() -> None:
     view = view_after(*all_up(), *(silent(name, LATER_MS) for name in NAMES[1:]))
-    assert conditions_of(view)["n1"] is Condition.UP
-    assert phis_of(view).keys() == {*NAMES[1:]}
+    assert node_conditions(view)["n1"] is Condition.UP
+    assert median_phis(view).keys() == {*NAMES[1:]}
 
 
 def test_a_live_picture_grows_stale_and_a_replay_does_not() -> None:

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.analysis.model.observation import Observation, OperationSeen, ProcessWord
+from kvctl.analysis.model.observation import Observation, OperationObservation, ProcessStatus
 from kvctl.analysis.model.reducer import reduce
 from kvctl.analysis.model.state import EVENTS_MAX, Rates
 from kvctl_node.config import QuorumConfig
@@ -34,7 +34,7 @@ def observations() -> st.SearchStrategy[Observation]:
     hints = st.lists(st.builds(lambda n: {"target": "n3", "count": n}, st.integers(0, 9)))
     return st.one_of(
         st.builds(answered, nodes, times, keys=st.integers(0, 9), hints=hints),
-        st.builds(silent, nodes, times, st.sampled_from(ProcessWord)),
+        st.builds(silent, nodes, times, st.sampled_from(ProcessStatus)),
         st.builds(lambda *told: event(*told, "x"), nodes, st.integers(1, 6)),
         st.builds(put_seen, st.sampled_from("abc"), times),
     )
@@ -68,7 +68,7 @@ def test_a_queue_of_hints_drains_and_is_shown_for_a_while_after_it() -> None:
         hints = [{"target": "n3", "count": count, "delivered": delivered}]
         view = reduce(view, answered("n4", BEGAN_MS + second * 1000, hints=hints))
         queue = view.hints["n4", "n3"]
-        seen.append((queue.now.count, queue.drained_per_s, queue.eta_s, queue.peak[1].count))
+        seen.append((queue.latest.count, queue.drained_per_s, queue.eta_s, queue.peak[1].count))
     assert seen == [(50, 0, None, 50), (100, 0, None, 100), (80, 20, 4, 100), (0, 0, None, 100)]
     assert view.hints_total == 0
     assert reduce(view, answered("n4", BEGAN_MS + 63_000)).hints == view.hints
@@ -126,7 +126,7 @@ def test_operations_are_kept_in_the_order_of_time_and_once() -> None:
     view = view_after(
         cluster_seen(),
         put_seen("k", BEGAN_MS + 9),
-        OperationSeen(BEGAN_MS + 9, "put", "k", "n1", ("n1", "n2")),  # by its client
+        OperationObservation(BEGAN_MS + 9, "put", "k", "n1", ("n1", "n2")),  # by its client
         answered("n1", LATER_MS, operations=[said]),
         answered("n1", LATER_MS + 1, operations=[said]),
     )

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from kvctl.cluster.config.diff import APPLIED_AT_START, apply_at_start, fixed_changes
+from kvctl.cluster.config.diff import APPLIED_AT_START, apply_at_start, immutable_changes
 from kvctl.cluster.config.up_options import (
     UpOptions,
     check_contradictions,
@@ -98,13 +98,13 @@ def test_the_level_of_a_cluster_with_data_centers_is_applied_at_the_next_start()
 
 
 def test_a_file_that_says_what_the_cluster_has_changes_nothing() -> None:
-    assert fixed_changes(CONFIG, CONFIG) == []
+    assert immutable_changes(CONFIG, CONFIG) == []
     assert apply_at_start(CONFIG, CONFIG, running=True) == (CONFIG, ())
 
 
 def test_what_a_person_leaves_to_kvctl_is_no_change() -> None:
-    assert fixed_changes(CONFIG, new_config("shop", UpOptions(nodes=3))[0]) == []
-    assert fixed_changes(CONFIG, replace(MADE, name="")) == []
+    assert immutable_changes(CONFIG, new_config("shop", UpOptions(nodes=3))[0]) == []
+    assert immutable_changes(CONFIG, replace(MADE, name="")) == []
 
 
 @pytest.mark.parametrize(

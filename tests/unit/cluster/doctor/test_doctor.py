@@ -98,7 +98,7 @@ def test_a_process_remembered_and_gone_is_forgotten(home: Path, shop: ClusterDir
 def test_a_lost_registry_is_rebuilt_from_the_nodes_disks(
     home: Path, shop: ClusterDirectory
 ) -> None:
-    Registry(home).forget("shop")
+    Registry(home).delete("shop")
     with sqlite3.connect(shop.node("n1") / "data.sqlite") as connection:
         connection.execute("CREATE TABLE metadata (name TEXT, value BLOB, checksum INTEGER)")
         connection.execute("INSERT INTO metadata VALUES ('generation', '7', 0)")

@@ -17,12 +17,17 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes import orphans
-from kvctl.cluster.processes.discovery import ProcessState, find_deferred, start_time_s, state_of
-from kvctl.cluster.processes.orphans import clear_place
-from kvctl.cluster.processes.spawn import spawn_deferred
-from kvctl.cluster.processes.version_skew import THIS
-from kvctl.cluster.state.locked_state import HeldState
-from kvctl.cluster.state.registry import ClusterRun, DeferredAction, NodeRun, Registry
+from kvctl.cluster.processes.discovery import (
+    ProcessState,
+    find_background_processes,
+    process_state,
+    start_time_s,
+)
+from kvctl.cluster.processes.orphans import stop_orphans
+from kvctl.cluster.processes.spawn import spawn_background
+from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
+from kvctl.cluster.state.locked_state import LockedState
+from kvctl.cluster.state.registry import ClusterRun, NodeRun, Registry, ScheduledAction
 from kvctl.errors import AlreadyRunningError, ClusterNotFoundError
 from kvctl.paths import ClusterDirectory, cluster_directory
 from tests.unit.cluster.doctor.findings import CONFIG, assert_mended, examine
@@ -36,13 +41,13 @@ EARLIER = "2" * 32
 def spawn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Spawn]:
     """Starts processes with a node's command line; killed at the end, for they may be paused."""
     (tmp_path / "kvctl_node.py").write_text("import sys; print(flush=True); sys.stdin.read()")
-    monkeypatch.setattr(HeldState, "ask_running", lambda *_: {})  # they would never answer
+    monkeypatch.setattr(LockedState, "query_running", lambda *_: {})  # they would never answer
 
     def start(
         directory: ClusterDirectory, cluster_id: str = "", name: str = "n1", cwd: Path = tmp_path
     ) -> subprocess.Popen[bytes]:
         options = ["--directory", str(directory.path), "--name", name, "--nonce", "feed"]
-        options += THIS.arguments
+        options += CURRENT_RELEASE.arguments
         process = subprocess.Popen(
             [sys.executable, "-S", "-m", "kvctl_node", *options, "--cluster-id", cluster_id],
             stdin=subprocess.PIPE,
@@ -124,11 +129,11 @@ def test_up_ends_what_is_left_of_the_cluster_that_had_the_directory_before(
     stray = spawn(directory, EARLIER)
     another = spawn(cluster_directory("lab", home), EARLIER)
     directory.path.mkdir(parents=True)
-    sentence = clear_place(directory)
+    sentence = stop_orphans(directory)
     assert f"n1 (process {stray.pid})" in sentence
     assert stray.wait(60) == -signal.SIGTERM
     assert another.poll() is None
-    assert clear_place(directory) == ""
+    assert stop_orphans(directory) == ""
 
 
 def test_down_ends_what_stands_still_for_a_cluster_that_was_removed(
@@ -150,7 +155,7 @@ def test_no_cluster_is_made_beside_nodes_that_stand_still_and_were_moved_from_th
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(orphans, "_NOTICE_S", 0.0)
+    monkeypatch.setattr(orphans, "_EXIT_TIMEOUT_S", 0.0)
     elsewhere = tmp_path / "else where" / "clusters" / "shop"
     elsewhere.parent.mkdir(parents=True)
     process = spawn(shop, CONFIG.cluster_id, cwd=shop.path)
@@ -179,7 +184,7 @@ def test_a_node_process_the_registry_does_not_know_is_remembered(
     assert_mended(home, "unknown_process")
     known = Registry(home).read("shop").node("n1")
     assert (known.pid, known.wanted) == (process.pid, "running")
-    assert state_of(known.identity) is ProcessState.RUNNING
+    assert process_state(known.identity) is ProcessState.RUNNING
 
 
 def test_a_pause_that_nobody_lifted_is_lifted(
@@ -192,13 +197,13 @@ def test_a_pause_that_nobody_lifted_is_lifted(
         pid=process.pid,
         started_s=start_time_s(process.pid),
         nonce="feed",
-        deferred=DeferredAction("x", "resume", due_ms=1),
+        deferred=ScheduledAction("x", "resume", due_ms=1),
     )
     Registry(home).update(
         "shop", lambda _: ClusterRun(cluster_id=CONFIG.cluster_id, nodes={"n1": run})
     )
     assert_mended(home, "overdue")
-    assert state_of(run.identity) is ProcessState.RUNNING
+    assert process_state(run.identity) is ProcessState.RUNNING
 
 
 @pytest.mark.slow
@@ -210,20 +215,20 @@ def test_a_cluster_that_was_to_stop_itself_is_stopped_with_all_beside_it(
     node = NodeRun(
         wanted="running", pid=process.pid, started_s=start_time_s(process.pid), nonce="feed"
     )
-    expiry = DeferredAction("x", "down", due_ms=1)
+    expiry = ScheduledAction("x", "down", due_ms=1)
     run = ClusterRun(cluster_id=CONFIG.cluster_id, nodes={"n1": node}, expiry=expiry)
     Registry(home).update("shop", lambda _: run)
     (tmp_path / "link").symlink_to(home)
     linked = cluster_directory("shop", tmp_path / "link")
-    spawn_deferred(linked, "later", due_ms=int(time.time() + 60) * 1000)
-    assert find_deferred(shop.path)
+    spawn_background(linked, "later", due_ms=int(time.time() + 60) * 1000)
+    assert find_background_processes(shop.path)
     assert_mended(home, "overdue")
-    assert not find_deferred(shop.path) and Registry(home).read("shop").expiry is None
+    assert not find_background_processes(shop.path) and Registry(home).read("shop").expiry is None
 
 
 def test_a_node_that_died_in_its_pause_is_not_taken_for_paused(
     home: Path, shop: ClusterDirectory
 ) -> None:
-    run = NodeRun(wanted="running", deferred=DeferredAction("x", "resume", due_ms=1))
+    run = NodeRun(wanted="running", deferred=ScheduledAction("x", "resume", due_ms=1))
     Registry(home).update("shop", lambda known: known.with_nodes({"n1": run}))
     assert examine(home) == []

@@ -12,7 +12,7 @@ import pytest
 
 from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
-from kvctl.cluster.lifecycle.up_down import _opened
+from kvctl.cluster.lifecycle.up_down import _open_or_create
 from kvctl.cluster.state.lock import hold_lock
 from kvctl.errors import ClusterNotFoundError, HomeError, PortTakenError
 from kvctl.paths import cluster_directory
@@ -31,7 +31,7 @@ def test_a_cluster_that_was_purged_while_this_one_waited_is_made_anew(tmp_path: 
         return hold_lock(path, wait_s=10)
 
     caller: Any = SimpleNamespace(lock=lock)
-    with _opened(directory, UpOptions(nodes=1), caller) as (held, is_new, _):
+    with _open_or_create(directory, UpOptions(nodes=1), caller) as (held, is_new, _):
         assert is_new and held.config.names == ("n1",)
     assert len(waited) == 2 and directory.exists()
 

@@ -8,14 +8,14 @@ from pathlib import Path
 import pytest
 
 from kvctl.cluster.lifecycle import upgrade
-from kvctl.cluster.lifecycle.upgrade import upgrade_data, with_place
+from kvctl.cluster.lifecycle.upgrade import upgrade_data, with_origin
 from kvctl.cluster.state.lock import Caller
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import CopiedClusterError, NodeStartError
 from kvctl.paths import ClusterDirectory
-from kvctl_node.storage.metadata import checksum_of
+from kvctl_node.storage.metadata import metadata_checksum
 from kvctl_node.storage.migrations import FORMAT_VERSION
-from kvctl_node.storage.migrations.runner import format_of
+from kvctl_node.storage.migrations.runner import read_format_version
 from tests.old_formats.stores import unpack
 
 NODES = ("n1", "n2", "n3", "n4")
@@ -33,22 +33,22 @@ def make_original(directory: ClusterDirectory) -> None:
         home = directory.node(name)
         noted = str((home / "disk.mark").stat().st_ctime_ns).encode()
         with sqlite3.connect(home / "data.sqlite") as database:
-            row = (noted, checksum_of("disk_mark", noted))
+            row = (noted, metadata_checksum("disk_mark", noted))
             database.execute(
                 "UPDATE metadata SET (value, checksum) = (?, ?) WHERE name = 'disk_mark'", row
             )
         database.close()
 
 
-def held(directory: ClusterDirectory, told: list[str]) -> HeldState:
-    return HeldState(directory, directory.load_copy(), Caller(notify=told.append))
+def held(directory: ClusterDirectory, told: list[str]) -> LockedState:
+    return LockedState(directory, directory.load_copy(), Caller(notify=told.append))
 
 
 def test_who_waits_for_long_is_told_how_far_it_is(
     directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     make_original(directory)
-    monkeypatch.setattr(upgrade, "SILENT_S", 0.0)
+    monkeypatch.setattr(upgrade, "PROGRESS_INTERVAL_S", 0.0)
     told: list[str] = []
     upgrade_data(held(directory, told), NODES)
     *progress, last = told
@@ -63,11 +63,11 @@ def test_who_waits_for_long_is_told_how_far_it_is(
 
 def test_a_whole_copy_is_told_from_a_cluster_in_its_place(directory: ClusterDirectory) -> None:
     config = directory.load()
-    assert directory.is_copy(with_place(directory, config))
+    assert directory.is_copy(with_origin(directory, config))
     with pytest.raises(CopiedClusterError):
         upgrade_data(held(directory, []), NODES)
     make_original(directory)
-    assert not directory.is_copy(with_place(directory, config))
+    assert not directory.is_copy(with_origin(directory, config))
 
 
 def test_a_setting_that_is_changed_first_leaves_the_place_to_be_noted(
@@ -77,7 +77,7 @@ def test_a_setting_that_is_changed_first_leaves_the_place_to_be_noted(
     directory.save(directory.load())
     assert not directory.load().made_at
     upgrade_data(held(directory, []), NODES)
-    assert directory.load().made_at == str(directory.place())
+    assert directory.load().made_at == str(directory.current_origin())
 
 
 def test_a_damaged_node_is_named_with_the_way_out(directory: ClusterDirectory) -> None:
@@ -88,4 +88,4 @@ def test_a_damaged_node_is_named_with_the_way_out(directory: ClusterDirectory) -
     with pytest.raises(NodeStartError, match="cannot upgrade the data on n1") as caught:
         upgrade_data(held(directory, []), NODES)
     assert "kvctl -c shop wipe n1" in caught.value.hint
-    assert format_of(directory.node("n1")) == 4
+    assert read_format_version(directory.node("n1")) == 4

@@ -13,16 +13,16 @@ import pytest
 from kvctl.cluster.membership import manager as members_module
 from kvctl.cluster.membership import propose
 from kvctl.cluster.membership.change_request import (
-    WantedChange,
-    joining,
-    leaving,
-    replacing,
-    reweighing,
+    MembershipChange,
+    bootstrap_request,
+    decommission_request,
+    replacement_request,
+    reweight_request,
 )
-from kvctl.cluster.membership.finalize import dispensable
-from kvctl.cluster.membership.manager import NOTHING_LEFT, Members
+from kvctl.cluster.membership.finalize import removable_nodes
+from kvctl.cluster.membership.manager import EMPTY_PLAN, Members
 from kvctl.cluster.membership.propose import begin_change, plan_change
-from kvctl.cluster.membership.readmit import who_can_force
+from kvctl.cluster.membership.readmit import admission_coordinator
 from kvctl.cluster.state.lock import Caller
 from kvctl.errors import (
     ClusterUnreachableError,
@@ -33,7 +33,7 @@ from kvctl.errors import (
 )
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import ConfigError, UnavailableError
-from kvctl_node.protocol.admin_messages import ASK_AGAIN, ChangeRequest, PlanAnswer
+from kvctl_node.protocol.admin_messages import RETRY_HINT, ChangeRequest, PlanAnswer
 from tests.unit.cluster.membership.test_progress import answer
 
 CONFIG = ClusterConfig(
@@ -44,24 +44,24 @@ BEGUN = PlanAnswer(epoch=3, version="3-a", shares={}, moves=1, keys=0, bytes=0)
 
 
 def test_new_servers_take_the_next_free_names() -> None:
-    wanted = joining(CONFIG, ["east"], count=3, capacity=0.5, zone="c")
+    wanted = bootstrap_request(CONFIG, ["east"], count=3, capacity=0.5, zone="c")
     assert [one.name for one in wanted.joining] == ["east", "n3", "n5"]
     assert {(one.capacity, one.zone) for one in wanted.joining} == {(0.5, "c")}
 
 
 def test_a_name_that_is_taken_and_one_that_is_none_are_refused() -> None:
     with pytest.raises(ContradictionError, match="'n2' already exists"):
-        joining(CONFIG, ["n2"])
+        bootstrap_request(CONFIG, ["n2"])
     with pytest.raises(ConfigError, match="invalid node name"):
-        joining(CONFIG, ["No Name"])
+        bootstrap_request(CONFIG, ["No Name"])
     with pytest.raises(ConfigError, match="n9"):
-        leaving(CONFIG, ["n9"])
+        decommission_request(CONFIG, ["n9"])
     with pytest.raises(ConfigError, match="capacity"):
-        reweighing(CONFIG, {"n1": -1.0})
+        reweight_request(CONFIG, {"n1": -1.0})
 
 
 def test_a_replacement_is_like_what_it_replaces() -> None:
-    wanted = replacing(CONFIG, "n2")
+    wanted = replacement_request(CONFIG, "n2")
     [new] = wanted.joining
     assert (new.name, new.capacity, new.zone) == ("n3", 2.0, "b")
     assert wanted.request().remove == ("n2",)
@@ -69,42 +69,42 @@ def test_a_replacement_is_like_what_it_replaces() -> None:
 
 def test_a_plan_is_named_after_the_map_and_the_change() -> None:
     wishes = [
-        joining(CONFIG),
-        joining(CONFIG, capacity=2.0),
-        leaving(CONFIG, ["n1"]),
-        leaving(CONFIG, ["n1"], gives_up=True),
-        replacing(CONFIG, "n1"),
-        reweighing(CONFIG, {"n1": 2.0}),
+        bootstrap_request(CONFIG),
+        bootstrap_request(CONFIG, capacity=2.0),
+        decommission_request(CONFIG, ["n1"]),
+        decommission_request(CONFIG, ["n1"], gives_up=True),
+        replacement_request(CONFIG, "n1"),
+        reweight_request(CONFIG, {"n1": 2.0}),
     ]
     versions = [wish.plan_version("3-a") for wish in wishes]
     assert len(set(versions)) == len(wishes) and all(one.startswith("3-a-") for one in versions)
-    assert joining(CONFIG).plan_version("3-a") == versions[0]
+    assert bootstrap_request(CONFIG).plan_version("3-a") == versions[0]
 
 
 @pytest.mark.parametrize(
     ("version", "why"),
     [
-        (leaving(CONFIG, ["n1"]).plan_version("3-a"), "is for a different change"),
-        (joining(CONFIG).plan_version("2-b"), "the topology has changed"),
+        (decommission_request(CONFIG, ["n1"]).plan_version("3-a"), "is for a different change"),
+        (bootstrap_request(CONFIG).plan_version("2-b"), "the topology has changed"),
     ],
 )
 def test_a_plan_for_something_else_is_not_carried_out(
     version: str, why: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(propose, "NodeCommands", lambda *_: nullcontext())
+    monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
     monkeypatch.setattr(propose, "plan_change", lambda *_: BEGUN)
     held: Any = SimpleNamespace(directory=None, config=CONFIG)
     with pytest.raises(ContradictionError, match=why):
-        begin_change(held, joining(CONFIG), version, timeout_s=1)
+        begin_change(held, bootstrap_request(CONFIG), version, timeout_s=1)
 
 
 def test_why_a_new_server_got_no_place_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(propose, "NodeCommands", lambda *_: nullcontext())
+    monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
     monkeypatch.setattr(propose, "plan_change", lambda *_: BEGUN)
     monkeypatch.setattr(propose, "find_ports", Mock(side_effect=PortTakenError("no port.")))
     held: Any = SimpleNamespace(directory=None, config=CONFIG, save=Mock())
     with pytest.raises(PortTakenError):
-        begin_change(held, joining(CONFIG), None, timeout_s=1)
+        begin_change(held, bootstrap_request(CONFIG), None, timeout_s=1)
 
 
 @pytest.mark.parametrize(
@@ -118,30 +118,30 @@ def test_new_disks_are_admitted_by_force_only_if_no_vote_can_and_by_a_node_in_no
     answers = {name: answer(name, standing=standing) for name in standing}
     for name in wiped:
         answers[name] = answer(name, standing=standing, uuid=f"new {name}", in_doubt=in_doubt)
-    assert who_can_force(answers) == asked
+    assert admission_coordinator(answers) == asked
 
 
 def test_who_left_is_kept_until_most_members_know() -> None:
     gone = answer("n3", epoch=5, removed=True)
     slow = {name: answer(name, epoch=4) for name in ("n1", "n2", "n3")}
-    assert not list(dispensable(NAMES[:3], slow)), "all are members"
+    assert not list(removable_nodes(NAMES[:3], slow)), "all are members"
     only_it_knows = {**slow, "n4": answer("n3", epoch=5, removed=True)}
-    assert list(dispensable(NAMES, only_it_knows)) == []
+    assert list(removable_nodes(NAMES, only_it_knows)) == []
     most_know = {name: answer(name, epoch=5) for name in ("n1", "n2")}
-    assert list(dispensable(NAMES, most_know)) == ["n4"], "it is dead, too"
-    assert list(dispensable(NAMES, most_know | {"n4": gone})) == ["n4"]
+    assert list(removable_nodes(NAMES, most_know)) == ["n4"], "it is dead, too"
+    assert list(removable_nodes(NAMES, most_know | {"n4": gone})) == ["n4"]
     it_may = {**only_it_knows, "n4": answer("n3", epoch=5, removed=True, may_stop=True)}
-    assert list(dispensable(NAMES, it_may)) == ["n4"]
+    assert list(removable_nodes(NAMES, it_may)) == ["n4"]
 
 
 def test_who_is_no_member_is_kept_while_the_nodes_vote_on_the_next_map() -> None:
     """That map may name it. The vote of a node that is behind is about a map that is decided."""
     most = {name: answer(name, epoch=5) for name in ("n1", "n2")}
     voting = most | {"n3": answer("n3", epoch=5, voting=True)}
-    assert list(dispensable(NAMES, voting)) == []
-    assert list(dispensable(NAMES, most | {"n3": answer("n3", epoch=4, voting=True)})) == ["n4"]
+    assert list(removable_nodes(NAMES, voting)) == []
+    assert list(removable_nodes(NAMES, most | {"n3": answer("n3", epoch=4, voting=True)})) == ["n4"]
     left = answer("n3", epoch=5, removed=True, may_stop=True)
-    assert list(dispensable(NAMES, voting | {"n4": left})) == ["n4"]
+    assert list(removable_nodes(NAMES, voting | {"n4": left})) == ["n4"]
 
 
 def test_a_change_is_not_through_while_the_nodes_vote_on_it(
@@ -149,14 +149,14 @@ def test_a_change_is_not_through_while_the_nodes_vote_on_it(
 ) -> None:
     """Else nobody would end the node that is to leave."""
     nodes = Mock(names=NAMES, told=lambda _: {"n1": answer("n1", voting=True)})
-    monkeypatch.setattr(Members, "_nodes", lambda _: nullcontext(nodes))
-    monkeypatch.setattr(Members, "_held", lambda _: pytest.fail("it is too early to tidy up"))
+    monkeypatch.setattr(Members, "_admin_client", lambda _: nullcontext(nodes))
+    monkeypatch.setattr(Members, "_lock", lambda _: pytest.fail("it is too early to tidy up"))
     with pytest.raises(WaitTimeoutError):
-        Members(Mock(), Caller()).see_through(timeout_s=0.0)
+        Members(Mock(), Caller()).wait_and_finalize(timeout_s=0.0)
 
 
 def test_members_that_were_given_up_need_not_know_who_left() -> None:
-    assert list(dispensable(NAMES, {"n1": answer("n1", lost=("n2", "n3"))})) == ["n4"]
+    assert list(removable_nodes(NAMES, {"n1": answer("n1", lost=("n2", "n3"))})) == ["n4"]
 
 
 class BusyNodes:
@@ -171,15 +171,15 @@ class BusyNodes:
         held: Any = SimpleNamespace(config=CONFIG)
         self.given_up: list[str] = []
         self.members = Members(directory, Caller(notify=print))
-        monkeypatch.setattr(members_module, "hold", lambda *_: nullcontext(held))
-        monkeypatch.setattr(members_module, "NodeCommands", lambda *_: nullcontext(self))
+        monkeypatch.setattr(members_module, "lock_cluster", lambda *_: nullcontext(held))
+        monkeypatch.setattr(members_module, "AdminClient", lambda *_: nullcontext(self))
         monkeypatch.setattr(members_module, "admit_new_disks", lambda *_: None)
-        monkeypatch.setattr(members_module, "settle", lambda _: None)
-        monkeypatch.setattr(members_module, "see_members_through", self.left_behind.append)
+        monkeypatch.setattr(members_module, "finalize_change", lambda _: None)
+        monkeypatch.setattr(members_module, "spawn_membership_finalizer", self.left_behind.append)
         monkeypatch.setattr(members_module, "begin_change", lambda *_, **__: BEGUN)
         monkeypatch.setattr(members_module, "declare_lost", self._declare_lost)
         monkeypatch.setattr(members_module, "force_lost", self._declare_lost)
-        monkeypatch.setattr(members_module, "LOOK_INTERVAL_S", 0.0)
+        monkeypatch.setattr(members_module, "POLL_INTERVAL_S", 0.0)
 
     def told(self, *_: object) -> dict[str, Any]:
         return next(self._answers)
@@ -198,16 +198,16 @@ def test_a_change_is_followed_through_a_moment_without_answers(
     members = {name: f"disk-of-{name}" for name in CONFIG.names}
     done = {name: answer(name, epoch=6, members=members) for name in ("n1", "n2")}
     nodes = BusyNodes(monkeypatch, iter([moving, {}, {}, done, {}, done]))
-    change = reweighing(CONFIG, {"n1": 2.0})
+    change = reweight_request(CONFIG, {"n1": 2.0})
     phases = [one.phase for one in nodes.members.follow(change, BEGUN, timeout_s=9)]
     assert phases == ["pending", "stable"]
 
 
 def test_whoever_follows_a_change_in_vain_leaves_it_going(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(members_module, "SILENCE_S", 0.0)
+    monkeypatch.setattr(members_module, "UNRESPONSIVE_TIMEOUT_S", 0.0)
     nodes = BusyNodes(monkeypatch, iter([{}]))
     with pytest.raises(ClusterUnreachableError, match="no node has responded"):
-        list(nodes.members.follow(leaving(CONFIG, ["n4"]), BEGUN, timeout_s=9))
+        list(nodes.members.follow(decommission_request(CONFIG, ["n4"]), BEGUN, timeout_s=9))
     assert nodes.left_behind, "nobody would end n4"
 
 
@@ -217,18 +217,18 @@ def test_a_server_stays_if_the_nodes_may_yet_decide_that_it_joins(
 ) -> None:
     discarded: list[str] = []
     held: Any = SimpleNamespace(config=CONFIG, directory=None, save=Mock(), remember_of=Mock())
-    monkeypatch.setattr(propose, "NodeCommands", lambda *_: nullcontext())
+    monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
     monkeypatch.setattr(propose, "plan_change", lambda *_: BEGUN)
-    monkeypatch.setattr(propose, "_introduce", lambda *_: None)
-    monkeypatch.setattr(propose, "start_new_servers", lambda *_, **__: {})
+    monkeypatch.setattr(propose, "_connect_new_nodes", lambda *_: None)
+    monkeypatch.setattr(propose, "start_new_nodes", lambda *_, **__: {})
     ends = "_wait_for_decision" if phase == "asks" else "start_new_servers"
     monkeypatch.setattr(propose, ends, Mock(side_effect=KeyboardInterrupt))
     monkeypatch.setattr(propose, "discard_node", lambda _, name, **__: discarded.append(name))
     with pytest.raises(KeyboardInterrupt):
-        begin_change(held, WantedChange(joining=(NodeSpec("n4"),)), None, timeout_s=1)
+        begin_change(held, MembershipChange(joining=(NodeSpec("n4"),)), None, timeout_s=1)
     assert discarded == ([] if phase == "asks" else ["n4"])
     proposals = [call(["n4"], proposed_epoch=BEGUN.epoch + 1)] if phase == "asks" else []
-    assert held.remember_of.call_args_list == proposals
+    assert held.update_nodes.call_args_list == proposals
 
 
 def test_whoever_is_interrupted_while_the_nodes_decide_leaves_it_going(
@@ -238,7 +238,7 @@ def test_whoever_is_interrupted_while_the_nodes_decide_leaves_it_going(
     nodes = BusyNodes(monkeypatch, iter([{"n1": answer("n1")}] * 2))
     monkeypatch.setattr(members_module, "begin_change", late)
     with pytest.raises(WaitTimeoutError):
-        nodes.members.begin(leaving(CONFIG, ["n4"]))
+        nodes.members.begin(decommission_request(CONFIG, ["n4"]))
     assert nodes.left_behind, "nobody would end n4"
 
 
@@ -253,8 +253,8 @@ def test_who_waits_in_vain_to_give_members_up_hears_that_it_may_yet_happen(
 
 
 def test_a_node_that_learns_a_map_just_now_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(propose, "_ASK_PAUSE_S", 0.0)
-    hints = iter([ASK_AGAIN, ASK_AGAIN, "", "kvctl up"])
+    monkeypatch.setattr(propose, "_POLL_INTERVAL_S", 0.0)
+    hints = iter([RETRY_HINT, RETRY_HINT, "", "kvctl up"])
 
     def ask(asked: dict[str, ChangeRequest], _: object) -> dict[str, PlanAnswer]:
         if hint := next(hints):
@@ -272,14 +272,14 @@ def test_a_change_waits_for_the_one_that_is_under_way(monkeypatch: pytest.Monkey
     moving = {"n1": answer("n1", phase="pending", pending=True)}
     looks = iter([moving, moving, quiet])
     nodes = BusyNodes(monkeypatch, looks)
-    assert nodes.members.begin(reweighing(CONFIG, {"n1": 2.0})) is BEGUN
+    assert nodes.members.begin(reweight_request(CONFIG, {"n1": 2.0})) is BEGUN
     assert next(looks, None) is None, "it began amid another change"
 
 
 def test_a_name_that_another_change_took_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     nodes = BusyNodes(monkeypatch, iter([{"n1": answer("n1")}]))
     before = ClusterConfig(nodes=(NodeSpec("n1"), NodeSpec("n3"), NodeSpec("n4")))
-    wanted = joining(before, ["n2"])
+    wanted = bootstrap_request(before, ["n2"])
     with pytest.raises(NameTakenError, match="already in use: n2"):
         nodes.members.begin(wanted)
 
@@ -299,16 +299,20 @@ def test_who_is_dead_amid_a_change_is_given_up_before_the_next(
     monkeypatch: pytest.MonkeyPatch, answering: str, by_force: bool, is_given_up: bool
 ) -> None:
     nodes = BusyNodes(monkeypatch, stuck(answering))
-    begun = nodes.members.begin(leaving(CONFIG, ["n4"], gives_up=True, by_force=by_force))
+    begun = nodes.members.begin(
+        decommission_request(CONFIG, ["n4"], gives_up=True, by_force=by_force)
+    )
     assert nodes.given_up == ["n4"] * is_given_up
-    assert begun is (NOTHING_LEFT if is_given_up else BEGUN)
+    assert begun is (EMPTY_PLAN if is_given_up else BEGUN)
 
 
 def test_nobody_is_given_up_for_a_plan_from_before_another_change(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     nodes = BusyNodes(monkeypatch, stuck("n1"))
-    nodes.members.begin(leaving(CONFIG, ["n4"], gives_up=True, by_force=True), version="2-b")
+    nodes.members.begin(
+        decommission_request(CONFIG, ["n4"], gives_up=True, by_force=True), version="2-b"
+    )
     assert not nodes.given_up
 
 
@@ -317,6 +321,6 @@ def test_who_went_with_the_change_before_is_not_asked_to_leave_again(
 ) -> None:
     nodes = BusyNodes(monkeypatch, stuck("n1"))
     monkeypatch.setattr(members_module, "begin_change", begin := Mock())
-    nodes.members.begin(leaving(CONFIG, ["n2", "n4"], gives_up=True))
+    nodes.members.begin(decommission_request(CONFIG, ["n2", "n4"], gives_up=True))
     assert nodes.given_up == ["n2", "n4"]
     assert begin.call_args.args[1].leaving == ("n2",)

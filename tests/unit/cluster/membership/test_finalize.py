@@ -10,28 +10,28 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.api import Cluster
-from kvctl.autoscaler.daemon import is_wanted
+from kvctl.autoscaler.daemon import is_enabled
 from kvctl.cluster.config.diff import with_capacities
 from kvctl.cluster.config.up_options import UpOptions, new_config
-from kvctl.cluster.membership.change_request import reweighing
-from kvctl.cluster.membership.finalize import _follow_capacities, _follow_quorum, discard_node
+from kvctl.cluster.membership.change_request import reweight_request
+from kvctl.cluster.membership.finalize import _sync_capacities, _sync_quorum, discard_node
 from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
-from kvctl.cluster.state.locked_state import HeldState
+from kvctl.cluster.state.locked_state import LockedState
 from kvctl.paths import cluster_directory
 from kvctl_node.config import AutoscaleConfig, QuorumConfig
 from kvctl_node.errors import ConfigError
 
 
-def held_in(home: Path, options: UpOptions) -> HeldState:
+def held_in(home: Path, options: UpOptions) -> LockedState:
     directory = cluster_directory("shop", home)
     directory.path.mkdir(parents=True)
     directory.write_format()
-    return HeldState(directory, directory.save(new_config("shop", options)[0]))
+    return LockedState(directory, directory.save(new_config("shop", options)[0]))
 
 
-def follow(held: HeldState, n: int, **replicas: int) -> None:
+def follow(held: LockedState, n: int, **replicas: int) -> None:
     snapshot: Any = SimpleNamespace(ring_epoch=4, quorum=QuorumConfig(n, 2, 2), replicas=replicas)
-    _follow_quorum(held, {"n1": snapshot})
+    _sync_quorum(held, {"n1": snapshot})
 
 
 def test_autoscaling_keeps_as_many_servers_as_n_has_grown_to(tmp_path: Path) -> None:
@@ -51,7 +51,7 @@ def test_a_name_that_is_free_again_is_no_longer_one_that_autoscaling_added(tmp_p
 def test_autoscaling_goes_on_while_no_node_runs(tmp_path: Path) -> None:
     held = held_in(tmp_path, UpOptions(nodes=3))
     held.save(replace(held.config, autoscale=AutoscaleConfig(enabled=True)))
-    assert is_wanted(Cluster(name="shop", home=tmp_path))
+    assert is_enabled(Cluster(name="shop", home=tmp_path))
 
 
 def test_clocks_get_room_for_as_many_owners_as_n_has_grown_to(tmp_path: Path) -> None:
@@ -75,11 +75,11 @@ def test_a_capacity_stays_written_down_unless_its_change_was_taken_back(
     tmp_path: Path, epoch: int, pending: bool, capacity: float, is_back: bool
 ) -> None:
     held = held_in(tmp_path, UpOptions(nodes=3))
-    wanted = reweighing(held.config, {"n1": 0.3})
+    wanted = reweight_request(held.config, {"n1": 0.3})
     held.save(with_capacities(held.config, wanted.capacities))
     newest: Any = SimpleNamespace(epoch=epoch, pending=pending, capacities={"n1": capacity})
-    _follow_capacities(held, newest)
-    assert wanted.was_taken_back(held.directory.load(), {"n1": 1.0}) == is_back
+    _sync_capacities(held, newest)
+    assert wanted.was_rolled_back(held.directory.load(), {"n1": 1.0}) == is_back
 
 
 def test_a_configuration_that_would_be_refused_is_not_written(tmp_path: Path) -> None:

@@ -10,12 +10,12 @@ import pytest
 
 from kvctl.cluster.membership import cancel
 from kvctl.cluster.membership.cancel import roll_back
-from kvctl.cluster.membership.finalize import dispensable
-from kvctl.cluster.membership.propose import IN_DOUBT, plan_change
+from kvctl.cluster.membership.finalize import removable_nodes
+from kvctl.cluster.membership.propose import INDETERMINATE_ERRORS, plan_change
 from kvctl.cluster.state.registry import ClusterRun, NodeRun
 from kvctl.errors import WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError, UnavailableError
-from kvctl_node.protocol.admin_messages import ASK_AGAIN, ChangeRequest, ChangesAnswer
+from kvctl_node.protocol.admin_messages import RETRY_HINT, ChangeRequest, ChangesAnswer
 from tests.unit.cluster.membership.test_progress import answer
 
 Answers = dict[str, ChangesAnswer]
@@ -50,7 +50,7 @@ def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_joiner_is_kept_while_an_unresponsive_member_may_hold_its_proposal() -> None:
-    assert list(dispensable(NAMES, stable(4, ("n2", "n3")), N4_PROPOSED)) == []
+    assert list(removable_nodes(NAMES, stable(4, ("n2", "n3")), N4_PROPOSED)) == []
 
 
 @pytest.mark.parametrize(
@@ -63,10 +63,12 @@ def test_a_joiner_is_kept_while_an_unresponsive_member_may_hold_its_proposal() -
     ],
 )
 def test_a_joiner_is_removed_once_no_vote_can_add_it(answers: Answers, run: ClusterRun) -> None:
-    assert list(dispensable(NAMES, answers, run)) == ["n4"]
+    assert list(removable_nodes(NAMES, answers, run)) == ["n4"]
 
 
-@pytest.mark.parametrize(("commit", "raised"), [("4-a", IN_DOUBT), (None, UnavailableError)])
+@pytest.mark.parametrize(
+    ("commit", "raised"), [("4-a", INDETERMINATE_ERRORS), (None, UnavailableError)]
+)
 def test_a_rejection_is_inconclusive_after_an_unanswered_commit(
     commit: str | None, raised: Any
 ) -> None:
@@ -95,7 +97,7 @@ def test_cancel_reports_a_vote_that_stays_undecided(answers: Answers, reason: st
 
 def test_cancel_is_repeated_until_the_rollback_wins() -> None:
     nodes = scripted_nodes(adding_n4(5), adding_n4(5), adding_n4(6), stable(7))
-    nodes.ask_one.side_effect = [UnavailableError("switching", ASK_AGAIN), None, None]
+    nodes.ask_one.side_effect = [UnavailableError("switching", RETRY_HINT), None, None]
     roll_back(nodes, N4_PROPOSED, Mock(), timeout_s=30)
     assert nodes.ask_one.call_count == 3
 

@@ -6,7 +6,7 @@ import socket
 import time
 from pathlib import Path
 
-from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.admin_messages import CHANGES
@@ -20,6 +20,6 @@ def test_who_does_not_listen_is_not_waited_for(tmp_path: Path) -> None:
     directory = ClusterDirectory(tmp_path)
     create_keys(directory.keys, ("n1",))
     began_s = time.monotonic()
-    with NodeCommands(directory, config, timeout_s=600) as nodes:
-        assert nodes.told(CHANGES) == {}
+    with AdminClient(directory, config, timeout_s=600) as nodes:
+        assert nodes.broadcast(CHANGES) == {}
     assert time.monotonic() - began_s < 300, "it waited for a node that cannot answer"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.monitoring.status import _state_word
+from kvctl.cluster.monitoring.status import _node_health
 from kvctl.cluster.processes.discovery import ProcessState
 from kvctl.cluster.state.registry import ClusterRun
 from kvctl.paths import ClusterDirectory
@@ -45,5 +45,5 @@ def test_a_node_in_trouble_is_up_and_says_what_is_wrong(
     snapshot: NodeSnapshot, reason: str, tmp_path: Path
 ) -> None:
     directory = ClusterDirectory(tmp_path)
-    found = _state_word(directory, "n1", ClusterRun(), ProcessState.RUNNING, snapshot)
+    found = _node_health(directory, "n1", ClusterRun(), ProcessState.RUNNING, snapshot)
     assert found == ("up", reason)

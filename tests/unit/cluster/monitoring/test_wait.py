@@ -9,10 +9,10 @@ import msgspec
 import pytest
 
 from kvctl.cluster import repair_sessions
-from kvctl.cluster.monitoring.admin_client import NodeCommands
+from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import Snapshots
-from kvctl.cluster.monitoring.wait import hint_after, parse_condition
-from kvctl.cluster.repair_sessions import compare, pairs_across, repair, repair_center
+from kvctl.cluster.monitoring.wait import parse_condition, timeout_hint
+from kvctl.cluster.repair_sessions import compare, cross_dc_pairs, repair, repair_dc
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import AdminCommand
@@ -22,7 +22,7 @@ Script = dict[str, dict[str, Any]]
 
 
 class ScriptedNodes:
-    """In the place of `NodeCommands`: each command's answers by node; who is left out is silent."""
+    """In the place of `AdminClient`: each command's answers by node; who is left out is silent."""
 
     def __init__(self, **answers: Any) -> None:
         self.names: tuple[str, ...] = NAMES
@@ -31,16 +31,18 @@ class ScriptedNodes:
         self.asked: list[tuple[str, Mapping[str, Any]]] = []
         self.connections = self
 
-    def ask(self, arguments: Mapping[str, Any], command: AdminCommand[Any, Any]) -> dict[str, Any]:
+    def query(
+        self, arguments: Mapping[str, Any], command: AdminCommand[Any, Any]
+    ) -> dict[str, Any]:
         plain = msgspec.json.decode(msgspec.json.encode(arguments))
         self.asked.append((command.name, plain))
         said = self._said(command.name, arguments)
         return {name: command.read_answer(one) for name, one in said.items()}
 
-    told = NodeCommands.told
+    told = AdminClient.broadcast
 
-    def ask_one(self, node: str, command: AdminCommand[Any, Any], arguments: Any) -> Any:
-        return self.ask({node: arguments}, command)[node]
+    def query_one(self, node: str, command: AdminCommand[Any, Any], arguments: Any) -> Any:
+        return self.query({node: arguments}, command)[node]
 
     def _said(self, command: str, names: Iterable[str]) -> Script:
         answers = self.answers[command]
@@ -192,7 +194,7 @@ def test_a_node_is_seen_left_though_the_cluster_lists_it_no_more() -> None:
 def test_more_time_is_no_advice_for_a_state_that_is_over(
     text: str, missing: str, expected: str
 ) -> None:
-    assert hint_after(text, missing).startswith(expected)
+    assert timeout_hint(text, missing).startswith(expected)
 
 
 @pytest.mark.parametrize(
@@ -244,7 +246,7 @@ def row(a: str, b: str, session: int, state: str, **more: Any) -> dict[str, Any]
 
 @pytest.fixture(autouse=True)
 def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(repair_sessions, "_PAUSE_S", 0)
+    monkeypatch.setattr(repair_sessions, "_POLL_INTERVAL_S", 0)
 
 
 def test_a_repair_of_all_asks_for_each_pair_once_and_follows_it_to_its_end() -> None:
@@ -321,7 +323,7 @@ CENTERS = dict(zip(("n1", "n2", "n3", "n4", "n5"), "aaabb", strict=True))
 
 
 def test_few_pairs_bring_each_partition_to_a_data_center_once() -> None:
-    pairs = pairs_across(ROWS, CENTERS, "b")
+    pairs = cross_dc_pairs(ROWS, CENTERS, "b")
     told = [(near, far) for near, peers in pairs.items() for far in peers]
     assert all(sum({one, other} <= set(row) for one, other in told) == 1 for row in ROWS)
     assert len(told) == 2
@@ -333,7 +335,7 @@ def test_a_data_center_is_repaired_across_the_links_first_and_then_within() -> N
         repair_status={},
     )
     nodes.names, nodes.centers = tuple(CENTERS), CENTERS
-    list(repair_center(nodes, "b", ROWS, timeout_s=5))  # type: ignore[arg-type]
+    list(repair_dc(nodes, "b", ROWS, timeout_s=5))  # type: ignore[arg-type]
     across, within = (asked for command, asked in nodes.asked if command == "repair")
     assert {peer for one in across.values() for peer in one["peers"]} <= {"n1", "n2", "n3"}
     assert within == {"n4": {"peers": ["n5"]}}

@@ -13,12 +13,12 @@ import pytest
 
 from kvctl.cluster.processes import ports
 from kvctl.cluster.processes.ports import (
+    assigned_ports,
     check_ports,
     choose_ports,
     is_free,
-    ports_of,
-    process_at,
-    server_at,
+    process_listening_at,
+    process_using_port,
 )
 from kvctl.errors import PortTakenError
 from kvctl_node.config import NodeSpec
@@ -34,27 +34,27 @@ def listener() -> Iterator[socket.socket]:
 
 def test_chosen_ports_are_free_distinct_and_below_the_ephemeral_range() -> None:
     chosen = choose_ports(THREE, rng=random.Random(1))
-    assert len(ports_of(chosen)) == 9
-    assert all(is_free("127.0.0.1", port) and port < 32_768 for port in ports_of(chosen))
+    assert len(assigned_ports(chosen)) == 9
+    assert all(is_free("127.0.0.1", port) and port < 32_768 for port in assigned_ports(chosen))
 
 
 def test_ports_already_chosen_stay_and_are_not_given_twice() -> None:
     chosen = choose_ports(THREE, rng=random.Random(1))
     grown = choose_ports((*chosen, NodeSpec(name="n4")), rng=random.Random(1))
     assert grown[:3] == chosen
-    assert len(ports_of(grown)) == 12
+    assert len(assigned_ports(grown)) == 12
 
 
 def test_ports_of_clusters_that_are_down_are_left_alone() -> None:
     first = choose_ports(THREE, rng=random.Random(7))
-    second = choose_ports(THREE, reserved=ports_of(first), rng=random.Random(7))
-    assert ports_of(first).isdisjoint(ports_of(second))
+    second = choose_ports(THREE, reserved=assigned_ports(first), rng=random.Random(7))
+    assert assigned_ports(first).isdisjoint(assigned_ports(second))
 
 
 def test_a_port_with_a_listener_is_not_chosen(listener: socket.socket) -> None:
     taken = listener.getsockname()[1]
     rng = Mock(randrange=Mock(side_effect=[taken - 4, 15_100]))
-    assert ports_of(choose_ports(THREE, rng=rng)) == set(range(15_100, 15_109))
+    assert assigned_ports(choose_ports(THREE, rng=rng)) == set(range(15_100, 15_109))
 
 
 def test_a_taken_port_is_named_with_its_node_and_its_holder(listener: socket.socket) -> None:
@@ -88,9 +88,9 @@ def test_a_system_that_lists_no_sockets_still_tells_of_ones_own_processes(
     port = listener.getsockname()[1]
     with socket.create_connection(listener.getsockname()) as client:
         for found, pid in (
-            (server_at("127.0.0.1", port), os.getpid()),
-            (process_at(client.getsockname()[1]), os.getpid()),
-            (server_at("127.0.0.1", client.getsockname()[1]), None),
+            (process_listening_at("127.0.0.1", port), os.getpid()),
+            (process_using_port(client.getsockname()[1]), os.getpid()),
+            (process_listening_at("127.0.0.1", client.getsockname()[1]), None),
         ):
             assert (found and found.pid) == pid
 
@@ -100,8 +100,8 @@ def test_servers_with_the_same_port_are_told_apart_by_their_address(
 ) -> None:
     """As those of a store that has an address of its own for each server of one machine."""
     port = listener.getsockname()[1]
-    here = server_at("localhost", port)
+    here = process_listening_at("localhost", port)
     assert here is not None
     assert here.pid == os.getpid()
-    assert server_at("127.0.0.2", port) is None
-    assert server_at("no such host.", port) is None
+    assert process_listening_at("127.0.0.2", port) is None
+    assert process_listening_at("no such host.", port) is None

@@ -16,14 +16,14 @@ from kvctl.cluster.processes import discovery
 from kvctl.cluster.processes.discovery import (
     ProcessIdentity,
     ProcessState,
-    adopt,
-    end_processes,
     find_nodes,
     module_options,
+    process_state,
     send_signal,
     start_time_s,
-    state_of,
-    wait_state,
+    terminate_processes,
+    track_child,
+    wait_for_state,
 )
 
 Child = tuple[subprocess.Popen[bytes], ProcessIdentity]
@@ -56,13 +56,13 @@ def child() -> Iterator[Child]:
 
 def test_a_process_is_running_paused_and_gone(child: Child) -> None:
     process, identity = child
-    assert state_of(identity) is ProcessState.RUNNING
+    assert process_state(identity) is ProcessState.RUNNING
     assert send_signal(identity, signal.SIGSTOP)
-    assert wait_state([identity], ProcessState.PAUSED, timeout_s=5) == []
+    assert wait_for_state([identity], ProcessState.PAUSED, timeout_s=5) == []
     assert send_signal(identity, signal.SIGCONT)
-    assert wait_state([identity], ProcessState.RUNNING, timeout_s=5) == []
-    assert end_processes([identity], grace_s=5) == []
-    assert state_of(identity) is ProcessState.GONE
+    assert wait_for_state([identity], ProcessState.RUNNING, timeout_s=5) == []
+    assert terminate_processes([identity], grace_s=5) == []
+    assert process_state(identity) is ProcessState.GONE
     assert process.wait(60) == -signal.SIGTERM
 
 
@@ -83,7 +83,7 @@ def test_a_zombie_is_gone_when_its_last_thread_is(
     if seems_to_run:  # it became one between two looks
         monkeypatch.setattr(psutil.Process, "status", lambda process: psutil.STATUS_RUNNING)
     monkeypatch.setattr(psutil.Process, "num_threads", lambda process: threads)
-    assert state_of(identity) is expected
+    assert process_state(identity) is expected
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ def test_a_stranger_with_the_same_pid_is_never_signalled(
 ) -> None:
     process, identity = child
     other = stranger(identity)
-    assert state_of(other) is ProcessState.GONE
+    assert process_state(other) is ProcessState.GONE
     assert not send_signal(other, signal.SIGKILL)
     assert process.poll() is None
 
@@ -118,7 +118,7 @@ def test_a_process_whose_command_line_is_refused_for_a_moment_still_runs(
 
     _, identity = child
     monkeypatch.setattr(psutil.Process, "cmdline", as_macos_does)
-    assert state_of(identity) is ProcessState.RUNNING
+    assert process_state(identity) is ProcessState.RUNNING
     assert find_nodes() == []
 
 
@@ -131,29 +131,29 @@ def test_a_process_stays_the_same_when_the_clock_was_set_and_its_start_seems_to_
     _, identity = child
     monkeypatch.setattr(discovery, "_START_IS_EXACT", False)
     monkeypatch.setattr(discovery, "start_time_s", lambda pid: identity.started_s + 3600)
-    assert state_of(identity._replace(nonce=nonce)) is expected
+    assert process_state(identity._replace(nonce=nonce)) is expected
 
 
 def test_a_process_that_ignores_sigterm_is_killed_after_the_grace_and_reported() -> None:
     process, identity = spawn(IGNORES_SIGTERM)
     with process:
-        assert end_processes([identity], grace_s=0.05) == [identity]
+        assert terminate_processes([identity], grace_s=0.05) == [identity]
         assert process.wait(60) == -signal.SIGKILL
 
 
 def test_a_paused_process_ends_on_sigterm_without_being_killed(child: Child) -> None:
     _, identity = child
     send_signal(identity, signal.SIGSTOP)
-    assert wait_state([identity], ProcessState.PAUSED, timeout_s=5) == []
-    assert end_processes([identity], grace_s=5) == []
+    assert wait_for_state([identity], ProcessState.PAUSED, timeout_s=5) == []
+    assert terminate_processes([identity], grace_s=5) == []
 
 
 def test_an_adopted_child_leaves_no_zombie() -> None:
     process, identity = spawn(READS_STDIN)
-    adopt(process)
+    track_child(process)
     with process:
         process.kill()
-        assert wait_state([identity], ProcessState.GONE, timeout_s=5) == []
+        assert wait_for_state([identity], ProcessState.GONE, timeout_s=5) == []
         assert not Path(f"/proc/{process.pid}").exists()
 
 

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cluster.processes.foreground import ended_like_interrupts, run_in_foreground
+from kvctl.cluster.processes.foreground import interrupt_on_termination, run_in_foreground
 from kvctl.errors import ClusterNotFoundError
 from kvctl_node.errors import StoreError
 
@@ -13,7 +13,7 @@ from kvctl_node.errors import StoreError
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 def test_a_closed_terminal_ends_a_command_as_ctrl_c_does(number: signal.Signals) -> None:
     before = signal.getsignal(number)
-    with pytest.raises(KeyboardInterrupt), ended_like_interrupts():
+    with pytest.raises(KeyboardInterrupt), interrupt_on_termination():
         signal.raise_signal(number)
     assert signal.getsignal(number) == before
 

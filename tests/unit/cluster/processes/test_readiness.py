@@ -12,11 +12,7 @@ from kvctl.cluster.monitoring import admin_connections
 from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.cluster.processes import readiness
 from kvctl.cluster.processes.discovery import ProcessIdentity
-from kvctl.cluster.processes.readiness import (
-    missing_for_readiness,
-    missing_for_reads,
-    start_failure,
-)
+from kvctl.cluster.processes.readiness import check_read_quorums, check_readiness, start_failure
 from kvctl.errors import PortTakenError, WaitTimeoutError
 from kvctl.paths import cluster_directory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
@@ -38,35 +34,35 @@ def all_see_all() -> Snapshots:
 
 def test_every_node_that_was_started_has_to_answer_itself() -> None:
     snapshots = all_see_all()
-    assert missing_for_readiness(NAMES, PROCESSES, snapshots) == ""
+    assert check_readiness(NAMES, PROCESSES, snapshots) == ""
     snapshots["n2"].nonce = "of the process before"
-    assert "responding as n2" in missing_for_readiness(NAMES, PROCESSES, snapshots)
+    assert "responding as n2" in check_readiness(NAMES, PROCESSES, snapshots)
     del snapshots["n2"]
-    assert missing_for_readiness(NAMES, PROCESSES, snapshots) == "n2 is not responding"
+    assert check_readiness(NAMES, PROCESSES, snapshots) == "n2 is not responding"
 
 
 @pytest.mark.parametrize(("blind", "unseen"), [("n1", "n3"), ("n3", "n1")])
 def test_one_direction_that_is_not_seen_is_enough_to_wait(blind: str, unseen: str) -> None:
     snapshots = all_see_all()
     snapshots[blind] = snapshot(blind, *(name for name in NAMES if name != unseen))
-    assert missing_for_readiness(NAMES, PROCESSES, snapshots) == f"{blind} cannot reach {unseen}"
-    assert missing_for_readiness([unseen], PROCESSES, snapshots) != ""
+    assert check_readiness(NAMES, PROCESSES, snapshots) == f"{blind} cannot reach {unseen}"
+    assert check_readiness([unseen], PROCESSES, snapshots) != ""
 
 
 def test_a_start_waits_neither_for_links_of_others_nor_for_nodes_that_hang() -> None:
     snapshots = all_see_all()
     snapshots["n1"] = snapshot("n1", "n2")  # cannot reach n3
     del snapshots["n3"]
-    assert missing_for_readiness(["n2"], PROCESSES, snapshots) == ""
+    assert check_readiness(["n2"], PROCESSES, snapshots) == ""
     snapshots = {**all_see_all(), "n1": snapshot("n1", "n2")}
-    assert missing_for_readiness(["n2"], PROCESSES, snapshots) == ""
+    assert check_readiness(["n2"], PROCESSES, snapshots) == ""
 
 
 def test_nobody_waits_to_see_a_node_that_has_left() -> None:
     snapshots = {**all_see_all(), "n1": snapshot("n1", "n2"), "n2": snapshot("n2", "n1")}
-    assert missing_for_readiness(["n1"], PROCESSES, snapshots) == "n1 cannot reach n3"
+    assert check_readiness(["n1"], PROCESSES, snapshots) == "n1 cannot reach n3"
     snapshots["n3"].state = "leaving"
-    assert missing_for_readiness(["n1"], PROCESSES, snapshots) == ""
+    assert check_readiness(["n1"], PROCESSES, snapshots) == ""
 
 
 def test_nobody_waits_for_servers_that_were_to_join_and_never_did() -> None:
@@ -75,11 +71,11 @@ def test_nobody_waits_for_servers_that_were_to_join_and_never_did() -> None:
     for name in ("n2", "n3"):
         snapshots[name].state = "rebuilding"
         snapshots[name].rebuilding = True
-    assert missing_for_readiness(["n1"], PROCESSES, snapshots) == "n1 cannot reach n3"
-    assert missing_for_reads(config_of(2), snapshots) != ""
+    assert check_readiness(["n1"], PROCESSES, snapshots) == "n1 cannot reach n3"
+    assert check_read_quorums(config_of(2), snapshots) != ""
     snapshots["n1"].peers.clear()
-    assert missing_for_readiness(["n1"], PROCESSES, snapshots) == ""
-    assert missing_for_reads(config_of(2), snapshots) == ""
+    assert check_readiness(["n1"], PROCESSES, snapshots) == ""
+    assert check_read_quorums(config_of(2), snapshots) == ""
 
 
 def test_a_node_that_ended_is_reported_in_its_own_words(tmp_path: Path) -> None:
@@ -111,20 +107,20 @@ def test_reads_are_waited_for_while_fewer_than_r_nodes_can_vouch_for_a_key(
     snapshots = {
         name: NodeSnapshot(rebuilding="its disk was wiped" * (name in rebuilding)) for name in NAMES
     }
-    missing = missing_for_reads(config_of(r), snapshots)
+    missing = check_read_quorums(config_of(r), snapshots)
     assert bool(missing) is waits
     assert all(name in missing for name in rebuilding.split()) or not waits
 
 
 def test_a_rebuild_is_not_waited_for_when_the_node_to_rebuild_from_is_down() -> None:
     snapshots = {name: NodeSnapshot(rebuilding="its disk was wiped") for name in ("n1", "n2")}
-    assert missing_for_reads(config_of(2), snapshots) == ""
+    assert check_read_quorums(config_of(2), snapshots) == ""
 
 
 def test_a_rebuild_is_not_waited_for_across_a_link_that_is_cut() -> None:
     snapshots = {name: NodeSnapshot(rebuilding="its machine went down") for name in NAMES}
     snapshots["n1"].transport = TransportSnapshot(cut_peers=("n2",))
-    assert missing_for_reads(config_of(2), snapshots) == ""
+    assert check_read_quorums(config_of(2), snapshots) == ""
 
 
 class BusyNodes:

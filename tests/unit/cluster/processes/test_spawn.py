@@ -16,13 +16,13 @@ from kvctl.cluster.processes.discovery import (
     ProcessIdentity,
     ProcessState,
     start_time_s,
-    wait_state,
+    wait_for_state,
 )
 from kvctl.cluster.processes.spawn import spawn_detached, spawn_node
 from kvctl.cluster.state.registry import NodeRun
 from kvctl.errors import NodeStartError
 from kvctl.paths import ClusterDirectory
-from kvctl_node.config.node_layout import EXIT_FILE, EXIT_ROOM_FILE
+from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE
 
 NOTE = b'{"code":74,"message":"The disk is full."}'
 
@@ -35,12 +35,12 @@ def test_a_process_that_outlives_its_command_is_no_warning(tmp_path: Path) -> No
             ["-n", "1", "-r", "1", "import time; time.sleep(600)"],
             working_directory=tmp_path,
             stderr_path=tmp_path / "stderr",
-            what="a process",
+            description="a process",
         )
         gc.collect()
     identity = ProcessIdentity(pid, start_time_s(pid), "")
     os.kill(pid, signal.SIGKILL)
-    assert wait_state([identity], ProcessState.GONE, timeout_s=30) == []
+    assert wait_for_state([identity], ProcessState.GONE, timeout_s=30) == []
     assert [one for one in warned if one.category is ResourceWarning] == []
 
 
@@ -61,7 +61,7 @@ def test_the_room_of_the_last_note_is_kept_for_the_next(directory: ClusterDirect
     spawn(directory)
     note = directory.node("n1") / EXIT_FILE
     assert not note.exists()
-    assert note.with_name(EXIT_ROOM_FILE).read_bytes() == NOTE
+    assert note.with_name(EXIT_RESERVE_FILE).read_bytes() == NOTE
     spawn(directory)
 
 

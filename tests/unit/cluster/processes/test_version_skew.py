@@ -8,7 +8,12 @@ import sys
 import pytest
 
 from kvctl.cluster.processes.discovery import ProcessIdentity
-from kvctl.cluster.processes.version_skew import THIS, Release, other_releases, still_run
+from kvctl.cluster.processes.version_skew import (
+    CURRENT_RELEASE,
+    Release,
+    describe_releases,
+    other_releases,
+)
 
 FIRST = ("--directory", "/d", "--name", "n1")
 
@@ -19,7 +24,7 @@ FIRST = ("--directory", "/d", "--name", "n1")
         (FIRST, {"n1": Release("0.1.0", "4")}),
         ((*FIRST, "--cluster-id", "c"), {"n1": Release("0.2.0", "5")}),
         ((*FIRST, "--cluster-id", "c", *Release("9.0.0", "9").arguments), {"n1": ("9.0.0", "9")}),
-        ((*FIRST, "--cluster-id", "c", *THIS.arguments), {}),
+        ((*FIRST, "--cluster-id", "c", *CURRENT_RELEASE.arguments), {}),
     ],
 )
 def test_a_command_line_tells_the_version(
@@ -35,5 +40,5 @@ def test_a_command_line_tells_the_version(
 
 def test_several_nodes_are_named_in_one_sentence() -> None:
     old = Release("0.1.0", "4")
-    assert still_run({"n1": old}) == "n1 still runs kvctl 0.1.0"
-    assert still_run({"n1": old, "n2": old}) == "n1,n2 still run kvctl 0.1.0"
+    assert describe_releases({"n1": old}) == "n1 still runs kvctl 0.1.0"
+    assert describe_releases({"n1": old, "n2": old}) == "n1,n2 still run kvctl 0.1.0"

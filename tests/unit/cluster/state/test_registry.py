@@ -12,17 +12,17 @@ import pytest
 
 from kvctl.cluster.state.registry import (
     ClusterRun,
-    DeferredAction,
     NodeRun,
     Registry,
     RegistryError,
+    ScheduledAction,
 )
 from kvctl.errors import exit_code_of
 
 RUN = ClusterRun(
     cluster_id="c" * 32,
     ephemeral=True,
-    expiry=DeferredAction("a", "down", 5),
+    expiry=ScheduledAction("a", "down", 5),
     nodes={"n1": NodeRun(wanted="running", pid=7, started_s=1.5, nonce="n", generation=3)},
 )
 
@@ -49,8 +49,8 @@ def test_a_cluster_that_nobody_noted_or_that_was_forgotten_is_blank(tmp_path: Pa
     assert not registry.path.exists()
     registry.update("shop", lambda _: RUN)
     assert Registry(tmp_path).read_all() == {"shop": RUN}
-    registry.forget("shop")
-    registry.forget("shop")
+    registry.delete("shop")
+    registry.delete("shop")
     assert registry.read_all() == {}
 
 

@@ -14,10 +14,10 @@ from kvctl_node.causality.causal_context import (
 from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     StoredObject,
+    compute_digest,
     decode_object,
-    digest_of,
     encode_object,
-    has_ended,
+    is_superseded,
     merge_objects,
     put_version,
     replace_version,
@@ -74,7 +74,7 @@ class Replicas(RuleBasedStateMachine):
         if not own:
             return
         write, known = own[-1], self.copies[reporter]
-        if has_ended(known, write.dot):
+        if is_superseded(known, write.dot):
             return
         self.values += 1
         after, renamed = replace_version(before, write.dot, known, stamp_ms=self.values)
@@ -122,7 +122,7 @@ class Replicas(RuleBasedStateMachine):
         for copy in self.copies.values():
             content = encode_object(copy)
             assert decode_object(content) == copy
-            assert digest_of(content) == digest_of(encode_object(decode_object(content)))
+            assert compute_digest(content) == compute_digest(encode_object(decode_object(content)))
 
 
 Replicas.TestCase.settings = settings(max_examples=60, stateful_step_count=30, deadline=None)

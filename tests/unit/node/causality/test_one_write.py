@@ -13,15 +13,19 @@ from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Do
 from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     StoredObject,
-    basis_of,
+    compute_basis,
+    drop_superseded_attempts,
     encode_object,
-    end_with_their_requests,
-    has_ended,
+    is_superseded,
     merge_objects,
     put_version,
     replace_version,
 )
-from kvctl_node.causality.idempotency import NO_REQUESTS, Applied, RecentRequests
+from kvctl_node.causality.idempotency import (
+    EMPTY_IDEMPOTENCY_LOG,
+    IdempotencyLog,
+    IdempotencyRecord,
+)
 
 NODES = ("x#1", "y#1", "z#1")
 NO_LIMIT = 10_000
@@ -31,13 +35,13 @@ class Copy(NamedTuple):
     """What a replica holds of a key."""
 
     stored: StoredObject = EMPTY_OBJECT
-    recent: RecentRequests = NO_REQUESTS
+    recent: IdempotencyLog = EMPTY_IDEMPOTENCY_LOG
 
     def merged(self, other: Copy) -> Copy:
         recent = self.recent.union(other.recent, entries_max=NO_LIMIT)
         return Copy(merge_objects(self.stored, other.stored, recent.applied), recent)
 
-    def remembering(self, stored: StoredObject, applied: Applied) -> Copy:
+    def remembering(self, stored: StoredObject, applied: IdempotencyRecord) -> Copy:
         recent = self.recent.with_request(applied, entries_max=NO_LIMIT, retry_window_ms=1)
         return Copy(stored, recent)
 
@@ -71,8 +75,8 @@ def put(
         request=(1, request.sequence),
         attempt=attempt,
     )
-    stored = end_with_their_requests(stored, copy.recent.applied)
-    minted = Minted(write.dot, request, attempt, basis_of(seen))
+    stored = drop_superseded_attempts(stored, copy.recent.applied)
+    minted = Minted(write.dot, request, attempt, compute_basis(seen))
     applied = (stamp_ms, 1, request.sequence, *write.dot, attempt, minted.basis)
     return copy.remembering(stored, applied), minted, seen
 
@@ -132,9 +136,9 @@ class RetryingClients(RuleBasedStateMachine):
             for one in copy.stored.siblings
             if one.actor == node and not one.replaces and one.dot in overwrites
         ]
-        if not own or has_ended(known, own[-1].dot):
+        if not own or is_superseded(known, own[-1].dot):
             return
-        if recent.find_besides(*own[-1].request, own[-1].dot):
+        if recent.find_other_dot(*own[-1].request, own[-1].dot):
             return  # the coordinator takes such a write back instead
         self.now_ms += 1
         stored, write = replace_version(copy.stored, own[-1].dot, known, stamp_ms=self.now_ms)
@@ -198,7 +202,7 @@ class RetryingClients(RuleBasedStateMachine):
         x, y, z = self.copies.values()
         everything = x.merged(y).merged(z).stored
         alive = {one.dot for one in everything.siblings}
-        ended = [one for one in self.minted if has_ended(everything, one.dot)]
+        ended = [one for one in self.minted if is_superseded(everything, one.dot)]
         replaced = {Dot(one.actor, one.replaces) for one in everything.siblings}
         for one in self.minted:
             for other in ended:

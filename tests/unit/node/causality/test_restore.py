@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvctl.client.results import GetResult
-from kvctl.transfer.jsonl import kept_of, parse_kept
+from kvctl.transfer.jsonl import parse_backup_line, to_backup_object
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
@@ -19,13 +19,13 @@ from kvctl_node.causality.dvvset import (
     merge_objects,
     put_version,
 )
-from kvctl_node.causality.pruning import truncate_context
+from kvctl_node.causality.pruning import prune_context
 from kvctl_node.causality.restore import (
     CLOCK_MAX,
     COUNT_MAX,
-    KeptObject,
-    encode_kept,
-    restored_object,
+    BackupObject,
+    encode_backup_object,
+    restore_object,
 )
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import InvalidRequestError
@@ -66,10 +66,10 @@ def seen_by_people(stored: StoredObject) -> GetResult:
 
 
 def restored(
-    kept: KeptObject, *, seen: CausalContext = EMPTY_CONTEXT, sequence: int = 1, **limits: int
+    kept: BackupObject, *, seen: CausalContext = EMPTY_CONTEXT, sequence: int = 1, **limits: int
 ) -> StoredObject:
-    return restored_object(
-        encode_kept(kept),
+    return restore_object(
+        encode_backup_object(kept),
         seen,
         request=(7, sequence),
         stamp_ms=9,
@@ -81,13 +81,13 @@ def restored(
 def test_people_see_the_same_after_a_backup_was_restored(orders, truncates, later):
     source = object_after(orders, EMPTY_OBJECT)
     if truncates:
-        source, _ = truncate_context(source, own_actor="n1#1", entries_max=2, shared_by_all=True)
+        source, _ = prune_context(source, own_actor="n1#1", entries_max=2, shared_by_all=True)
     before = seen_by_people(source)
     if not before.found:
         return
     line = msgspec.json.encode({"key": "k", "siblings": [one.to_json() for one in before.siblings]})
-    key, kept = parse_kept(line)
-    assert (key, kept) == ("k", kept_of(before))
+    key, kept = parse_backup_line(line)
+    assert (key, kept) == ("k", to_backup_object(before))
     copy = restored(kept)
     copy.check_invariants()
     after = seen_by_people(copy)
@@ -99,12 +99,12 @@ def test_people_see_the_same_after_a_backup_was_restored(orders, truncates, late
     dots = [one.dot for one in before.siblings]
     assert len(set(dots)) == len(dots)
     if before.found:
-        assert seen_by_people(restored(kept_of(before))).siblings == before.siblings
+        assert seen_by_people(restored(to_backup_object(before))).siblings == before.siblings
 
 
 @given(ORDERS, ORDERS)
 def test_what_is_restored_takes_the_place_of_what_was_seen_and_of_nothing_else(orders, more):
-    kept = KeptObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
+    kept = BackupObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
     here = object_after(orders, EMPTY_OBJECT)
     copy = restored(kept, seen=here.context)
     values = {one.value for one in copy.siblings}
@@ -121,7 +121,7 @@ def test_what_is_restored_takes_the_place_of_what_was_seen_and_of_nothing_else(o
 
 @given(ORDERS)
 def test_later_writes_never_collide_with_restored_ones(orders):
-    copy = restored(KeptObject({"n1": 9, "n2": 1}, (("n1", 9, b"old"),)))
+    copy = restored(BackupObject({"n1": 9, "n2": 1}, (("n1", 9, b"old"),)))
     number_before = dict(seen_by_people(copy).siblings[0].version)
     later = object_after(orders, copy)
     later.check_invariants()
@@ -134,7 +134,7 @@ def test_later_writes_never_collide_with_restored_ones(orders):
 
 
 def test_a_key_that_was_restored_twice_at_once_has_four_versions_with_names_of_their_own():
-    kept = KeptObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
+    kept = BackupObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
     both = merge_objects(restored(kept), restored(kept, sequence=2))
     assert len({one.dot for one in seen_by_people(both).siblings}) == 4
 
@@ -163,4 +163,4 @@ ONE = ("n1", 1, b"v")
 def test_what_no_backup_can_hold_is_refused(content: Any, reason: str) -> None:
     encoded = msgspec.msgpack.encode(content) if isinstance(content, list) else content
     with pytest.raises(InvalidRequestError, match=reason):
-        restored_object(encoded, EMPTY_CONTEXT, request=(7, 1), stamp_ms=9, limits=LIMITS)
+        restore_object(encoded, EMPTY_CONTEXT, request=(7, 1), stamp_ms=9, limits=LIMITS)

@@ -13,13 +13,13 @@ from kvctl_node.causality.context_token import (
 )
 from kvctl_node.causality.dvvset import Sibling, StoredObject, encode_context
 from kvctl_node.causality.idempotency import (
+    EMPTY_IDEMPOTENCY_LOG,
     HARD_CAP_FACTOR,
-    NO_REQUESTS,
-    RecentRequests,
-    decode_recent,
-    encode_recent,
+    IdempotencyLog,
+    decode_idempotency_log,
+    encode_idempotency_log,
 )
-from kvctl_node.causality.pruning import truncate_context
+from kvctl_node.causality.pruning import prune_context
 from kvctl_node.errors import WrongContextError
 
 CONTEXT = CausalContext((("n1#1", 3, 30), ("n2#1", 1, 10)), (("n3#1", 4, 5),))
@@ -65,9 +65,7 @@ def long_object(entries: int, *, value: bytes | None = b"v") -> StoredObject:
 
 def test_truncation_drops_the_oldest_entries_and_keeps_its_own_and_the_living():
     stored = long_object(25)
-    shorter, dropped = truncate_context(
-        stored, own_actor="n0#1", entries_max=20, shared_by_all=True
-    )
+    shorter, dropped = prune_context(stored, own_actor="n0#1", entries_max=20, shared_by_all=True)
     assert [entry[0] for entry in dropped] == ["n1#1", "n2#1", "n3#1", "n4#1", "n5#1"]
     assert len(shorter.context.vector) == 20
     assert shorter.siblings == stored.siblings
@@ -75,11 +73,11 @@ def test_truncation_drops_the_oldest_entries_and_keeps_its_own_and_the_living():
 
 
 def test_truncation_waits_until_all_primaries_share_the_entries_or_the_hard_cap_is_passed():
-    patient, dropped = truncate_context(
+    patient, dropped = prune_context(
         long_object(80), own_actor="n0#1", entries_max=20, shared_by_all=False
     )
     assert not dropped and len(patient.context.vector) == 80
-    forced, dropped = truncate_context(
+    forced, dropped = prune_context(
         long_object(81), own_actor="n0#1", entries_max=20, shared_by_all=False
     )
     assert len(forced.context.vector) == 20 and len(dropped) == 61
@@ -87,25 +85,25 @@ def test_truncation_waits_until_all_primaries_share_the_entries_or_the_hard_cap_
 
 def test_truncation_never_touches_an_object_with_a_tombstone():
     stored = long_object(100, value=None)
-    same, dropped = truncate_context(stored, own_actor="n0#1", entries_max=20, shared_by_all=True)
+    same, dropped = prune_context(stored, own_actor="n0#1", entries_max=20, shared_by_all=True)
     assert same == stored and not dropped
 
 
-def remember(count: int, *, entries_max: int = 4, clients: int = 100) -> RecentRequests:
+def remember(count: int, *, entries_max: int = 4, clients: int = 100) -> IdempotencyLog:
     """Requests 1, 2, ... of as many clients in turn, ten milliseconds apart."""
-    recent = NO_REQUESTS
+    recent = EMPTY_IDEMPOTENCY_LOG
     for number in range(1, count + 1):
         recent = recent.with_request(
             (number * 10, number % clients, number, "n1#1", number, 0, 0),
             entries_max=entries_max,
             retry_window_ms=1000,
-            settled=recent.applied,
+            stable=recent.applied,
         )
     return recent
 
 
 def test_recent_requests_are_found_by_client_and_sequence():
-    recent = decode_recent(encode_recent(remember(3)))
+    recent = decode_idempotency_log(encode_idempotency_log(remember(3)))
     assert recent.find(2, 2) == Dot("n1#1", 2)
     assert recent.find(2, 4) is None
     assert recent.find(8, 2) is None
@@ -114,34 +112,34 @@ def test_recent_requests_are_found_by_client_and_sequence():
 def test_what_was_pushed_out_by_other_clients_can_no_longer_be_decided():
     recent = remember(6)
     assert recent.find(2, 2) is None
-    assert not recent.decides(2, 2, 20, 0), "request 2 was applied and forgotten"
-    assert recent.decides(2, 2, 21, 0)
-    assert not recent.decides(2, 2, 25, 5), "the skew bound counts against certainty"
+    assert not recent.proves_not_applied(2, 2, 20, 0), "request 2 was applied and forgotten"
+    assert recent.proves_not_applied(2, 2, 21, 0)
+    assert not recent.proves_not_applied(2, 2, 25, 5), "the skew bound counts against certainty"
 
 
 def test_only_the_latest_requests_of_one_client_are_kept_and_older_ones_are_undecidable():
     recent = remember(50, clients=1, entries_max=32)
     assert [one[2] for one in recent.applied] == [48, 49, 50]
     assert recent.floor_ms == 0, "another client's retries stay decidable"
-    assert not recent.decides(0, 47, 10_000, 0)
-    assert recent.decides(0, 51, 10_000, 0)
-    assert recent.decides(5, 1, 10, 0)
+    assert not recent.proves_not_applied(0, 47, 10_000, 0)
+    assert recent.proves_not_applied(0, 51, 10_000, 0)
+    assert recent.proves_not_applied(5, 1, 10, 0)
 
 
 @given(st.lists(st.tuples(st.integers(0, 2), st.integers(1, 30)), max_size=30, unique=True))
 @example([(0, 1), (1, 2), (1, 3), (1, 4), (1, 5), (1, 1)])  # the oldest one comes last
 def test_a_request_that_is_not_found_and_decidable_was_never_applied(history):
-    recent = NO_REQUESTS
+    recent = EMPTY_IDEMPOTENCY_LOG
     for number, (client, sequence) in enumerate(history, start=1):
         recent = recent.with_request(
             (number, client, sequence, "n1#1", number, 0, 0),
             entries_max=6,
             retry_window_ms=1000,
-            settled=recent.applied if number % 3 else (),
+            stable=recent.applied if number % 3 else (),
         )
     for number, (client, sequence) in enumerate(history, start=1):
         if recent.find(client, sequence) is None:
-            assert not recent.decides(client, sequence, number, 0)
+            assert not recent.proves_not_applied(client, sequence, number, 0)
 
 
 APPLIED = st.tuples(
@@ -157,11 +155,11 @@ APPLIED = st.tuples(
 
 @given(st.lists(APPLIED, max_size=12, unique=True), st.integers(2, 6))
 def test_remembering_a_request_is_uniting_with_a_memory_of_one(history, entries_max):
-    recent = NO_REQUESTS
+    recent = EMPTY_IDEMPOTENCY_LOG
     for applied in history:
         before = recent
         recent = before.with_request(applied, entries_max=entries_max, retry_window_ms=1000)
-        alone = RecentRequests(0, (applied,))
+        alone = IdempotencyLog(0, (applied,))
         assert recent == before.union(alone, entries_max=entries_max)
 
 
@@ -178,48 +176,46 @@ def test_uniting_recent_requests_is_commutative_and_idempotent(a, b, c, clients)
 
 
 def test_what_is_not_settled_is_kept_up_to_the_hard_cap():
-    recent, largest = NO_REQUESTS, 0
+    recent, largest = EMPTY_IDEMPOTENCY_LOG, 0
     for number in range(1, 100):
         applied = (number * 10, 7, number, "n1#1", number, 0, 0)
         recent = recent.with_request(applied, entries_max=4, retry_window_ms=1)
         largest = max(largest, len(recent.applied))
         assert recent.applied[-1] == applied
     assert largest == 4 * HARD_CAP_FACTOR
-    assert not recent.decides(7, 1, 10, 0), "it may have been dropped"
+    assert not recent.proves_not_applied(7, 1, 10, 0), "it may have been dropped"
 
 
 def test_what_was_sent_again_or_left_in_doubt_stays_until_it_is_settled():
     bound = {"entries_max": 4, "retry_window_ms": 1}
     again = (10, 7, 1, "n2#1", 1, 1, 0)
-    recent = NO_REQUESTS.with_request((5, 7, 1, "n1#1", 1, 0, 0), **bound)
+    recent = EMPTY_IDEMPOTENCY_LOG.with_request((5, 7, 1, "n1#1", 1, 0, 0), **bound)
     recent = recent.with_request(again, **bound).with_request((11, 8, 1, "n1#1", 2, 0, 0), **bound)
-    recent = recent.doubting(8, 1, entries_max=4)
+    recent = recent.pin(8, 1, entries_max=4)
     kept = {Dot(*one[3:5]) for one in recent.applied}
     for number in range(3, 100):
         recent = recent.with_request((number * 10, 9, number, "n1#1", number, 0, 0), **bound)
     assert kept <= {Dot(*one[3:5]) for one in recent.applied}
     assert len(recent.applied) <= 4 * HARD_CAP_FACTOR + len(kept)
-    settled = recent.with_request(
-        (5000, 9, 100, "n1#1", 100, 0, 0), **bound, settled=recent.applied
-    )
+    settled = recent.with_request((5000, 9, 100, "n1#1", 100, 0, 0), **bound, stable=recent.applied)
     assert [one[2] for one in settled.applied] == [100]
 
 
 def test_no_more_is_sent_again_than_can_be_remembered():
-    recent, entries_max = NO_REQUESTS, 4
+    recent, entries_max = EMPTY_IDEMPOTENCY_LOG, 4
     for number in range(1, 4 * HARD_CAP_FACTOR + 1):
         assert recent.has_room(entries_max=entries_max)
         applied = (number * 10, 7, number, "n1#1", number, 1, 0)
         recent = recent.with_request(applied, entries_max=entries_max, retry_window_ms=1)
     assert len(recent.applied) == 4 * HARD_CAP_FACTOR
     assert not recent.has_room(entries_max=entries_max)
-    assert recent.doubting(7, 1, entries_max=entries_max) == recent
+    assert recent.pin(7, 1, entries_max=entries_max) == recent
 
 
 def test_restarts_keep_few_requests_and_take_no_room_from_retries():
-    recent = NO_REQUESTS
+    recent = EMPTY_IDEMPOTENCY_LOG
     for number in range(1, 200):
-        recent = recent.after_restart("n1", started_ms=number * 10, entries_max=4)
+        recent = recent.pin_after_restart("n1", started_ms=number * 10, entries_max=4)
         applied = (number * 10, 7, number, "n1#1", number, 0, 0)
         recent = recent.with_request(applied, entries_max=4, retry_window_ms=1)
     assert len(recent.applied) <= 4 * HARD_CAP_FACTOR + 4
@@ -227,13 +223,13 @@ def test_restarts_keep_few_requests_and_take_no_room_from_retries():
 
 
 def test_of_the_settled_only_what_a_retry_may_ask_for_is_kept():
-    recent = NO_REQUESTS
+    recent = EMPTY_IDEMPOTENCY_LOG
     for number in range(1, 9):
         settled = [one for one in recent.applied if one[2] != 2]
         recent = recent.with_request(
             (number * 10, 7, number, "n1#1", number, 0, 0),
             entries_max=32,
             retry_window_ms=1000,
-            settled=settled,
+            stable=settled,
         )
     assert [one[2] for one in recent.applied] == [2, 6, 7, 8]

@@ -7,10 +7,17 @@ import math
 import pytest
 from msgspec.structs import replace
 
-from kvctl_node.consensus.next_topology import MemberReport, next_map
+from kvctl_node.consensus.next_topology import MemberReport, choose_next_topology
 from kvctl_node.protocol.consensus_messages import MapStatus
 from kvctl_node.topology.cluster_map import ClusterMap, Goal
-from kvctl_node.topology.transitions import admit_disk, begin, cancel, declare_lost, finish, switch
+from kvctl_node.topology.transitions import (
+    admit_disk,
+    begin_change,
+    cancel_change,
+    declare_lost,
+    finish_change,
+    switch_reads,
+)
 from tests.unit.node.topology.cluster_maps import founding_map, removal
 
 Told = dict[str, dict[str, object]]
@@ -18,13 +25,13 @@ Told = dict[str, dict[str, object]]
 
 def without(nodes: int | str, *names: str) -> ClusterMap:
     """The map that begins their removal."""
-    return removal(founding_map(nodes), names).first_map
+    return removal(founding_map(nodes), names).first_topology
 
 
 def with_quorums(r: int, w: int) -> ClusterMap:
     """The map that begins a change of R and W alone."""
     current = founding_map(3)
-    return begin(current, Goal.of(current.members, replace(current.old, r=r, w=w)))
+    return begin_change(current, Goal.from_nodes(current.members, replace(current.old, r=r, w=w)))
 
 
 def report(current: ClusterMap, name: str, told: dict[str, object]) -> MemberReport:
@@ -43,22 +50,22 @@ def say(names: str, **told: object) -> Told:
 
 PENDING = without(4, "n4")
 """Each of the others gains something."""
-SWITCHED = switch(PENDING)
-FIRST_OF_TWO = finish(switch(without(5, "n4", "n5")))
+SWITCHED = switch_reads(PENDING)
+FIRST_OF_TWO = finish_change(switch_reads(without(5, "n4", "n5")))
 THINNER, SMALLER_READS = without(3, "n3"), with_quorums(1, 3)
 OF_SIX = without(6, "n6")
 IN_A = without("aaaabbb", "n4")
-SWITCHED_IN_A = switch(without("aaaabb", "n1"))
+SWITCHED_IN_A = switch_reads(without("aaaabb", "n1"))
 LOST_GAINER, LOST_LEAVER = declare_lost(PENDING, ["n2"]), declare_lost(SWITCHED, ["n4"])
 WITH_NEW_DISK = admit_disk(founding_map(3), "n2", "x")
 B_IS_AWAY = say("n5 n6 n7", hash=b"", whole=False, silent_s=60.0)
 assert FIRST_OF_TWO.goal is not None
 
 CASES: dict[str, tuple[ClusterMap, Told, ClusterMap | str | None]] = {
-    "reads switch when all is moved": (PENDING, {}, switch(PENDING)),
-    "then the change is through": (SWITCHED, {}, finish(SWITCHED)),
-    "and nothing is left to do": (finish(SWITCHED), {}, None),
-    "unless there is a goal": (FIRST_OF_TWO, {}, begin(FIRST_OF_TWO, FIRST_OF_TWO.goal)),
+    "reads switch when all is moved": (PENDING, {}, switch_reads(PENDING)),
+    "then the change is through": (SWITCHED, {}, finish_change(SWITCHED)),
+    "and nothing is left to do": (finish_change(SWITCHED), {}, None),
+    "unless there is a goal": (FIRST_OF_TWO, {}, begin_change(FIRST_OF_TWO, FIRST_OF_TWO.goal)),
     "a new disk is admitted": (PENDING, say("n2", uuid="x"), admit_disk(PENDING, "n2", "x")),
     "but not by a report from before the listed one": (
         WITH_NEW_DISK,
@@ -70,30 +77,34 @@ CASES: dict[str, tuple[ClusterMap, Told, ClusterMap | str | None]] = {
     "a row grows thinner": (THINNER, say("n1", whole=False), "too few of"),
     "reads grow smaller": (SMALLER_READS, say("n3", whole=False), "too few of"),
     "a silent gainer": (PENDING, say("n2", whole=False, silent_s=59.0), "n2 has not finished"),
-    "is gone after a minute": (PENDING, say("n2", whole=False, silent_s=60.0), cancel(PENDING)),
-    "or if it is lost": (LOST_GAINER, say("n2", whole=False), cancel(LOST_GAINER)),
+    "is gone after a minute": (
+        PENDING,
+        say("n2", whole=False, silent_s=60.0),
+        cancel_change(PENDING),
+    ),
+    "or if it is lost": (LOST_GAINER, say("n2", whole=False), cancel_change(LOST_GAINER)),
     "two of three new owners answer": (
         OF_SIX,
         say("n1", whole=False, silent_s=15.0),
         "n1 has not finished",
     ),
-    "and one does": (OF_SIX, say("n1 n2", whole=False, silent_s=15.0), cancel(OF_SIX)),
+    "and one does": (OF_SIX, say("n1 n2", whole=False, silent_s=15.0), cancel_change(OF_SIX)),
     "old owners may answer reads": (SWITCHED, say("n1 n2", hash=b"", silent_s=99.0), "n1 still"),
     "a straggler gets a moment": (
         SWITCHED,
         say("n1", hash=b"", silent_s=9.0),
         "n1 has not switched",
     ),
-    "and no more": (SWITCHED, say("n1", hash=b"", silent_s=10.0), finish(SWITCHED)),
+    "and no more": (SWITCHED, say("n1", hash=b"", silent_s=10.0), finish_change(SWITCHED)),
     "a leaver hands over": (SWITCHED, say("n4", drained=False), "n4 still has data"),
-    "unless it is lost": (LOST_LEAVER, say("n4", drained=False), finish(LOST_LEAVER)),
+    "unless it is lost": (LOST_LEAVER, say("n4", drained=False), finish_change(LOST_LEAVER)),
     "nobody could vote then": (
-        switch(without(2, "n1")),
+        switch_reads(without(2, "n1")),
         say("n2", silent_s=99.0),
         "too few voters",
     ),
-    "another center is away": (IN_A, B_IS_AWAY, switch(IN_A)),
-    "to the end": (switch(IN_A), B_IS_AWAY, finish(switch(IN_A))),
+    "another center is away": (IN_A, B_IS_AWAY, switch_reads(IN_A)),
+    "to the end": (switch_reads(IN_A), B_IS_AWAY, finish_change(switch_reads(IN_A))),
     "local reads": (SWITCHED_IN_A, say("n2 n3", hash=b"", silent_s=99.0), "n2 still serves"),
 }
 
@@ -102,7 +113,7 @@ CASES: dict[str, tuple[ClusterMap, Told, ClusterMap | str | None]] = {
 def test_the_next_map(current: ClusterMap, told: Told, expected: ClusterMap | str | None) -> None:
     """`expected`: what is proposed, or what is waited for."""
     reports = {name: report(current, name, told.get(name, {})) for name in current.by_name}
-    driving = next_map(current, reports)
+    driving = choose_next_topology(current, reports)
     if isinstance(expected, str):
         assert any(one.startswith(expected) for one in driving.waits), driving.waits
         assert driving.proposal is None

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl_node.consensus.progress_reports import MemberReports
-from kvctl_node.consensus.topology_log import MapChain
+from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.protocol.consensus_messages import MapPrepare, MapStatus
 from kvctl_node.topology.cluster_map import ClusterMap
 from kvctl_node.topology.transitions import declare_lost
@@ -42,18 +42,18 @@ def test_where_the_chain_ends(
 ) -> None:
     """By the answers of the others, if they differ from those of a member at rest."""
     current = founding_map(3)
-    chain = MapChain(MemoryStorageEngine(), current, in_doubt=False)
+    chain = TopologyLog(MemoryStorageEngine(), current, may_be_stale=False)
     told = {"n2": status_of(current, "n2", **n2)}
     if n3 is not None:
         told["n3"] = status_of(current, "n3", **n3)
-    assert chain.is_at_the_end("n1", told) is is_at_the_end
+    assert chain.is_caught_up("n1", told) is is_at_the_end
 
 
 def test_only_answers_to_the_last_question_count() -> None:
     reports, status = MemberReports(), status_of(founding_map(3), "n2")
-    reports.hear("n2", status, 1.0)
-    assert reports.answers_to(7) == {"n2": status}
-    assert reports.answers_to(8) == {}
+    reports.record("n2", status, 1.0)
+    assert reports.responses_to(7) == {"n2": status}
+    assert reports.responses_to(8) == {}
 
 
 @pytest.mark.parametrize(
@@ -75,11 +75,11 @@ def test_voters_drive_in_their_order(name: str, reachable: str, from_s: int, to_
 
 def test_nobody_is_silent_who_was_not_asked() -> None:
     current, reports = founding_map(2), MemberReports()
-    assert reports.is_time_to_ask(100.0)
-    reports.hear("n1", status_of(current, "n1"), 100.5)
-    assert not reports.is_time_to_ask(100.6)
-    assert reports.is_time_to_ask(500.0)
-    heard = reports.of_members(current, 503.0)
+    assert reports.start_poll_if_due(100.0)
+    reports.record("n1", status_of(current, "n1"), 100.5)
+    assert not reports.start_poll_if_due(100.6)
+    assert reports.start_poll_if_due(500.0)
+    heard = reports.for_members(current, 503.0)
     assert heard["n1"].silent_s == heard["n2"].silent_s == 3.0
 
 
@@ -90,7 +90,7 @@ def test_no_two_attempts_share_a_ballot_even_from_one_disk() -> None:
     ballots = set()
     for _ in range(2):
         assert host.part is not None
-        host.part.wish = declare_lost(world.founding, ["n3"])
+        host.part.requested = declare_lost(world.founding, ["n3"])
         world.tick("n1")
         ballots |= {one.ballot for _, _, one in world.messages if isinstance(one, MapPrepare)}
         world.messages.clear()

@@ -25,7 +25,7 @@ class Waiting:
 
 @given(st.lists(st.integers(0, 5000), max_size=50), st.lists(st.integers(1, 400), max_size=60))
 def test_every_deadline_is_told_once_in_time(deadlines, steps):
-    table = RequestsInFlight(unanswered_max=100)
+    table = RequestsInFlight(backpressure_limit=100)
     requests = [Waiting(number, due_ms) for number, due_ms in enumerate(deadlines)]
     for request in requests:
         table.adopt(request)
@@ -41,7 +41,7 @@ def test_every_deadline_is_told_once_in_time(deadlines, steps):
 
 def test_of_too_many_requests_the_oldest_answered_ones_go(monkeypatch):
     monkeypatch.setattr(in_flight, "COLLECTING_MAX", 2)
-    table = RequestsInFlight(unanswered_max=1)
+    table = RequestsInFlight(backpressure_limit=1)
     for number in range(5):
         request = Waiting(number, 1000)
         request.answered = number > 0

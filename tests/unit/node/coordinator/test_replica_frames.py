@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
-from kvctl_node.causality.dvvset import EMPTY_OBJECT, digest_of, encode_object, put_version
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.causality.dvvset import EMPTY_OBJECT, compute_digest, encode_object, put_version
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.peer_messages import (
     PeerFrame,
@@ -25,8 +25,8 @@ from kvctl_node.protocol.repair_messages import HandoffPut, HomeCopies, RepairKe
 
 
 @pytest.fixture
-def cluster() -> VirtualCluster:
-    return VirtualCluster(3)
+def cluster() -> SimulatedCluster:
+    return SimulatedCluster(3)
 
 
 def content_of(value: bytes, counter: int = 1) -> bytes:
@@ -37,15 +37,15 @@ def content_of(value: bytes, counter: int = 1) -> bytes:
     return encode_object(stored)
 
 
-def put(cluster: VirtualCluster, number: int, key: bytes, content: bytes) -> ReplicaPut:
+def put(cluster: SimulatedCluster, number: int, key: bytes, content: bytes) -> ReplicaPut:
     return ReplicaPut(number, key, content, b"", cluster.now.wall_ms + 1000)
 
 
-def get(cluster: VirtualCluster, number: int, key: bytes, known: bytes = b"") -> ReplicaGet:
+def get(cluster: SimulatedCluster, number: int, key: bytes, known: bytes = b"") -> ReplicaGet:
     return ReplicaGet(number, key, known, cluster.now.wall_ms + 1000)
 
 
-def answers(cluster: VirtualCluster, *messages: PeerMessage) -> list[PeerMessage]:
+def answers(cluster: SimulatedCluster, *messages: PeerMessage) -> list[PeerMessage]:
     """What n1 answers to a frame of n2."""
     node = cluster.node("n1")
     node.outbox.clear()
@@ -53,12 +53,14 @@ def answers(cluster: VirtualCluster, *messages: PeerMessage) -> list[PeerMessage
     return node.outbox.to_peers.get("n2", [])
 
 
-def held(cluster: VirtualCluster, key: bytes) -> bytes | None:
+def held(cluster: SimulatedCluster, key: bytes) -> bytes | None:
     """What n1 has of a key."""
-    return cluster.copies(key.decode())["n1"]
+    return cluster.primary_records(key.decode())["n1"]
 
 
-def test_a_bad_message_is_dropped_and_those_around_it_are_handled(cluster: VirtualCluster) -> None:
+def test_a_bad_message_is_dropped_and_those_around_it_are_handled(
+    cluster: SimulatedCluster,
+) -> None:
     node = cluster.node("n1")
     good = content_of(b"v")
     told = answers(
@@ -67,23 +69,23 @@ def test_a_bad_message_is_dropped_and_those_around_it_are_handled(cluster: Virtu
         put(cluster, 2, b"b", b"no object"),
         put(cluster, 3, b"c", b"nor this"),
         put(cluster, 4, b"d", good),
-        get(cluster, 5, b"d", digest_of(good)),
+        get(cluster, 5, b"d", compute_digest(good)),
     )
     assert told == [ReplicaPutAck(1), ReplicaPutAck(4), ReplicaSame(5)]
-    assert node.refused_messages == 2
+    assert node.rejected_messages == 2
     assert [event.kind for event in node.outbox.events].count("message_refused") == 2
     assert [held(cluster, key) for key in (b"a", b"b", b"c", b"d")] == [good, None, None, good]
 
 
-def test_messages_of_one_frame_are_handled_in_their_order(cluster: VirtualCluster) -> None:
+def test_messages_of_one_frame_are_handled_in_their_order(cluster: SimulatedCluster) -> None:
     first, second = content_of(b"v"), content_of(b"v", counter=2)
     told = answers(
         cluster,
         get(cluster, 1, b"k"),
         put(cluster, 2, b"k", first),
-        get(cluster, 3, b"k", digest_of(first)),
+        get(cluster, 3, b"k", compute_digest(first)),
         put(cluster, 4, b"k", second),
-        get(cluster, 5, b"k", digest_of(first)),
+        get(cluster, 5, b"k", compute_digest(first)),
     )
     assert told == [
         ReplicaGetReply(1, ReplicaState.ABSENT),
@@ -94,7 +96,7 @@ def test_messages_of_one_frame_are_handled_in_their_order(cluster: VirtualCluste
     ]
 
 
-def test_what_is_past_its_deadline_is_left_and_the_rest_is_done(cluster: VirtualCluster) -> None:
+def test_what_is_past_its_deadline_is_left_and_the_rest_is_done(cluster: SimulatedCluster) -> None:
     node, content = cluster.node("n1"), content_of(b"v")
     over_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
     told = answers(
@@ -102,7 +104,7 @@ def test_what_is_past_its_deadline_is_left_and_the_rest_is_done(cluster: Virtual
         ReplicaPut(1, b"late", content, b"", over_ms),
         put(cluster, 2, b"k", content),
         ReplicaGet(3, b"k", b"", over_ms),
-        ReplicaGet(4, b"k", digest_of(content), over_ms + 1),
+        ReplicaGet(4, b"k", compute_digest(content), over_ms + 1),
     )
     assert [type(message) for message in told] == [ReplicaRefused, ReplicaPutAck, ReplicaSame]
     assert told[1:] == [ReplicaPutAck(2), ReplicaSame(4)]
@@ -111,13 +113,15 @@ def test_what_is_past_its_deadline_is_left_and_the_rest_is_done(cluster: Virtual
 
 
 @pytest.mark.parametrize("late_ms", [0, 1])
-def test_a_repair_is_merged_only_until_its_deadline(cluster: VirtualCluster, late_ms: int) -> None:
+def test_a_repair_is_merged_only_until_its_deadline(
+    cluster: SimulatedCluster, late_ms: int
+) -> None:
     content = content_of(b"v")
     deadline_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - late_ms
     told = answers(
         cluster,
         HandoffPut(1, b"a", content, b"", deadline_ms),
-        HomeCopies(2, ((b"b", digest_of(content), content, b""),), deadline_ms),
+        HomeCopies(2, ((b"b", compute_digest(content), content, b""),), deadline_ms),
         RepairKeys(3, ((b"c", content, b""),), deadline_ms),
     )
     assert len(told) == 3 - cluster.node("n1").parts.replica_service.stale_requests
@@ -125,11 +129,11 @@ def test_a_repair_is_merged_only_until_its_deadline(cluster: VirtualCluster, lat
 
 
 def test_several_gets_in_one_message_are_answered_as_one_but_for_those_that_differ(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
 ) -> None:
     content = content_of(b"v")
     answers(cluster, put(cluster, 1, b"a", content), put(cluster, 2, b"b", content))
-    digest = digest_of(content)
+    digest = compute_digest(content)
     asked = [(b"a", digest), (b"b", b"another digest"), (b"none", digest)]
     deadline_ms = cluster.now.wall_ms + 1000
     assert answers(cluster, ReplicaGets(3, asked[:1], deadline_ms)) == [ReplicaSame(3)]
@@ -140,7 +144,7 @@ def test_several_gets_in_one_message_are_answered_as_one_but_for_those_that_diff
     ]
 
 
-def test_several_gets_past_their_deadline_are_all_counted(cluster: VirtualCluster) -> None:
+def test_several_gets_past_their_deadline_are_all_counted(cluster: SimulatedCluster) -> None:
     node = cluster.node("n1")
     over_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
     assert not answers(cluster, ReplicaGets(1, [(b"a", b""), (b"b", b"")], over_ms))
@@ -148,20 +152,22 @@ def test_several_gets_past_their_deadline_are_all_counted(cluster: VirtualCluste
 
 
 def test_several_puts_in_one_message_are_stored_in_their_order_and_acknowledged_as_one(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
 ) -> None:
     first, second = content_of(b"v"), content_of(b"w", counter=2)
     puts = [
         (b"k", first, b"", b"", 0),
         (b"other", first, b"", b"", 0),
-        (b"k", second, b"", digest_of(first), 0),
+        (b"k", second, b"", compute_digest(first), 0),
     ]
     message = ReplicaPuts(1, puts, cluster.now.wall_ms + 1000)
     assert answers(cluster, message) == [ReplicaPutAck(1)]
     assert (held(cluster, b"k"), held(cluster, b"other")) == (second, first)
 
 
-def test_of_several_puts_those_that_met_another_copy_are_reported(cluster: VirtualCluster) -> None:
+def test_of_several_puts_those_that_met_another_copy_are_reported(
+    cluster: SimulatedCluster,
+) -> None:
     older, newer = content_of(b"v"), content_of(b"w", counter=2)
     answers(cluster, put(cluster, 1, b"b", older))
     puts = [(b"a", newer, b"", b"", 0), (b"b", newer, b"", b"", 0), (b"c", newer, b"", b"", 0)]
@@ -173,17 +179,17 @@ def test_of_several_puts_those_that_met_another_copy_are_reported(cluster: Virtu
 
 
 def test_several_puts_with_a_bad_one_among_them_are_not_acknowledged(
-    cluster: VirtualCluster,
+    cluster: SimulatedCluster,
 ) -> None:
     good = content_of(b"v")
     puts = [(b"a", good, b"", b"", 0), (b"b", b"no object", b"", b"", 0)]
     message = ReplicaPuts(1, puts, cluster.now.wall_ms + 1000)
     assert answers(cluster, message) == []
-    assert cluster.node("n1").refused_messages == 1
+    assert cluster.node("n1").rejected_messages == 1
 
 
 def test_several_puts_are_refused_together(
-    cluster: VirtualCluster, monkeypatch: pytest.MonkeyPatch
+    cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = cluster.node("n1")
     put_a = (b"a", content_of(b"v"), b"", b"", 0)

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.core.timers import INTERVAL_S, Timers
 from kvctl_node.ports import Arrivals, Instant
 from kvctl_node.protocol.peer_messages import PeerFrame
@@ -29,7 +29,7 @@ class TimedPart:
 
 def looks(timers: Timers, at_s: float) -> bool:
     timers.on_tick(Instant(at_s, 0))
-    return timers.has_looked
+    return timers.has_polled
 
 
 @pytest.fixture
@@ -40,9 +40,9 @@ def part() -> TimedPart:
 @pytest.fixture
 def timers(part: TimedPart) -> Timers:
     """Those of a node that has just looked at them, at 100 s, and has nothing to do for long."""
-    cluster = VirtualCluster(1)
+    cluster = SimulatedCluster(1)
     timers = cluster.node("n1").timers
-    timers.of_process = (part,)
+    timers.runtime_timers = (part,)
     timers.on_tick(Instant(100.0, 0), woken=True)
     timers.on_tick(Instant(100.0, 0), woken=True)
     part.ticks = 0
@@ -50,7 +50,7 @@ def timers(part: TimedPart) -> Timers:
 
 
 def test_a_turn_takes_links_then_frames_then_requests_then_timers() -> None:
-    cluster, steps = VirtualCluster(1), Mock()
+    cluster, steps = SimulatedCluster(1), Mock()
     node = cluster.node("n1")
     node.on_link, node.on_peer_frame = steps.link, steps.frame
     node.on_client_requests, node.timers.on_tick = steps.requests, steps.timers
@@ -77,7 +77,7 @@ def test_what_is_due_before_that_is_looked_at_in_time(timers: Timers, part: Time
 def test_a_message_that_may_have_left_something_to_do_has_them_looked_at(
     timers: Timers, part: TimedPart
 ) -> None:
-    timers.wanted = True
+    timers.poll_requested = True
     assert looks(timers, 100.0)
     assert not looks(timers, 100.0), "once"
     assert part.ticks == 1

@@ -6,13 +6,13 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl_node.membership.failure_detector import Belief, FailureDetector, window_ms
-from kvctl_node.membership.member import Member, StateKey, encode_accused, member_id
+from kvctl_node.membership.failure_detector import FailureDetector, Liveness, window_ms
+from kvctl_node.membership.member import Member, StateKey, encode_suspicions, member_id
 from kvctl_node.membership.phi_accrual import PhiAccrual
 from kvctl_node.ports import Instant
 
 ALL = ("n2", "n3", "n4")
-UP, SUSPECT, DOWN = Belief.UP, Belief.SUSPECT, Belief.DOWN
+UP, SUSPECT, DOWN = Liveness.UP, Liveness.SUSPECT, Liveness.DOWN
 
 
 def at(seconds: float) -> Instant:
@@ -37,12 +37,12 @@ class Watcher:
     def observe(self, observer: str, accused: dict[str, int]) -> None:
         """A member's record says whom it misses, and in which generation."""
         missed = {member_id(name): generation for name, generation in accused.items()}
-        self.records[member_id(observer)].set(StateKey.ACCUSED, encode_accused(missed))
+        self.records[member_id(observer)].set(StateKey.ACCUSED, encode_suspicions(missed))
 
-    def judge(self, seconds: float, reachable: tuple[str, ...] = ALL) -> dict[str, Belief]:
-        self.detector.judge(ALL, reachable, at(seconds))
+    def judge(self, seconds: float, reachable: tuple[str, ...] = ALL) -> dict[str, Liveness]:
+        self.detector.evaluate(ALL, reachable, at(seconds))
         self.detector.check_invariants()
-        return {name: watch.belief for name, watch in self.detector.watched.items()}
+        return {name: watch.belief for name, watch in self.detector.members.items()}
 
 
 CASES = {
@@ -59,7 +59,7 @@ CASES = {
     ("silent", "seconds", "reachable", "observed", "belief"), CASES.values(), ids=CASES
 )
 def test_what_is_believed_of_n2(
-    silent: str, seconds: float, reachable: tuple[str, ...], observed: int | None, belief: Belief
+    silent: str, seconds: float, reachable: tuple[str, ...], observed: int | None, belief: Liveness
 ) -> None:
     """`observed`: the generation that n3 misses."""
     one = Watcher()
@@ -68,7 +68,7 @@ def test_what_is_believed_of_n2(
         one.observe("n3", {"n2": observed})
     assert one.judge(seconds, reachable)["n2"] == belief
     accuses = "n2" in silent and seconds >= 4
-    assert one.detector.accused().get("n2") == (1 if accuses else None)
+    assert one.detector.suspicions().get("n2") == (1 if accuses else None)
 
 
 def test_a_verdict_survives_one_late_heartbeat_of_its_observer_and_ends_with_a_newer_one() -> None:
@@ -87,17 +87,17 @@ def test_a_verdict_survives_one_late_heartbeat_of_its_observer_and_ends_with_a_n
 def test_a_node_that_was_stalled_itself_accuses_nobody_for_a_whole_window() -> None:
     one = Watcher()
     one.observe("n3", {"n2": 1})
-    one.detector.forgive(at(60))
-    assert set(one.judge(63.9).values()) == {UP} and one.detector.accused() == {}
+    one.detector.on_local_pause(at(60))
+    assert set(one.judge(63.9).values()) == {UP} and one.detector.suspicions() == {}
     assert one.judge(64)["n2"] != UP
 
 
 def test_a_member_that_left_is_watched_no_more_until_it_is_back() -> None:
     one = Watcher()
     one.detector.set_members(["n3", "n4"], at(1))
-    assert "n2" not in one.detector.watched and one.detector.left == {"n2": 1}
+    assert "n2" not in one.detector.members and one.detector.left == {"n2": 1}
     one.detector.set_members(ALL, at(2))
-    assert one.detector.watched["n2"].belief == SUSPECT, "until it answers"
+    assert one.detector.members["n2"].belief == SUSPECT, "until it answers"
     one.detector.check_invariants()
 
 
@@ -128,13 +128,13 @@ def test_down_always_rests_on_own_silence_and_a_fresh_second_observer(steps) -> 
         else:
             now_s += first
             if what == "stall":
-                one.detector.forgive(at(now_s))
+                one.detector.on_local_pause(at(now_s))
                 heard_s = dict.fromkeys(ALL, now_s)
         beliefs = one.judge(now_s, tuple(second) if what == "wait" else ALL)
         window_s = one.detector.window_s
         for name in (name for name, belief in beliefs.items() if belief == DOWN):
             assert now_s - heard_s[name] >= window_s
-            others = one.detector.watched[name].observers
+            others = one.detector.members[name].observers
             assert others and name not in others
             assert all(now_s - heard_s[other] < 2 * window_s for other in others)
 
@@ -148,5 +148,5 @@ def test_phi_is_one_when_nine_of_ten_such_silences_would_have_ended() -> None:
     phi = PhiAccrual(1.0)
     assert phi.phi(100.0) == 0.0, "no news yet"
     for second in range(100):
-        phi.on_news(float(second))
+        phi.on_heartbeat(float(second))
     assert phi.phi(99 + 2.302585) == pytest.approx(1.0, abs=1e-3)

@@ -18,8 +18,8 @@ from kvctl_node.membership.member import (
     Member,
     StateKey,
     check_delta,
-    decode_accused,
-    encode_accused,
+    decode_suspicions,
+    encode_suspicions,
     member_id,
 )
 from kvctl_node.protocol.peer_messages import MemberDelta
@@ -134,10 +134,10 @@ def test_the_news_of_one_message_is_bounded_and_every_record_gets_its_turn() -> 
 
 @given(st.dictionaries(st.integers(0, 2**64 - 1), COUNTERS))
 def test_observations_survive_packing(accused) -> None:
-    assert decode_accused(encode_accused(accused)) == accused
+    assert decode_suspicions(encode_suspicions(accused)) == accused
 
 
-@pytest.mark.parametrize("decode", [decode_digest, decode_accused])
+@pytest.mark.parametrize("decode", [decode_digest, decode_suspicions])
 def test_bytes_that_end_in_the_middle_of_an_entry_are_refused(decode) -> None:
     with pytest.raises(ProtocolError):
         decode(b"\0" * 13)
@@ -208,8 +208,8 @@ def test_the_age_of_a_heartbeat_grows_with_every_hand_it_passes_through() -> Non
 
 def test_a_newer_heartbeat_never_makes_the_last_sign_of_life_older() -> None:
     copy = Member(member_id(NAME), generation=1, heartbeat=3, heard_s=50.0)
-    assert copy.hear(4, 45.0) and copy.heard_s == 50.0
-    assert not copy.hear(4, 60.0) and copy.heard_s == 50.0
+    assert copy.apply_heartbeat(4, 45.0) and copy.heard_s == 50.0
+    assert not copy.apply_heartbeat(4, 60.0) and copy.heard_s == 50.0
 
 
 @pytest.mark.parametrize(

@@ -2,17 +2,19 @@
 
 import random
 
-from kvctl_node.membership.gossip_targets import PROBES_PER_ROUND, ProbeOrder, gossip_targets
+from kvctl_node.membership.gossip_targets import PROBES_PER_ROUND, ProbeOrder, choose_gossip_targets
 
 
 def test_a_round_talks_to_one_live_peer_when_all_are_live() -> None:
-    targets = gossip_targets(["n2", "n3"], [], ["n2"], random.Random(1))
+    targets = choose_gossip_targets(["n2", "n3"], [], ["n2"], random.Random(1))
     assert len(targets) == 1 and targets[0] in ("n2", "n3")
 
 
 def test_unreachable_members_are_gossiped_to_for_ever_but_not_every_round() -> None:
     rng = random.Random(1)
-    hits = sum("n9" in gossip_targets(["n2", "n3", "n4"], ["n9"], [], rng) for _ in range(1000))
+    hits = sum(
+        "n9" in choose_gossip_targets(["n2", "n3", "n4"], ["n9"], [], rng) for _ in range(1000)
+    )
     assert 200 < hits < 300, "one in (live + 1)"
 
 
@@ -20,11 +22,11 @@ def test_an_isolated_node_turns_to_the_seeds() -> None:
     rng = random.Random(1)
     peers = [f"n{index}" for index in range(2, 30)]
     for _ in range(20):
-        assert set(gossip_targets([], peers, ["n2", "n3"], rng)) & {"n2", "n3"}
+        assert set(choose_gossip_targets([], peers, ["n2", "n3"], rng)) & {"n2", "n3"}
 
 
 def test_a_node_alone_talks_to_nobody() -> None:
-    assert gossip_targets([], [], [], random.Random(1)) == []
+    assert choose_gossip_targets([], [], [], random.Random(1)) == []
 
 
 def test_every_peer_is_probed_once_in_each_turn_round_the_circle() -> None:

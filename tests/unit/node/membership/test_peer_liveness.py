@@ -24,15 +24,15 @@ def play(course: str) -> PeerLiveness:
             case "asks":
                 liveness.on_probe("n2", sequence, now)
             case "answers":
-                liveness.on_answer("n2", sequence, now)
+                liveness.on_probe_response("n2", sequence, now)
             case "heard":
-                liveness.heard_s["n2"] = now.monotonic_s
+                liveness.last_received_s["n2"] = now.monotonic_s
             case "looks":
-                liveness.overdue(now)
+                liveness.expire_overdue(now)
             case "distrusts":
-                liveness.distrust("n2")
+                liveness.mark_unreachable("n2")
             case "stalled":
-                liveness.forgive(now)
+                liveness.on_local_pause(now)
         liveness.check_invariants()
     return liveness
 
@@ -68,18 +68,18 @@ def test_who_is_reachable(course: str, is_reachable: bool) -> None:
 def test_peers_that_left_the_ring_are_forgotten() -> None:
     liveness = play(ALIVE + "1 heard")
     liveness.set_peers(["n3", "n4"], at(2))
-    assert not liveness.reachable and liveness.heard_ms("n2", at(3)) is None
+    assert not liveness.reachable and liveness.ms_since_received("n2", at(3)) is None
     liveness.check_invariants()
 
 
 def test_silence_of_who_has_just_joined_means_nothing_for_a_while() -> None:
     liveness = PeerLiveness("n1", ["n3"], dead_after_ms=3000)
     liveness.set_peers(["n2", "n3", "n4"], at(10))
-    assert liveness.expected.keys() == {"n2", "n4"}
+    assert liveness.grace_until_s.keys() == {"n2", "n4"}
     liveness.on_link("n2", True, at(10))
     liveness.on_probe("n2", 8, at(10))
-    liveness.on_answer("n2", 8, at(10.1))
-    liveness.overdue(at(12.9))
-    assert liveness.expected.keys() == {"n4"}
-    liveness.overdue(at(13))
-    assert not liveness.expected
+    liveness.on_probe_response("n2", 8, at(10.1))
+    liveness.expire_overdue(at(12.9))
+    assert liveness.grace_until_s.keys() == {"n4"}
+    liveness.expire_overdue(at(13))
+    assert not liveness.grace_until_s

@@ -27,7 +27,7 @@ from kvctl_node.protocol.codec import (
     PROTOCOL_VERSION,
     REASONS,
     MalformedFrameError,
-    decode_each_reply,
+    decode_expanded_replies,
     decode_replies,
     encode_frame,
 )
@@ -141,7 +141,7 @@ def test_each_request_finds_its_own_reply_among_all(replies: list) -> None:
             expected += [msgspec.structs.replace(message.done, id=one) for one in message.ids]
         else:
             expected.append(message)
-    assert decode_each_reply(encode_frame(replies)) == expected
+    assert decode_expanded_replies(encode_frame(replies)) == expected
 
 
 # ------------------------------------------------------------------ malformed frames

@@ -6,44 +6,44 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from kvctl.sim.cluster import VirtualCluster
+from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import ProtocolError
 from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.event_clock import (
     ENCODED_BYTES_MAX,
     ENTRIES_MAX,
-    EVENTS_PER_LIFE,
+    EVENTS_PER_GENERATION,
     FRAME_ENTRIES_MAX,
-    TraceClock,
-    decode_trace_clock,
+    EventClock,
+    decode_event_clock,
 )
 
 LONGEST_NAME = "n" + "x" * 27
 
 
 def test_the_stamp_of_an_event_does_not_change_afterwards() -> None:
-    clock = TraceClock("n1")
+    clock = EventClock("n1")
     stamp = clock.advance()
     clock.advance()
     assert stamp == {"n1": 1}
 
 
 def test_a_later_life_never_repeats_a_count_of_an_earlier_one() -> None:
-    earlier, later = TraceClock("n1", generation=3), TraceClock("n1", generation=4)
+    earlier, later = EventClock("n1", generation=3), EventClock("n1", generation=4)
     for _ in range(1000):
         last = earlier.advance()["n1"]
     assert later.advance()["n1"] > last
-    assert TraceClock("n1", generation=1).advance() == {"n1": 1}
-    assert EVENTS_PER_LIFE > 1_000_000
+    assert EventClock("n1", generation=1).advance() == {"n1": 1}
+    assert EVENTS_PER_GENERATION > 1_000_000
 
 
 def test_the_same_bytes_from_a_sender_are_not_looked_into_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    clock, other = TraceClock("n1"), TraceClock("n2")
+    clock, other = EventClock("n1"), EventClock("n2")
     other.advance()
     clock.merge("n2", other.encoded)
-    monkeypatch.setattr("kvctl_node.protocol.event_clock.decode_trace_clock", None)
+    monkeypatch.setattr("kvctl_node.protocol.event_clock.decode_event_clock", None)
     clock.merge("n2", bytes(other.encoded))
 
 
@@ -53,7 +53,7 @@ def test_the_same_bytes_from_a_sender_are_not_looked_into_again(
 def test_a_clock_knows_exactly_the_events_that_came_before(
     steps: list[tuple[int, int, bool]],
 ) -> None:
-    clocks = [TraceClock(f"n{index}") for index in range(4)]
+    clocks = [EventClock(f"n{index}") for index in range(4)]
     pasts: list[dict[str, int]] = [{} for _ in range(4)]
     for sender, receiver, tells in steps:
         if tells:
@@ -68,13 +68,13 @@ def test_a_clock_knows_exactly_the_events_that_came_before(
 
 
 def test_a_frame_carries_a_bounded_clock_with_the_own_entry_and_the_latest_changes() -> None:
-    clock = TraceClock("own")
+    clock = EventClock("own")
     clock.advance()
     for index in range(2 * ENTRIES_MAX):
-        other = TraceClock(f"{LONGEST_NAME}{index:04d}"[-32:], generation=1000)
+        other = EventClock(f"{LONGEST_NAME}{index:04d}"[-32:], generation=1000)
         other.advance()
         clock.merge(other.name, other.encoded)
-    carried = decode_trace_clock(clock.encoded)
+    carried = decode_event_clock(clock.encoded)
     assert len(carried) == FRAME_ENTRIES_MAX
     assert carried["own"] == 1
     assert f"{LONGEST_NAME}{2 * ENTRIES_MAX - 1:04d}" in carried
@@ -87,13 +87,13 @@ def test_a_frame_carries_a_bounded_clock_with_the_own_entry_and_the_latest_chang
 )
 def test_bytes_that_are_no_clock_are_refused(data: bytes) -> None:
     with pytest.raises(ProtocolError):
-        TraceClock("n1").merge("n2", data)
+        EventClock("n1").merge("n2", data)
 
 
 def test_a_node_tells_its_events_with_all_that_it_had_heard_of() -> None:
     clocks: dict[str, dict[str, int]] = {}
 
-    class Told(VirtualCluster):
+    class Told(SimulatedCluster):
         def on_event(self, name: str, event: Event) -> None:
             clocks[name] = event.clock
 

@@ -54,11 +54,11 @@ class Disk:
         self.tree.on_change(partition, key, old, None)
 
     def build(self, keys_max: int = 16) -> None:
-        self.tree.read_again(0, self.partitions)
+        self.tree.schedule_rebuild(0, self.partitions)
         self.build_on(keys_max)
 
     def build_on(self, keys_max: int = 16) -> None:
-        while self.tree.building:
+        while self.tree.is_building:
             self.tree.build_slice(self.storage, keys_max)
 
     def pair(self, partitions: tuple[int, ...] = tuple(range(PARTITIONS))) -> PairTree:
@@ -86,7 +86,7 @@ def test_the_tree_equals_its_recomputation_after_any_writes_during_any_rebuilds(
     disk = Disk(partitions=2)
     for key in KEYS[::2]:
         disk.put(key, 1)
-    disk.tree.read_again(0, 2)
+    disk.tree.schedule_rebuild(0, 2)
     for kind, key, number in steps:
         if kind == "put":
             disk.put(key, number)
@@ -100,9 +100,9 @@ def test_the_tree_equals_its_recomputation_after_any_writes_during_any_rebuilds(
         elif kind == "build":
             disk.build_on(number)
         elif kind == "rebuild":
-            disk.tree.read_again(number, 2)
+            disk.tree.schedule_rebuild(number, 2)
         else:
-            disk.tree.on_lost(number)
+            disk.tree.invalidate(number)
         disk.tree.check_invariants(disk.storage)
     disk.build_on()
     disk.tree.check_invariants(disk.storage)
@@ -112,9 +112,9 @@ def test_the_tree_equals_its_recomputation_after_any_writes_during_any_rebuilds(
 
 def test_a_tree_is_not_ready_before_it_was_built() -> None:
     disk = Disk()
-    assert not disk.pair().ready
+    assert not disk.pair().is_ready
     disk.build()
-    assert disk.pair().ready
+    assert disk.pair().is_ready
 
 
 def test_a_pair_sees_only_what_it_shares() -> None:
@@ -135,14 +135,14 @@ def test_a_damaged_record_makes_its_partition_damaged_and_the_others_stay_usable
     damaged = partition_of(KEYS[0], PARTITIONS)
     disk.storage.corrupt(damaged, KEYS[0])
     disk.build()
-    assert disk.tree.damaged == {damaged}
-    assert disk.pair().ready and disk.pair().damaged == {damaged}
+    assert disk.tree.corrupt == {damaged}
+    assert disk.pair().is_ready and disk.pair().corrupt == {damaged}
     disk.tree.check_invariants(disk.storage)
     disk.storage.put(damaged, KEYS[0], record(1))
     disk.tree.on_change(damaged, KEYS[0], None, record(1))
-    disk.tree.read_again(damaged, damaged + 1)
+    disk.tree.schedule_rebuild(damaged, damaged + 1)
     disk.build_on()
-    assert disk.tree.damaged == set()
+    assert disk.tree.corrupt == set()
     disk.tree.check_invariants(disk.storage)
 
 
@@ -166,9 +166,9 @@ def test_keys_are_estimated_until_the_tree_is_built() -> None:
     assert disk.tree.key_estimate(range(PARTITIONS), stored) == stored
     assert disk.tree.key_estimate((), stored) == 0, "it owns nothing"
     half = PARTITIONS // 2
-    disk.tree.read_again(0, half)
+    disk.tree.schedule_rebuild(0, half)
     disk.build_on()
-    in_half = disk.tree.keys_in(range(half))
+    in_half = disk.tree.count_keys(range(half))
     assert 0 < in_half < len(KEYS)
     assert disk.tree.key_estimate(range(PARTITIONS), stored) == 2 * in_half
     assert disk.tree.key_estimate(range(PARTITIONS), 1) == 1, "no more than storage counts"
@@ -185,7 +185,7 @@ def test_deleted_keys_are_no_keys_however_they_came_and_go() -> None:
     )
     gone, there = Record(deleted, b"g" * 16), Record(alive, b"t" * 16)
     tree = MerkleTree(1)
-    tree.read_again(0, 1)
+    tree.schedule_rebuild(0, 1)
     tree.build_slice(MemoryStorageEngine(), 1)
     keys = placed([(0, b"a"), (0, b"b")])
     seen = []
@@ -198,7 +198,7 @@ def test_deleted_keys_are_no_keys_however_they_came_and_go() -> None:
     tree.on_change(0, b"b", gone, None)
     seen.append(tree.key_estimate((0,), 9))
     assert seen == [1, 0, 1, 1]
-    assert tree.keys_in((0,)) == 1
+    assert tree.count_keys((0,)) == 1
 
 
 @pytest.mark.parametrize("stop", [None, b"key3"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import HandoffAck, HomeCopies, HomeHeld
-from kvctl_node.replication.task import Conversation, Story
+from kvctl_node.replication.task import Task, TaskRunner
 
 HELD = HomeHeld(7, ())
 
@@ -13,14 +13,16 @@ HELD = HomeHeld(7, ())
 def told(*steps: tuple[float, str, HomeHeld | HandoffAck] | float) -> tuple[list[str], float]:
     """Who has answered after these steps, (when, who, what) or just when, and when it went on."""
     outbox, done = Outbox(), list[tuple[list[str], float]]()
-    talk = Conversation(outbox, timeout_ms=2000)
+    talk = TaskRunner(outbox, timeout_ms=2000)
 
-    def story() -> Story[None]:
+    def story() -> Task[None]:
         yield 1.0
-        answers = yield from talk.ask(dict.fromkeys(("n2", "n3"), HomeCopies(7, (), 0)), HomeHeld)
+        answers = yield from talk.request(
+            dict.fromkeys(("n2", "n3"), HomeCopies(7, (), 0)), HomeHeld
+        )
         done.append((sorted(answers), talk.now.monotonic_s))
 
-    talk.begin(story())
+    talk.start(story())
     for at_s in (0.0, 0.9, 1.0):
         assert not outbox.to_peers
         talk.on_tick(Instant(at_s, 0))
@@ -30,7 +32,7 @@ def told(*steps: tuple[float, str, HomeHeld | HandoffAck] | float) -> tuple[list
             talk.wake()  # ends no question
             talk.on_tick(Instant(step, 0))
         else:
-            talk.on_answer(step[1], step[2], Instant(step[0], 0))
+            talk.on_response(step[1], step[2], Instant(step[0], 0))
     assert talk.next_s == float("inf")
     return done[0]
 

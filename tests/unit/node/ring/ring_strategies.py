@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from hypothesis import settings
 from hypothesis import strategies as st
 
-from kvctl_node.ring.node_spec import Server
-from kvctl_node.ring.partition_map import Row
-from kvctl_node.ring.quota import entitlements
+from kvctl_node.ring.node_spec import RingNode
+from kvctl_node.ring.partition_map import ReplicaSet
+from kvctl_node.ring.quota import compute_quotas
 
 LAWS = settings(max_examples=80, deadline=None, derandomize=True)
 
@@ -19,25 +19,25 @@ zones = st.sampled_from(["", "", "a", "b", "c", "d"])
 partition_counts = st.sampled_from([8, 16, 64, 128])
 
 
-def server(name: str, capacity: float = 1.0, zone: str = "") -> Server:
-    return Server(name, capacity=capacity, zone=zone)
+def server(name: str, capacity: float = 1.0, zone: str = "") -> RingNode:
+    return RingNode(name, capacity=capacity, zone=zone)
 
 
 @st.composite
-def clusters(draw: st.DrawFn) -> tuple[list[Server], int]:
+def clusters(draw: st.DrawFn) -> tuple[list[RingNode], int]:
     """Servers of any capacity and zone, and an N that they can hold."""
     count = draw(st.integers(1, 10))
     servers = [server(f"n{i}", draw(capacities), draw(zones)) for i in range(1, count + 1)]
     return servers, draw(st.integers(1, min(count, 5)))
 
 
-def equal_servers(count: int) -> list[Server]:
-    return [Server(f"n{number}") for number in range(1, count + 1)]
+def equal_servers(count: int) -> list[RingNode]:
+    return [RingNode(f"n{number}") for number in range(1, count + 1)]
 
 
-def assert_lawful(rows: Sequence[Row], servers: Sequence[Server], n: int) -> None:
+def assert_lawful(rows: Sequence[ReplicaSet], servers: Sequence[RingNode], n: int) -> None:
     """Distinct owners, zones within bounds, everyone on quota, primaries balanced."""
-    due = entitlements(servers, partitions=len(rows), n=n)
+    due = compute_quotas(servers, partitions=len(rows), n=n)
     zone_of = dict(zip(due.names, due.zone_of, strict=True))
     for row in rows:
         assert len(row) == len(set(row)) == n
@@ -46,6 +46,6 @@ def assert_lawful(rows: Sequence[Row], servers: Sequence[Server], n: int) -> Non
             assert low <= in_zone[zone] <= high
     replicas = Counter(name for row in rows for name in row)
     primaries = Counter(row[0] for row in rows)
-    for name, exact in zip(due.names, due.dues, strict=True):
+    for name, exact in zip(due.names, due.shares, strict=True):
         assert abs(replicas[name] - exact * len(rows)) < 1
         assert replicas[name] // n <= primaries[name] <= -(-replicas[name] // n)

@@ -12,11 +12,11 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from kvctl_node.errors import ConfigError
-from kvctl_node.ring.claim import share_out
-from kvctl_node.ring.node_spec import Server
-from kvctl_node.ring.partition_map import Row
-from kvctl_node.ring.preference_list import walk
-from kvctl_node.ring.quota import entitlements
+from kvctl_node.ring.claim import claim_partitions
+from kvctl_node.ring.node_spec import RingNode
+from kvctl_node.ring.partition_map import ReplicaSet
+from kvctl_node.ring.preference_list import assign_slots
+from kvctl_node.ring.quota import compute_quotas
 from tests.placing import first_ring
 from tests.unit.node.ring.ring_strategies import (
     LAWS,
@@ -38,12 +38,14 @@ FIVE = [
 ]
 
 
-def after(rows: Sequence[Row], servers: Sequence[Server], n: int = 3) -> tuple[Row, ...]:
+def after(
+    rows: Sequence[ReplicaSet], servers: Sequence[RingNode], n: int = 3
+) -> tuple[ReplicaSet, ...]:
     """The owners once these are the servers."""
-    return share_out(servers, {"": n}, partitions=len(rows), previous={"": rows})
+    return claim_partitions(servers, {"": n}, partitions=len(rows), previous={"": rows})
 
 
-def gains(before: Sequence[Row], now: Sequence[Row]) -> Counter[str]:
+def gains(before: Sequence[ReplicaSet], now: Sequence[ReplicaSet]) -> Counter[str]:
     """How many partitions each server owns that it did not own before."""
     rows = zip(before, now, strict=True)
     return Counter(name for old, new in rows for name in new if name not in old)
@@ -56,7 +58,7 @@ def test_the_first_claim_is_pinned_since_nodes_of_a_cluster_must_agree_on_it() -
 
 
 @st.composite
-def changes(draw: st.DrawFn, servers: list[Server], n: int) -> tuple[list[Server], int]:
+def changes(draw: st.DrawFn, servers: list[RingNode], n: int) -> tuple[list[RingNode], int]:
     """Any topology change: join, leave, replace, another capacity, another zone, another N."""
     kind = draw(st.sampled_from(["join", "leave", "replace", "capacity", "zone", "n"]))
     changed = list(servers)
@@ -82,7 +84,7 @@ def changes(draw: st.DrawFn, servers: list[Server], n: int) -> tuple[list[Server
 @LAWS
 @given(clusters(), partition_counts, st.data())
 def test_all_owners_of_a_history_are_lawful(
-    cluster: tuple[list[Server], int], partitions: int, data: st.DataObject
+    cluster: tuple[list[RingNode], int], partitions: int, data: st.DataObject
 ) -> None:
     servers, n = cluster
     rows = first_ring(servers, partitions=partitions, n=n).owners
@@ -124,7 +126,7 @@ def test_the_load_of_a_failed_server_spreads_over_all_others() -> None:
     stand_ins = Counter(
         slot.node
         for partition in range(1024)
-        for slot in walk(ring.preference_list(partition), {"n4"})
+        for slot in assign_slots(ring.preference_list(partition), {"n4"})
         if slot.hinted
     )
     assert len(stand_ins) == 9
@@ -149,8 +151,8 @@ def test_the_load_of_a_failed_server_spreads_over_all_others() -> None:
     ],
     ids=["by capacity", "at most one each", "as many zones as replicas", "fewer zones"],
 )
-def test_what_servers_are_due(servers: list[Server], n: int, dues: list[str]) -> None:
-    assert entitlements(servers, partitions=64, n=n).dues == tuple(map(Fraction, dues))
+def test_what_servers_are_due(servers: list[RingNode], n: int, dues: list[str]) -> None:
+    assert compute_quotas(servers, partitions=64, n=n).shares == tuple(map(Fraction, dues))
 
 
 @pytest.mark.parametrize(
@@ -161,6 +163,6 @@ def test_what_servers_are_due(servers: list[Server], n: int, dues: list[str]) ->
         (equal_servers(2), 3, r"number of nodes \(2\)"),
     ],
 )
-def test_impossible_requests_are_refused(servers: list[Server], n: int, words: str) -> None:
+def test_impossible_requests_are_refused(servers: list[RingNode], n: int, words: str) -> None:
     with pytest.raises(ConfigError, match=words):
         first_ring(servers, partitions=64, n=n)

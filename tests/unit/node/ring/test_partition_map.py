@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from kvctl_node.errors import ProtocolError
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from tests.placing import first_ring
 from tests.unit.node.ring.ring_strategies import LAWS, clusters, equal_servers, partition_counts
@@ -21,7 +21,7 @@ SMALL = PartitionMap(1, NO_PREVIOUS, ("n1", "n2", "n3"), (("n1", "n2"), ("n2", "
 @pytest.mark.slow
 @LAWS
 @given(clusters(), partition_counts)
-def test_a_document_round_trips(cluster: tuple[list[Server], int], partitions: int) -> None:
+def test_a_document_round_trips(cluster: tuple[list[RingNode], int], partitions: int) -> None:
     servers, n = cluster
     ring = first_ring(servers, partitions=partitions, n=n)
     copy = PartitionMap.from_document(ring.to_document())

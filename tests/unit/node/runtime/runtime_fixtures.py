@@ -12,13 +12,13 @@ import msgspec
 import zmq
 
 from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
-from kvctl_node.coordinator.tracer import Observer
+from kvctl_node.coordinator.tracer import RequestTracer
 from kvctl_node.errors import StorageError
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.ports import Arrivals, Instant
 from kvctl_node.ports.outbox import Event, Outbox
 from kvctl_node.protocol.client_messages import ClientReply, ClientRequest, QuorumSet
-from kvctl_node.protocol.codec import decode_each_reply, encode_frame
+from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
 from kvctl_node.protocol.link_fault import LinkFault, decode_faults
 from kvctl_node.protocol.peer_messages import PeerFrame
 from kvctl_node.runtime.curve_keys import CurveKey, create_keys, key_path, load_key
@@ -76,7 +76,7 @@ class Client:
 
     def replies(self) -> list[ClientReply] | None:
         try:
-            return decode_each_reply(self.socket.recv(zmq.NOBLOCK))
+            return decode_expanded_replies(self.socket.recv(zmq.NOBLOCK))
         except zmq.Again:
             return None
 
@@ -108,7 +108,7 @@ class EchoNode:
         self.outbox = Outbox()
         self.timers = SimpleNamespace(wanted=False, has_looked=True, look_s=0.0)
         self.timers.next_s = lambda: self.due_s
-        self.observer = Observer("n1", self.outbox, ClusterClock(skew_ms=1000))
+        self.observer = RequestTracer("n1", self.outbox, ClusterClock(skew_ms=1000))
         self.frames: list[PeerFrame] = []
         self.requests: list[ClientRequest] = []
         self.links: list[tuple[str, bool]] = []

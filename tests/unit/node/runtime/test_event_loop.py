@@ -89,7 +89,7 @@ class Rig:
 
 def snapshot_of(rig: Rig) -> NodeSnapshot:
     snapshot = NodeSnapshot()
-    rig.loop.fill_in(snapshot)
+    rig.loop.add_process_stats(snapshot)
     return snapshot
 
 
@@ -254,7 +254,7 @@ def test_a_running_loop_keeps_the_process_in_order_when_it_looks_at_the_timers(
         def end(self) -> None:
             trace.append("end")
 
-    monkeypatch.setattr(event_loop, "GarbageSchedule", Garbage)
+    monkeypatch.setattr(event_loop, "GcScheduler", Garbage)
     rig = Rig()
     trace = rig.trace
     with StopSignal() as stop:

@@ -12,13 +12,13 @@ import pytest
 from kvctl_node.config import ClusterConfig, NodeSpec, StorageConfig
 from kvctl_node.errors import OpenFilesError
 from kvctl_node.runtime.fd_limits import (
-    MERGE_PATIENCE,
-    allow_open_files,
+    COMPACTION_BACKLOG_FACTOR,
     check_hard_limit,
-    client_files,
-    node_files,
+    client_fd_budget,
+    ensure_fd_limit,
+    node_fd_budget,
 )
-from kvctl_node.storage.maintenance import PATIENCE
+from kvctl_node.storage.maintenance import COMPACTION_BACKLOG_FACTOR
 from tests.unit.node.test_server import Home
 
 FEW = 40
@@ -42,10 +42,12 @@ def limited(soft: int, hard: int, *command: str) -> subprocess.CompletedProcess[
 
 
 def test_what_a_node_needs_grows_with_the_cluster_and_the_tables() -> None:
-    assert node_files(config(9)).peers > node_files(config(3)).peers
-    assert node_files(config(3, compaction_fanout=100)).tables > node_files(config(3)).tables
-    assert client_files(9) > client_files(3)
-    assert MERGE_PATIENCE == PATIENCE
+    assert node_fd_budget(config(9)).peers > node_fd_budget(config(3)).peers
+    assert (
+        node_fd_budget(config(3, compaction_fanout=100)).tables > node_fd_budget(config(3)).tables
+    )
+    assert client_fd_budget(9) > client_fd_budget(3)
+    assert COMPACTION_BACKLOG_FACTOR == COMPACTION_BACKLOG_FACTOR
 
 
 @pytest.mark.slow
@@ -74,7 +76,7 @@ def test_a_low_hard_limit_is_refused_with_the_number_that_is_needed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda which: (FEW, FEW))
-    for refuse in (check_hard_limit, allow_open_files):
+    for refuse in (check_hard_limit, ensure_fd_limit):
         with pytest.raises(
             OpenFilesError, match=r"n1 needs up to 1000000 .* limit is 40"
         ) as caught:
@@ -90,6 +92,6 @@ def test_a_node_that_may_open_too_few_files_says_so_before_it_opens_any(tmp_path
     home = Home(tmp_path)
     done = limited(FEW, FEW, "-m", "kvctl_node", *home.arguments())
     assert done.returncode == 71
-    needed = node_files(home.config).total
+    needed = node_fd_budget(home.config).total
     assert f"n1 needs up to {needed} open files, but the system limit is {FEW}" in done.stderr
     assert not (home.node / "data.sqlite").exists()

@@ -11,7 +11,7 @@ import pytest
 
 from kvctl_node.runtime import boot_id, process_stats, python_gc
 from kvctl_node.runtime.boot_id import read_boot_id
-from kvctl_node.runtime.python_gc import GarbageSchedule
+from kvctl_node.runtime.python_gc import GcScheduler
 
 
 class Knot:
@@ -22,8 +22,8 @@ class Knot:
 
 
 @pytest.fixture
-def schedule() -> Iterator[GarbageSchedule]:
-    made = GarbageSchedule()
+def schedule() -> Iterator[GcScheduler]:
+    made = GcScheduler()
     made.begin()
     yield made
     made.end()
@@ -40,7 +40,7 @@ def tie() -> weakref.ref[Knot]:
     [(True, python_gc.IDLE_OBJECTS_MIN), (False, python_gc.BUSY_OBJECTS_MAX)],
 )
 def test_garbage_is_collected_between_turns_once_enough_is_new(
-    schedule: GarbageSchedule, idle: bool, new_objects: int
+    schedule: GcScheduler, idle: bool, new_objects: int
 ) -> None:
     knot = tie()
     schedule.after_turn(idle=idle)

@@ -42,7 +42,7 @@ def fill(engine: SqliteStorageEngine, numbers: Iterable[int]) -> None:
 def flush(engine: SqliteStorageEngine) -> None:
     engine.commit()
     engine.freeze_memtable()
-    assert engine.settle(30), engine.stats()
+    assert engine.wait_until_idle(30), engine.stats()
 
 
 def flushed(directory: Path, *ranges: range) -> list[Path]:

@@ -14,8 +14,13 @@ from kvctl_node.config.node_layout import DATABASE_FILE
 from kvctl_node.errors import DataDirectoryError, DirectoryGoneError
 from kvctl_node.membership.identity import IS_COPY
 from kvctl_node.storage.disk import commit_marker
-from kvctl_node.storage.disk.commit_marker import IS_BEHIND, IS_UNMARKED, MARK_FILE, DiskMark
-from kvctl_node.storage.offline_identity import read_past_identity
+from kvctl_node.storage.disk.commit_marker import (
+    MARKER_FILE,
+    REASON_LOG_TRUNCATED,
+    REASON_MARKER_MISSING,
+    CommitMarker,
+)
+from kvctl_node.storage.offline_identity import read_offline_identity
 from tests.unit.node.storage.stores import fill, open_engine
 
 WAL = DATABASE_FILE + "-wal"
@@ -46,7 +51,7 @@ def doubt(directory: Path, *, commits: bool = True) -> str:
         if commits:
             engine.set_metadata("generation", os.urandom(4))
             engine.commit()
-        return engine.disk_doubt
+        return engine.stale_disk_reason
 
 
 def killed(directory: Path, *, checkpointed: bool = False) -> Path:
@@ -96,8 +101,8 @@ def test_a_commit_log_that_lost_its_tail_is_noticed(
 ) -> None:
     directory = killed(tmp_path / "n1")
     damage(directory / WAL)
-    assert doubt(directory, commits=False) == IS_BEHIND
-    assert doubt(directory) == IS_BEHIND
+    assert doubt(directory, commits=False) == REASON_LOG_TRUNCATED
+    assert doubt(directory) == REASON_LOG_TRUNCATED
     later(tmp_path)
     assert doubt(directory) == ""
 
@@ -116,16 +121,16 @@ def test_damage_in_what_was_checkpointed_already_is_noticed(tmp_path: Path) -> N
     """Its frames before the damage would put older pages over newer ones."""
     directory = killed(tmp_path / "n1", checkpointed=True)
     flip(directory / WAL, -100)
-    assert doubt(directory) == IS_BEHIND
+    assert doubt(directory) == REASON_LOG_TRUNCATED
 
 
 def test_a_look_at_the_past_of_a_stopped_node_hides_no_damage_from_it(tmp_path: Path) -> None:
     directory = killed(tmp_path / "n1", checkpointed=True)
     flip(directory / WAL, -3 * (FRAME_HEAD_BYTES + 4096) - 100)
     files = set(directory.iterdir())
-    assert read_past_identity(directory) is not None
+    assert read_offline_identity(directory) is not None
     assert set(directory.iterdir()) == files
-    assert doubt(directory) == IS_BEHIND
+    assert doubt(directory) == REASON_LOG_TRUNCATED
 
 
 def test_a_turn_of_metadata_alone_is_missed_as_well(tmp_path: Path) -> None:
@@ -134,7 +139,7 @@ def test_a_turn_of_metadata_alone_is_missed_as_well(tmp_path: Path) -> None:
     shutil.copy2(directory / DATABASE_FILE, tmp_path)
     doubt(directory)
     (tmp_path / DATABASE_FILE).replace(directory / DATABASE_FILE)
-    assert doubt(directory) == IS_BEHIND
+    assert doubt(directory) == REASON_LOG_TRUNCATED
 
 
 def copy_back(node: Path, backup: Path) -> None:
@@ -191,10 +196,10 @@ def test_a_backup_put_back_without_the_files_that_look_unchanged_is_a_copy(
 @pytest.mark.parametrize(
     ("name", "damage", "why"),
     [
-        (MARK_FILE, Path.unlink, IS_UNMARKED),
-        (MARK_FILE, lambda mark: flip(mark, 9), IS_UNMARKED),
-        (MARK_FILE, lambda mark: os.truncate(mark, 0), IS_UNMARKED),
-        (DATABASE_FILE, Path.unlink, IS_BEHIND),
+        (MARKER_FILE, Path.unlink, REASON_MARKER_MISSING),
+        (MARKER_FILE, lambda mark: flip(mark, 9), REASON_MARKER_MISSING),
+        (MARKER_FILE, lambda mark: os.truncate(mark, 0), REASON_MARKER_MISSING),
+        (DATABASE_FILE, Path.unlink, REASON_LOG_TRUNCATED),
     ],
 )
 def test_a_mark_or_a_database_without_the_other_leaves_doubt(
@@ -211,29 +216,29 @@ def test_a_clock_that_was_set_back_or_is_behind_that_of_the_disk_leaves_no_doubt
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now_ns = commit_marker.time.time_ns
-    mark = DiskMark.open(tmp_path)
+    mark = CommitMarker.open(tmp_path)
     mark.write(1)
     monkeypatch.setattr(commit_marker.time, "time_ns", lambda: now_ns() - HOUR_NS)
     mark.write(2)
     mark.write(3)
     mark.close()
     for _ in range(2):
-        mark = DiskMark.open(tmp_path)
-        assert mark.doubt(mark.inode, 3) == ""
+        mark = CommitMarker.open(tmp_path)
+        assert mark.stale_reason(mark.inode, 3) == ""
         mark.write(3)
         mark.close()
 
 
 def test_a_mark_that_cannot_be_made_is_an_error_in_a_sentence(tmp_path: Path) -> None:
-    (tmp_path / MARK_FILE).mkdir()
-    with pytest.raises(DataDirectoryError, match=MARK_FILE):
+    (tmp_path / MARKER_FILE).mkdir()
+    with pytest.raises(DataDirectoryError, match=MARKER_FILE):
         doubt(tmp_path)
 
 
 def test_a_directory_that_was_moved_replaced_or_removed_is_noticed(tmp_path: Path) -> None:
     directory = tmp_path / "n1"
     directory.mkdir()
-    mark = DiskMark.open(directory)
+    mark = CommitMarker.open(directory)
     mark.check_in_place()
     directory.rename(tmp_path / "elsewhere")
     with pytest.raises(DirectoryGoneError, match=r"n1 was moved"):

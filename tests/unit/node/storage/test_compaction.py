@@ -15,10 +15,10 @@ from hypothesis import strategies as st
 from kvctl_node.config import StorageConfig
 from kvctl_node.ports import Position
 from kvctl_node.storage import maintenance
-from kvctl_node.storage.compaction import choose_run, tier_of
+from kvctl_node.storage.compaction import choose_run, size_tier
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.engine import SqliteStorageEngine
-from kvctl_node.storage.maintenance import PATIENCE, QUIET_S
+from kvctl_node.storage.maintenance import COMPACTION_BACKLOG_FACTOR, QUIET_S
 from kvctl_node.storage.sstable.bloom_filter import BloomFilter
 from kvctl_node.storage.sstable.reader import SSTable, TableDescription
 from kvctl_node.storage.sstable.table_set import TableSet
@@ -82,7 +82,7 @@ def test_there_are_always_fewer_than_fanout_tables_in_a_tier(sizes: list[int], k
             merged = 1 + int(keep * sum(one.description.file_bytes for one in run))
             first, last = run[-1].description.first_segment, run[0].description.last_segment
             present[at : at + len(run)] = [table(first, last, merged)]
-        tiers = 1 + max(tier_of(one.description.file_bytes, BASE, FANOUT) for one in present)
+        tiers = 1 + max(size_tier(one.description.file_bytes, BASE, FANOUT) for one in present)
         assert len(present) <= (FANOUT - 1) * tiers
 
 
@@ -150,16 +150,16 @@ def test_a_run_waits_while_memtables_fill_and_is_merged_once_they_do_not(
     assert not engine.maintain(), "the flush began the quiet time anew"
     assert (engine.stats().sstables, engine.stats().compactions) == (FANOUT + 2, 0)
     clock.now_s += QUIET_S
-    keep_house(engine, engine.housekeeping.is_idle)
+    keep_house(engine, engine.maintenance.is_idle)
     assert spans(engine) == [(1, FANOUT + 2)]
 
 
 def test_a_run_that_has_become_long_waits_no_more(engine: SqliteStorageEngine) -> None:
-    flush(engine, PATIENCE * FANOUT - 1)
+    flush(engine, COMPACTION_BACKLOG_FACTOR * FANOUT - 1)
     assert (engine.stats().compaction_due, engine.stats().compactions) == (True, 0)
     flush(engine, 1)
-    keep_house(engine, engine.housekeeping.is_idle)
-    assert spans(engine) == [(1, PATIENCE * FANOUT)]
+    keep_house(engine, engine.maintenance.is_idle)
+    assert spans(engine) == [(1, COMPACTION_BACKLOG_FACTOR * FANOUT)]
 
 
 def test_what_was_dropped_stays_so_while_a_table_that_is_not_merged_has_it(tmp_path: Path) -> None:
@@ -187,7 +187,7 @@ def test_a_merge_that_meets_damage_is_not_taken_and_newer_tables_go_on(
     clock.now_s += QUIET_S
     damaged = engine.tables.newest_first[FANOUT].path
     damaged.write_bytes(damaged.read_bytes().replace(b"content", b"konkret"))
-    keep_house(engine, engine.housekeeping.is_idle)
+    keep_house(engine, engine.maintenance.is_idle)
     elders = [(segment, segment) for segment in range(FANOUT + 1, 0, -1)]
     assert spans(engine) == [(FANOUT + 2, 2 * FANOUT + 1), *elders]
     assert engine.stats().corrupt_sstables == (damaged.name,)
@@ -207,10 +207,10 @@ def test_a_table_that_is_condemned_while_it_is_merged_is_replaced_once(
     flush(engine, FANOUT)
     clock.now_s += QUIET_S
     keep_house(engine, written.is_set)
-    engine.tables.newest_first[1].condemn("found by a read")
+    engine.tables.newest_first[1].quarantine("found by a read")
     engine.maintain()
     go_on.set()
-    keep_house(engine, engine.housekeeping.is_idle)
+    keep_house(engine, engine.maintenance.is_idle)
     assert spans(engine) == [(1, FANOUT)]
     assert engine.stats().compactions == 1
 
@@ -228,6 +228,6 @@ def test_a_merge_that_cannot_be_installed_is_installed_later(
         full.setattr(TableSet, "install", is_full)
         keep_house(engine, lambda: "full" in engine.stats().background_error)
         assert engine.stats().compaction_due
-    keep_house(engine, engine.housekeeping.is_idle)
+    keep_house(engine, engine.maintenance.is_idle)
     assert spans(engine) == [(1, FANOUT)]
     assert holds(engine, range(FANOUT))

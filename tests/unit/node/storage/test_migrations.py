@@ -17,24 +17,24 @@ import msgspec
 import pytest
 
 from kvctl_node.causality.dvvset import decode_object, encode_object
-from kvctl_node.causality.idempotency import decode_recent, encode_recent
+from kvctl_node.causality.idempotency import decode_idempotency_log, encode_idempotency_log
 from kvctl_node.config import StorageConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.identity import IS_COPY
 from kvctl_node.ports import Position, Record
 from kvctl_node.ring.partitioner import partition_of
 from kvctl_node.storage.database import PAGE_BYTES
-from kvctl_node.storage.disk.commit_marker import IS_BEHIND
+from kvctl_node.storage.disk.commit_marker import REASON_LOG_TRUNCATED
 from kvctl_node.storage.engine import SqliteStorageEngine
-from kvctl_node.storage.metadata import checksum_of
+from kvctl_node.storage.metadata import metadata_checksum
 from kvctl_node.storage.migrations import FORMAT_VERSION, runner, v4
 from kvctl_node.storage.migrations.runner import (
-    LOST_RECORDS,
-    bring_up_to_date,
+    REASON_RECORDS_LOST,
     data_bytes,
-    format_of,
+    read_format_version,
+    run_migration,
 )
-from kvctl_node.storage.migrations.v5_hints import OldHint
+from kvctl_node.storage.migrations.v5_hints import LegacyHint
 from tests.old_formats.stores import expected, unpack
 
 PARTITIONS = 64
@@ -55,7 +55,7 @@ def nodes(data_format: int, tmp_path: Path) -> Path:
 
 
 def upgrade(home: Path, advance: Callable[[int], object] = lambda count: None) -> None:
-    bring_up_to_date(home, owner="shop n1", reap_grace_ms=0, advance=advance)
+    run_migration(home, owner="shop n1", reap_grace_ms=0, on_progress=advance)
 
 
 def open_engine(home: Path) -> SqliteStorageEngine:
@@ -91,10 +91,10 @@ def test_every_value_sibling_tombstone_and_hint_is_there(data_format: int, nodes
     values: dict[str, set[str]] = {}
     deleted: set[str] = set()
     for name in NODES:
-        assert format_of(nodes / name) == data_format
+        assert read_format_version(nodes / name) == data_format
         old_hints = hints_of(nodes / name)
         upgrade(nodes / name)
-        assert format_of(nodes / name) == FORMAT_VERSION
+        assert read_format_version(nodes / name) == FORMAT_VERSION
         records, hinted = held(nodes / name)
         assert held(nodes / name) == (records, hinted), "once is enough"
         assert hinted == old_hints
@@ -102,7 +102,7 @@ def test_every_value_sibling_tombstone_and_hint_is_there(data_format: int, nodes
             stored = decode_object(copy.content)
             stored.check_invariants()
             assert encode_object(stored) == copy.content, "the same versions have the same bytes"
-            assert encode_recent(decode_recent(copy.recent)) == copy.recent
+            assert encode_idempotency_log(decode_idempotency_log(copy.recent)) == copy.recent
             if stored.deleted:
                 deleted.add(key.decode())
             found = values.setdefault(key.decode(), set())
@@ -164,14 +164,14 @@ def doubt(home: Path) -> str:
     upgrade(home)
     engine = open_engine(home)
     engine.close()
-    return engine.disk_doubt
+    return engine.stale_disk_reason
 
 
 def test_a_disk_is_doubted_if_it_is_a_copy_or_if_its_log_is_damaged(nodes: Path) -> None:
     moved, copied, damaged = (nodes / name for name in ("n1", "n2", "n4"))
     began = str((moved / "disk.mark").stat().st_ctime_ns).encode()
     with changing(moved / "data.sqlite") as database:
-        row = (began, checksum_of("disk_mark", began))
+        row = (began, metadata_checksum("disk_mark", began))
         database.execute(
             "UPDATE metadata SET (value, checksum) = (?, ?) WHERE name = 'disk_mark'", row
         )
@@ -179,7 +179,7 @@ def test_a_disk_is_doubted_if_it_is_a_copy_or_if_its_log_is_damaged(nodes: Path)
     frames = bytearray(log.read_bytes())
     frames[len(frames) // 2] ^= 1
     log.write_bytes(frames)
-    assert [doubt(home) for home in (moved, copied, damaged)] == ["", IS_COPY, IS_BEHIND]
+    assert [doubt(home) for home in (moved, copied, damaged)] == ["", IS_COPY, REASON_LOG_TRUNCATED]
 
 
 def test_a_look_at_the_mark_is_not_taken_for_a_write_of_the_node(nodes: Path) -> None:
@@ -188,7 +188,7 @@ def test_a_look_at_the_mark_is_not_taken_for_a_write_of_the_node(nodes: Path) ->
     with closing(sqlite3.connect(home / "data.sqlite")) as database:
         database.execute("PRAGMA wal_checkpoint")  # as if it had been stopped, not killed
     os.utime(home / "data.sqlite", (1000, 1000))
-    v4.disk_mark(home)
+    v4.read_marker_times(home)
     upgrade(home)
     with closing(open_engine(home)) as engine:
         assert engine.metadata("reaped_through") == b"1000000"
@@ -261,7 +261,9 @@ def test_hints_are_not_in_memory_all_at_once(nodes: Path, monkeypatch: pytest.Mo
     content = bytes(20_000)
     with changing(home / "data.sqlite") as database:
         for target, key in product(targets, keys):
-            hint = OldHint(target, partition_of(key, PARTITIONS), key, content, b"", b"", 1, True)
+            hint = LegacyHint(
+                target, partition_of(key, PARTITIONS), key, content, b"", b"", 1, True
+            )
             data = msgspec.msgpack.encode(hint)
             row = (target, key, crc32(target.encode() + key + data), data)
             database.execute("INSERT INTO hints VALUES (?, ?, ?, ?)", row)
@@ -280,7 +282,7 @@ def test_hints_are_not_in_memory_all_at_once(nodes: Path, monkeypatch: pytest.Mo
 
 def test_what_a_hint_puts_in_the_place_of_a_damaged_record_is_doubted(nodes: Path) -> None:
     damage(nodes / "n3", b"both")
-    assert doubt(nodes / "n3") == LOST_RECORDS
+    assert doubt(nodes / "n3") == REASON_RECORDS_LOST
 
 
 def test_a_damaged_commit_log_is_refused_and_left_as_it_is(nodes: Path) -> None:
@@ -289,10 +291,10 @@ def test_a_damaged_commit_log_is_refused_and_left_as_it_is(nodes: Path) -> None:
         database.execute("UPDATE log SET checksum = checksum + 1")
     with pytest.raises(CorruptRecordError, match="checksum mismatch in commit log"):
         upgrade(home)
-    assert format_of(home) == 4
+    assert read_format_version(home) == 4
 
 
 def test_a_new_directory_has_no_format_and_nothing_is_done(tmp_path: Path) -> None:
-    assert format_of(tmp_path) == 0
+    assert read_format_version(tmp_path) == 0
     upgrade(tmp_path)
     assert data_bytes(tmp_path) == 0

@@ -10,9 +10,9 @@ import pytest
 
 from kvctl_node.config import StorageConfig
 from kvctl_node.errors import DataDirectoryError
-from kvctl_node.storage.database import opening_error
+from kvctl_node.storage.database import translate_open_error
 from kvctl_node.storage.engine import SqliteStorageEngine
-from kvctl_node.storage.migrations.runner import bring_up_to_date
+from kvctl_node.storage.migrations.runner import run_migration
 from tests.old_formats.stores import unpack
 
 
@@ -26,7 +26,7 @@ def early_sqlite(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.usefixtures("early_sqlite")
 def test_an_early_sqlite_opens_new_and_older_data(tmp_path: Path) -> None:
     home = unpack(4, tmp_path) / "clusters" / "shop" / "nodes" / "n1"
-    bring_up_to_date(home, owner="shop n1", reap_grace_ms=0, advance=lambda count: None)
+    run_migration(home, owner="shop n1", reap_grace_ms=0, on_progress=lambda count: None)
     for directory in (home, tmp_path / "new"):
         SqliteStorageEngine.open(directory, StorageConfig(), partitions=64).close()
         with closing(sqlite3.connect(directory / "data.sqlite")) as database:
@@ -37,7 +37,7 @@ def test_an_early_sqlite_opens_new_and_older_data(tmp_path: Path) -> None:
 @pytest.mark.usefixtures("early_sqlite")
 def test_strict_tables_are_no_damage_to_an_early_sqlite(tmp_path: Path) -> None:
     said = sqlite3.DatabaseError('malformed database schema (log) - near ",": syntax error')
-    error = opening_error(said, tmp_path)
+    error = translate_open_error(said, tmp_path)
     assert isinstance(error, DataDirectoryError)
     assert "was written with SQLite 3.37 or later" in error.message
     assert "this Python has SQLite 3.34.0" in error.message

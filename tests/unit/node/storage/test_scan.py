@@ -14,7 +14,7 @@ from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.sstable import key_index, reader
-from kvctl_node.storage.sstable.block import Block, decode_block, key_of, place_of
+from kvctl_node.storage.sstable.block import Block, decode_block, encode_sort_key, extract_key
 from tests.unit.node.storage.stores import flush, record
 
 PARTITIONS = 256
@@ -108,12 +108,12 @@ KEYS = st.lists(st.sampled_from(b"a\x00\xff"), min_size=1, max_size=4).map(bytes
 
 @given(st.dictionaries(KEYS, st.integers(0, 3), max_size=30), KEYS)
 def test_the_index_has_exactly_the_keys_with_a_prefix(partition_of, prefix):
-    places = sorted(place_of(partition, key) for key, partition in partition_of.items())
+    places = sorted(encode_sort_key(partition, key) for key, partition in partition_of.items())
     with pytest.MonkeyPatch.context() as patch, closing(sqlite3.connect(":memory:")) as database:
         patch.setattr(key_index, "RUN_KEYS", 7)
         patch.setattr(key_index, "ROW_KEYS", 2)
         writer = key_index.KeyIndexWriter(database, 1)
         writer.append(places)
         writer.write_run()
-        found = key_index.places_with(database, 1, len(places), prefix)
-    assert sorted(found) == [place for place in places if key_of(place).startswith(prefix)]
+        found = key_index.find_by_prefix(database, 1, len(places), prefix)
+    assert sorted(found) == [place for place in places if extract_key(place).startswith(prefix)]

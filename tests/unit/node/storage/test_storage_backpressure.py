@@ -40,11 +40,11 @@ def test_a_failing_flush_refuses_writes_and_recovers(tmp_path: Path, point: Cras
         written += 1
         assert written < 1000
     assert engine.stats().frozen_memtables == CONFIG.frozen_memtables_max
-    assert not engine.settle(0.2)
+    assert not engine.wait_until_idle(0.2)
     assert "No space left" in engine.stats().background_error
     assert holds(engine, range(written))
     disk.broken = False
-    assert engine.settle(30)
+    assert engine.wait_until_idle(30)
     assert engine.accepts_writes()
     assert engine.stats().background_error == ""
     assert engine.maintain() is False, "nothing is left to do"
@@ -58,12 +58,12 @@ def test_a_failing_compaction_keeps_the_old_tables_and_is_done_later(tmp_path: P
     fill(engine, range(200))
     deadline = time.monotonic() + 30
     while engine.stats().frozen_memtables or "compaction" not in engine.stats().background_error:
-        assert not engine.settle(0.02)
+        assert not engine.wait_until_idle(0.02)
         assert time.monotonic() < deadline, engine.stats()
     assert engine.accepts_writes()
     before = engine.stats().sstables
     disk.broken = False
-    assert engine.settle(30)
+    assert engine.wait_until_idle(30)
     assert engine.stats().sstables < before
     assert holds(engine, range(200))
     engine.close()

@@ -51,7 +51,7 @@ def run_until_killed(directory: Path, acknowledged: int, point: CrashPoint, coun
         os.write(acknowledged, b".")
         engine.maintain()
         if turn % 40 == 39:
-            engine.settle(20)
+            engine.wait_until_idle(20)
     engine.close()
 
 
@@ -110,7 +110,7 @@ def test_every_committed_turn_is_there_after_a_kill(
         found = contents(engine)
         assert found in acceptable
         engine.freeze_memtable()
-        assert engine.settle(30), engine.stats()
+        assert engine.wait_until_idle(30), engine.stats()
         assert contents(engine) == found
         stats = engine.stats()
         assert stats.corrupt_sstables == ()

@@ -184,8 +184,8 @@ def test_segments_recovered_from_the_log_are_released_one_by_one(tmp_path: Path)
         engine = open_engine(tmp_path, config, on_step=on_step)
         engine.check_invariants()
         while engine.stats().flushes < 1:
-            engine.settle(0.02)
-        engine.settle(0.02)
+            engine.wait_until_idle(0.02)
+        engine.wait_until_idle(0.02)
         assert engine.stats().flushes == 1
         assert holds(engine, range(60))
         engine.close()
@@ -201,7 +201,7 @@ def test_the_log_is_emptied_by_flushes_also_if_one_key_is_overwritten_for_ever(
         for number in range(400):
             engine.put(1, b"hot", record(number))
             engine.commit()
-        assert engine.settle(30)
+        assert engine.wait_until_idle(30)
         assert engine.stats().log_bytes <= 5 * 4096
         assert engine.get(1, b"hot") == record(399)
         sizes.append(engine.database.execute("PRAGMA page_count").fetchone()[0])

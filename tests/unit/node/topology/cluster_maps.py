@@ -6,13 +6,20 @@ from collections.abc import Callable, Collection
 
 from hypothesis import strategies as st
 
-from kvctl_node.config.data_centers import majority, usual_replicas
-from kvctl_node.ring.claim import share_out
-from kvctl_node.ring.node_spec import Server, Standing
+from kvctl_node.config.data_centers import default_dc_replicas, majority
+from kvctl_node.ring.claim import claim_partitions
+from kvctl_node.ring.node_spec import MemberRole, RingNode
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
-from kvctl_node.topology.placement import Placement
-from kvctl_node.topology.planning import Plan, make_plan
-from kvctl_node.topology.transitions import admit_disk, begin, cancel, declare_lost, finish, switch
+from kvctl_node.topology.placement import ReplicaPlacement
+from kvctl_node.topology.planning import RebalancePlan, plan_rebalance
+from kvctl_node.topology.transitions import (
+    admit_disk,
+    begin_change,
+    cancel_change,
+    declare_lost,
+    finish_change,
+    switch_reads,
+)
 
 PARTITIONS = 8
 
@@ -22,17 +29,17 @@ def founding_map(nodes: int | str, partitions: int = PARTITIONS) -> ClusterMap:
     three replicas in each center."""
     centers = [""] * nodes if isinstance(nodes, int) else list(nodes)
     members = tuple(
-        Server(f"n{at}", f"disk-of-n{at}", center=center)
+        RingNode(f"n{at}", f"disk-of-n{at}", dc=center)
         for at, center in enumerate(centers, start=1)
     )
-    rows = share_out(members, usual_replicas(centers), partitions=partitions)
+    rows = claim_partitions(members, default_dc_replicas(centers), partitions=partitions)
     quorum = majority(len(rows[0]))
-    return ClusterMap(members, Placement(quorum, quorum, rows))
+    return ClusterMap(members, ReplicaPlacement(quorum, quorum, rows))
 
 
-def removal(current: ClusterMap, names: Collection[str]) -> Plan:
+def removal(current: ClusterMap, names: Collection[str]) -> RebalancePlan:
     """The plan of a cluster without these members."""
-    return make_plan(current, [one for one in current.members if one.name not in names])
+    return plan_rebalance(current, [one for one in current.members if one.name not in names])
 
 
 @st.composite
@@ -46,14 +53,14 @@ def steps_from(draw: st.DrawFn, current: ClusterMap) -> ClusterMap:
     if len(voters) > 1:
         choices.append(lambda: declare_lost(current, [draw(st.sampled_from(voters))]))
     if current.phase == Phase.PENDING:
-        choices += [lambda: switch(current), lambda: cancel(current)]
-        choices.append(lambda: switch(current))
+        choices += [lambda: switch_reads(current), lambda: cancel_change(current)]
+        choices.append(lambda: switch_reads(current))
     elif current.phase == Phase.SWITCHED:
-        if any(one.votes and one.standing != Standing.LEAVING for one in current.members):
-            choices += [lambda: finish(current)] * 3
+        if any(one.is_voter and one.role != MemberRole.LEAVING for one in current.members):
+            choices += [lambda: finish_change(current)] * 3
     elif current.goal is not None:
         goal = current.goal
-        choices += [lambda: begin(current, goal)] * 3
+        choices += [lambda: begin_change(current, goal)] * 3
     else:
         choices += [lambda: draw(changes_of(current, fresh))] * 3
     return draw(st.sampled_from(choices))()
@@ -66,8 +73,8 @@ def changes_of(draw: st.DrawFn, current: ClusterMap, fresh: str) -> ClusterMap:
     for number in range(draw(st.integers(0, 3))):
         capacity = draw(st.sampled_from([1.0, 2.0]))
         name = f"j{current.epoch}-{number}"
-        servers.append(Server(name, f"{fresh}-{number}", capacity=capacity))
-    return make_plan(current, servers).first_map
+        servers.append(RingNode(name, f"{fresh}-{number}", capacity=capacity))
+    return plan_rebalance(current, servers).first_topology
 
 
 @st.composite

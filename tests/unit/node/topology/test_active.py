@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from kvctl_node.topology.active import RingInForce
+from kvctl_node.topology.active import ActiveRing
 from kvctl_node.topology.cluster_map import Goal
-from kvctl_node.topology.transitions import begin, finish, switch
+from kvctl_node.topology.transitions import begin_change, finish_change, switch_reads
 from tests.unit.node.topology.cluster_maps import founding_map
 
 
@@ -15,24 +15,24 @@ def test_reads_follow_the_switch_and_writes_go_to_both_rows() -> None:
     rows = (("n1", "n2", "n3"),) * 8
     stable = replace(stable, old=replace(stable.old, rows=rows))
     placement = replace(stable.old, rows=(("n1", "n2", "n4"), *rows[1:]))
-    pending = begin(stable, Goal.of(stable.members, placement))
-    ring = RingInForce("n4", stable.ring)
+    pending = begin_change(stable, Goal.from_nodes(stable.members, placement))
+    ring = ActiveRing("n4", stable.ring)
     assert not ring.moving
-    assert not ring.holds(0)
+    assert not ring.receives_writes(0)
 
-    ring.follow(pending)
+    ring.activate(pending)
     assert (ring.moving, ring.moving_w) == ({0: ("n1", "n2", "n4")}, 2)
-    assert ring.gained == {0}
-    assert ring.to_compare == {0: "n3"}
-    assert ring.holds(0)
+    assert ring.pending == {0}
+    assert ring.stream_sources == {0: "n3"}
+    assert ring.receives_writes(0)
     assert not ring.owns(0)
 
-    ring.follow(switched := switch(pending))
+    ring.activate(switched := switch_reads(pending))
     assert ring.moving == {0: ("n1", "n2", "n3")}
-    assert ring.gained == frozenset()
+    assert ring.pending == frozenset()
     assert ring.owns(0)
-    assert ring.held[0] == ("n1", "n2", "n4", "n3")
+    assert ring.write_replicas[0] == ("n1", "n2", "n4", "n3")
 
-    ring.follow(finish(switched))
+    ring.activate(finish_change(switched))
     assert not ring.moving
-    assert ring.held is ring.map.owners
+    assert ring.write_replicas is ring.map.owners

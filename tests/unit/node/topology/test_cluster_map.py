@@ -11,17 +11,17 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from kvctl_node.errors import ProtocolError
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.topology.cluster_map import ClusterMap, Goal, Phase, is_quorum
-from kvctl_node.topology.placement import Placement
+from kvctl_node.topology.placement import ReplicaPlacement
 from kvctl_node.topology.transitions import (
     admit_disk,
-    begin,
-    cancel,
+    begin_change,
+    cancel_change,
     declare_lost,
-    finish,
-    switch,
-    why_illegal,
+    finish_change,
+    switch_reads,
+    transition_error,
 )
 from tests.unit.node.topology.cluster_maps import chains, founding_map, removal, steps_from
 
@@ -41,7 +41,7 @@ def test_every_step_is_legal_and_its_map_has_one_document_only(maps: list[Cluste
         again = ClusterMap.from_document(one.document)
         assert (again, again.hash) == (one, one.hash)
     for before, after in pairwise(maps):
-        assert why_illegal(before, after) == ""
+        assert transition_error(before, after) == ""
 
 
 @pytest.mark.slow
@@ -51,7 +51,7 @@ def test_a_step_from_another_map_is_illegal(maps: list[ClusterMap], data: st.Dat
     at = data.draw(st.integers(0, len(maps) - 1))
     other = data.draw(st.integers(0, len(maps) - 1))
     after = data.draw(steps_from(maps[at]))
-    assert (why_illegal(maps[other], after) == "") == (at == other)
+    assert (transition_error(maps[other], after) == "") == (at == other)
 
 
 @pytest.mark.slow
@@ -61,8 +61,8 @@ def test_whoever_tampers_with_a_step_makes_it_illegal(
     maps: list[ClusterMap], data: st.DataObject
 ) -> None:
     before, after = maps[-2:]
-    rows = after.written[-1].rows
-    turned = replace(after.written[-1], rows=(*rows[1:], rows[0]))
+    rows = after.write_placements[-1].rows
+    turned = replace(after.write_placements[-1], rows=(*rows[1:], rows[0]))
     first = msgspec.structs.replace(after.members[0], capacity=7.0)
     tampered = data.draw(
         st.sampled_from(
@@ -76,7 +76,7 @@ def test_whoever_tampers_with_a_step_makes_it_illegal(
         )
     )
     is_joiner = first.name not in before.by_name and tampered.members[0] == first
-    assert tampered == after or is_joiner or why_illegal(before, tampered)
+    assert tampered == after or is_joiner or transition_error(before, tampered)
 
 
 @pytest.mark.slow
@@ -93,18 +93,18 @@ def test_two_quorums_of_a_map_have_a_voter_in_common(
 
 
 THREE = founding_map(3)
-PENDING = removal(THREE, ["n3"]).first_map
+PENDING = removal(THREE, ["n3"]).first_topology
 """n3 leaves."""
-SWITCHED = switch(PENDING)
+SWITCHED = switch_reads(PENDING)
 WIPED = admit_disk(THREE, "n2", "another-disk")
 
 
 def test_a_document_is_pinned_since_the_disks_of_released_versions_have_them() -> None:
-    old, new = Placement(2, 2, (("n1", "n2"),) * 8), Placement(1, 1, (("n1",),) * 8)
-    first = Server("n1", "disk1", capacity=2.0, zone="a")
-    second = Server("n2", "disk2", host="127.0.0.1", ports=(1, 2, 3))
-    goal = Goal.of([replace(first, capacity=1.0, zone="b")], new)
-    pending = begin(ClusterMap((first, second), old), goal)
+    old, new = ReplicaPlacement(2, 2, (("n1", "n2"),) * 8), ReplicaPlacement(1, 1, (("n1",),) * 8)
+    first = RingNode("n1", "disk1", capacity=2.0, zone="a")
+    second = RingNode("n2", "disk2", host="127.0.0.1", ports=(1, 2, 3))
+    goal = Goal.from_nodes([replace(first, capacity=1.0, zone="b")], new)
+    pending = begin_change(ClusterMap((first, second), old), goal)
     assert pending.hash.hex() == "4de59924441990060d86bb67473b3a6e"
 
 
@@ -114,7 +114,7 @@ def test_a_document_is_pinned_since_the_disks_of_released_versions_have_them() -
         (founding_map(2), "n1", True),
         (founding_map(2), "n2", False),
         (SWITCHED, "n2 n3", True),
-        (finish(SWITCHED), "n2 n3", False),
+        (finish_change(SWITCHED), "n2 n3", False),
     ],
     ids=["the first has the casting vote", "and nobody else", "who leaves votes", "to the end"],
 )
@@ -125,14 +125,14 @@ def test_who_decides(current: ClusterMap, agreeing: str, decides: bool) -> None:
 @pytest.mark.parametrize(
     ("before", "after", "why"),
     [
-        (SWITCHED, cancel(SWITCHED), "it is not a valid transition from phase SWITCHED"),
+        (SWITCHED, cancel_change(SWITCHED), "it is not a valid transition from phase SWITCHED"),
         (WIPED, admit_disk(WIPED, "n2", "disk-of-n2"), "it is not a valid transition"),
         (THREE, declare_lost(THREE, ["n1", "n2", "n3"]), "no member is a voter"),
     ],
     ids=["no way back once reads have switched", "a removed disk returns", "all are lost"],
 )
 def test_what_may_never_follow(before: ClusterMap, after: ClusterMap, why: str) -> None:
-    assert why_illegal(before, after).startswith(why)
+    assert transition_error(before, after).startswith(why)
 
 
 @pytest.mark.parametrize(

@@ -6,10 +6,10 @@ import pytest
 
 from kvctl_node.config.loader import parse_config
 from kvctl_node.errors import ConfigError
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.ownership import OwnerShare, ownership
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
-from kvctl_node.topology.initial import founding_map
+from kvctl_node.topology.initial import initial_topology
 from tests.placing import first_ring
 from tests.unit.node.ring.ring_strategies import equal_servers, server
 
@@ -18,10 +18,10 @@ def test_a_center_is_shared_out_as_if_it_were_alone() -> None:
     nodes = "".join(f'[[nodes]]\nname = "n{at}"\ndc = "{dc}"\n' for at, dc in enumerate("aaaabbb"))
     toml = f"{nodes}[replicas]\na = 3\nb = 2\n"
     config = parse_config(toml.encode(), toml=True, source="shop.toml")
-    founding = founding_map(config)
+    founding = initial_topology(config)
     ring = founding.ring
     assert ring.n == config.quorum.n == 5
-    alone = first_ring([Server(f"n{number}") for number in range(4)], partitions=1024, n=3)
+    alone = first_ring([RingNode(f"n{number}") for number in range(4)], partitions=1024, n=3)
     assert tuple(row[:3] for row in ring.owners) == alone.owners
     assert all(config.centers[name] == "b" for row in ring.owners for name in row[3:])
     for one in ownership(ring, founding.members):

@@ -9,35 +9,37 @@ from msgspec.structs import replace
 
 from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import ConfigError, InvalidRequestError
-from kvctl_node.ring.node_spec import Server
-from kvctl_node.topology.next_change import toward
-from kvctl_node.topology.placement import Placement, by_center, gainers_at_once
-from kvctl_node.topology.planning import make_plan
-from kvctl_node.topology.transitions import finish, switch
+from kvctl_node.ring.node_spec import RingNode
+from kvctl_node.topology.next_change import next_placement
+from kvctl_node.topology.placement import ReplicaPlacement, max_incoming_replicas, split_by_dc
+from kvctl_node.topology.planning import plan_rebalance
+from kvctl_node.topology.transitions import finish_change, switch_reads
 from tests.unit.node.topology.cluster_maps import founding_map, removal
 
 
 @st.composite
-def placements(draw: st.DrawFn) -> Placement:
+def placements(draw: st.DrawFn) -> ReplicaPlacement:
     """Two partitions among six servers."""
     n = draw(st.integers(1, 5))
     row = st.permutations("abcdef").map(lambda names: tuple(names[:n]))
-    return Placement(draw(st.integers(1, n)), draw(st.integers(1, n)), (draw(row), draw(row)))
+    return ReplicaPlacement(
+        draw(st.integers(1, n)), draw(st.integers(1, n)), (draw(row), draw(row))
+    )
 
 
 @settings(deadline=None, derandomize=True)
 @given(placements(), placements())
 def test_changes_lead_to_every_goal_with_few_gainers_at_a_time(
-    start: Placement, goal: Placement
+    start: ReplicaPlacement, goal: ReplicaPlacement
 ) -> None:
     placement = start
     for _ in range(12):
         if placement == goal:
             break
-        after = toward(placement, goal)
-        assert not list(after.contradictions(frozenset("abcdef")))
+        after = next_placement(placement, goal)
+        assert not list(after.validation_errors(frozenset("abcdef")))
         for change in placement.changes_to(after):
-            assert len(change.gainers) <= gainers_at_once(after.n, after.w)
+            assert len(change.gainers) <= max_incoming_replicas(after.n, after.w)
         placement = after
     assert placement == goal
 
@@ -45,18 +47,21 @@ def test_changes_lead_to_every_goal_with_few_gainers_at_a_time(
 def test_a_capacity_that_moves_nothing_is_remembered_all_the_same() -> None:
     current = founding_map(3)  # each server owns all: a larger one cannot get more
     servers = [replace(current.members[0], capacity=2.0), *current.members[1:]]
-    plan = make_plan(current, servers)
-    assert plan.copies == 0 and plan.alters
-    reached = finish(switch(plan.first_map))
+    plan = plan_rebalance(current, servers)
+    assert plan.replicas_to_stream == 0 and plan.has_effect
+    reached = finish_change(switch_reads(plan.first_topology))
     assert reached.by_name["n1"].capacity == 2.0
     assert reached.goal is None and reached.old == current.old
-    assert not make_plan(reached, servers).alters
+    assert not plan_rebalance(reached, servers).has_effect
 
 
 def test_owners_whose_disks_are_lost_are_replaced_at_once() -> None:
-    start, goal = Placement(2, 2, (("a", "b", "c"),)), Placement(2, 2, (("c", "d", "e"),))
-    assert toward(start, goal) != goal
-    assert toward(start, goal, frozenset("ab")) == goal
+    start, goal = (
+        ReplicaPlacement(2, 2, (("a", "b", "c"),)),
+        ReplicaPlacement(2, 2, (("c", "d", "e"),)),
+    )
+    assert next_placement(start, goal) != goal
+    assert next_placement(start, goal, frozenset("ab")) == goal
 
 
 @pytest.mark.parametrize(
@@ -66,25 +71,25 @@ def test_a_small_cluster_has_as_many_replicas_as_members(
     before: int, after: int, replicas: list[int]
 ) -> None:
     current = founding_map(before)
-    joiners = [Server(f"n{one}", f"disk{one}") for one in range(before + 1, after + 1)]
-    plan = make_plan(current, [*current.members[:after], *joiners])
-    assert [begun.written[-1].n for begun in plan.changes] == replicas
+    joiners = [RingNode(f"n{one}", f"disk{one}") for one in range(before + 1, after + 1)]
+    plan = plan_rebalance(current, [*current.members[:after], *joiners])
+    assert [begun.write_placements[-1].n for begun in plan.changes] == replicas
 
 
 def test_a_plan_keeps_its_version_while_its_map_is_in_force() -> None:
     current = founding_map(3)
     first, again = removal(current, ["n3"]), removal(current, ["n3"])
-    assert (first.version, first.first_map) == (again.version, again.first_map)
+    assert (first.version, first.first_topology) == (again.version, again.first_topology)
     with pytest.raises(ConfigError, match="already in progress"):
-        removal(first.first_map, ["n3"])
+        removal(first.first_topology, ["n3"])
 
 
 def test_another_quorum_is_a_change_of_every_row() -> None:
     current = founding_map(3)
-    plan = make_plan(current, current.members, quorum=QuorumConfig(3, 1, 3))
+    plan = plan_rebalance(current, current.members, quorum=QuorumConfig(3, 1, 3))
     [begun] = plan.changes
     assert len(begun.changes) == len(current.old.rows)
-    assert plan.copies == 0
+    assert plan.replicas_to_stream == 0
 
 
 @pytest.mark.parametrize(
@@ -95,8 +100,8 @@ def test_a_new_server_takes_just_its_share_from_those_in_its_data_center(
     nodes: int | str, center: str, givers: set[str]
 ) -> None:
     current = founding_map(nodes, partitions=64)
-    plan = make_plan(current, [*current.members, Server("n7", "its disk", center=center)])
-    assert plan.copies == 64 * 3 // 4
+    plan = plan_rebalance(current, [*current.members, RingNode("n7", "its disk", dc=center)])
+    assert plan.replicas_to_stream == 64 * 3 // 4
     assert plan.shares()["n7"][1] == pytest.approx(3 / 4 / current.old.n)
     [begun] = plan.changes
     assert {change.gainers for change in begun.changes} == {("n7",)}
@@ -109,22 +114,22 @@ def test_each_data_center_has_as_many_replicas_as_its_members_up_to_three(
 ) -> None:
     current = founding_map(centers)
     goal = removal(current, [leaving]).goal.placement
-    assert [part.n for part in by_center(goal, current.centers).values()] == [3, 2]
+    assert [part.n for part in split_by_dc(goal, current.dc_by_node).values()] == [3, 2]
     assert (goal.r, goal.w) == (3, 3)
 
 
 def test_what_changes_in_two_data_centers_changes_in_one_after_the_other() -> None:
     plan = removal(founding_map("aaaabbbb"), ["n1", "n8"])
-    centers = [{begun.centers[name] for name in begun.gainers} for begun in plan.changes]
+    centers = [{begun.dc_by_node[name] for name in begun.incoming_nodes} for begun in plan.changes]
     assert centers == [{"a"}, {"b"}]
 
 
 def test_servers_that_cannot_hold_the_copies_are_refused() -> None:
     current = founding_map(4)
     with pytest.raises(ConfigError, match="N=3"):
-        make_plan(current, current.members[:2], quorum=QuorumConfig(3, 2, 2))
+        plan_rebalance(current, current.members[:2], quorum=QuorumConfig(3, 2, 2))
     current = founding_map("aaab")
     with pytest.raises(ConfigError, match="last node of data center b"):
         removal(current, ["n4"])
     with pytest.raises(InvalidRequestError, match="unknown data center 'c'"):
-        make_plan(current, [*current.members, Server("n5", "its disk", center="c")])
+        plan_rebalance(current, [*current.members, RingNode("n5", "its disk", dc="c")])

@@ -17,7 +17,7 @@ from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.protocol.admin_messages import LiftRequest, NoArguments
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin
 from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault, decode_faults, encode_faults
-from kvctl_node.runtime.faults.fault_control import LOOK_INTERVAL_S, FaultControl
+from kvctl_node.runtime.faults.fault_control import FILE_POLL_INTERVAL_S, FaultControl
 from kvctl_node.runtime.faults.link_faults import LinkFaults
 
 CUT = {"id": "f1", "kind": "link", "links": [["n1", "n2"]], "drop": True}
@@ -56,7 +56,7 @@ class Rig:
 
     def tick(self, wall_ms: int = 0) -> None:
         """A moment in which the file is looked at."""
-        self.now_s += LOOK_INTERVAL_S
+        self.now_s += FILE_POLL_INTERVAL_S
         self.control.on_tick(self.at(wall_ms))
 
 
@@ -71,11 +71,11 @@ def write(path: Path, *documents: dict[str, Any]) -> None:
 def test_what_a_fault_has_hit_stays_counted_whatever_becomes_of_it(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     rig.set(CUT)
-    rig.faults.outgoing("n2", [1, 2])
+    rig.faults.plan_delivery("n2", [1, 2])
     rig.tick()
     assert len(rig.events) == 1, "its own file is no news"
     rig.set({**CUT, "links": [["n1", "n2"], ["n1", "n4"]]})
-    rig.faults.outgoing("n4", [1])
+    rig.faults.plan_delivery("n4", [1])
     write(rig.path, CUT, SLOW)
     rig.tick()
     rig.control.close()
@@ -89,7 +89,7 @@ def test_a_fault_is_kept_when_it_is_answered_and_a_lifted_one_does_not_come_back
     first.set(CUT)
     first.set(SLOW)
     assert first.kept == Rig(tmp_path).ids == ["f1", "f2"]
-    first.faults.outgoing("n2", [1])
+    first.faults.plan_delivery("n2", [1])
     (lifted,) = first.control.on_lift_command(LiftRequest("f1"), first.at(0)).lifted
     assert (lifted.id, lifted.hits) == ("f1", 1)
     assert Rig(tmp_path).ids == ["f2"]

@@ -7,7 +7,7 @@ import math
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl_node.runtime.faults.link_delays import FRAME_OVERHEAD_BYTES, HeldFrame, LinkDelays
+from kvctl_node.runtime.faults.link_delays import FRAME_OVERHEAD_BYTES, DelayedFrame, LinkDelays
 
 
 @given(st.lists(st.integers(0, 20), max_size=60), st.integers(0, 25))
@@ -16,7 +16,7 @@ def test_frames_leave_when_due_earliest_first_and_in_order_among_equals(
 ) -> None:
     delays = LinkDelays()
     for number, due_s in enumerate(dues_s):
-        assert delays.hold(HeldFrame("n2", b"x", number), due_s)
+        assert delays.hold(DelayedFrame("n2", b"x", number), due_s)
     left = [held.messages for held in delays.take_due(now_s)]
     due = [number for number, due_s in enumerate(dues_s) if due_s <= now_s]
     assert left == sorted(due, key=lambda number: (dues_s[number], number))
@@ -26,7 +26,7 @@ def test_frames_leave_when_due_earliest_first_and_in_order_among_equals(
 
 
 def test_what_does_not_fit_is_refused_and_there_is_room_again_later() -> None:
-    one, two, three = (HeldFrame("n2", b"x" * 100, number) for number in (1, 2, 3))
+    one, two, three = (DelayedFrame("n2", b"x" * 100, number) for number in (1, 2, 3))
     delays = LinkDelays(bytes_max=2 * (100 + FRAME_OVERHEAD_BYTES))
     assert delays.hold(one, 1.0)
     assert delays.hold(two, 2.0)

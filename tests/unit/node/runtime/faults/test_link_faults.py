@@ -30,7 +30,7 @@ def fault(
 
 def faults_at_n1(*given: LinkFault, seed: int = 0) -> LinkFaults:
     faults = LinkFaults("n1", random.Random(seed))
-    faults.put_in_force(given)
+    faults.activate(given)
     return faults
 
 
@@ -38,9 +38,9 @@ def sent(
     faults: LinkFaults, count: int, peer: str = "n2"
 ) -> tuple[list[int], dict[int, list[int]]]:
     """Messages 0, 1, ... to a peer: those that leave at once, and those that wait."""
-    departures = faults.outgoing(peer, range(count))
+    departures = faults.plan_delivery(peer, range(count))
     assert departures is not None
-    return departures.at_once, departures.delayed
+    return departures.immediate, departures.delayed
 
 
 # ------------------------------------------------------------------ single faults
@@ -49,11 +49,11 @@ def sent(
 def test_a_cut_stops_what_leaves_and_refuses_what_arrives_only_in_its_direction() -> None:
     outward = faults_at_n1(fault(drop=True))
     assert sent(outward, 3) == ([], {})
-    assert not outward.refuses("n2", 1)
+    assert not outward.drops_incoming("n2", 1)
     inward = faults_at_n1(fault(links=(("n2", "n1"),), drop=True))
-    assert inward.outgoing("n2", [1]) is None
-    assert inward.refuses("n2", 4)
-    assert not inward.refuses("n3", 4)
+    assert inward.plan_delivery("n2", [1]) is None
+    assert inward.drops_incoming("n2", 4)
+    assert not inward.drops_incoming("n3", 4)
     assert [one.hits for one in (*outward.reports(), *inward.reports())] == [3, 4]
 
 
@@ -126,13 +126,13 @@ def test_copies_of_a_message_on_an_unsteady_link_travel_apart() -> None:
 def test_a_lifted_fault_touches_nothing_more_and_the_others_go_on() -> None:
     faults = faults_at_n1(fault(1, drop=True), fault(2, delay_ms=10))
     sent(faults, 3)
-    assert faults.outgoing("n3", [1]) is None
+    assert faults.plan_delivery("n3", [1]) is None
     assert faults.cut_peers() == ["n2"]
-    faults.put_in_force(faults.reports()[1:])
+    faults.activate(faults.reports()[1:])
     assert sent(faults, 1) == ([], {10: [0]})
-    faults.put_in_force([])
+    faults.activate([])
     assert not faults.active
-    assert faults.outgoing("n2", [1]) is None
+    assert faults.plan_delivery("n2", [1]) is None
 
 
 # ------------------------------------------------------------------ the document
@@ -184,9 +184,9 @@ def test_a_node_keeps_only_the_links_it_is_at_an_end_of() -> None:
 def test_only_messages_of_the_kind_are_lost_and_only_the_first_few() -> None:
     hint, ack = HandoffPut(1, b"k", b"", b"", 0), HandoffAck(1)
     faults = faults_at_n1(fault(loss=1.0, messages="hint", first=2))
-    departures = faults.outgoing("n2", [hint, ack, hint, hint])
+    departures = faults.plan_delivery("n2", [hint, ack, hint, hint])
     assert departures is not None
-    assert (departures.at_once, departures.lost) == ([ack, hint], 2)
+    assert (departures.immediate, departures.lost) == ([ack, hint], 2)
     assert faults.reports()[0].hits == 2
     assert faults.cut_peers() == []
-    assert not faults_at_n1(fault(links=(("n2", "n1"),), loss=1.0, first=1)).refuses("n2", 1)
+    assert not faults_at_n1(fault(links=(("n2", "n1"),), loss=1.0, first=1)).drops_incoming("n2", 1)

@@ -47,11 +47,11 @@ def fault(link: tuple[str, str] = ("n1", "n2"), **options: object) -> dict[str, 
 
 
 def test_a_link_cut_one_way_still_carries_the_other_and_stays_connected(pair: Pair) -> None:
-    pair.n1.faults.put_in_force([parse_fault(fault(drop=True))])
+    pair.n1.faults.activate([parse_fault(fault(drop=True))])
     pair.send("n1", 1, 2)
     pair.send("n2", 3)
     wait_until(lambda: pair.heard["n1"] == [3], pair.turn)
-    pair.n1.faults.put_in_force([])
+    pair.n1.faults.activate([])
     pair.send("n1", 4)
     wait_until(lambda: bool(pair.heard["n2"]), pair.turn)
     assert pair.heard["n2"] == [4], "what was sent over the cut link is gone, not late"
@@ -61,7 +61,7 @@ def test_a_link_cut_one_way_still_carries_the_other_and_stays_connected(pair: Pa
 
 
 def test_a_cut_that_only_the_receiver_knows_holds_as_well_and_counts_there(pair: Pair) -> None:
-    pair.n2.faults.put_in_force([parse_fault(fault(drop=True))])
+    pair.n2.faults.activate([parse_fault(fault(drop=True))])
     pair.send("n1", 1, 2)
     wait_until(lambda: pair.n2.faults.reports()[0].hits == 2, pair.turn)
     assert pair.heard["n2"] == []
@@ -73,7 +73,7 @@ def test_delayed_messages_arrive_in_order_and_not_early_and_what_is_too_much_is_
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clock = pair.clock
-    pair.n1.faults.put_in_force([parse_fault(fault(delay_ms=80))])
+    pair.n1.faults.activate([parse_fault(fault(delay_ms=80))])
     pair.send("n1", 1, 2)
     pair.send("n1", 3)
     with monkeypatch.context() as full:
@@ -91,20 +91,20 @@ def test_delayed_messages_arrive_in_order_and_not_early_and_what_is_too_much_is_
 
 def test_a_cut_made_meanwhile_stops_messages_that_are_under_way(pair: Pair) -> None:
     slow, cut = parse_fault(fault(delay_ms=20)), parse_fault({**fault(drop=True), "id": "f2"})
-    pair.n1.faults.put_in_force([slow])
+    pair.n1.faults.activate([slow])
     pair.send("n1", 1)
-    pair.n1.faults.put_in_force([*pair.n1.faults.reports(), cut])
+    pair.n1.faults.activate([*pair.n1.faults.reports(), cut])
     pair.clock.at_s = 0.02
     pair.turn()
     assert [(one.id, one.hits) for one in pair.n1.faults.reports()] == [("f1", 1), ("f2", 1)]
-    pair.n1.faults.put_in_force([])
+    pair.n1.faults.activate([])
     pair.send("n1", 2)
     wait_until(lambda: bool(pair.heard["n2"]), pair.turn)
     assert pair.heard["n2"] == [2]
 
 
 def test_clients_are_served_whatever_the_faults(cluster: Cluster, pair: Pair) -> None:
-    pair.n1.faults.put_in_force(
+    pair.n1.faults.activate(
         [parse_fault(fault(link, drop=True)) for link in (("n1", "n2"), ("n2", "n1"))]
     )
     ask(cluster.client(), pair.served["n1"], 5)

@@ -7,13 +7,13 @@ from pathlib import Path
 import zmq
 
 from kvctl_node.ports import Instant
-from kvctl_node.ring.node_spec import Server
+from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.runtime.curve_keys import create_keys, key_path, load_key
 from kvctl_node.runtime.transport.peer_links import PeerLinks
 from kvctl_node.runtime.transport.poller import SocketPoll
-from kvctl_node.topology.addresses import Addresses
-from kvctl_node.topology.planning import make_plan
-from kvctl_node.topology.transitions import cancel
+from kvctl_node.topology.addresses import AddressBook
+from kvctl_node.topology.planning import plan_rebalance
+from kvctl_node.topology.transitions import cancel_change
 from tests.unit.node.runtime.runtime_fixtures import make_config, make_keys
 from tests.unit.node.topology.cluster_maps import founding_map
 
@@ -27,16 +27,16 @@ def test_a_joiner_is_linked_once_its_key_is_there_and_dropped_when_it_has_left(
 ) -> None:
     config = make_config(("n1", "n2", "n3"))
     keys = make_keys(tmp_path, ("n1", "n2", "n3"))
-    addresses, context = Addresses(config), zmq.Context()
+    addresses, context = AddressBook(config), zmq.Context()
     links = PeerLinks(context, SocketPoll(), config, "n1", load_key(key_path(keys, "n1")), keys)
-    links.follow(addresses)
+    links.use_addresses(addresses)
     links.on_tick(at(1.0))
     assert links.next_s() == float("inf")
     founding = founding_map(3)
-    new = Server("n4", "disk4", host="127.0.0.1", ports=(1, 2, 3))
-    plan = make_plan(founding, [*founding.members, new])
-    for cluster_map in (founding, plan.first_map):
-        addresses.follow(cluster_map)
+    new = RingNode("n4", "disk4", host="127.0.0.1", ports=(1, 2, 3))
+    plan = plan_rebalance(founding, [*founding.members, new])
+    for cluster_map in (founding, plan.first_topology):
+        addresses.update(cluster_map)
         links.on_tick(at(10.0))
     assert links.by_peer.keys() == {"n2", "n3"}
     assert links.next_s() == 11.0
@@ -46,7 +46,7 @@ def test_a_joiner_is_linked_once_its_key_is_there_and_dropped_when_it_has_left(
     assert links.next_s() == float("inf")
 
     links.by_peer["n4"].connected = True
-    addresses.follow(cancel(plan.first_map))
+    addresses.update(cancel_change(plan.first_topology))
     links.on_tick(at(20.0))
     assert "n4" in links.by_peer, "it still asks what became of it"
     links.by_peer["n4"].connected = False

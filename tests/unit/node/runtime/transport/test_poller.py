@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 import zmq
 
-from kvctl_node.runtime.transport.poller import TO_READ_OR_SEND, SocketPoll
+from kvctl_node.runtime.transport.poller import POLL_IN_OUT, SocketPoll
 from tests.unit.node.runtime.runtime_fixtures import wait_until
 
 
@@ -64,7 +64,7 @@ def test_the_descriptor_is_silent_about_messages_that_were_left(pair: Pair) -> N
     assert pair.router.recv_multipart() == [pair.identity, b"0"]
     pair.router.get(zmq.EVENTS)
     assert pair.socket_poll.wait(20) == set(), "which is why whoever leaves some has to say so"
-    pair.socket_poll.ask_again(pair.descriptor)
+    pair.socket_poll.recheck(pair.descriptor)
     assert pair.socket_poll.wait(10_000) == {pair.descriptor}
     assert pair.socket_poll.wait(20) == set(), "it is asked once, not for ever"
 
@@ -72,10 +72,10 @@ def test_the_descriptor_is_silent_about_messages_that_were_left(pair: Pair) -> N
 def test_a_socket_that_is_asked_again_in_vain_does_not_keep_from_waiting(pair: Pair) -> None:
     reader, writer = os.pipe()
     pair.socket_poll.add(reader)
-    pair.socket_poll.ask_again(pair.descriptor)
+    pair.socket_poll.recheck(pair.descriptor)
     assert pair.socket_poll.wait(0) == set()
     os.write(writer, b"x")
-    pair.socket_poll.ask_again(pair.descriptor)
+    pair.socket_poll.recheck(pair.descriptor)
     assert pair.socket_poll.wait(10_000) == {reader}
     os.close(reader)
     os.close(writer)
@@ -90,18 +90,18 @@ def test_messages_from_before_a_socket_was_added_are_found(pair: Pair) -> None:
 
 
 def test_what_was_removed_is_not_spoken_of(pair: Pair) -> None:
-    pair.socket_poll.ask_again(pair.descriptor)
+    pair.socket_poll.recheck(pair.descriptor)
     pair.socket_poll.remove(pair.descriptor)
     pair.dealer.send(b"x")
     wait_until(lambda: pair.router.get(zmq.EVENTS) & zmq.POLLIN)
-    pair.socket_poll.ask_again(pair.descriptor)
+    pair.socket_poll.recheck(pair.descriptor)
     assert pair.socket_poll.wait(20) == set()
 
 
 def test_room_to_send_makes_a_socket_ready_only_while_that_is_wanted(pair: Pair) -> None:
-    descriptor = pair.socket_poll.add_socket(pair.dealer, TO_READ_OR_SEND)
+    descriptor = pair.socket_poll.add_socket(pair.dealer, POLL_IN_OUT)
     assert descriptor in pair.socket_poll.wait(10_000)
-    pair.socket_poll.watch_for(descriptor)
+    pair.socket_poll.set_events(descriptor)
     wait_until(lambda: not pair.socket_poll.wait(0), lambda: pair.dealer.get(zmq.EVENTS))
-    pair.socket_poll.watch_for(descriptor, TO_READ_OR_SEND)
+    pair.socket_poll.set_events(descriptor, POLL_IN_OUT)
     assert pair.socket_poll.wait(0) == {descriptor}

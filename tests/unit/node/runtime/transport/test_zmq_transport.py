@@ -248,7 +248,7 @@ def test_what_a_turn_left_makes_the_next_poll_return_at_once(
     for number in range(1, 6):
         client.send([ClientDescribe(number)])
     wait_until(lambda: bool(served.transport._clients.get(zmq.EVENTS) & zmq.POLLIN))
-    served.transport._poll.ask_again(served.transport._requests_in.descriptor)
+    served.transport._poll.recheck(served.transport._requests_in.descriptor)
     for number in range(1, 6):
         ((_, requests),) = served.transport.receive(10_000).requests
         assert [one.id for one in requests] == [number]

@@ -11,7 +11,7 @@ from kvctl_node.storage.sstable.bloom_filter import (
     PATTERN_BITS,
     PATTERN_COUNT,
     BloomFilter,
-    bits_of,
+    pattern_bits,
 )
 
 
@@ -34,7 +34,9 @@ def test_a_key_that_was_added_is_always_a_maybe(
     asked = keys + others
     maybe = [at for at, key in enumerate(asked) if asks(read_back, key)]
     assert maybe[: len(keys)] == list(range(len(keys)))
-    assert bloom.any_of(map(hash_of, asked)) == maybe, "to ask for several is to ask for each"
+    assert bloom.matching_indexes(map(hash_of, asked)) == maybe, (
+        "to ask for several is to ask for each"
+    )
 
 
 @pytest.mark.parametrize(
@@ -63,7 +65,7 @@ def test_the_keys_of_one_partition_spread_as_well() -> None:
 
 def test_patterns_are_the_same_for_ever() -> None:
     """Filters are stored: other patterns would make false negatives of every one of them."""
-    patterns = [bits_of(number) for number in range(PATTERN_COUNT)]
+    patterns = [pattern_bits(number) for number in range(PATTERN_COUNT)]
     assert {len(set(bits)) for bits in patterns} == {PATTERN_BITS}
     assert len(patterns) == PATTERN_COUNT
     assert len(set(patterns)) > 0.99 * PATTERN_COUNT

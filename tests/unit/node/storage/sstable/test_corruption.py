@@ -14,7 +14,7 @@ import pytest
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Position
 from kvctl_node.storage.memtable import Memtable
-from kvctl_node.storage.sstable.block import place_of
+from kvctl_node.storage.sstable.block import encode_sort_key
 from kvctl_node.storage.sstable.reader import SSTable
 from kvctl_node.storage.sstable.record_codec import ABSENT, encode_payload
 from kvctl_node.storage.sstable.writer import flush
@@ -26,7 +26,7 @@ HELD = range(2, LAST + 1, 2)
 
 
 def place(number: int) -> bytes:
-    return place_of(number // 40, key(number))
+    return encode_sort_key(number // 40, key(number))
 
 
 FROM_95 = [(place(number), encode_payload(record(number))) for number in HELD if number >= 95]
@@ -40,7 +40,7 @@ def made(directory: Path, table_id: int = 1) -> SSTable:
 
 
 def read_from(table: SSTable, start: Position) -> list[tuple[bytes, bytes]]:
-    return list(table.scan(place_of(*start), place_of(100, b"")))
+    return list(table.scan(encode_sort_key(*start), encode_sort_key(100, b"")))
 
 
 def check(table: SSTable, step: int = 1) -> int:
@@ -88,7 +88,7 @@ def test_a_flipped_bit_anywhere_gives_the_right_answer_or_an_error(tmp_path: Pat
         damaged = bytearray(sound)
         damaged[offset] ^= 1 << offset % 8
         table.path.write_bytes(damaged)
-        table.damage = ""
+        table.corruption = ""
         errors += check(table, step=31)
     assert errors > 50
 

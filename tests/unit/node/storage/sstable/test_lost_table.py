@@ -35,10 +35,10 @@ def three_tables(directory: Path) -> list[Path]:
 
 def give_up(engine: SqliteStorageEngine, partitions: Collection[int] = range(PARTITIONS)) -> bool:
     """Whether no table is in quarantine any more."""
-    assert engine.settle(30)
-    engine.forget_quarantined(partitions)
+    assert engine.wait_until_idle(30)
+    engine.discard_quarantined(partitions)
     engine.commit()
-    assert engine.settle(30)
+    assert engine.wait_until_idle(30)
     return not engine.stats().corrupt_sstables
 
 
@@ -57,7 +57,7 @@ def test_older_versions_of_what_was_lost_do_not_come_back(
     oldest, lost, _ = three_tables(tmp_path)
     harm(lost)
     engine = open_engine(tmp_path)
-    assert engine.settle(30)
+    assert engine.wait_until_idle(30)
     assert engine.stats().corrupt_sstables == (lost.name,)
     for number in (120, 160):
         with pytest.raises(CorruptRecordError):
@@ -80,13 +80,13 @@ def test_a_newer_table_that_is_damaged_while_an_older_one_waits_is_given_up_with
     _, lost, newest = three_tables(tmp_path)
     lost.unlink()
     engine = open_engine(tmp_path)
-    assert engine.settle(30)
-    assert engine.holes() == {1}
-    engine.forget_quarantined({1})
+    assert engine.wait_until_idle(30)
+    assert engine.corrupt_partitions() == {1}
+    engine.discard_quarantined({1})
     newest.write_bytes(newest.read_bytes().replace(b"newest", b"nevest"))
     with pytest.raises(CorruptRecordError):
         engine.get(1, key(105))
-    assert engine.holes() is None, "there is more now"
+    assert engine.corrupt_partitions() is None, "there is more now"
     assert give_up(engine)
     engine.check_invariants()
     assert all(engine.get(1, key(number)) is None for number in range(100, 200))
@@ -97,9 +97,9 @@ def test_a_newer_table_that_is_damaged_while_an_older_one_waits_is_given_up_with
 def test_a_table_without_a_single_damaged_record_is_salvaged_whole(tmp_path: Path) -> None:
     three_tables(tmp_path)
     engine = open_engine(tmp_path)
-    engine.tables.newest_first[1].condemn("found by someone else")
+    engine.tables.newest_first[1].quarantine("found by someone else")
     assert engine.get(1, key(120)) == NEW, "it is read from sound bytes"
-    assert engine.settle(30)
+    assert engine.wait_until_idle(30)
     assert not engine.stats().corrupt_sstables
     assert engine.get(1, key(120)) == NEW
     engine.close()
@@ -136,11 +136,11 @@ def readable(engine: SqliteStorageEngine) -> dict[int, Record | None]:
 
 def check_salvaged(engine: SqliteStorageEngine, before: Collection[int]) -> None:
     """Give up what cannot be read, and nothing else is missing; no old version came back."""
-    assert engine.settle(30)
-    holes = engine.holes()
+    assert engine.wait_until_idle(30)
+    holes = engine.corrupt_partitions()
     assert holes
     assert give_up(engine, holes)
-    assert engine.holes() == frozenset()
+    assert engine.corrupt_partitions() == frozenset()
     answers = readable(engine)
     assert len(answers) == len(KEYS)
     assert set(answers.values()) <= {NEW, None}
@@ -180,7 +180,7 @@ def test_holes_are_those_on_the_disk_whatever_sqlite_remembers(tmp_path: Path) -
     with path.open("r+b") as file:
         file.write(data)
     assert len(readable(engine)) < len(KEYS)
-    assert engine.holes() is None, "not known yet"
+    assert engine.corrupt_partitions() is None, "not known yet"
     check_salvaged(engine, ())
     engine.close()
 
@@ -191,7 +191,7 @@ def test_a_table_that_lost_more_than_is_given_up_stays_in_quarantine(tmp_path: P
     before = readable(engine)
     assert 1201 not in before
     assert not give_up(engine, {0, 2, 3})
-    assert engine.holes() == {place(1201)[0]}
+    assert engine.corrupt_partitions() == {place(1201)[0]}
     check_salvaged(engine, before)
     engine.close()
 
@@ -201,10 +201,10 @@ def test_a_table_that_loses_more_after_it_was_given_up_is_asked_for_again(tmp_pa
     destroy(path, 1201)
     engine = open_engine(tmp_path)
     assert 1201 not in readable(engine)
-    assert engine.settle(30)
+    assert engine.wait_until_idle(30)
     destroy(path, 1205)
     assert not give_up(engine, {place(1201)[0]})
-    assert engine.holes() == {place(1201)[0], place(1205)[0]}
+    assert engine.corrupt_partitions() == {place(1201)[0], place(1205)[0]}
     check_salvaged(engine, ())
     engine.close()
 
@@ -214,10 +214,10 @@ def test_a_table_that_can_be_read_again_loses_only_what_a_newer_one_hides(tmp_pa
     lost.unlink()
     away = oldest.rename(tmp_path / "away")
     engine = open_engine(tmp_path)
-    assert engine.settle(30)
-    engine.forget_quarantined({1})
+    assert engine.wait_until_idle(30)
+    engine.discard_quarantined({1})
     away.rename(oldest)
-    assert engine.settle(30)
+    assert engine.wait_until_idle(30)
     assert not engine.stats().corrupt_sstables
     assert all(engine.get(1, key(number)) is None for number in range(110, 200))
     assert engine.get(1, key(300)) == OLD
@@ -228,7 +228,7 @@ def test_what_was_given_up_is_not_taken_for_a_table_that_is_damaged_later(tmp_pa
     oldest, lost, _ = three_tables(tmp_path)
     lost.unlink()
     engine = open_engine(tmp_path)
-    assert engine.settle(30)
+    assert engine.wait_until_idle(30)
     oldest.write_bytes(oldest.read_bytes().replace(b"old", b"odd", 1))
     assert not give_up(engine, {1})
     assert engine.stats().corrupt_sstables == (oldest.name, lost.name)
@@ -264,10 +264,10 @@ def test_sound_tables_are_merged_while_there_is_no_room_for_a_damaged_one(tmp_pa
         engine.freeze_memtable()
     deadline_s = time.monotonic() + 30
     while not (engine.stats().compactions and "disk space" in engine.stats().background_error):
-        assert not engine.settle(0.02)
+        assert not engine.wait_until_idle(0.02)
         assert time.monotonic() < deadline_s, engine.stats()
     assert engine.stats().corrupt_sstables == (path.name,)
-    assert engine.holes() is None, "nothing is given up that cannot be replaced"
+    assert engine.corrupt_partitions() is None, "nothing is given up that cannot be replaced"
     free_bytes += 1
     check_salvaged(engine, ())
     assert engine.stats().background_error == ""
@@ -280,7 +280,7 @@ def test_a_table_that_stays_in_quarantine_has_no_copy_beside_it(tmp_path: Path) 
     files = set((tmp_path / "sstables").iterdir())
     engine = open_engine(tmp_path)
     assert 1201 not in readable(engine)
-    assert engine.settle(30)
-    assert engine.holes()
+    assert engine.wait_until_idle(30)
+    assert engine.corrupt_partitions()
     assert set((tmp_path / "sstables").iterdir()) == files
     engine.close()

@@ -9,17 +9,17 @@ from hypothesis import strategies as st
 
 from kvctl_node.ports import Record
 from kvctl_node.storage.sstable.record_codec import ABSENT
-from kvctl_node.storage.sstable.row_cache import ANSWER_OVERHEAD_BYTES, AnswerCache
+from kvctl_node.storage.sstable.row_cache import CACHE_ENTRY_OVERHEAD_BYTES, RowCache
 from tests.unit.node.storage.stores import flush, flushed, holds, key, open_engine
 
-BUDGET = 40 * ANSWER_OVERHEAD_BYTES
+BUDGET = 40 * CACHE_ENTRY_OVERHEAD_BYTES
 
 
 @given(asked=st.lists(st.integers(0, 200), max_size=600), size=st.sampled_from([0, 100, 5000]))
 def test_an_answer_is_the_one_that_was_put_or_none_and_memory_is_bounded(
     asked: list[int], size: int
 ) -> None:
-    cache = AnswerCache(BUDGET)
+    cache = RowCache(BUDGET)
     for number in asked:
         expected = Record(b"%d" % number + b"." * size, b"") if number % 3 else None
         found = cache.get(key(number))
@@ -27,12 +27,12 @@ def test_an_answer_is_the_one_that_was_put_or_none_and_memory_is_bounded(
         if found is ABSENT:
             cache.put(key(number), expected)
         kept = [r for part in (cache._young, cache._old) for r in part.values()]
-        used = sum(ANSWER_OVERHEAD_BYTES + len(r.content if r else b"") for r in kept)
-        assert used <= BUDGET + 2 * (ANSWER_OVERHEAD_BYTES + size + 10)
+        used = sum(CACHE_ENTRY_OVERHEAD_BYTES + len(r.content if r else b"") for r in kept)
+        assert used <= BUDGET + 2 * (CACHE_ENTRY_OVERHEAD_BYTES + size + 10)
 
 
 def test_what_is_asked_again_and_again_stays() -> None:
-    cache = AnswerCache(BUDGET)
+    cache = RowCache(BUDGET)
     cache.put(key(0), None)
     for number in range(1, 1000):
         assert cache.get(key(0)) is None
