@@ -1,12 +1,11 @@
 """The put coordinator, from the client's request to the last replica's acknowledgment.
 
-    start ──┬─ usually ────────────────────────────▶ store locally, send to the other replicas
-            │                                          │
-            └─ a retry, or an overwrite without an     ▼
-               authoritative record ▶ READING ──▶ REPLICATING ── W acks ──▶ respond
-                                       │           ▲   │  │ too few: indeterminate
-                      too few, for a retry:        │   ▼  ▼
-                      unavailable      (once) REPLACING  collect the remaining replies
+The coordinator is a state machine, like Riak's `riak_kv_put_fsm`. `PutState` names its states, and
+`TRANSITIONS` lists the moves between them. Its events are `start` (or `resume`), `on_reply`,
+`on_link_lost` and `on_deadline`. The two common paths are:
+
+    put with a context, or blind    PREPARING ─▶ REPLICATING ─ W acks ────────────▶ DRAINING
+    overwrite                       PREPARING ─▶ OVERWRITING ─ W acks, R reports ─▶ CONFIRMING
 
 Before the put is stored locally, any failure is definite (`unavailable` or a rejection). After
 that, failures are `indeterminate` (Dynamo §4.5, and Maelstrom's two error categories). The
@@ -28,6 +27,8 @@ Retries always read from the replicas first. See `read_before_write` for both ca
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from enum import Enum, auto
 from typing import Final
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
@@ -74,7 +75,59 @@ from kvctl_node.replication.replica.overwrite_fixups import (
     retract_version,
 )
 
-# Use plain integers, because accessing an enum member costs as much as a small function call.
+
+class PutState(Enum):
+    """The state of a put. The machine stops, in any state, when the coordinator is `done`."""
+
+    PREPARING = auto()
+    """Checking the request. Nothing has been stored or sent."""
+    READING = auto()
+    """Reading from the replicas before writing. This attempt has not replicated anything."""
+    REPLICATING = auto()
+    """Stored locally, and waiting for W acks."""
+    OVERWRITING = auto()
+    """Stored locally, and waiting for W acks and for R replicas to report what they held."""
+    SUPERSEDING = auto()
+    """Replicating in rounds, because the record holds older versions that must be superseded."""
+    REPLACING = auto()
+    """Waiting for W acks in the last round, whose record replaces the one first sent."""
+    DRAINING = auto()
+    """Answered, and collecting the remaining acks to find the replicas that need a hint."""
+    CONFIRMING = auto()
+    """Draining a single-round overwrite, whose record is marked stable if all primaries ack."""
+
+
+# Use module constants, because accessing an enum member costs as much as a small function call.
+_PREPARING: Final = PutState.PREPARING
+_READING: Final = PutState.READING
+_REPLICATING: Final = PutState.REPLICATING
+_OVERWRITING: Final = PutState.OVERWRITING
+_SUPERSEDING: Final = PutState.SUPERSEDING
+_REPLACING: Final = PutState.REPLACING
+_DRAINING: Final = PutState.DRAINING
+_CONFIRMING: Final = PutState.CONFIRMING
+
+TRANSITIONS: Final[Mapping[tuple[PutState, PutState], str]] = {
+    (_PREPARING, _READING): "a retry, or an overwrite that cannot rely on the local record",
+    (_PREPARING, _REPLICATING): "a blind put, a put with a context, or a restore was stored here",
+    (_PREPARING, _OVERWRITING): "an overwrite superseded the local record",
+    (_READING, _REPLICATING): "enough replicas responded",
+    (_READING, _SUPERSEDING): "the read found an earlier attempt that left older versions",
+    (_REPLICATING, _DRAINING): "the client was answered",
+    (_OVERWRITING, _CONFIRMING): "the client was answered",
+    (_OVERWRITING, _REPLACING): "a replica reported an unknown version",
+    (_OVERWRITING, _SUPERSEDING): "older versions remain, and there is no replacement dot",
+    (_SUPERSEDING, _SUPERSEDING): "a round ended, and older versions remain",
+    (_SUPERSEDING, _REPLACING): "a round ended, and no older version remains",
+    (_SUPERSEDING, _DRAINING): "the client was told that the outcome is indeterminate",
+    (_REPLACING, _DRAINING): "the client was answered",
+}
+"""Every (from, to) transition and its cause.
+
+Only `_start_read`, `_replicate`, `resume` and `respond` change the state. Tests check
+them against this table, so that requests do not pay for a lookup.
+"""
+
 _OVERWRITE: Final = int(PutKind.OVERWRITE)
 _RESTORE: Final = int(PutKind.RESTORE)
 _WITH_CONTEXT: Final = frozenset((int(PutKind.CONTEXT), _RESTORE))
@@ -82,6 +135,13 @@ _WITH_CONTEXT: Final = frozenset((int(PutKind.CONTEXT), _RESTORE))
 
 class PutCoordinator(RequestCoordinator):
     """Coordinator for a single put or delete, on a node that is in the key's replica plan."""
+
+    _prior_read: PriorRead
+    """The read that precedes the write. Set on entering READING."""
+    _minted: MintedVersion
+    """The locally stored version. Set at the start of each replication round."""
+    _older_dots: frozenset[Dot]
+    """The older versions that must be superseded before success. Set on entering SUPERSEDING."""
 
     def __init__(
         self,
@@ -101,14 +161,11 @@ class PutCoordinator(RequestCoordinator):
         self._quorum = plan.quorum(self._w)
         self._sloppy = (request.mode or here.quorum.mode) == QuorumMode.SLOPPY
         self._client_context: CausalContext = EMPTY_CONTEXT
-        self._prior_read: PriorRead | None = None
-        """The read that precedes the write, while it is in progress and nothing is stored."""
-        self._wants_reports = False
-        """Whether replicas are asked to report the record that they held before the put."""
+        self._state = _PREPARING
         self._reports: ReadResolver | None = None
         """The replicas' reports, or None while all of them match the local record."""
-        self._older_dots: frozenset[Dot] = frozenset()
-        """Older versions in the replicated record that must be superseded before success."""
+
+    # ------------------------------------------------------------ events
 
     def start(self, now: Instant) -> None:
         here, request = self.here, self._request
@@ -136,6 +193,68 @@ class PutCoordinator(RequestCoordinator):
         else:
             self._replicate_new(self._client_context, now)
 
+    def resume(self, minted: MintedVersion, quorum: Quorum, *, answered: bool) -> None:
+        """Take over a put from a batch, in place of `start`.
+
+        The put is already stored locally and sent to the replicas. Those acknowledged in `quorum`
+        have stored it, and their previous record matched the local one.
+        """
+        self._minted = minted
+        self._state = _OVERWRITING if self._request.kind == _OVERWRITE else _REPLICATING
+        self._quorum.add_all(quorum)
+        if answered:
+            self.answered = True
+            self._state = _CONFIRMING if self._state is _OVERWRITING else _DRAINING
+
+    def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
+        if type(message) is ReplicaPutAck:
+            if self._state is not _READING and self._quorum.add_ack(sender):
+                if self._reports is not None:
+                    self._reports.quorum.add_ack(sender)
+                self._check_acks(now)
+        elif isinstance(message, ReplicaPutReport):
+            # An ack from a replica whose previous record differed from the local one.
+            if self._state is not _READING and self._quorum.is_waiting_for(sender):
+                if self._state is _OVERWRITING:
+                    reports = self._ensure_reports()
+                    reports.add(sender, message.state, message.content, message.recent)
+                self._quorum.add_ack(sender)
+                self._check_acks(now)
+        elif isinstance(message, ReplicaRefused):
+            self.on_link_lost(sender, now)
+        elif self._state is _READING and self._prior_read.add_reply(sender, message):
+            self._check_read(self._prior_read, now)
+
+    def on_link_lost(self, peer: str, now: Instant) -> None:
+        if self._state is _READING:
+            prior = self._prior_read
+            if prior.quorum.is_waiting_for(peer):
+                prior.quorum.add_failure(peer)
+                self._check_read(prior, now)
+        elif self._quorum.is_waiting_for(peer):
+            # The peer will neither acknowledge nor report its versions, so store a hint for it.
+            if self._state is _OVERWRITING:
+                self._ensure_reports().quorum.add_failure(peer)
+            self._quorum.add_failure(peer)
+            primary, key = self._plan.by_node[peer], self._request.key
+            self.here.handoff.store_hints([primary], self._partition, key, now, counted=False)
+            self._check_acks(now)
+
+    def on_deadline(self, now: Instant) -> None:
+        if self._state is _READING:
+            self._fail_reading(self._prior_read)
+            return
+        targets = self._plan.by_node.items()
+        unresponsive = tuple(
+            [primary for node, primary in targets if self._quorum.is_waiting_for(node)]
+        )
+        store_local_hints(self.here, unresponsive, self._partition, self._request.key, now)
+        if not self.answered:
+            self._fail_replicating()
+        self.done = True
+
+    # ------------------------------------------------------------ PREPARING
+
     def _overwrite(self, now: Instant) -> None:
         """Overwrite the local record, or read from the replicas first if that is not safe.
 
@@ -149,31 +268,34 @@ class PutCoordinator(RequestCoordinator):
         if minted is None:
             self._start_read(now)
         else:
-            self._wants_reports = True
-            self._replicate(minted, now)
+            self._replicate(_OVERWRITING, minted, now)
 
-    def too_few_reachable(self) -> Failed:
-        """Return the failure for a put that cannot reach enough replicas to start."""
-        return put_responses.too_few_reachable(self.origin.request_id, self._plan, self._w)
+    def _restore(self, now: Instant) -> None:
+        """Store versions from a backup, superseding those that the client's context covers.
 
-    def on_reply(self, sender: str, message: Reply, now: Instant) -> None:
-        if type(message) is ReplicaPutAck:
-            if self._prior_read is None and self._quorum.add_ack(sender):
-                if self._reports is not None:
-                    self._reports.quorum.add_ack(sender)
-                self._check_acks(now)
-        elif isinstance(message, ReplicaPutReport):
-            self._on_report(sender, message, now)
-        elif isinstance(message, ReplicaRefused):
-            self.on_link_lost(sender, now)
-        elif self._prior_read is not None and self._prior_read.add_reply(sender, message):
-            self._check_read(self._prior_read, now)
+        A retry merges an identical object, so no idempotency lookup is needed.
+        """
+        here, request = self.here, self._request
+        try:
+            restored = restore_object(
+                request.value,
+                self._client_context,
+                request=(request.client, request.sequence),
+                stamp_ms=request.started_ms,
+                limits=here.limits,
+            )
+        except InvalidRequestError as error:
+            self.fail_with(error, FailureKind.INVALID)
+            return
+        record = here.replica.adopt(self._partition, request.key, restored, EMPTY_IDEMPOTENCY_LOG)
+        versions, dot = decode_object(record.content).version_count, restored.siblings[-1].dot
+        self._replicate(_REPLICATING, MintedVersion(record, dot, versions, restored.context), now)
 
-    # ------------------------------------------------------------ read before write
+    # ------------------------------------------------------------ READING
 
     def _start_read(self, now: Instant) -> None:
         prior = PriorRead(self.here, self._request, self._partition, self._plan.read_plan)
-        self._prior_read = prior
+        self._state, self._prior_read = _READING, prior
         prior.send(self.id, self.deadline_ms)
         self._check_read(prior, now)
 
@@ -200,12 +322,14 @@ class PutCoordinator(RequestCoordinator):
         """
         earlier = prior.adopt_earlier(self._client_context, now, was_in_flight=self.origin.stored)
         if earlier is not None:
-            request = self._request
+            request, state = self._request, _REPLICATING
             if request.kind == _OVERWRITE:
                 stored = decode_object(earlier.record.content)
                 request_id = (request.client, request.sequence)
                 self._older_dots = find_dots_missed_by_attempt(prior, stored, request_id)
-            self._replicate(earlier, now)
+                if self._older_dots:
+                    state = _SUPERSEDING
+            self._replicate(state, earlier, now)
         elif self._request.attempt and not prior.can_apply_retry():
             self.reject(put_responses.idempotency_undecidable(self.origin.request_id))
         else:
@@ -220,7 +344,7 @@ class PutCoordinator(RequestCoordinator):
         else:
             self._replicate_new(self._client_context, now)
 
-    # ------------------------------------------------------------ replication
+    # ------------------------------------------------------------ REPLICATING and later states
 
     def _replicate_new(self, seen: CausalContext | None, now: Instant) -> None:
         try:
@@ -228,43 +352,12 @@ class PutCoordinator(RequestCoordinator):
         except OverloadedError as error:
             self.fail_with(error, FailureKind.OVERLOADED)
             return
-        self._replicate(minted, now)
+        self._replicate(_REPLICATING, minted, now)
 
-    def _restore(self, now: Instant) -> None:
-        """Store versions from a backup, superseding those that the client's context covers.
-
-        A retry merges an identical object, so no idempotency lookup is needed.
-        """
-        here, request = self.here, self._request
-        try:
-            restored = restore_object(
-                request.value,
-                self._client_context,
-                request=(request.client, request.sequence),
-                stamp_ms=request.started_ms,
-                limits=here.limits,
-            )
-        except InvalidRequestError as error:
-            self.fail_with(error, FailureKind.INVALID)
-            return
-        record = here.replica.adopt(self._partition, request.key, restored, EMPTY_IDEMPOTENCY_LOG)
-        versions, dot = decode_object(record.content).version_count, restored.siblings[-1].dot
-        self._replicate(MintedVersion(record, dot, versions, restored.context), now)
-
-    def resume(self, minted: MintedVersion, quorum: Quorum, *, answered: bool) -> None:
-        """Take over a put from a batch, in place of `start`.
-
-        The put is already stored locally and sent to the replicas. Those acknowledged in `quorum`
-        have stored it, and their previous record matched the local one.
-        """
-        self._minted, self.answered = minted, answered
-        self._wants_reports = self._request.kind == _OVERWRITE
-        self._quorum.add_all(quorum)
-
-    def _replicate(self, minted: MintedVersion, now: Instant) -> None:
-        """Send the locally stored version, which is durable after this turn, to the replicas."""
+    def _replicate(self, state: PutState, minted: MintedVersion, now: Instant) -> None:
+        """Enter `state` and send the stored version, durable after this turn, to the replicas."""
         here, plan = self.here, self._plan
-        self._minted, self._prior_read = minted, None
+        self._state, self._minted = state, minted
         if here.tracer.active:
             here.tracer.on_stored(self.id)
         record = minted.record
@@ -279,7 +372,7 @@ class PutCoordinator(RequestCoordinator):
             self.deadline_ms,
             minted.base.digest,
             "",
-            self._wants_reports,
+            state is _OVERWRITING,
             fingerprint_log(minted.base.recent),
         )
         fan_out(here, plan, message, self._request.attempt)
@@ -287,46 +380,26 @@ class PutCoordinator(RequestCoordinator):
             store_hints_for_unreachable(here, plan, self._partition, self._request.key, now)
         self._check_acks(now)
 
-    def _on_report(self, sender: str, message: ReplicaPutReport, now: Instant) -> None:
-        """Handle an acknowledgment from a replica whose previous record differed from ours."""
-        if self._prior_read is not None or not self._quorum.is_waiting_for(sender):
-            return
-        if self._wants_reports and not self.answered:
-            reports = self._ensure_reports()
-            reports.add(sender, message.state, message.content, message.recent)
-        self._quorum.add_ack(sender)
-        self._check_acks(now)
-
-    def _ensure_reports(self) -> ReadResolver:
-        """Return the report resolver, which counts authoritative replies separately from acks."""
-        if self._reports is None:
-            here, read_plan = self.here, self._plan.read_plan
-            quorum = read_plan.quorum(here.quorum.r).add_all(self._quorum)
-            recent_max = here.limits.recent_requests_max
-            self._reports = ReadResolver(quorum, None, recent_max=recent_max)
-        return self._reports
-
     def _check_acks(self, now: Instant) -> None:
-        quorum = self._quorum
-        if not self.answered:
-            if quorum.is_reached and self._older_dots:
-                if len(quorum.acked) > 1 or quorum.is_complete:  # A round trip has passed.
-                    self._wait_for_successor(now)
-            elif quorum.is_reached:
-                if self._wants_reports and self.here.quorum.r > self._w:
-                    self._ensure_reports()
-                if self._reports is None:
-                    self.respond(self._success())
-                else:
-                    self._check_reports(self._reports, now)
-            elif quorum.is_missed:
-                self._fail_replicating()
-            else:
+        """Take the current state's next step, after the write quorum has counted a reply."""
+        state, quorum = self._state, self._quorum
+        if state is _DRAINING or state is _CONFIRMING:
+            pass
+        elif not quorum.is_reached:
+            if not quorum.is_missed:
                 return  # Usually, more acknowledgments are still to come.
-        self.done = self._quorum.is_complete
+            self._fail_replicating()
+        elif state is _OVERWRITING and (self._reports is not None or self.here.quorum.r > self._w):
+            self._check_reports(self._reports or self._ensure_reports(), now)
+        elif state is _SUPERSEDING:
+            if len(quorum.acked) > 1 or quorum.is_complete:  # A round trip has passed.
+                self._wait_for_successor(self._older_dots, now)
+        else:
+            self.respond(self._success())
+        self.done = self._quorum.is_complete  # The step may have started a new round.
         if (
             self.done
-            and self._wants_reports
+            and self._state is _CONFIRMING
             and (self._reports is None or not self._reports.has_mismatch)
             and self._plan.read_subplan is None
             and not self._plan.degraded
@@ -336,7 +409,16 @@ class PutCoordinator(RequestCoordinator):
             # All primaries have stored the put, and all previously matched the local record.
             self.here.replica.stability.mark_stable(self._request.key, self._minted.record)
 
-    # ------------------------------------------------------------ replacement dots
+    # ------------------------------------------------------------ OVERWRITING and SUPERSEDING
+
+    def _ensure_reports(self) -> ReadResolver:
+        """Return the report resolver, which counts authoritative replies separately from acks."""
+        if self._reports is None:
+            here, read_plan = self.here, self._plan.read_plan
+            quorum = read_plan.quorum(here.quorum.r).add_all(self._quorum)
+            recent_max = here.limits.recent_requests_max
+            self._reports = ReadResolver(quorum, None, recent_max=recent_max)
+        return self._reports
 
     def _check_reports(self, reports: ReadResolver, now: Instant) -> None:
         """Finish an overwrite that has W acks, or replace its dot if the reports require that."""
@@ -365,37 +447,36 @@ class PutCoordinator(RequestCoordinator):
                 *target, dot, known, base, applied=applied, given=client_context
             )
         if minted is not None:
-            self._replicate_again(minted, now)
+            self._replicate_again(_REPLACING, minted, now)
         elif applied is not None:
             self._fail_replicating()
         elif older := find_older_dots(reports, self.began.wall_ms):
-            self._older_dots = older
             here.replica.adopt(self._partition, request.key, known, reports.idempotency_log)
-            self._wait_for_successor(now)
+            self._wait_for_successor(older, now)
         else:
             self.respond(self._success())  # Already superseded, and the other versions are newer.
 
-    def _wait_for_successor(self, now: Instant) -> None:
+    def _wait_for_successor(self, older: frozenset[Dot], now: Instant) -> None:
         """Replicate the current record again, for the last time if no older version remains."""
         here, sent = self.here, self._minted
         is_out_of_rounds = self.id & ROUND_BITS == ROUND_BITS
         if is_out_of_rounds or self.is_expired(now) or not here.storage.accepts_writes():
-            self._fail_replicating()
+            self.respond(put_responses.not_replaced(self.origin.request_id))
             return
         target = (self._partition, self._request.key)
         record = here.replica.apply(*target, sent.record.content, sent.record.recent)
         stored = decode_object(record.content)
-        self._older_dots = filter_live_dots(self._older_dots, stored)
+        self._older_dots = filter_live_dots(older, stored)
         current = MintedVersion(record, sent.dot, stored.version_count, sent.answer)
-        self._replicate_again(current, now)
+        self._replicate_again(_SUPERSEDING if self._older_dots else _REPLACING, current, now)
 
-    def _replicate_again(self, minted: MintedVersion, now: Instant) -> None:
+    def _replicate_again(self, state: PutState, minted: MintedVersion, now: Instant) -> None:
         """Start another replication round under a new ID, so that late replies are ignored."""
         lost = self._quorum.failed
-        self._wants_reports, self._reports = False, None
+        self._reports = None
         self._quorum = self._plan.quorum(self._w)
         self.id += NEXT_ROUND
-        self._replicate(minted, now)
+        self._replicate(state, minted, now)
         for node in lost:
             self.on_link_lost(node, now)
 
@@ -403,6 +484,11 @@ class PutCoordinator(RequestCoordinator):
 
     def respond(self, reply: ClientReply) -> None:
         super().respond(reply)
+        state = self._state
+        if state is _OVERWRITING:
+            self._state = _CONFIRMING
+        elif state is not _PREPARING and state is not _READING:  # A rejection stops the machine.
+            self._state = _DRAINING
         if type(reply) is PutDone:
             self._record_write_event(is_confirmed=True)
             return
@@ -411,7 +497,7 @@ class PutCoordinator(RequestCoordinator):
             request = self._request
             target = (self.here.replica, self._partition, request.key)
             pin_idempotency_record(*target, (request.client, request.sequence))
-        if indeterminate and self._prior_read is None:
+        if indeterminate and state is not _READING:
             self._record_write_event(is_confirmed=False)
 
     def _record_write_event(self, *, is_confirmed: bool) -> None:
@@ -430,51 +516,26 @@ class PutCoordinator(RequestCoordinator):
 
     def _fail_replicating(self) -> None:
         request_id, stored = self.origin.request_id, self._quorum
-        if self._older_dots and stored.is_reached:
+        if self._state is _SUPERSEDING and stored.is_reached:
             self.respond(put_responses.not_replaced(request_id))
             return
         reports = self._quorum if self._reports is None else self._reports.quorum
-        reads = reports if self._wants_reports else None
+        reads = reports if self._state is _OVERWRITING else None
         self.respond(put_responses.replication_failure(request_id, stored, self._w, reads))
 
-    # ------------------------------------------------------------ unreachable replicas and
-    # deadlines
+    # ------------------------------------------------------------ queries
 
-    def on_link_lost(self, peer: str, now: Instant) -> None:
-        prior = self._prior_read
-        if prior is not None:
-            if prior.quorum.is_waiting_for(peer):
-                prior.quorum.add_failure(peer)
-                self._check_read(prior, now)
-        elif self._quorum.is_waiting_for(peer):
-            # The peer will neither acknowledge nor report its versions, so store a hint for it.
-            if self._wants_reports and not self.answered:
-                self._ensure_reports().quorum.add_failure(peer)
-            self._quorum.add_failure(peer)
-            primary, key = self._plan.by_node[peer], self._request.key
-            self.here.handoff.store_hints([primary], self._partition, key, now, counted=False)
-            self._check_acks(now)
+    def too_few_reachable(self) -> Failed:
+        """Return the failure for a put that cannot reach enough replicas to start."""
+        return put_responses.too_few_reachable(self.origin.request_id, self._plan, self._w)
 
     def unfinished_requests(self) -> list[UnfinishedRequest]:
-        request = self._request if self._prior_read is not None else as_retry(self._request)
+        request = self._request if self._state is _READING else as_retry(self._request)
         return [(request, self.origin)]
-
-    def on_deadline(self, now: Instant) -> None:
-        if self._prior_read is not None:
-            self._fail_reading(self._prior_read)
-            return
-        targets = self._plan.by_node.items()
-        unresponsive = tuple(
-            [primary for node, primary in targets if self._quorum.is_waiting_for(node)]
-        )
-        store_local_hints(self.here, unresponsive, self._partition, self._request.key, now)
-        if not self.answered:
-            self._fail_replicating()
-        self.done = True
 
     @property
     def current_quorum(self) -> Quorum:
-        return self._quorum if self._prior_read is None else self._prior_read.quorum
+        return self._prior_read.quorum if self._state is _READING else self._quorum
 
     def subject(self) -> RequestSubject:
         op = "del" if self._request.value is None else "put"

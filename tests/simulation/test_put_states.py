@@ -1,0 +1,30 @@
+"""The put coordinator makes only the transitions that its table declares."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl_node.coordinator.put import TRANSITIONS, PutCoordinator, PutState
+from tests.simulation.seeds import run_seed
+from tests.simulation.test_mutants import FULL_FRAMES, LOST_COORDINATORS, RACES
+
+
+def test_puts_visit_every_state_through_declared_transitions(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    observed: set[tuple[PutState, PutState]] = set()
+
+    def record_transition(self: PutCoordinator, name: str, value: object) -> None:
+        if isinstance(value, PutState) and hasattr(self, name):
+            observed.add((self._state, value))
+            assert self.answered == (value in (PutState.DRAINING, PutState.CONFIRMING))
+        object.__setattr__(self, name, value)
+
+    monkeypatch.setattr(PutCoordinator, "__setattr__", record_transition)
+    for seed in range(10):
+        for circumstances in (RACES, LOST_COORDINATORS, FULL_FRAMES):
+            assert run_seed(seed, tamper=circumstances).violation is None
+            assert observed <= TRANSITIONS.keys()
+            if {state for transition in observed for state in transition} == set(PutState):
+                return
+    pytest.fail(f"not every state was visited: {observed}")
