@@ -9,25 +9,17 @@ Only authoritative responses count toward R. A replica that is rebuilding or has
 cannot prove that the key is absent. With fewer than R authoritative responses, the get fails with
 `unavailable` rather than returning "not found".
 
-The coordinator keeps collecting replies after it responds, and sends the merged object to every
-primary that had a different record or none (read repair, Dynamo §5). Blocking read repair runs
-before the response instead. It waits until N - R + 1 replicas hold the merged object, so every
-later read quorum includes one of them and reads are monotonic.
+The coordinator keeps collecting replies after it responds, and then repairs the stale replicas.
+Blocking read repair runs before the response instead. See `read_repair` for both.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from typing import Any
 
 from kvctl_node.causality.causal_context import fold_version
 from kvctl_node.causality.dvvset import decode_object
-from kvctl_node.causality.idempotency import (
-    EMPTY_IDEMPOTENCY_LOG,
-    decode_idempotency_log,
-    encode_idempotency_log,
-)
-from kvctl_node.config.data_centers import majority
+from kvctl_node.causality.idempotency import EMPTY_IDEMPOTENCY_LOG, decode_idempotency_log
 from kvctl_node.coordinator.base import (
     CoordinatingNode,
     Origin,
@@ -35,7 +27,8 @@ from kvctl_node.coordinator.base import (
     RequestCoordinator,
     UnfinishedRequest,
 )
-from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
+from kvctl_node.coordinator.quorum import Quorum
+from kvctl_node.coordinator.read_repair import ReadRepair
 from kvctl_node.coordinator.read_resolver import ReadResolver
 from kvctl_node.coordinator.recent_operations import RequestSubject
 from kvctl_node.coordinator.replica_plan import (
@@ -50,7 +43,6 @@ from kvctl_node.protocol.client_messages import ClientGet, Failed, GetDone, Repa
 from kvctl_node.protocol.peer_messages import (
     ReplicaGet,
     ReplicaGetReply,
-    ReplicaPut,
     ReplicaPutAck,
     ReplicaRefused,
     ReplicaSame,
@@ -219,32 +211,13 @@ class GetCoordinator(RequestCoordinator):
 
     # ------------------------------------------------------------ read repair
 
-    def _start_blocking_read_repair(self, now: Instant) -> None:
-        """Write the merged object to a quorum before responding.
+    def _read_repair(self, resolver: ReadResolver) -> ReadRepair:
+        key = self._request.key
+        return ReadRepair(self.here, self.id, self._partition, key, self._plan, resolver)
 
-        If the range is moving, both replica sets need a quorum, because later reads may use either.
-        """
-        resolver, ring = self._ensure_resolver(), self.here.ring
-        content = resolver.content
-        needed = self._plan.size - self._r + 1
-        pending, pending_r = ring.moving.get(self._partition, ()), ring.moving_r
-        if self._plan.groups:  # Only the local data center counts.
-            pending = ring.in_local_dc(pending)
-            pending_r = majority(len(pending))
-        groups = [QuorumGroup(needed, self._plan.by_node, self._plan.size)]
-        if pending:
-            groups.append(QuorumGroup(len(pending) - pending_r + 1, pending, len(pending)))
-        quorum = self._read_repair_quorum = Quorum(groups, {*self._plan.by_node, *pending})
-        for node, held in resolver.contents.items():
-            if held == content:
-                quorum.add_ack(node)
-        unqueried = [node for node in pending if node not in self._plan.by_node]
-        for node in unqueried:
-            if not self.here.liveness.can_reach(node):
-                quorum.add_failure(node)
-        self._send_read_repair(resolver, now, unqueried)
-        if resolver.contents.get(self.here.name) == content:
-            quorum.add_ack(self.here.name)
+    def _start_blocking_read_repair(self, now: Instant) -> None:
+        repair = self._read_repair(self._ensure_resolver())
+        self._read_repair_quorum = repair.start_blocking(self._r, now)
         self._check_read_repair(now)
 
     def _check_read_repair(self, now: Instant) -> None:
@@ -260,40 +233,7 @@ class GetCoordinator(RequestCoordinator):
         """Finish the get and start asynchronous read repair of any stale replicas."""
         self.done = True
         if self._resolver is not None:
-            self._send_read_repair(self._resolver, now)
-
-    def _send_read_repair(
-        self, resolver: ReadResolver, now: Instant, unqueried: Sequence[str] = ()
-    ) -> None:
-        """Send the merged object to each stale primary that responded, and to `unqueried`.
-
-        Read repair is an ordinary write that does not need to be awaited, because the next read
-        detects a replica that missed it. Fallbacks are skipped, since they hold the record only for
-        hinted handoff.
-        """
-        here, key, content = self.here, self._request.key, resolver.content
-        if not content:
-            return
-        fallbacks = self._plan.fallbacks
-        stale = [
-            node
-            for node, held in resolver.contents.items()
-            if held != content and node not in fallbacks
-        ]
-        stale += [*resolver.inconclusive, *unqueried]
-        recent = encode_idempotency_log(resolver.idempotency_log)
-        if here.name in stale:
-            if here.storage.accepts_writes():
-                here.replica.apply(self._partition, key, content, recent)
-            else:
-                stale.remove(here.name)
-        if not stale:
-            return
-        deadline_ms = now.wall_ms + here.timing.replica_timeout_ms
-        message = ReplicaPut(self.id, key, content, recent, deadline_ms)
-        here.outbox.send_to_all([node for node in stale if node != here.name], message)
-        here.outbox.record("read_repaired", key=key.decode("utf-8", "replace"), nodes=stale)
-        resolver.contents.update(dict.fromkeys(stale, content))
+            self._read_repair(self._resolver).send(now)
 
     # ------------------------------------------------------------ failures and explanations
 
