@@ -256,11 +256,11 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl_node.coordinator.replica_plan": {
         "SlotChooser": "ReplicaPlanner",
         "Slots": "ReplicaPlan",
-        "WHO_IS_AWAY": "UNREACHABLE_HINT",
-        "what_is_needed": "describe_required",
-        "who_is_silent": "describe_unresponsive",
-        "who_is_there": "describe_reachable",
-        "why_too_few": "explain_missed_read",
+        "WHO_IS_AWAY": "kvctl_node.coordinator.errors:UNREACHABLE_HINT",
+        "what_is_needed": "kvctl_node.coordinator.errors:describe_required",
+        "who_is_silent": "kvctl_node.coordinator.errors:describe_unresponsive",
+        "who_is_there": "kvctl_node.coordinator.errors:describe_reachable",
+        "why_too_few": "kvctl_node.coordinator.errors:explain_missed_read",
     },
     "kvctl_node.coordinator.routing": {
         "FORWARDS_KNOWN_MAX": "SEEN_FORWARDS_MAX",

@@ -5,7 +5,7 @@ Suggested reading order:
 1. `routing`: the entry point, which decides which node coordinates a request.
 2. `validation`: request validation and backpressure.
 3. `replica_plan`, `quorum`: which nodes to contact, and when enough have responded.
-   `dc_replica_plan` extends the plan to multiple data centers.
+   `dc_replica_plan` extends the plan to multiple data centers. `errors` describes a missed quorum.
 4. `base`: the base class and shared dependencies of all coordinators.
 5. `put`, `get`, `scan`: one coordinator per request type. Puts also use
    `read_before_write`, `fanout`, `put_responses` and `parked_put`. Gets use `read_repair`.

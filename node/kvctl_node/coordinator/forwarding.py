@@ -22,7 +22,8 @@ from kvctl_node.coordinator.base import (
     RequestCoordinator,
     UnfinishedRequest,
 )
-from kvctl_node.coordinator.replica_plan import UNREACHABLE_HINT, ReplicaPlan
+from kvctl_node.coordinator.errors import UNREACHABLE_HINT
+from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import FailureKind
 from kvctl_node.membership.failure_detector import FailureDetector
 from kvctl_node.ports import Instant

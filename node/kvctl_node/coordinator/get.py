@@ -27,16 +27,12 @@ from kvctl_node.coordinator.base import (
     RequestCoordinator,
     UnfinishedRequest,
 )
+from kvctl_node.coordinator.errors import UNREACHABLE_HINT, describe_reachable, explain_missed_read
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.read_repair import ReadRepair
 from kvctl_node.coordinator.read_resolver import ReadResolver
 from kvctl_node.coordinator.recent_operations import RequestSubject
-from kvctl_node.coordinator.replica_plan import (
-    UNREACHABLE_HINT,
-    ReplicaPlan,
-    describe_reachable,
-    explain_missed_read,
-)
+from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Instant, Record
 from kvctl_node.protocol.client_messages import ClientGet, Failed, GetDone, RepairMode

@@ -12,14 +12,14 @@ from collections.abc import Sequence
 
 from kvctl_node.causality.causal_context import fold_dot, fold_gaps, fold_version
 from kvctl_node.causality.dvvset import encode_context
-from kvctl_node.coordinator.quorum import Quorum
-from kvctl_node.coordinator.replica_plan import (
+from kvctl_node.coordinator.errors import (
     UNREACHABLE_HINT,
-    ReplicaPlan,
     describe_reachable,
     describe_required,
     describe_unresponsive,
 )
+from kvctl_node.coordinator.quorum import Quorum
+from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.errors import FailureKind
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientPut, ClientReply, Failed, PutDone, PutKind

@@ -36,7 +36,7 @@ from kvctl_node.coordinator.base import (
     RequestCoordinator,
     UnfinishedRequest,
 )
-from kvctl_node.coordinator.replica_plan import UNREACHABLE_HINT
+from kvctl_node.coordinator.errors import UNREACHABLE_HINT
 from kvctl_node.errors import CorruptRecordError, FailureKind
 from kvctl_node.ports import Instant, Position
 from kvctl_node.protocol.client_messages import ClientScan, ScanDone
