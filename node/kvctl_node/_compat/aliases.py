@@ -315,6 +315,11 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl_node.ports.admin_commands": {"Answer": "Result"},
     "kvctl_node.ports.outbox": {"names_of": "format_event_keys"},
+    "kvctl_node.ports.storage": {
+        "Arrivals": "kvctl_node.ports.runtime:Arrivals",
+        "Clock": "kvctl_node.ports.runtime:Clock",
+        "Instant": "kvctl_node.ports.runtime:Instant",
+    },
     "kvctl_node.protocol.admin_messages": {"ASK_AGAIN": "RETRY_HINT"},
     "kvctl_node.protocol.codec": {"decode_each_reply": "decode_expanded_replies"},
     "kvctl_node.protocol.event_clock": {

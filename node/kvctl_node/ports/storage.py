@@ -1,9 +1,7 @@
-"""The storage, clock and input interfaces that the protocol core depends on.
+"""The storage interface that the protocol core depends on, and the records that it stores.
 
-The core (all of `kvctl_node` except `runtime/` and `storage/`) is a pure state machine. It receives
-the time as an `Instant` with every input, persists data through a `StorageEngine`, and queues its
-output in an `Outbox`. Each interface has a real implementation and a simulated one, and the
-contract suites in `tests/contracts` run the same tests against both.
+`StorageEngine` has a real implementation and a simulated one, and the contract suites in
+`tests/contracts` run the same tests against both.
 """
 
 from __future__ import annotations
@@ -13,35 +11,8 @@ from typing import NamedTuple, Protocol
 
 import msgspec
 
-from kvctl_node.protocol.client_messages import ClientRequest
-from kvctl_node.protocol.peer_messages import PeerFrame
 from kvctl_node.protocol.status import StorageStats
 from kvctl_node.ring.partitioner import PlacedKeys
-
-
-class Instant(msgspec.Struct, frozen=True, gc=False):
-    """A reading of the monotonic and wall clocks, taken once per turn."""
-
-    monotonic_s: float
-    """Monotonic time in seconds, used for timers and timeouts."""
-    wall_ms: int
-    """Milliseconds since the Unix epoch, used for timestamps and cross-process deadlines."""
-
-
-class Arrivals(NamedTuple):
-    """The input received since the last turn, in the order in which a turn processes it."""
-
-    links: Sequence[tuple[str, bool]] = ()
-    """Connection changes, as (peer, is connected) pairs."""
-    frames: Sequence[PeerFrame] = ()
-    requests: Sequence[tuple[bytes, list[ClientRequest]]] = ()
-    """One (client, requests) pair per client frame."""
-
-
-class Clock(Protocol):
-    """A time source: the operating system or a simulation."""
-
-    def now(self) -> Instant: ...
 
 
 class Hint(msgspec.Struct, array_like=True, frozen=True, gc=False):

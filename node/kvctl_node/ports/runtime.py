@@ -1,0 +1,36 @@
+"""The time and the input that the runtime passes to the protocol core in each turn."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple, Protocol
+
+import msgspec
+
+from kvctl_node.protocol.client_messages import ClientRequest
+from kvctl_node.protocol.peer_messages import PeerFrame
+
+
+class Instant(msgspec.Struct, frozen=True, gc=False):
+    """A reading of the monotonic and wall clocks, taken once per turn."""
+
+    monotonic_s: float
+    """Monotonic time in seconds, used for timers and timeouts."""
+    wall_ms: int
+    """Milliseconds since the Unix epoch, used for timestamps and cross-process deadlines."""
+
+
+class Arrivals(NamedTuple):
+    """The input received since the last turn, in the order in which a turn processes it."""
+
+    links: Sequence[tuple[str, bool]] = ()
+    """Connection changes, as (peer, is connected) pairs."""
+    frames: Sequence[PeerFrame] = ()
+    requests: Sequence[tuple[bytes, list[ClientRequest]]] = ()
+    """One (client, requests) pair per client frame."""
+
+
+class Clock(Protocol):
+    """A time source: the operating system or a simulation."""
+
+    def now(self) -> Instant: ...
