@@ -224,7 +224,7 @@ def damaged_copy_counts_as_absence(patch: pytest.MonkeyPatch) -> None:
     add = GetCoordinator._add_response
 
     def add_absent(self: GetCoordinator, node: str, state: int, *copy: bytes) -> None:
-        is_sure = state != ReplicaState.NOT_AUTHORITATIVE or self._plan.fallback_for(node)
+        is_sure = state != ReplicaState.NOT_AUTHORITATIVE or node in self._plan.fallbacks
         add(self, node, state if is_sure else ReplicaState.ABSENT, *copy)
 
     patch.setattr(GetCoordinator, "_add_response", add_absent)

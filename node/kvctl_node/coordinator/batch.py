@@ -17,8 +17,9 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Hashable, Iterator, Sequence
-from typing import ClassVar, Generic, TypeVar
+from typing import ClassVar, Final, Generic, TypeVar
 
+from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.coordinator.base import (
     CoordinatingNode,
@@ -55,13 +56,16 @@ Request = TypeVar("Request", ClientGet, ClientPut)
 LocalResult = TypeVar("LocalResult")
 
 
-def extract_level(requested: int) -> int:
-    """Return the consistency level encoded in a request's R or W, or 0 if it is a plain count.
+_LEVELS: Final = {int(level): level for level in ConsistencyLevel}
+
+
+def extract_level(requested: int) -> ConsistencyLevel | None:
+    """Return the consistency level encoded in a request's R or W, or None if there is none.
 
     The requests in a frame almost always share a level. Those that differ from the first are not
     batched.
     """
-    return requested if requested < 0 else 0
+    return _LEVELS.get(requested) if requested < 0 else None
 
 
 def min_batch_deadline_ms(here: CoordinatingNode, now: Instant) -> int:
@@ -214,14 +218,12 @@ class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
             if index not in self._detached
         ]
 
-    def _pin_quorum(self, requested: int, count: int) -> int:
+    def _pin_quorum(self, level: ConsistencyLevel, count: int) -> int:
         """Return an explicit R or W for a detached request, so that new defaults do not affect it.
 
-        The result is the request's consistency level (or the default level), or `count` if that
-        level is a plain number of replicas.
+        The result is the wire value of `level`, or `count` if that level is a number of replicas.
         """
-        level = self.here.quorum.resolve_level(requested)
-        return count if level == ConsistencyLevel.QUORUM else level
+        return count if level is ConsistencyLevel.QUORUM else int(level)
 
     def _prepare_restart(self, request: Request) -> Request:
         """Return `request` in the form in which it is restarted after a ring change."""
@@ -275,12 +277,17 @@ class BatchGrouper(Generic[Request, LocalResult]):
     """A helper that groups the requests of a frame by replica set."""
 
     def __init__(
-        self, here: CoordinatingNode, planner: ReplicaPlanner, *, level: int, reads: bool
+        self,
+        here: CoordinatingNode,
+        planner: ReplicaPlanner,
+        *,
+        level: ConsistencyLevel | None,
+        reads: bool,
     ) -> None:
-        """Group requests at `level` (0 for the default). `reads` is true for gets."""
+        """Group requests at `level` (None for the default). `reads` is true for gets."""
         self._bytes_max = min(BATCH_BYTES_MAX, here.limits.frame_bytes_max // 2)
         self._own_name = here.name
-        self._planner, self._level, self._reads = planner, level, reads
+        self._planner, self._level, self._reads = planner, level or here.quorum.level, reads
         self._owners = here.ring.map.owners
         self._moving = {} if reads else here.ring.moving
         """Pending replica sets by partition. Empty for reads, which use only one replica set."""
@@ -303,7 +310,7 @@ class BatchGrouper(Generic[Request, LocalResult]):
             return bucket
 
     def _find_bucket(self, partition: int) -> ReplicaBucket[Request, LocalResult] | None:
-        plan = self._planner.plan(partition, 0, self._level, reads=self._reads)
+        plan = self._planner.plan(partition, QuorumMode.DEFAULT, self._level, reads=self._reads)
         if self._own_name not in plan.read_plan.by_node:
             return None
         if plan.degraded and not plan.only_remote_dcs_down:

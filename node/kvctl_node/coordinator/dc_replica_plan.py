@@ -26,10 +26,10 @@ from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ring.partition_map import ReplicaSet
 from kvctl_node.topology.active import ActiveRing, QuorumDefaults
 
-_LOCAL: Final = int(ConsistencyLevel.LOCAL)
-_QUORUM: Final = int(ConsistencyLevel.QUORUM)
+_LOCAL: Final = ConsistencyLevel.LOCAL
+_QUORUM: Final = ConsistencyLevel.QUORUM
 _NO_NODES: Final[frozenset[str]] = frozenset()
-_CacheKey = tuple[ReplicaSet, int, bool, QuorumMode, frozenset[str]]
+_CacheKey = tuple[ReplicaSet, ConsistencyLevel, bool, QuorumMode, frozenset[str]]
 """(replica set, consistency level, is read, quorum mode, unreachable nodes)."""
 CACHED_PLANS_MAX: Final = 4096
 
@@ -45,7 +45,7 @@ class DcReplicaPlanner(ReplicaPlanner):
         """The ring for which the cached plans were computed."""
 
     def _plan_read_replicas(
-        self, partition: int, requested_mode: int, requested: int, *, reads: bool
+        self, partition: int, requested_mode: int, level: ConsistencyLevel, *, reads: bool
     ) -> ReplicaPlan:
         if self._map is not self._ring.map:
             self._map = self._ring.map
@@ -55,14 +55,13 @@ class DcReplicaPlanner(ReplicaPlanner):
         unreachable = (
             frozenset(peers).difference(reachable) if len(reachable) < len(peers) else _NO_NODES
         )
-        level = self._quorum.resolve_level(requested)
         cache_key = replicas, level, reads, self._quorum.resolve_mode(requested_mode), unreachable
         plan = self._cache.get(cache_key)
         if plan is None:
-            plan = super()._plan_read_replicas(partition, requested_mode, requested, reads=reads)
+            plan = super()._plan_read_replicas(partition, requested_mode, level, reads=reads)
             if not reads:
                 plan = self._plan_write(plan, replicas, level)
-            elif level != _QUORUM:
+            elif level is not _QUORUM:
                 plan = self._plan_local_read(plan, replicas)
             if not plan.fallbacks:
                 if len(self._cache) > CACHED_PLANS_MAX:
@@ -83,30 +82,31 @@ class DcReplicaPlanner(ReplicaPlanner):
         return tuple(groups)
 
     def _pending_groups(
-        self, replicas: ReplicaSet, available: Collection[str], requested: int
+        self, replicas: ReplicaSet, available: Collection[str], level: ConsistencyLevel
     ) -> tuple[QuorumGroup, ...]:
-        level = self._quorum.resolve_level(requested)
-        if level == _QUORUM:
-            return super()._pending_groups(replicas, available, requested)
+        if level is _QUORUM:
+            return super()._pending_groups(replicas, available, level)
         groups = self._majority_per_dc(replicas, available)
-        return groups[:1] if level == _LOCAL else groups
+        return groups[:1] if level is _LOCAL else groups
 
-    def _plan_write(self, plan: ReplicaPlan, replicas: ReplicaSet, level: int) -> ReplicaPlan:
+    def _plan_write(
+        self, plan: ReplicaPlan, replicas: ReplicaSet, level: ConsistencyLevel
+    ) -> ReplicaPlan:
         groups = self._majority_per_dc(replicas, plan.by_node)
         # Fallbacks get the put directly from this node, because each needs its own hint target.
         relays = [[node for node in group.nodes if node in replicas] for group in groups[1:]]
         plan = plan._replace(
             others=tuple(sorted(plan.others)),  # Sorted so that more puts can share a message.
             relays=tuple(tuple(owners) for owners in relays if len(owners) > 1),
-            only_remote_dcs_down=level == _LOCAL
+            only_remote_dcs_down=level is _LOCAL
             and plan.degraded
             and not plan.fallbacks
             and all(len(group.nodes) in (0, group.size) for group in groups)
             and bool(groups[0].nodes),
         )
-        if level == _QUORUM:
+        if level is _QUORUM:
             return plan
-        return plan._replace(groups=groups[:1] if level == _LOCAL else groups)
+        return plan._replace(groups=groups[:1] if level is _LOCAL else groups)
 
     def _plan_local_read(self, plan: ReplicaPlan, replicas: ReplicaSet) -> ReplicaPlan:
         """Restrict a plan to the replicas in this node's data center."""

@@ -74,7 +74,7 @@ class ForwardedRequest(RequestCoordinator):
         """Return the nodes to forward to, preferring primaries and the local data center."""
         plan, dcs, own_name = self._plan, self.here.ring.dc_by_node, self.here.name
         nodes = plan.groups[0].nodes if plan.groups else plan.by_node
-        primaries = [node for node in nodes if not plan.fallback_for(node)]
+        primaries = [node for node in nodes if node not in plan.fallbacks]
         targets = primaries or list(nodes)
         targets = [target for target in targets if dcs.get(target) == dcs.get(own_name)] or targets
         # Avoid nodes with an unanswered probe, which may be about to time out.

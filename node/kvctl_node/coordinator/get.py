@@ -68,7 +68,7 @@ class GetCoordinator(RequestCoordinator):
         self._request = request
         self._partition = partition
         self._plan = plan
-        self._r = request.r if request.r > 0 else here.quorum.r
+        self._r = here.quorum.reads[request.r].count
         if plan.groups:  # Only the local data center is queried.
             self._r = plan.groups[0].needed
         self._local: Record | None = None
@@ -127,7 +127,7 @@ class GetCoordinator(RequestCoordinator):
         """Process a response that differs from the local record or is not authoritative."""
         if state == _ABSENT and self._local is None and self._resolver is None:
             self._quorum.add_ack(node)
-        elif state == _NOT_AUTHORITATIVE and self._plan.fallback_for(node):
+        elif state == _NOT_AUTHORITATIVE and node in self._plan.fallbacks:
             self._quorum.add_failure(node)  # A fallback is not expected to have the key.
         else:
             self._ensure_resolver().add(node, state, content, recent)

@@ -60,7 +60,7 @@ class GetBatch(RequestBatch[ClientGet, Record]):
 
     def _create_coordinator(self, index: int) -> GetCoordinator:
         request = self._requests[index]
-        r = self._pin_quorum(request.r, self._defaults.r)
+        r = self._pin_quorum(self.here.quorum.reads[request.r].level, self._defaults.r)
         request = msgspec.structs.replace(request, r=r, mode=self._default_mode)
         origin = Origin(self.origin.client, request.id)
         coordinator = GetCoordinator(

@@ -156,7 +156,7 @@ class PutCoordinator(RequestCoordinator):
         self._request = request
         self._partition = partition
         self._plan = plan
-        self._w = request.w if request.w > 0 else here.quorum.w
+        self._w = here.quorum.writes[request.w].count
         """The write quorum. Not used if the level requires per-data-center majorities."""
         self._quorum = plan.quorum(self._w)
         self._sloppy = (request.mode or here.quorum.mode) == QuorumMode.SLOPPY

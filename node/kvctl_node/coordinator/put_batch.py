@@ -137,7 +137,7 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
 
     def _create_coordinator(self, index: int) -> PutCoordinator:
         request = self._requests[index]
-        w = self._pin_quorum(request.w, self._defaults.w)
+        w = self._pin_quorum(self.here.quorum.writes[request.w].level, self._defaults.w)
         request = msgspec.structs.replace(request, w=w, mode=self._default_mode)
         origin = Origin(self.origin.client, request.id)
         coordinator = PutCoordinator(

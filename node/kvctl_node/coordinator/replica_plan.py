@@ -14,6 +14,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from kvctl_node.config import QuorumMode
+from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ring.partition_map import ReplicaSet
@@ -71,10 +72,6 @@ class ReplicaPlan(NamedTuple):
         """The unreachable primaries, with or without a fallback."""
         return (*self.fallbacks.values(), *self.missing)
 
-    def fallback_for(self, node: str) -> str:
-        """Return the primary that `node` replaces, or "" if `node` is not a fallback."""
-        return self.fallbacks.get(node, "")
-
     @property
     def size(self) -> int:
         """The number of preference-list entries: N, or fewer for a read in one data center."""
@@ -101,21 +98,20 @@ class ReplicaPlanner:
         self._quorum = quorum
 
     def plan(
-        self, partition: int, requested_mode: int, requested: int = 0, *, reads: bool = False
+        self, partition: int, requested_mode: int, level: ConsistencyLevel, *, reads: bool
     ) -> ReplicaPlan:
         """Return the replica plan for a request in `partition`. HOT PATH.
 
-        A `requested_mode` of 0 selects the default mode. `requested` is the request's R, W or
-        consistency level, which matters only with multiple data centers (see `dc_replica_plan`).
-        The plan for a write includes both replica sets of a moving range.
+        `requested_mode` is a `QuorumMode` value. `level` matters only with multiple data centers
+        (see `dc_replica_plan`). The plan for a write includes both replica sets of a moving range.
         """
-        plan = self._plan_read_replicas(partition, requested_mode, requested, reads=reads)
+        plan = self._plan_read_replicas(partition, requested_mode, level, reads=reads)
         if reads or partition not in self._ring.moving:
             return plan
-        return self._add_pending_replicas(plan, partition, requested)
+        return self._add_pending_replicas(plan, partition, level)
 
     def _plan_read_replicas(
-        self, partition: int, requested_mode: int, requested: int, *, reads: bool
+        self, partition: int, requested_mode: int, level: ConsistencyLevel, *, reads: bool
     ) -> ReplicaPlan:
         """Return the plan for the replica set that serves reads."""
         ring, liveness = self._ring, self._liveness
@@ -152,7 +148,7 @@ class ReplicaPlanner:
         return ReplicaPlan(filled, missing, fallback_map, others, bool(missing or fallback_map))
 
     def _add_pending_replicas(
-        self, plan: ReplicaPlan, partition: int, requested: int
+        self, plan: ReplicaPlan, partition: int, level: ConsistencyLevel
     ) -> ReplicaPlan:
         """Extend `plan` with the other replica set of a moving range.
 
@@ -170,12 +166,12 @@ class ReplicaPlanner:
             tuple(sorted(node for node in by_node if node != ring.name)),
             plan.degraded or bool(unreachable),
             only_remote_dcs_down=plan.only_remote_dcs_down and not unreachable,
-            pending_groups=self._pending_groups(replicas, reachable, requested),
+            pending_groups=self._pending_groups(replicas, reachable, level),
             read_subplan=plan,
         )
 
     def _pending_groups(
-        self, replicas: ReplicaSet, available: Collection[str], requested: int
+        self, replicas: ReplicaSet, available: Collection[str], level: ConsistencyLevel
     ) -> tuple[QuorumGroup, ...]:
         """Return the quorum for the other replica set, honoring a W that has since been raised."""
         needed = min(len(replicas), max(self._ring.moving_w, self._quorum.w))

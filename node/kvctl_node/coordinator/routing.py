@@ -117,8 +117,11 @@ class RequestRouter:
         here = self._here
         partition = here.ring.map.partition_of(request.key)
         reads = type(request) is ClientGet
-        requested = request.r if type(request) is ClientGet else request.w
-        plan = self._planner.plan(partition, request.mode, requested, reads=reads)
+        if type(request) is ClientGet:
+            level = here.quorum.reads[request.r].level
+        else:
+            level = here.quorum.writes[request.w].level
+        plan = self._planner.plan(partition, request.mode, level, reads=reads)
         if origin.stored or here.name in plan.read_plan.by_node:
             coordinator: RequestCoordinator
             if type(request) is ClientPut:

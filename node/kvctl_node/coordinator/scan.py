@@ -134,16 +134,15 @@ class ScanCoordinator(RequestCoordinator):
     @property
     def _is_dc_local(self) -> bool:
         """Whether the consistency level limits the scan to the local data center."""
-        return self.here.quorum.resolve_level(self._request.r) != ConsistencyLevel.QUORUM
+        return self.here.quorum.reads[self._request.r].level is not ConsistencyLevel.QUORUM
 
     def _nodes_to_query(self, nodes: ReplicaSet) -> ReplicaSet:
         return self.here.ring.in_local_dc(nodes) if self._is_dc_local else nodes
 
     def _read_quorum(self) -> int:
-        requested = self._request.r
         if self._is_dc_local:
             return majority(len(self._nodes_to_query(self.here.ring.map.owners[0])))
-        return requested if requested > 0 else self.here.quorum.r
+        return self.here.quorum.reads[self._request.r].count
 
     def _horizon(self) -> Position | None:
         """Return the position up to which all responses are complete (None: end of the ring)."""

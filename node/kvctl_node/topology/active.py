@@ -151,11 +151,39 @@ def _deprioritize(names: Set[str], partition_map: PartitionMap) -> PartitionMap:
     return msgspec.structs.replace(partition_map, owners=rows)
 
 
+class Consistency(msgspec.Struct, frozen=True, gc=False):
+    """The consistency that a request needs, with the defaults applied."""
+
+    level: ConsistencyLevel
+    count: int
+    """R or W. Not used if the level requires per-data-center majorities."""
+
+
+class ConsistencyTable(dict[int, Consistency]):
+    """A decoder for the R or W field of a valid request.
+
+    On the wire, the field is a replica count if positive, a level if negative, and the default if
+    0. Decoding is a lookup in this table, so it costs a request no call or allocation.
+    """
+
+    def __init__(self, default: Consistency) -> None:
+        super().__init__(
+            {int(level): Consistency(level, default.count) for level in ConsistencyLevel}
+        )
+        self[0] = default
+
+    def __missing__(self, count: int) -> Consistency:
+        if count < 0:
+            raise KeyError(count)
+        consistency = self[count] = Consistency(ConsistencyLevel.QUORUM, count)
+        return consistency
+
+
 class QuorumDefaults:
     """The default N, R, W and quorum mode. Requests in flight keep the values they began with."""
 
     def __init__(self, config: QuorumConfig, level: str = "quorum") -> None:
-        self.level = int(ConsistencyLevel.parse(level))
+        self.level = ConsistencyLevel.parse(level)
         """The default consistency level in a cluster with several data centers."""
         self.set(config)
 
@@ -164,7 +192,11 @@ class QuorumDefaults:
         self.config = config
         self.n, self.r, self.w = config.n, config.r, config.w
         self.mode = QuorumMode.parse(config.mode)
-        is_global_quorum = self.level == ConsistencyLevel.QUORUM
+        self.reads = ConsistencyTable(Consistency(self.level, config.r))
+        """The consistency of a get or scan, by the R in the request."""
+        self.writes = ConsistencyTable(Consistency(self.level, config.w))
+        """The consistency of a put, by the W in the request."""
+        is_global_quorum = self.level is ConsistencyLevel.QUORUM
         self.default_r_values: tuple[int, ...] = (0, config.r) if is_global_quorum else (0,)
         """The values of R in a request that are equivalent to the default."""
         self.default_w_values: tuple[int, ...] = (0, config.w) if is_global_quorum else (0,)
@@ -174,15 +206,6 @@ class QuorumDefaults:
         if placement.n != self.n:
             mode = self.config.mode
             self.set(QuorumConfig(placement.n, placement.r, placement.w, mode))
-
-    def resolve_level(self, requested: int) -> int:
-        """Return the consistency level of a request, given its R or W.
-
-        `requested` is a replica count if positive, a level if negative, and the default if 0.
-        """
-        if requested > 0:
-            return int(ConsistencyLevel.QUORUM)
-        return requested or self.level
 
     def resolve_mode(self, requested: int) -> QuorumMode:
         """Return the requested quorum mode, or the default if `requested` is 0."""

@@ -97,7 +97,9 @@ def test_a_put_of_a_frame_keeps_its_level_when_owners_change(
     """Center b does not hear of it, and the three owners in a are W=3 of all four."""
     cluster = SimulatedCluster(dc="aaabb", replicas={"a": 3, "b": 1}, partitions=8)
     if is_usual:
-        cluster.node("n1").parts.quorum.level = int(level)
+        defaults = cluster.node("n1").parts.quorum
+        defaults.level = level
+        defaults.set(defaults.config)
     write_behind_back(cluster, "n2", "k1", b"not known to n1")  # so that its put leaves the others
     cluster.isolate(("n1", "n2", "n3"))
     requests = puts(cluster, "k1", "k2", w=0 if is_usual else level)
