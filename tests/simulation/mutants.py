@@ -46,9 +46,9 @@ from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica import local_replica as replica
 from kvctl_node.replication.replica import overwrite_fixups
+from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.service import ReplicaService
-from kvctl_node.replication.replica.unverified_keys import UnverifiedKeys
 from kvctl_node.ring.preference_list import assign_slots
 
 Variant = Callable[[pytest.MonkeyPatch], None]
@@ -313,7 +313,7 @@ def overwrite_gives_up_asking_too_early(patch: pytest.MonkeyPatch) -> None:
 
 def what_replaced_a_damaged_copy_counts(patch: pytest.MonkeyPatch) -> None:
     """A copy that was put back from one replica is trusted as if it had never been damaged."""
-    patch.setattr(UnverifiedKeys, "add", lambda self, key: None)
+    patch.setattr(ReplicaAuthority, "mark_unverified", lambda self, key: None)
 
 
 def restored_backup_is_taken_for_a_crash(patch: pytest.MonkeyPatch) -> None:

@@ -116,7 +116,7 @@ def _convergence_blocker(cluster: TracedCluster, key: bytes) -> str:
     for host in cluster.hosts.values():
         if key in host.storage.hints.by_key():
             return f"{host.name} still holds a hint"
-        if host.node is not None and host.node.parts.replica.rebuilding:
+        if host.node is not None and host.node.parts.authority.rebuilding:
             return f"{host.name} is still rebuilding (try `settle 10s`)"
     records = _primary_records(cluster, key)
     if len(set(records.values())) > 1:

@@ -85,7 +85,7 @@ class GetBatcher(NamedTuple):
 
         A get is not batched if it has non-default options or a short deadline, if a primary is
         unreachable, or if the local record is missing or corrupt. The caller must ensure that local
-        records are authoritative (`Replica.all_authoritative`).
+        records are authoritative (`ReplicaAuthority.all_authoritative`).
         """
         here, table, validate = self.here, self.table, self.validator.validate
         read, partition_of = here.storage.get, here.ring.map.partition_of

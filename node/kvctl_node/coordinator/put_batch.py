@@ -163,7 +163,7 @@ class PutBatcher(NamedTuple):
         Batched puts are already stored locally, and the others are not. A put is not batched if it
         is a retry, has a context, non-default options or a short deadline, if a primary is
         unreachable, or if the local record cannot be built on. The caller must ensure that local
-        records are authoritative (`Replica.all_authoritative`).
+        records are authoritative (`ReplicaAuthority.all_authoritative`).
         """
         here, validate = self.here, self.validator.validate
         if not here.storage.accepts_writes():

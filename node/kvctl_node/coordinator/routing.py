@@ -103,7 +103,7 @@ class RequestRouter:
         return (
             not here.tracer.is_watched
             and in_flight.unanswered + len(requests) <= in_flight.backpressure_limit
-            and here.replica.all_authoritative
+            and here.replica.authority.all_authoritative
         )
 
     # ------------------------------------------------------------ coordinating and forwarding

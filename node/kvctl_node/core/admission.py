@@ -37,6 +37,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaScan,
 )
 from kvctl_node.protocol.repair_messages import CoOwnerMessage, ScreenAnswer, ScreenQuestion
+from kvctl_node.replication.replica.authority import Refusal
 from kvctl_node.topology.active import ActiveRing
 
 PEER_REQUESTS = ReplicaPut | ReplicaPuts | ReplicaGet | ReplicaGets | ReplicaScan | Forward
@@ -106,19 +107,14 @@ class EpochFence:
         return deferred
 
 
-def admission_rejection(
-    request: DATA_REQUESTS, name: str, *, knows_ring: bool, non_member_reason: str
-) -> Failed:
-    """Return the definite failure for a data request that node `name` cannot serve.
-
-    `non_member_reason` explains why the node is not a member, and is empty if it is one.
-    """
-    if non_member_reason:
-        message, hint = (
-            f"{name} {non_member_reason}",
-            "send the request to a current member of the cluster",
-        )
+def admission_rejection(request: DATA_REQUESTS, name: str, refusal: Refusal) -> Failed:
+    """Return the definite failure for a data request that node `name` cannot serve."""
+    if refusal in (Refusal.REMOVED, Refusal.NOT_JOINED):
+        standing = "was removed from" if refusal is Refusal.REMOVED else "has not joined"
+        message = f"{name} {standing} the cluster"
+        hint = "send the request to a current member of the cluster"
     else:
+        knows_ring = refusal is not Refusal.UNKNOWN_RING
         missing = "which keys were deleted" if knows_ring else "the current topology"
         message = f"{name} started from a stale disk and must first learn {missing} from its peers"
         needed = "another replica of each key" if knows_ring else "a majority of the nodes"

@@ -58,6 +58,7 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.protocol.repair_messages import ExpiringRepairMessage
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
+from kvctl_node.replication.replica.authority import Membership, Refusal
 
 
 class Node:
@@ -89,15 +90,9 @@ class Node:
         """The request tracer, which records spans while it is `active`."""
         self._fence = EpochFence(parts.ring, parts.consensus)
         self.timers = Timers(parts, self._on_peer_lost)
-        # After any membership change, a node with a new or restored disk must fetch the topology
-        # from its peers.
-        self.timers.knows_ring = (
-            parts.consensus.topology_log.active is not None or not config.members_changed
-        )
-        self._non_member_reason = ""
-        """The reason why this node is not a member, or "" if it is one."""
-        self._serves_data = True
-        """Whether the node handles data requests and responds to probes in this turn."""
+        self._authority = parts.authority
+        self._refusal: Refusal | None = None
+        """Why the node rejects data requests and ignores probes in this turn, or None."""
         self._on_peer = self._peer_handlers()
         self._on_client = self._client_handlers()
         register_admin_commands(parts, self.admin)
@@ -173,7 +168,7 @@ class Node:
     @property
     def knows_ring(self) -> bool:
         """Whether this node knows the cluster's current ring."""
-        return self.timers.knows_ring
+        return self._authority.knows_ring
 
     def liveness_view(self, now: Instant) -> dict[str, MemberBelief]:
         """Return this node's view of each member's liveness."""
@@ -192,7 +187,7 @@ class Node:
             storage_uuid=identity.storage_uuid,
         )
         self._membership.start(now)
-        if self._scrub.active:
+        if self._authority.needs_scrub:
             self._scrub.begin()
         self.parts.anti_entropy.start(now)
         self.timers.on_tick(now)
@@ -208,11 +203,8 @@ class Node:
         chain = self._consensus.topology_log
         if chain.newest is not chain.active:
             self._activate_topology(now)
-        was_serving = self._serves_data
-        self._serves_data = (
-            self.timers.knows_ring and not self._non_member_reason and not self._scrub.active
-        )
-        if self._serves_data and not was_serving:
+        previous, self._refusal = self._refusal, self._authority.refusal
+        if previous is not None and self._refusal is None:
             self._membership.probe_all(now)
         for peer, connected in arrivals.links:
             self.on_link(peer, connected, now)
@@ -228,7 +220,6 @@ class Node:
         chain, before = self._consensus.topology_log, self._ring.map
         is_first = chain.active is None
         if chain.activate_newest():
-            self.timers.knows_ring = True
             self._ring.activate(chain.newest)
             self.parts.quorum.adopt_placement(chain.newest.read_placement)
             self.parts.addresses.update(chain.newest)
@@ -249,11 +240,11 @@ class Node:
         identity, consensus = self.identity, self._consensus
         own = consensus.topology_log.newest.by_name.get(self._ring.name)
         if consensus.is_removed:
-            self._non_member_reason = "was removed from the cluster"
+            self._authority.on_topology(Membership.REMOVED)
         elif own is None:
-            self._non_member_reason = "has not joined the cluster"
+            self._authority.on_topology(Membership.NOT_JOINED)
         else:
-            self._non_member_reason = ""
+            self._authority.on_topology(Membership.MEMBER)
             min_epoch = own.joined_epoch * ACTOR_EPOCH_GAP
             joined_later = own.uuid == identity.storage_uuid and own.joined_epoch > 1
             if joined_later and identity.actor_epoch < min_epoch:
@@ -306,7 +297,7 @@ class Node:
         liveness.last_received_s[sender] = now.monotonic_s
         if sender not in liveness.reachable:
             self._membership.on_message_from_unreachable(sender, now)
-        if not self._serves_data:
+        if self._refusal is not None:
             self._handle_without_data(sender, messages, now)
             return
         if frame.ring_epoch != ring.epoch:
@@ -390,8 +381,8 @@ class Node:
         self, client: bytes, requests: list[ClientRequest], now: Instant
     ) -> None:
         """Handle the requests in a client's frame, with puts and then gets processed as groups."""
-        if not self._serves_data:
-            requests = self._reject_data_requests(client, requests)
+        if self._refusal is not None:
+            requests = self._reject_data_requests(client, requests, self._refusal)
         puts: list[ClientPut] = []
         gets: list[ClientGet] = []
         for request in requests:
@@ -408,19 +399,13 @@ class Node:
             self._router.on_client_requests(client, gets, now)
 
     def _reject_data_requests(
-        self, client: bytes, requests: list[ClientRequest]
+        self, client: bytes, requests: list[ClientRequest], refusal: Refusal
     ) -> list[ClientRequest]:
         """Reject the requests that need the node's data, and return the remaining requests."""
         others: list[ClientRequest] = []
         for request in requests:
             if isinstance(request, DATA_REQUESTS):
-                rejection = admission_rejection(
-                    request,
-                    self._ring.name,
-                    knows_ring=self.knows_ring,
-                    non_member_reason=self._non_member_reason,
-                )
-                self.outbox.reply(client, rejection)
+                self.outbox.reply(client, admission_rejection(request, self._ring.name, refusal))
             else:
                 others.append(request)
         return others

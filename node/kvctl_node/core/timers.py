@@ -45,8 +45,6 @@ class Timers:
         """Whether to poll the timers in this turn even if none is due."""
         self.has_polled = True
         """Whether the last turn polled the timers. If so, the runtime also does its upkeep."""
-        self.knows_ring = False
-        """Whether the ring is known. Until then, no background task touches the data."""
         self.runtime_timers: Sequence[Timed] = ()
         """Timers of runtime components, which are polled first."""
         self.next_poll_s = -math.inf
@@ -60,7 +58,7 @@ class Timers:
             parts.cleanup,
             parts.handoff,
         )
-        self._stability, self._unverified = parts.replica.stability, parts.replica.unverified
+        self._stability, self._authority = parts.replica.stability, parts.authority
 
     def on_tick(self, now: Instant, *, woken: bool = False) -> None:
         """Run the work that is due, if this turn needs to poll the timers. HOT PATH.
@@ -68,7 +66,7 @@ class Timers:
         `woken` is true if the turn has no input, which means that a timer woke the node.
         """
         is_due = woken or now.monotonic_s >= self.next_poll_s
-        self.has_polled = is_due or self.poll_requested or self._unverified.has_new_keys
+        self.has_polled = is_due or self.poll_requested or self._authority.has_new_corruption
         if not self.has_polled:
             return
         self.poll_requested, self.next_poll_s = False, now.monotonic_s + INTERVAL_S
@@ -76,11 +74,11 @@ class Timers:
             part.on_tick(now)
         if now.monotonic_s >= self._consensus.next_s:
             self._consensus.on_tick(now, self._membership.liveness.reachable)
-        if self.knows_ring:
+        if self._authority.knows_ring:
             self._requests.on_tick(now)
-            if self._scrub.active:
+            if self._authority.needs_scrub:
                 self._scrub.on_tick(now)
-            if not self._scrub.active:  # The scrub may have just finished.
+            if not self._authority.needs_scrub:  # The scrub may have just finished.
                 for part in self._replication_tasks:
                     part.on_tick(now)
         if now.monotonic_s >= self._membership.next_s():
@@ -91,9 +89,9 @@ class Timers:
     def next_s(self) -> float:
         """Return the monotonic time at which the earliest timer is due."""
         parts = list(self.runtime_timers)
-        if self.knows_ring:
+        if self._authority.knows_ring:
             parts.append(self._requests)
-            parts += [self._scrub] if self._scrub.active else self._replication_tasks
+            parts += [self._scrub] if self._authority.needs_scrub else self._replication_tasks
         due_s = [part.next_s() for part in parts]
         next_s = min(self._membership.next_s(), self._consensus.next_s, *due_s)
         self.next_poll_s = min(self.next_poll_s, next_s)

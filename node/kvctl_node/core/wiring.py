@@ -37,6 +37,7 @@ from kvctl_node.replication.bootstrap.rebuild import BootstrapTracker
 from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
 from kvctl_node.replication.handoff.cleanup import StrayCleanup
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
+from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.service import ReplicaService
@@ -92,7 +93,13 @@ class NodeParts:
         liveness = PeerLiveness(ring.name, ring.peers(), dead_after_ms=timing.link_dead_after_ms)
         self.handoff = handoff = HintedHandoff(ring, storage, liveness, outbox, limits, timing)
         merkle = MerkleTree(config.partitions)
-        self.replica = replica = Replica(ring, storage, identity, limits, timing, outbox, merkle)
+        # After any membership change, a node with a new or restored disk must fetch the topology
+        # from its peers.
+        knows_ring = not config.members_changed
+        self.authority = authority = ReplicaAuthority(ring, storage, knows_ring=knows_ring)
+        self.replica = replica = Replica(
+            ring, storage, identity, limits, timing, outbox, merkle, authority
+        )
         self.cleanup = cleanup = StrayCleanup(ring, replica, handoff, liveness, outbox, timing)
         self.membership = MembershipService(
             config,
@@ -104,7 +111,7 @@ class NodeParts:
             rng,
             has_foreign_data=lambda: handoff.count > 0 or not cleanup.is_clean,
         )
-        self.rebuild = rebuild = BootstrapTracker(ring, quorum, replica, outbox)
+        self.rebuild = rebuild = BootstrapTracker(ring, quorum, authority, outbox)
         progress = StreamingProgress(replica, rebuild, handoff, cleanup)
         self.consensus = ConsensusCoordinator(identity, chain, storage, outbox, rng, progress)
         self.replica_service = ReplicaService(ring, replica, handoff, outbox, self.membership.clock)

@@ -223,7 +223,7 @@ class TombstoneGC:
         record of the key.
         """
         key = tombstone.key
-        if self._replica.rebuilding or key in self._replica.unverified:
+        if not self._replica.authority.may_reap(key):
             return False
         try:
             record = self._storage.get(self._ring.map.partition_of(key), key)

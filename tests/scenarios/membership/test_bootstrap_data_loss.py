@@ -49,6 +49,6 @@ def test_it_counts_in_no_read_until_it_was_compared_again(
     replica = cluster.node(stage.d).parts.replica
     assert not replica.read_for_quorum(stage.partition, KEY.encode())[1]
     cluster.tap, stage.lost = passes, lambda *_: False
-    assert cluster.run_until(lambda: replica.all_authoritative, 20)
+    assert cluster.run_until(lambda: replica.authority.all_authoritative, 20)
     copy = replica.read_or_none(stage.partition, KEY.encode())
     assert b"v" in [one.value for one in decode_object(copy.content).siblings]

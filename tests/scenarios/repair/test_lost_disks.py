@@ -34,11 +34,11 @@ def test_a_wiped_disk_is_rebuilt_from_its_co_owners(only_peers_remember):
     cluster.start("n2")
     cluster.run_for(2)
     restart(cluster, "n2")
-    assert cluster.node("n2").parts.replica.rebuilding
+    assert cluster.node("n2").parts.authority.rebuilding
     cluster.tap = None
     assert cluster.run_until(lambda: events(cluster, "rebuild_finished"), 60)
     assert list(map(cluster.primary_records, keys)) == before
-    assert cluster.node("n2").parts.replica.rebuilding == set()
+    assert cluster.node("n2").parts.authority.rebuilding == set()
 
 
 @pytest.mark.slow
@@ -57,7 +57,7 @@ def test_an_empty_disk_is_sent_each_copy_once_however_long_it_takes():
     keys = {b"key%06d" % number for number in range(4_000)}
     replies = watch(cluster, MerkleKeysReply, RepairKeysReply)
     wipe(cluster, "n2")
-    assert cluster.run_until(lambda: not cluster.node("n2").parts.replica.rebuilding, 60)
+    assert cluster.run_until(lambda: not cluster.node("n2").parts.authority.rebuilding, 60)
     sent = [key for _, to, reply in replies if to == "n2" for key, *_ in reply.copies]
     assert sorted(sent) == sorted(keys)
 
@@ -102,7 +102,7 @@ def test_a_read_that_nobody_can_vouch_for_names_the_way_out_and_it_works(cluster
         cluster.wipe("n3")
     cluster.start("n3")
     nodes = [cluster.node(name) for name in cluster.hosts]
-    assert cluster.run_until(lambda: not any(one.parts.replica.unproven for one in nodes), 60)
+    assert cluster.run_until(lambda: not any(one.parts.authority.rebuilding for one in nodes), 60)
     assert isinstance(cluster.get("n1", "nothing"), GetDone)
 
 
@@ -125,7 +125,7 @@ def test_a_blocking_read_does_not_go_back_after_a_disk_was_lost():
     cluster.run_for(30)
     assert failure_of(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == FailureKind.UNAVAILABLE
     cluster.heal()
-    assert cluster.run_until(lambda: not cluster.node("n1").parts.replica.rebuilding, 60)
+    assert cluster.run_until(lambda: not cluster.node("n1").parts.authority.rebuilding, 60)
     assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["new"]
 
 

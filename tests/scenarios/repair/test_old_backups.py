@@ -51,7 +51,7 @@ def settle(cluster: SimulatedCluster) -> None:
     def is_whole(name: str) -> bool:
         parts = cluster.node(name).parts
         is_reached = len(parts.membership.liveness.reachable) == len(cluster.hosts) - 1
-        return is_reached and not parts.replica.rebuilding
+        return is_reached and not parts.authority.rebuilding
 
     assert cluster.run_until(lambda: all(map(is_whole, cluster.hosts)), 60)
     cluster.run_for(5)
@@ -125,7 +125,7 @@ def with_a_disk_that_only_peers_know_as_old() -> SimulatedCluster:
     put_back_an_earlier_life(cluster, "n2")
     cluster.hosts["n2"].disk_was_restored = False
     cluster.start("n2")
-    assert cluster.run_until(lambda: cluster.node("n2").parts.screening.active, 5)
+    assert cluster.run_until(lambda: cluster.node("n2").parts.authority.needs_scrub, 5)
     return cluster
 
 
@@ -133,7 +133,7 @@ def test_a_node_that_is_killed_while_its_old_disk_is_screened_still_lacks_writes
     """Peers tell it once: it has another life by then."""
     cluster = with_a_disk_that_only_peers_know_as_old()
     restart(cluster, "n2")
-    assert cluster.node("n2").parts.replica.rebuilding
+    assert cluster.node("n2").parts.authority.rebuilding
 
 
 @pytest.mark.parametrize("is_killed", [False, True])

@@ -25,7 +25,7 @@ def written(cluster, count=60, w=3):
 
 def is_healed(cluster, name):
     replica = cluster.node(name).parts.replica
-    return not replica.storage.stats().corrupt_sstables and not replica.unproven
+    return not replica.storage.stats().corrupt_sstables and not replica.authority.rebuilding
 
 
 @pytest.mark.parametrize("killed_after_s", [None, 0.05, 0.5, 1.0])

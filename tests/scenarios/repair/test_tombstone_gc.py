@@ -185,7 +185,7 @@ def test_a_hint_that_arrives_after_the_first_answer_is_met_by_the_second_questio
     [
         (lambda parts, place: None, True),
         (lambda parts, place: parts.filling.rebuild("something was lost"), False),
-        (lambda parts, place: parts.replica.doubted.add(place[1]), False),
+        (lambda parts, place: parts.authority.mark_unverified(place[1]), False),
         (lambda parts, place: parts.replica.apply(*place, version(b"v", "n9#1"), b""), False),
         (
             lambda parts, place: parts.handoff.keep(["n1"], *place, Instant(0.0, 1), counted=True),

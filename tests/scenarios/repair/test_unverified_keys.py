@@ -14,7 +14,7 @@ from tests.scenarios.responses import failure_of, values
 
 
 def doubted(cluster, name):
-    return cluster.node(name).parts.replica.doubted
+    return cluster.node(name).parts.authority.unverified_keys
 
 
 def one_damaged_one_stale_one_away():
@@ -111,7 +111,7 @@ def test_a_scan_needs_r_owners_without_doubt_in_each_partition_and_not_in_all():
     cluster.tap = lambda sender, receiver, message: not isinstance(message, MerkleReply)
     for name, key in (("n1", "a"), ("n2", "b")):
         cluster.put("n3", key, "v", w=3)
-        doubted(cluster, name).add(key.encode())
+        cluster.node(name).parts.authority.mark_unverified(key.encode())
     assert sorted(key for key, _ in cluster.scan("n3").entries) == [b"a", b"b"]
 
 
@@ -143,9 +143,14 @@ def test_a_node_with_too_many_damaged_records_rebuilds_itself(cluster):
     restart(cluster, "n1")
     replica = cluster.node("n1").parts.replica
     assert cluster.node("n1").parts.filling.loss == "too many of its records were damaged"
-    assert replica.unproven and len(replica.doubted) <= UNVERIFIED_KEYS_MAX
+    assert (
+        replica.authority.rebuilding
+        and len(replica.authority.unverified_keys) <= UNVERIFIED_KEYS_MAX
+    )
     cluster.heal()
-    assert cluster.run_until(lambda: not replica.unproven and not replica.doubted, 60)
+    assert cluster.run_until(
+        lambda: not replica.authority.rebuilding and not replica.authority.unverified_keys, 60
+    )
     assert sorted(values(cluster.get("n1", keys[-1], r=3))) == ["v1", "v2"]
 
 

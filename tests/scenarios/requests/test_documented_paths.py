@@ -82,7 +82,7 @@ def test_a_lost_disk_enters_the_files_of_its_story(cluster: SimulatedCluster) ->
     with entered() as files:
         cluster.start("n3")
         replica = cluster.node("n3").parts.replica
-        assert replica.rebuilding
-        assert cluster.run_until(lambda: not replica.rebuilding, 30)
+        assert replica.authority.rebuilding
+        assert cluster.run_until(lambda: not replica.authority.rebuilding, 30)
     assert {name for name in numbered(OF_A_DISK) if not name.startswith("storage/")} <= files
     assert agree_on(cluster, "k0")

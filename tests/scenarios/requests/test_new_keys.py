@@ -189,7 +189,7 @@ def test_a_key_in_conflict_whose_copy_is_gone_begins_anew(cluster: SimulatedClus
 def test_a_node_in_doubt_asks_before_it_overwrites_what_seems_new(
     cluster: SimulatedCluster,
 ) -> None:
-    cluster.node("n1").parts.replica.rebuilding.update(range(cluster.config.partitions))
+    cluster.node("n1").parts.authority.update_rebuilding(range(cluster.config.partitions))
     tap = Tap(cluster)
     ask(cluster, *puts(cluster, *KEYS))
     assert (tap.kinds[ReplicaGet], tap.kinds[ReplicaPuts]) == (2 * len(KEYS), 0)

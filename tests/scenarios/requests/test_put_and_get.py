@@ -281,7 +281,9 @@ def test_a_put_over_a_damaged_copy_uses_a_new_actor(cluster):
     stored = decode_object(cluster.copies("k")["n1"])
     assert [s.actor for s in stored.siblings] == ["n1#2"]
     replica = cluster.node("n1").parts.replica
-    assert cluster.run_until(lambda: not replica.doubted and not replica.unproven, 5)
+    assert cluster.run_until(
+        lambda: not replica.authority.unverified_keys and not replica.authority.rebuilding, 5
+    )
     assert values(cluster.get("n2", "k", r=3)) == ["w"]
 
 

@@ -115,7 +115,7 @@ def test_a_backup_of_the_present_generation_repeats_no_dot_and_counts_in_no_read
     assert isinstance(cluster.get("n3", "k"), Failed), "n1 has forgotten what it acknowledged"
     cluster.put("n1", "k", "new", w=1, kind=PutKind.BLIND)
     cluster.heal()
-    assert cluster.run_until(lambda: not cluster.node("n1").parts.replica.unproven, 60)
+    assert cluster.run_until(lambda: not cluster.node("n1").parts.authority.rebuilding, 60)
     assert sorted(values(cluster.get("n3", "k", r=3))) == ["lost with the disk", "new"]
 
 
@@ -146,10 +146,10 @@ def test_two_rebuilding_nodes_do_not_prove_each_other_whole():
         cluster.start(name)
     cluster.run_for(20)
     for name in ("n1", "n3"):
-        assert cluster.node(name).parts.replica.rebuilding
+        assert cluster.node(name).parts.authority.rebuilding
         assert isinstance(cluster.get(name, "k"), Failed)
     cluster.heal()
     assert cluster.run_until(
-        lambda: not any(cluster.node(name).parts.replica.rebuilding for name in ("n1", "n3")), 60
+        lambda: not any(cluster.node(name).parts.authority.rebuilding for name in ("n1", "n3")), 60
     )
     assert None not in cluster.primary_records("k").values()

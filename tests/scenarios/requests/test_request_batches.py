@@ -87,7 +87,7 @@ def test_where_a_copy_is_doubted_no_get_of_the_frame_counts_it_as_evidence(
     ask(cluster, *puts(cluster, "a", "b"))
     cluster.run_for(0.1)
     cluster.cut.add(("n3", "n1"))
-    cluster.node("n1").parts.replica.unverified.add(b"a")
+    cluster.node("n1").parts.authority.mark_unverified(b"a")
     doubted, sound = ask(cluster, *gets(cluster, "a", "b"))
     assert failure_of(doubted) == FailureKind.UNAVAILABLE
     assert isinstance(sound, GetDone)

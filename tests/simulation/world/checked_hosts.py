@@ -112,9 +112,9 @@ class JudgedHosts(SimulatedHosts):
             is_asked = agreement.requested is not None or is_voting
             if is_asked or agreement.topology_log.newest.is_changing or host.node.parts.ring.moving:
                 return b"", f"partitions move, says {name}"
-            if host.node.parts.replica.rebuilding:
+            if host.node.parts.authority.rebuilding:
                 return b"", f"{name} is rebuilding"
-            if host.node.parts.replica.unverified:
+            if host.node.parts.authority.unverified_keys:
                 return b"", f"{name} doubts some of its copies"
             if host.storage.stats().corrupt_sstables and self.config.quorum.n > 1:
                 return b"", f"{name} keeps damaged records"

@@ -119,7 +119,7 @@ class Epilogue:
 
         def is_screened() -> bool:
             node = simulation.hosts[name].node
-            return node is not None and not node.parts.stale_disk_scrub.active
+            return node is not None and not node.parts.authority.needs_scrub
 
         simulation.time.run_until(is_screened, 5)
         simulation.network.quality.clear()

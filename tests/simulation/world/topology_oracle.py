@@ -76,7 +76,7 @@ class MapWatch:
         by_ring: dict[int, list[str]] = {}
         for name, host in self._world.hosts.items():
             node = host.node
-            if node is None or not node.knows_ring or node.parts.stale_disk_scrub.active:
+            if node is None or not node.knows_ring or node.parts.authority.needs_scrub:
                 continue
             ring = node.parts.ring
             partition = ring.map.partition_of(key)

@@ -101,7 +101,7 @@ def _summarize_state(replica: Replica) -> str:
     stats = replica.storage.stats()
     if stats.corrupt_sstables:
         return "corrupt"
-    if replica.rebuilding:
+    if replica.authority.rebuilding:
         return "rebuilding"
     if not replica.storage.accepts_writes():
         return "read-only"

@@ -64,7 +64,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         """Return the newest topology known to this node and the node's progress toward it."""
         consensus = self.consensus
         newest = consensus.topology_log.newest
-        gaining = self.replica.bootstrapping
+        gaining = self.replica.authority.bootstrapping
         keys, size_bytes = self._estimate_owned_data()
         return ChangesAnswer(
             epoch=consensus.topology_log.epoch,
@@ -189,7 +189,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
                 f"the cluster has nodes that are marked as lost: {', '.join(sorted(lost))}",
                 "remove or replace the lost nodes first",
             )
-        if self.replica.rebuilding:
+        if self.replica.authority.rebuilding:
             raise UnavailableError(
                 f"{self.ring.name} is still rebuilding", "run `kvctl wait converged`, then retry"
             )

@@ -93,7 +93,7 @@ class AntiEntropyCommands:
     def on_status_command(self, arguments: SessionsRequest, now: Instant) -> ComparisonsAnswer:
         """Return the progress of the requested exchanges."""
         rows = self._scheduler.status_rows(arguments.sessions)
-        return ComparisonsAnswer(pairs=rows, rebuilding=self._scheduler.bootstrap.rebuild_reason)
+        return ComparisonsAnswer(pairs=rows, rebuilding=self._scheduler.rebuild_status)
 
     def on_roots_command(self, arguments: NoArguments, now: Instant) -> RootsAnswer:
         """Return the root hash of the tree shared with each peer."""
@@ -102,7 +102,7 @@ class AntiEntropyCommands:
             pair = self._scheduler.pair_with(peer)
             usable = pair.is_ready and not pair.corrupt
             roots[peer] = pair.root().hex() if usable else None
-        return RootsAnswer(roots=roots, rebuilding=self._scheduler.bootstrap.rebuild_reason)
+        return RootsAnswer(roots=roots, rebuilding=self._scheduler.rebuild_status)
 
     def on_hashes_command(self, arguments: HashesRequest, now: Instant) -> HashesAnswer:
         """Return the parents' child hashes. Raise `InvalidRequestError` on bad input."""

@@ -79,7 +79,8 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
 
     def _unverified_partitions(self, pair: PairTree) -> set[int]:
         """Return the shared partitions in which this node may have missing or corrupt data."""
-        return {*pair.corrupt, *self.replica.unverified_partitions().intersection(pair.partitions)}
+        unverified = self.replica.authority.unverified_partitions()
+        return {*pair.corrupt, *unverified.intersection(pair.partitions)}
 
     def on_merkle_keys(self, sender: str, message: MerkleKeys, now: Instant) -> None:
         """Reply with the keys whose digests differ, including keys that the sender lacks."""

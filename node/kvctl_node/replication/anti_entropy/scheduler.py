@@ -88,6 +88,7 @@ class AntiEntropyScheduler:
         self._config = config.repair
         self._ring = ring
         self._replica = replica
+        self._authority = replica.authority
         self._liveness = liveness
         self._outbox = outbox
         self._rng = rng
@@ -200,12 +201,11 @@ class AntiEntropyScheduler:
         if now.monotonic_s >= self._next_tree_rebuild_s:
             self._start_tree_rebuild(now)
         is_urgent = any(item.plan.trigger != "background" for item in self._running.values())
-        if self.bootstrap.trigger and not self._quarantine.tables and not is_urgent:
+        trigger = self.bootstrap.trigger
+        if trigger is not None and not self._authority.quarantined_tables and not is_urgent:
             peer = self.bootstrap.choose_streaming_source(self._available_sources(now))
             if peer:
-                self._start_exchange(
-                    ExchangePlan(peer, ExchangeMode.REPAIR, self.bootstrap.trigger), now
-                )
+                self._start_exchange(ExchangePlan(peer, ExchangeMode.REPAIR, trigger), now)
         # Only one background exchange runs at a time, so start with the most overdue peer.
         for peer in sorted(self._ring.peers(), key=lambda item: self._due_s.get(item, 0.0)):
             if self._liveness.can_reach(peer):
@@ -297,7 +297,7 @@ class AntiEntropyScheduler:
             self._next_poll_s = 0.0  # streaming from the next replica can start immediately
         if exchange.succeeded:
             self._last_success_ms[peer] = now.wall_ms
-        if exchange.peer_unverified is not None and not self._quarantine.tables:
+        if exchange.peer_unverified is not None and not self._authority.quarantined_tables:
             self.bootstrap.on_exchange_complete(peer, exchange.id, exchange.peer_unverified)
         row = exchange.progress(self._last_success_ms.get(peer))
         self._results[exchange.id] = row
@@ -312,13 +312,19 @@ class AntiEntropyScheduler:
 
     # ------------------------------------------------------------ status and commands
 
+    @property
+    def rebuild_status(self) -> str:
+        """The cause of the rebuild as status messages carry it: empty if none is in progress."""
+        loss = self._authority.data_loss
+        return "" if loss is None else loss.description
+
     def fill_in(self, snapshot: NodeSnapshot) -> None:
         """Add the rebuild, verification and quarantine state to a node snapshot."""
-        snapshot.rebuilding = self.bootstrap.rebuild_reason
-        snapshot.unproven_partitions = len(self._replica.rebuilding)
-        snapshot.unproven = tuple(self._replica.rebuilding)
-        snapshot.doubted_copies = len(self._replica.unverified)
-        snapshot.quarantine_kept = self._quarantine.kept_reason
+        snapshot.rebuilding = self.rebuild_status
+        snapshot.unproven_partitions = len(self._authority.rebuilding)
+        snapshot.unproven = tuple(self._authority.rebuilding)
+        snapshot.doubted_copies = len(self._authority.unverified_keys)
+        snapshot.quarantine_kept = self._quarantine.kept_reason or ""
 
     def status_rows(self, sessions: Sequence[int] | None) -> tuple[ComparisonRow, ...]:
         """Return the status of these sessions, or of the latest with each peer if None."""
@@ -348,4 +354,4 @@ class AntiEntropyScheduler:
             for peer, exchange in self._running.items()
         )
         self.bootstrap.check_invariants()
-        self._replica.unverified.check_invariants()
+        self._authority.check_invariants()

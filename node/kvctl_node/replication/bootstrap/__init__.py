@@ -10,5 +10,6 @@ toward R. Status output and peer messages call such a partition `unproven`.
 * `quarantine`: holds a corrupt SSTable until its partitions can be rebuilt.
 * `stale_disk_scrub`: removes keys from a restored disk that have since been deleted and reaped.
 
-`replica.unverified_keys` tracks individual records that replaced corrupt ones.
+These components report to `replica.authority`, which lists every reason why a replica is not
+authoritative and holds the resulting state.
 """

@@ -20,7 +20,7 @@ class StreamingProgress(msgspec.Struct, frozen=True):
 
     @property
     def is_caught_up(self) -> bool:
-        return self.replica.all_authoritative and not self.filling.streaming
+        return self.replica.authority.all_authoritative and not self.filling.streaming
 
     @property
     def is_drained(self) -> bool:

@@ -42,12 +42,11 @@ class Quarantine:
         outbox: Outbox,
         bootstrap: BootstrapTracker,
     ) -> None:
-        self.tables: frozenset[str] = frozenset()
-        """The SSTables currently in quarantine."""
-        self.kept_reason = ""
-        """Why the quarantined tables cannot be discarded, or "" if nothing prevents it."""
+        self.kept_reason: str | None = None
+        """Why the quarantined tables cannot be discarded, or None if nothing prevents it."""
         self._ring = ring
         self._replica = replica
+        self._authority = replica.authority
         self._liveness = liveness
         self._outbox = outbox
         self._identity, self._storage = replica.identity, replica.storage
@@ -60,8 +59,9 @@ class Quarantine:
     def poll(self) -> None:
         """Check for corrupt SSTables, and discard them if it is safe."""
         tables = frozenset(self._storage.stats().corrupt_sstables)
-        new, replaced = tables - self.tables, self.tables - tables
-        self.tables = tables
+        known = self._authority.quarantined_tables
+        new, replaced = tables - known, known - tables
+        self._authority.update_quarantine(tables)
         if new or not tables:
             self._discarding = None
         if new:
@@ -83,7 +83,7 @@ class Quarantine:
 
     def _on_tables_replaced(self, tables: frozenset[str]) -> None:
         """Restart the rebuild after the engine has replaced these tables with the salvaged data."""
-        self.kept_reason = ""
+        self.kept_reason = None
         self._outbox.record("table_replaced", tables=sorted(tables))
         self._invalidate_tree(self._holes | self._replica.merkle.corrupt)
         self._bootstrap.restart_streaming()
@@ -101,7 +101,7 @@ class Quarantine:
                 f"{', '.join(missing)})"
             )
             return
-        self.kept_reason = ""
+        self.kept_reason = None
         self._discarding = holes
         self._identity.raise_actor_epoch(self._storage)
         if to_rebuild:
@@ -109,7 +109,7 @@ class Quarantine:
         self._storage.discard_quarantined(holes)
         self._outbox.record(
             "table_given_up",
-            tables=sorted(self.tables),
+            tables=sorted(self._authority.quarantined_tables),
             partitions=len(to_rebuild),
             actor_epoch=self._identity.actor_epoch,
         )
@@ -128,4 +128,5 @@ class Quarantine:
     def _keep_quarantined(self, reason: str) -> None:
         if reason != self.kept_reason:
             self.kept_reason = reason
-            self._outbox.record("quarantine_kept", tables=sorted(self.tables), reason=reason)
+            tables = sorted(self._authority.quarantined_tables)
+            self._outbox.record("quarantine_kept", tables=tables, reason=reason)

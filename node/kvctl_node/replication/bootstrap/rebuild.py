@@ -38,30 +38,27 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection
-
-import msgspec
+from typing import Literal
 
 from kvctl_node.config.data_centers import majority
-from kvctl_node.membership.identity import REBUILDING, REBUILDING_PARTITIONS
 from kvctl_node.ports.outbox import Outbox
-from kvctl_node.replication.replica.local_replica import Replica
+from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.topology.active import ActiveRing, QuorumDefaults
 
-_encode = msgspec.msgpack.Encoder().encode
-_decoder = msgspec.msgpack.Decoder(list[int])
+StreamingTrigger = Literal["rebuild", "move", "doubt"]
+"""The reason for streaming: data loss, a membership change, or unverified keys."""
 
 
 class BootstrapTracker:
     """The partitions that this node must bootstrap or rebuild, and its streaming progress."""
 
     def __init__(
-        self, ring: ActiveRing, quorum: QuorumDefaults, replica: Replica, outbox: Outbox
+        self, ring: ActiveRing, quorum: QuorumDefaults, authority: ReplicaAuthority, outbox: Outbox
     ) -> None:
         self._ring = ring
         self._quorum = quorum
-        self._replica = replica
+        self._authority = authority
         self._outbox = outbox
-        self._storage = replica.storage
         self._has_active_topology = False
         """Until a topology is active, the node may own or gain more than its stored one shows."""
         self._obsolete_through_id = 0
@@ -75,24 +72,17 @@ class BootstrapTracker:
         """How often each peer has been chosen as a source since the last reset."""
         self.streaming: set[int] = set()
         """The partitions that this node must stream before reads switch to the new replicas."""
-        self.rebuild_reason = (self._storage.metadata(REBUILDING) or b"").decode()
-        """A description of the data loss, or "" if no rebuild is in progress."""
-        self._lost_partitions: frozenset[int] | None = None
-        """The partitions affected by the data loss, or None for all."""
-        stored = self._storage.metadata(REBUILDING_PARTITIONS)
-        if self.rebuild_reason and stored:
-            self._lost_partitions = frozenset(_decoder.decode(stored))
-        if self.rebuild_reason:
-            self._start_rebuild()
+        if authority.data_loss is not None:
+            self._start_rebuild(authority.data_loss.description)
 
     # ------------------------------------------------------------ triggers
 
     def on_tick(self) -> bool:
         """React to newly found corrupt records. Return True if streaming must start now."""
-        if self._replica.unverified.overflowed:
+        if self._authority.has_too_many_unverified:
             self.rebuild("too many of its records were damaged")
-        elif self._replica.unverified.has_new_keys:
-            self._replica.unverified.has_new_keys = False
+        elif self._authority.has_new_corruption:
+            self._authority.acknowledge_corruption()
             self.restart_streaming()
         else:
             return False
@@ -103,30 +93,14 @@ class BootstrapTracker:
 
         The change is durable with this turn. Any rebuild in progress restarts from the beginning.
         """
-        if partitions is None or (self.rebuild_reason and self._lost_partitions is None):
-            self._lost_partitions = None
-            self._replica.unverified.clear()
-        else:
-            self._lost_partitions = frozenset(partitions).union(self._replica.rebuilding)
-        self._persist_rebuild_state(reason)
-        self._start_rebuild()
+        self._authority.begin_rebuild(reason, partitions)
+        self._start_rebuild(reason)
 
-    def _persist_rebuild_state(self, reason: str) -> None:
-        self.rebuild_reason = reason
-        lost = (
-            _encode(sorted(self._lost_partitions))
-            if reason and self._lost_partitions is not None
-            else b""
-        )
-        self._storage.set_metadata(REBUILDING, reason.encode())
-        self._storage.set_metadata(REBUILDING_PARTITIONS, lost)
-
-    def _start_rebuild(self) -> None:
+    def _start_rebuild(self, reason: str) -> None:
         self._clear_sources()
-        remaining = self._update_rebuilding()
-        self._outbox.record(
-            "rebuild_started", reason=self.rebuild_reason, partitions=len(remaining)
-        )
+        self._update_rebuilding()
+        remaining = len(self._authority.rebuilding)
+        self._outbox.record("rebuild_started", reason=reason, partitions=remaining)
         self._update_progress()
 
     def on_first_topology(self) -> None:
@@ -137,7 +111,7 @@ class BootstrapTracker:
     def on_new_ring(self) -> None:
         """Start bootstrapping the ranges that the new ring assigns, and reset all progress."""
         self.streaming = set(self._ring.stream_sources)
-        self._replica.bootstrapping = set(self._ring.pending)
+        self._authority.begin_bootstrap(self._ring.pending)
         if self.streaming:
             self._outbox.record("gain_started", partitions=len(self.streaming))
         self.restart_streaming()
@@ -155,11 +129,13 @@ class BootstrapTracker:
     # ------------------------------------------------------------ streaming
 
     @property
-    def trigger(self) -> str:
-        """The reason for streaming: `rebuild`, `move`, `doubt`, or "" if none is needed."""
-        if self.rebuild_reason:
+    def trigger(self) -> StreamingTrigger | None:
+        """The reason for streaming, or None if none is needed."""
+        if self._authority.data_loss is not None:
             return "rebuild"
-        return "move" if self.streaming else "doubt" if self._replica.unverified else ""
+        if self.streaming:
+            return "move"
+        return "doubt" if self._authority.unverified_keys else None
 
     def choose_streaming_source(self, reachable: Collection[str]) -> str:
         """Return the replica to stream from next, or "" if there is none.
@@ -171,7 +147,7 @@ class BootstrapTracker:
         ring = self._ring
         candidates = {
             owner
-            for partition in self._replica.unverified_partitions() | self.streaming
+            for partition in self._authority.unverified_partitions() | self.streaming
             for owner in set(ring.map.owners[partition]) - self._authoritative_sources(partition)
         } - {ring.name}
         partition_counts = Counter(ring.stream_sources[partition] for partition in self.streaming)
@@ -191,7 +167,7 @@ class BootstrapTracker:
 
     def on_exchange_complete(self, peer: str, session: int, unverified: frozenset[int]) -> None:
         """Record a completed repair with `peer`, which is not authoritative for `unverified`."""
-        is_late = self._replica.unverified.has_new_keys  # a corrupt record was found in this turn
+        is_late = self._authority.has_new_corruption  # a corrupt record was found in this turn
         if self.trigger and session > self._obsolete_through_id and not is_late:
             self._sources[peer] = self._sources.get(peer, unverified) & unverified
             self._update_progress()
@@ -222,28 +198,28 @@ class BootstrapTracker:
     def _update_progress(self) -> None:
         """Mark the partitions and keys that have caught up."""
         sources = sorted(self._sources)
-        remaining = self.rebuild_reason and self._update_rebuilding()
+        self._update_rebuilding()
         if not (sources or self._has_active_topology):
             return
-        if self.rebuild_reason and not remaining:
+        if self._authority.data_loss is not None and not self._authority.rebuilding:
             self._outbox.record("rebuild_finished", compared_with=sources)
-            self._lost_partitions = None
-            self._persist_rebuild_state("")
+            self._authority.finish_rebuild()
         if self.streaming:
             done = {partition for partition in self.streaming if self._is_bootstrapped(partition)}
             self.streaming -= done
-            self._replica.bootstrapping -= done
+            self._authority.finish_bootstrap(done)
             if not self.streaming:
                 self._outbox.record("gain_finished", compared_with=sources)
         self._verify_keys()
 
     def _verify_keys(self) -> None:
         """Make unverified keys authoritative once enough replicas have been consulted."""
-        unverified, partition_of = self._replica.unverified, self._ring.map.partition_of
-        verified = [key for key in unverified.keys if not self._needs_streaming(partition_of(key))]
+        unverified, partition_of = self._authority.unverified_keys, self._ring.map.partition_of
+        verified = [key for key in unverified if not self._needs_streaming(partition_of(key))]
         if verified:
-            unverified.discard(verified)
-            self._outbox.record("copies_proven", count=len(verified), doubted=len(unverified))
+            self._authority.clear_unverified(verified)
+            remaining = len(self._authority.unverified_keys)
+            self._outbox.record("copies_proven", count=len(verified), doubted=remaining)
 
     def _needs_streaming(self, partition: int) -> bool:
         """Return whether this node owns or gains the partition and has not caught up on it."""
@@ -255,15 +231,12 @@ class BootstrapTracker:
             partition, authoritative=self._authoritative_sources(partition), sources=self._sources
         )
 
-    def _update_rebuilding(self) -> set[int]:
-        """Recompute and return the partitions that still need to be rebuilt."""
-        lost = (
-            range(self._ring.map.partitions)
-            if self._lost_partitions is None
-            else self._lost_partitions
-        )
-        self._replica.rebuilding = set(filter(self._needs_streaming, lost))
-        return self._replica.rebuilding
+    def _update_rebuilding(self) -> None:
+        """Recompute the partitions that still need to be rebuilt, if a rebuild is in progress."""
+        loss = self._authority.data_loss
+        if loss is not None:
+            lost = range(self._ring.map.partitions) if loss.partitions is None else loss.partitions
+            self._authority.update_rebuilding(filter(self._needs_streaming, lost))
 
     def _is_bootstrapped(self, partition: int) -> bool:
         """Return whether this node has caught up on a moving partition, so reads can switch."""
@@ -271,7 +244,7 @@ class BootstrapTracker:
         authoritative = self._authoritative_sources(partition)
         if ring.stream_sources[partition] in authoritative:
             return True
-        if ring.owns(partition) and partition not in self._replica.rebuilding:
+        if ring.owns(partition) and partition not in self._authority.rebuilding:
             authoritative.add(ring.name)
         return self.has_enough_sources(
             partition, authoritative=authoritative, sources=self._sources
@@ -279,7 +252,6 @@ class BootstrapTracker:
 
     def check_invariants(self) -> None:
         """Assert that partitions are marked for rebuild exactly while a rebuild is in progress."""
-        assert (
-            bool(self.rebuild_reason) == bool(self._replica.rebuilding)
-            or not self._has_active_topology
-        )
+        assert (self._authority.data_loss is not None) == bool(
+            self._authority.rebuilding
+        ) or not self._has_active_topology

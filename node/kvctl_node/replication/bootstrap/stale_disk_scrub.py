@@ -51,7 +51,6 @@ from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import decode_context, decode_object, encode_context
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.membership.identity import LOST_COMMITS, NEEDS_SCRUB, REBUILDING
 from kvctl_node.ports import Instant, Position
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import ScreenAnswer, ScreenQuestion
@@ -102,8 +101,7 @@ class StaleDiskScrub:
         self._handoff = handoff
         self._outbox = outbox
         self._storage = replica.storage
-        self.active = bool(self._storage.metadata(NEEDS_SCRUB))
-        """Whether the disk still needs scrubbing. No data may be served until it is done."""
+        self._authority = replica.authority
         self.dropped = 0
         """The number of obsolete records dropped since startup."""
         self._witnesses: dict[str, int] = {}
@@ -117,8 +115,7 @@ class StaleDiskScrub:
 
     def begin(self) -> None:
         """Start the scrub, after the disk has been found to be stale."""
-        self.active = True
-        self._storage.set_metadata(NEEDS_SCRUB, b"1")
+        self._authority.begin_scrub()
         candidates, next_position = self._read_candidates(Position(0, b""))
         if self._ring.map.n == 1 or not (candidates or next_position):
             self._finish()
@@ -132,7 +129,7 @@ class StaleDiskScrub:
 
     def wake(self) -> None:
         """Query the members again when a peer becomes reachable, if none has responded yet."""
-        if self.active and not self._witnesses:
+        if self._authority.needs_scrub and not self._witnesses:
             self._runner.start(self._scrub())
 
     def on_tick(self, now: Instant) -> None:
@@ -145,7 +142,7 @@ class StaleDiskScrub:
             "stale-disk check in progress: the node serves no data until other replicas confirm "
             "which of its keys were deleted"
         )
-        snapshot.screening = message if self.active else ""
+        snapshot.screening = message if self._authority.needs_scrub else ""
         snapshot.forgotten_copies_dropped = self.dropped
 
     # ------------------------------------------------------------ scrubbing
@@ -265,17 +262,14 @@ class StaleDiskScrub:
 
     def _finish(self) -> None:
         """End the scrub. The node then responds to probes, so its peers see that it is back."""
-        self.active = False
-        self._storage.set_metadata(NEEDS_SCRUB, b"")
+        self._authority.finish_scrub()
 
     # ------------------------------------------------------------ witness
 
     def on_query(self, sender: str, message: ScreenQuestion, now: Instant) -> None:
         """Report which records on the sender's stale disk have been reaped or pruned here."""
         reaped_ms = reaped_through_ms(self._storage)
-        lost_commits_only = self._storage.metadata(REBUILDING) == LOST_COMMITS.encode()
-        is_authoritative = self._replica.all_authoritative or lost_commits_only
-        is_witness = not self.active and is_authoritative
+        is_witness = self._authority.may_witness
         obsolete = [
             is_witness and self._is_obsolete(key, decode_context(context), reaped_ms)
             for key, context in message.copies

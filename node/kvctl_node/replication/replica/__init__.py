@@ -1,6 +1,7 @@
 """The local replica: a node's own records, and the requests that it serves for other nodes.
 
 * `local_replica`: reads a record, merges into it, and mints new versions.
+* `authority`: decides whether this replica may answer for a key.
 * `overwrite_fixups`: gives a version a second dot, or retracts it.
 * `service`: handles requests from the coordinators on other nodes.
 * `paging`: iterates over all local records, skipping corrupt data.

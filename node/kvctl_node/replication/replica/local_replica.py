@@ -41,11 +41,11 @@ from kvctl_node.ports import Record, StorageEngine
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import ClientPut
 from kvctl_node.protocol.peer_messages import ObjectPut
+from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.conflicts import ConflictTracker
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.reap_watermark import advance_prune_watermark
 from kvctl_node.replication.replica.stability import StabilityTracker
-from kvctl_node.replication.replica.unverified_keys import UnverifiedKeys
 from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.topology.active import ActiveRing
 
@@ -80,20 +80,13 @@ class Replica:
         timing: TimingConfig,
         outbox: Outbox,
         merkle: MerkleTree,
+        authority: ReplicaAuthority,
     ) -> None:
         self._ring = ring
         self.storage = storage
         self.merkle = merkle
         """The Merkle tree, which is updated in the same turn as every record change."""
-        self.rebuilding: set[int] = set()
-        """Owned or pending partitions that do not count toward reads because of data loss.
-
-        `bootstrap.rebuild` maintains this set.
-        """
-        self.bootstrapping: set[int] = set()
-        """Pending partitions that are still streaming. `bootstrap.rebuild` maintains this set."""
-        self.unverified = UnverifiedKeys(storage)
-        """The keys whose record replaced a corrupt one and is not authoritative yet."""
+        self.authority = authority
         self.identity = identity
         self.limits = limits
         self._timing = timing
@@ -119,21 +112,8 @@ class Replica:
             return None, False
         if record is None and not self._ring.owns(partition):
             return None, False
-        is_caught_up = partition not in self.rebuilding and partition not in self.bootstrapping
-        return record, is_caught_up and key not in self.unverified.keys
-
-    @property
-    def all_authoritative(self) -> bool:
-        """Whether every local read is authoritative, including reads of missing keys.
-
-        Bootstrapping partitions are ignored, because they receive no reads until they have caught
-        up.
-        """
-        return not (self.rebuilding or self.unverified.keys)
-
-    def unverified_partitions(self) -> set[int]:
-        """Return the partitions that are being rebuilt or that contain an unverified key."""
-        return self.rebuilding.union(map(self._ring.map.partition_of, self.unverified.keys))
+        authority = self.authority
+        return record, authority.answers_for_all or authority.answers_for(partition, key)
 
     def read_or_none(self, partition: int, key: bytes) -> Record | None:
         """Return the record, or None if it is missing or corrupt. Repair treats both alike."""
@@ -353,8 +333,8 @@ class Replica:
         if record is not None and record.my_actor == self.identity.actor:
             self.identity.raise_actor_epoch(self.storage)
         self.conflicts.update(key, EMPTY_OBJECT)
-        if key in self.unverified:
-            self.unverified.discard([key])
+        if key in self.authority.unverified_keys:
+            self.authority.clear_unverified([key])
         self.storage.drop(partition, key)
         self.merkle.on_change(partition, key, record, None)
 
@@ -369,9 +349,7 @@ class Replica:
         except CorruptRecordError as error:
             self.identity.raise_actor_epoch(self.storage)
             self.merkle.invalidate(partition)
-            self.unverified.add(key)
-            if self.unverified.overflowed:
-                self.rebuilding.update(self._ring.map.partitions_of(self._ring.name))
+            self.authority.mark_unverified(key)
             self._outbox.record(
                 "copy_lost",
                 key=key.decode("utf-8", "replace"),

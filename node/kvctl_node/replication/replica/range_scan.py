@@ -28,7 +28,7 @@ def read_range(replica: Replica, scan: ReplicaScan) -> ReplicaScanReply:
     read = _read_conflicts if use_conflict_list else _read_all
     start, limit = Position(scan.partition, scan.key), min(scan.limit, PAGE_KEYS_MAX)
     entries, after = read(replica, start, scan.prefix, limit)
-    all_unverified = sorted(replica.unverified_partitions())
+    all_unverified = sorted(replica.authority.unverified_partitions())
     unverified = tuple(
         partition for partition in all_unverified if after is None or partition <= after.partition
     )

@@ -141,7 +141,7 @@ class ReplicaService:
             self._replica,
             [index for index, (_, _, _, base, _) in enumerate(puts) if not base],
         )
-        if not new or not replica.all_authoritative or self._ring.moving:
+        if not new or not replica.authority.all_authoritative or self._ring.moving:
             return set()
         existing = find_maybe_existing(replica, placed.at(new))
         new = [index for position, index in enumerate(new) if position not in existing]
@@ -244,7 +244,7 @@ class ReplicaService:
             self.stale_requests += len(message.gets)
             return
         read, partition_of = self._storage.get, self._ring.map.partition_of
-        authoritative = self._replica.all_authoritative
+        authoritative = self._replica.authority.all_authoritative
         except_indices: list[int] = []
         for index, (key, known) in enumerate(message.gets):
             if authoritative:

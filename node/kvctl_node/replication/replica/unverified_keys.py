@@ -37,7 +37,7 @@ _decoder = msgspec.msgpack.Decoder(list[bytes])
 
 
 class UnverifiedKeys:
-    """The durable set of this node's unverified keys."""
+    """The durable set of this node's unverified keys, which `ReplicaAuthority` maintains."""
 
     def __init__(self, storage: StorageEngine) -> None:
         self._storage = storage
@@ -45,18 +45,9 @@ class UnverifiedKeys:
         self.keys = set(_decoder.decode(stored) if stored else ())
         self.overflowed = False
         """Whether the set exceeded its limit, which starts a full rebuild in this turn."""
-        self.has_new_keys = bool(self.keys)
-        """Whether a key was added since anti-entropy last checked, as it does in the same turn."""
-
-    def __contains__(self, key: bytes) -> bool:
-        return key in self.keys
-
-    def __len__(self) -> int:
-        return len(self.keys)
 
     def add(self, key: bytes) -> None:
         """Mark a key as unverified because its record is corrupt, durably with this turn."""
-        self.has_new_keys = True
         if key not in self.keys and len(self.keys) >= UNVERIFIED_KEYS_MAX:
             self.overflowed = True
             return

@@ -1,0 +1,264 @@
+"""Replica authority: whether this node may answer for a key."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from collections.abc import Set as AbstractSet
+from enum import Enum, auto
+
+import msgspec
+
+from kvctl_node.membership.identity import (
+    LOST_COMMITS,
+    NEEDS_SCRUB,
+    REBUILDING,
+    REBUILDING_PARTITIONS,
+)
+from kvctl_node.ports import StorageEngine
+from kvctl_node.replication.replica.unverified_keys import UnverifiedKeys
+from kvctl_node.topology.active import ActiveRing
+
+_encode = msgspec.msgpack.Encoder().encode
+_decoder = msgspec.msgpack.Decoder(list[int])
+
+
+class Membership(Enum):
+    """This node's standing in the active topology."""
+
+    MEMBER = auto()
+    NOT_JOINED = auto()
+    REMOVED = auto()
+
+
+class Refusal(Enum):
+    """The reason why a node serves no data at all, in order of precedence."""
+
+    REMOVED = auto()
+    NOT_JOINED = auto()
+    UNKNOWN_RING = auto()
+    STALE_DISK = auto()
+
+
+class DataLoss(msgspec.Struct, frozen=True):
+    """A loss of data that has not been rebuilt yet."""
+
+    description: str
+    """The cause, as stored on disk and shown in status output."""
+    partitions: frozenset[int] | None
+    """The affected partitions, or None for all."""
+
+    @property
+    def is_last_commits_only(self) -> bool:
+        """Whether a host crash lost the unsynced commits and left everything else intact."""
+        return self.description == LOST_COMMITS
+
+
+class ReplicaAuthority:
+    """The single owner of the question "may this replica answer for this key?".
+
+    An authoritative response counts toward R, and can prove that a key does not exist. These are
+    all the reasons why a replica is not authoritative:
+
+        scope      reason                        begins with          ends with
+        node       not joined, or removed        on_topology          on_topology
+        node       ring unknown (*)              startup              on_topology
+        node       stale disk                    begin_scrub          finish_scrub
+        partition  rebuilding after data loss    begin_rebuild        finish_rebuild
+        partition  bootstrapping a new range     begin_bootstrap      finish_bootstrap
+        key        replaced a corrupt record     mark_unverified      clear_unverified
+        read       corrupt or quarantined data   the read fails       repair, or a rebuild
+        read       no record on a non-primary    the read misses      (never)
+
+    (*) The disk is new or restored, and the membership has changed since the cluster was created.
+
+    A node-wide reason makes the node reject data requests (`refusal`). With any other reason, the
+    node still accepts writes and returns its records, but they do not count (`answers_for`). The
+    last two reasons depend on the result of a read, so `Replica.read_for_quorum` applies them. A
+    stale disk, a data loss and unverified keys are durable with the turn that records them.
+
+    Other components decide when a reason begins or ends, and call the methods above. They must not
+    assign to attributes, which are public only so that the hot path can read them without a call.
+    """
+
+    def __init__(self, ring: ActiveRing, storage: StorageEngine, *, knows_ring: bool) -> None:
+        self._ring = ring
+        self._storage = storage
+        self._membership = Membership.MEMBER
+        self._unverified = UnverifiedKeys(storage)
+        self.knows_ring = knows_ring
+        """Whether the ring is known. Until then, no background task touches the data."""
+        self.needs_scrub = bool(storage.metadata(NEEDS_SCRUB))
+        """Whether the disk may hold deleted keys whose tombstones other nodes have reaped."""
+        self.data_loss = _load_data_loss(storage)
+        """The data loss that is being rebuilt, or None if no rebuild is in progress."""
+        self.rebuilding: AbstractSet[int] = set()
+        """The owned or pending partitions that have not caught up since the data loss."""
+        self.bootstrapping: AbstractSet[int] = set()
+        """The pending partitions that are still streaming."""
+        self.unverified_keys: AbstractSet[bytes] = self._unverified.keys
+        """The keys whose record replaced a corrupt one and may be older than it."""
+        self.has_new_corruption = bool(self.unverified_keys)
+        """Whether a corrupt record was replaced since `acknowledge_corruption` was last called."""
+        self.quarantined_tables: frozenset[str] = frozenset()
+        """The corrupt SSTables. Nothing catches up while there are any, as more may be lost."""
+        self._refresh()
+
+    def _refresh(self) -> None:
+        """Recompute the summaries that the hot path reads."""
+        self.refusal = self._find_refusal()
+        """The reason why the node serves no data, or None if it does."""
+        self.all_authoritative = not (self.rebuilding or self.unverified_keys)
+        """Whether no partition is rebuilding and no key is unverified.
+
+        Bootstrapping partitions are ignored, because they receive no reads until they have caught
+        up.
+        """
+        self.answers_for_all = self.all_authoritative and not self.bootstrapping
+        """Whether `answers_for` is true for every key."""
+
+    def _find_refusal(self) -> Refusal | None:
+        if self._membership is Membership.REMOVED:
+            return Refusal.REMOVED
+        if self._membership is Membership.NOT_JOINED:
+            return Refusal.NOT_JOINED
+        if not self.knows_ring:
+            return Refusal.UNKNOWN_RING
+        return Refusal.STALE_DISK if self.needs_scrub else None
+
+    # ------------------------------------------------------------ queries
+
+    def answers_for(self, partition: int, key: bytes) -> bool:
+        """Return whether the partition has caught up and the key is verified."""
+        return not (
+            partition in self.rebuilding
+            or partition in self.bootstrapping
+            or key in self.unverified_keys
+        )
+
+    def unverified_partitions(self) -> set[int]:
+        """Return the partitions that are being rebuilt or that contain an unverified key."""
+        return {*self.rebuilding, *map(self._ring.map.partition_of, self.unverified_keys)}
+
+    def may_reap(self, key: bytes) -> bool:
+        """Return whether this replica may agree to garbage-collect the key's tombstone."""
+        return not self.rebuilding and key not in self.unverified_keys
+
+    @property
+    def may_witness(self) -> bool:
+        """Whether this replica may tell a node with a stale disk which keys were reaped.
+
+        Lost commits do no harm here, because a reap's watermark is lost with its deletions.
+        """
+        loss = self.data_loss
+        is_reliable = self.all_authoritative or (loss is not None and loss.is_last_commits_only)
+        return is_reliable and not self.needs_scrub
+
+    @property
+    def has_too_many_unverified(self) -> bool:
+        """Whether the unverified keys exceeded their limit, which requires a full rebuild."""
+        return self._unverified.overflowed
+
+    # ------------------------------------------------------------ the node
+
+    def on_topology(self, membership: Membership) -> None:
+        """Record that a topology is active, and this node's standing in it."""
+        self.knows_ring, self._membership = True, membership
+        self._refresh()
+
+    def begin_scrub(self) -> None:
+        """Stop serving data because the disk is stale."""
+        self._set_needs_scrub(needed=True)
+
+    def finish_scrub(self) -> None:
+        """Record that the disk holds no more obsolete records."""
+        self._set_needs_scrub(needed=False)
+
+    def _set_needs_scrub(self, *, needed: bool) -> None:
+        self.needs_scrub = needed
+        self._storage.set_metadata(NEEDS_SCRUB, b"1" if needed else b"")
+        self._refresh()
+
+    # ------------------------------------------------------------ partitions
+
+    def begin_rebuild(self, description: str, partitions: Collection[int] | None) -> None:
+        """Record the loss of `partitions` (None for all), in addition to any unfinished rebuild.
+
+        A full rebuild covers the unverified keys too. The caller must follow up with
+        `update_rebuilding` in the same turn.
+        """
+        earlier = self.data_loss
+        if partitions is None or (earlier is not None and earlier.partitions is None):
+            self._unverified.clear()
+            self._set_data_loss(DataLoss(description, None))
+        else:
+            self._set_data_loss(DataLoss(description, frozenset(partitions).union(self.rebuilding)))
+
+    def update_rebuilding(self, remaining: Iterable[int]) -> None:
+        """Record which of the lost partitions have not caught up yet."""
+        self.rebuilding = set(remaining)
+        self._refresh()
+
+    def finish_rebuild(self) -> None:
+        """Forget the data loss, once no partition is left to rebuild."""
+        self._set_data_loss(None)
+
+    def _set_data_loss(self, loss: DataLoss | None) -> None:
+        self.data_loss = loss
+        description = b"" if loss is None else loss.description.encode()
+        lost = b"" if loss is None or loss.partitions is None else _encode(sorted(loss.partitions))
+        self._storage.set_metadata(REBUILDING, description)
+        self._storage.set_metadata(REBUILDING_PARTITIONS, lost)
+        self._refresh()
+
+    def begin_bootstrap(self, pending: Iterable[int]) -> None:
+        """Replace the bootstrapping partitions with the pending partitions of a new ring."""
+        self.bootstrapping = set(pending)
+        self._refresh()
+
+    def finish_bootstrap(self, partitions: AbstractSet[int]) -> None:
+        """Record that these partitions have caught up."""
+        self.bootstrapping = self.bootstrapping - partitions
+        self._refresh()
+
+    # ------------------------------------------------------------ corrupt data
+
+    def mark_unverified(self, key: bytes) -> None:
+        """Record that the key's corrupt record is being replaced.
+
+        If too many keys are unverified, all owned partitions stop counting immediately.
+        """
+        self.has_new_corruption = True
+        self._unverified.add(key)
+        if self._unverified.overflowed:
+            self.rebuilding = {*self.rebuilding, *self._ring.map.partitions_of(self._ring.name)}
+        self._refresh()
+
+    def acknowledge_corruption(self) -> None:
+        """Record that streaming has restarted for the keys marked so far."""
+        self.has_new_corruption = False
+
+    def clear_unverified(self, keys: Iterable[bytes]) -> None:
+        """Unmark keys that have been verified or dropped."""
+        self._unverified.discard(keys)
+        self._refresh()
+
+    def update_quarantine(self, tables: frozenset[str]) -> None:
+        """Record which SSTables the storage engine has quarantined."""
+        self.quarantined_tables = tables
+
+    def check_invariants(self) -> None:
+        """Assert that the summaries are current and the unverified keys are within their limit."""
+        self._unverified.check_invariants()
+        assert self.refusal is self._find_refusal()
+        assert self.all_authoritative == (not (self.rebuilding or self.unverified_keys))
+        assert self.answers_for_all == (self.all_authoritative and not self.bootstrapping)
+
+
+def _load_data_loss(storage: StorageEngine) -> DataLoss | None:
+    description = storage.metadata(REBUILDING)
+    if not description:
+        return None
+    partitions = storage.metadata(REBUILDING_PARTITIONS)
+    return DataLoss(
+        description.decode(), frozenset(_decoder.decode(partitions)) if partitions else None
+    )

@@ -1,0 +1,131 @@
+"""Each reason why a replica is not authoritative: its scope, its end and its durability."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.sim.memory_storage import MemoryStorageEngine
+from kvctl_node.membership.identity import LOST_COMMITS
+from kvctl_node.replication.replica.authority import DataLoss, Membership, Refusal, ReplicaAuthority
+from kvctl_node.replication.replica.unverified_keys import UNVERIFIED_KEYS_MAX
+from kvctl_node.topology.active import ActiveRing
+from tests.unit.node.topology.cluster_maps import founding_map
+
+RING = ActiveRing("n1", founding_map(4, partitions=8).ring)
+
+
+def start(
+    storage: MemoryStorageEngine | None = None, *, knows_ring: bool = True
+) -> ReplicaAuthority:
+    return ReplicaAuthority(RING, storage or MemoryStorageEngine(), knows_ring=knows_ring)
+
+
+def test_a_healthy_replica_answers_for_everything() -> None:
+    authority = start()
+    assert authority.refusal is None
+    assert authority.answers_for_all and authority.answers_for(0, b"k")
+    assert authority.may_witness and authority.may_reap(b"k")
+
+
+def test_node_wide_reasons_apply_in_order_of_precedence() -> None:
+    authority = start(knows_ring=False)
+    authority.begin_scrub()
+    refusals = [authority.refusal]
+    for membership in (Membership.NOT_JOINED, Membership.REMOVED, Membership.MEMBER):
+        authority.on_topology(membership)
+        refusals.append(authority.refusal)
+    assert refusals == [
+        Refusal.UNKNOWN_RING,
+        Refusal.NOT_JOINED,
+        Refusal.REMOVED,
+        Refusal.STALE_DISK,
+    ]
+    assert not authority.may_witness
+    authority.finish_scrub()
+    assert authority.refusal is None
+
+
+def test_a_rebuild_affects_reads_of_its_partitions_and_all_tombstone_gc() -> None:
+    authority = start()
+    authority.begin_rebuild("lost", [1])
+    authority.update_rebuilding([1])
+    assert not authority.answers_for(1, b"k") and authority.answers_for(2, b"k")
+    assert not (authority.all_authoritative or authority.answers_for_all)
+    assert not authority.may_reap(b"k")
+    authority.update_rebuilding([])
+    assert authority.answers_for_all
+
+
+def test_a_second_loss_adds_to_the_unfinished_rebuild() -> None:
+    authority = start()
+    authority.begin_rebuild("first", [1, 2])
+    authority.update_rebuilding([2])
+    authority.begin_rebuild("second", [3])
+    assert authority.data_loss == DataLoss("second", frozenset({2, 3}))
+    authority.begin_rebuild("third", None)
+    authority.begin_rebuild("fourth", [4])
+    assert authority.data_loss == DataLoss("fourth", None)
+
+
+@pytest.mark.parametrize(("cause", "may_witness"), [(LOST_COMMITS, True), ("wiped", False)])
+def test_a_rebuilding_replica_is_a_witness_only_after_lost_commits(
+    cause: str, may_witness: bool
+) -> None:
+    authority = start()
+    authority.begin_rebuild(cause, None)
+    authority.update_rebuilding([1])
+    assert authority.may_witness is may_witness
+
+
+def test_bootstrapping_affects_only_the_pending_partitions() -> None:
+    authority = start()
+    authority.begin_bootstrap([1, 2])
+    authority.finish_bootstrap({2})
+    assert not authority.answers_for(1, b"k") and authority.answers_for(2, b"k")
+    assert authority.all_authoritative and not authority.answers_for_all
+    authority.finish_bootstrap({1})
+    assert authority.answers_for_all
+
+
+def test_an_unverified_key_does_not_affect_other_keys() -> None:
+    authority, partition = start(), RING.map.partition_of(b"k")
+    authority.mark_unverified(b"k")
+    assert authority.has_new_corruption
+    authority.acknowledge_corruption()
+    assert not (authority.has_new_corruption or authority.answers_for_all)
+    assert not authority.answers_for(partition, b"k") and authority.answers_for(partition, b"other")
+    assert not authority.may_reap(b"k") and authority.may_reap(b"other")
+    assert authority.unverified_partitions() == {partition}
+    authority.clear_unverified([b"k"])
+    assert authority.answers_for_all
+
+
+def test_too_many_unverified_keys_suspend_all_owned_partitions() -> None:
+    authority = start()
+    for number in range(UNVERIFIED_KEYS_MAX):
+        authority.mark_unverified(b"%d" % number)
+    assert not authority.rebuilding
+    authority.mark_unverified(b"one more")
+    assert authority.has_too_many_unverified
+    assert authority.rebuilding == set(RING.map.partitions_of("n1"))
+    authority.begin_rebuild("too many", None)
+    assert not (authority.has_too_many_unverified or authority.unverified_keys)
+
+
+def test_durable_reasons_survive_a_restart_until_they_end() -> None:
+    storage = MemoryStorageEngine()
+    first = start(storage)
+    first.begin_scrub()
+    first.begin_rebuild("lost", [1])
+    first.mark_unverified(b"k")
+
+    second = start(storage)
+    assert second.refusal is Refusal.STALE_DISK
+    assert second.data_loss == DataLoss("lost", frozenset({1}))
+    assert second.unverified_keys == {b"k"} and second.has_new_corruption
+    second.finish_scrub()
+    second.finish_rebuild()
+    second.clear_unverified([b"k"])
+
+    third = start(storage)
+    assert (third.refusal, third.data_loss, third.answers_for_all) == (None, None, True)
