@@ -37,7 +37,7 @@ REMOVED_FOLDER = "removed"
 """The subdirectory in which the data of force-removed nodes is kept for inspection."""
 _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
-    | {"autoscale.json", "gateway.json"}
+    | {"autoscale.json", "gateway.json", "engine"}
     | {NODES_FOLDER, REMOVED_FOLDER}
 )
 _KVCTL_ENTRY_PREFIXES = (".cluster.json.", ".format.", ".version.", "deferred-")
@@ -167,6 +167,11 @@ class ClusterDirectory:
                 hint=f"run `kvctl -c {self.name} up` to make it an independent cluster",
             )
         return config
+
+    @property
+    def engine_path(self) -> Path:
+        """The file that names the cluster's engine. It is absent for the built-in engine."""
+        return self.path / "engine"
 
     def current_origin(self) -> MadeAt:
         """Return the directory's current inode, ctime and path. Raises `HomeError`."""

@@ -20,6 +20,7 @@ from kvctl.cli.error_handler import report_exception
 from kvctl.cli.parameters import RawValues
 from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.cli.suggestions import hint_for_command, hint_for_subcommand
+from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import ReaderGoneError, print_error_lines
@@ -31,14 +32,17 @@ COMPLETION_VARIABLE = "_KVCTL_COMPLETE"
 """The environment variable that a shell sets when it requests completions."""
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run a command line (by default `sys.argv`) and return its exit code."""
+def main(arguments: Sequence[str] | None = None, *, engine: Engine | None = None) -> int:
+    """Run a command line (by default `sys.argv`) and return its exit code.
+
+    If `engine` is given, the command runs on it instead of on the selected cluster.
+    """
     words = list(sys.argv[1:] if arguments is None else arguments)
     if COMPLETION_VARIABLE in os.environ:
         words = ["completion", "offer"]
     given: RawValues = {}
     try:
-        return int(_run(words, given) or ExitCode.DONE)
+        return int(_run(words, given, engine) or ExitCode.DONE)
     except KeyboardInterrupt:
         return int(ExitCode.INTERRUPTED)
     except ReaderGoneError:
@@ -50,7 +54,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         )
 
 
-def _run(words: list[str], given: RawValues) -> ExitCode | None:
+def _run(words: list[str], given: RawValues, engine: Engine | None) -> ExitCode | None:
     command, rest = find_command(words, given)
     rest = command.parse_options(rest, given) if isinstance(command, Command) else rest
     if "version" in given:
@@ -58,7 +62,7 @@ def _run(words: list[str], given: RawValues) -> ExitCode | None:
     elif "help" in given:
         Output(None).content(_help(command).encode())
     elif isinstance(command, Command):
-        return command.run(rest, given)
+        return command.run(rest, given, engine)
     else:
         print_error_lines(_help(command))
         return ExitCode.USAGE

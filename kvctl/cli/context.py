@@ -11,28 +11,30 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from functools import cache, cached_property
 from importlib import import_module
-from typing import TYPE_CHECKING, Annotated, Any, Concatenate, ParamSpec, get_type_hints
+from typing import TYPE_CHECKING, Annotated, Any, Concatenate, ParamSpec, cast, get_type_hints
 
 from msgspec import Struct
 
-import kvctl
 from kvctl.cli.error_handler import hint_with_cluster, report_exception
 from kvctl.cli.options import DEFAULT_DC_OPTIONS, DcOptions, complete_clusters, known_nodes
 from kvctl.cli.parameters import Parameter, RawValues, Seconds, Unlisted
 from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import hint_for_extra_argument, usage_hint
 from kvctl.cluster.state.lock import Caller
+from kvctl.engine.capabilities import Capability
+from kvctl.engine.registry import EngineOptions, open_engine
 from kvctl.errors import ClusterUnreachableError, ExitCode
-from kvctl.paths import choose_cluster, open_cluster
 from kvctl.terminal.output import DIAGRAM_FORMATS, Output, OutputFormat
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
-    from kvctl.api import Cluster
     from kvctl.client import Client
+    from kvctl.cluster.manager import ClusterManager
+    from kvctl.engine.base import Engine
+    from kvctl.engine.protocols import KeyValueClient
     from kvctl.paths import ClusterDirectory
     from kvctl_node.config import ClusterConfig
 
@@ -119,7 +121,7 @@ def extract_options(
 
 
 class Invocation:
-    """The context of a running command: its global options, output, cluster and client."""
+    """The context of a running command: its global options, output and engine."""
 
     def __init__(
         self,
@@ -127,8 +129,11 @@ class Invocation:
         *,
         ignore_broken_pipe: bool = False,
         supports_diagrams: bool = False,
+        engine: Engine | None = None,
     ) -> None:
         """Create the context. See `command` for the meaning of `ignore_broken_pipe`.
+
+        If `engine` is given, the command runs on it instead of on the selected cluster.
 
         Raises `InvalidRequestError` if the command does not support the requested output format.
         """
@@ -149,41 +154,54 @@ class Invocation:
         """The timeout for a single request."""
         self.wait_timeout_s = options.timeout or WAIT_TIMEOUT_S
         """The maximum time to wait for nodes."""
-        self._uses_cluster = False
-        """Whether the command has accessed its cluster. If not, errors are not attributed to it."""
+        self._engine = engine
+        self._owns_engine = engine is None
 
-    def open_cluster(self) -> tuple[ClusterDirectory, ClusterConfig]:
-        """Return the cluster's directory and configuration, or raise `ClusterNotFoundError`."""
-        self._uses_cluster = True
-        return open_cluster(self.options.cluster)
+    @property
+    def engine(self) -> Engine:
+        """The engine of the selected cluster, which reports its progress on stderr."""
+        return self._engine or self.open_engine()
+
+    def open_engine(self, name: str | None = None) -> Engine:
+        """Open the selected cluster with the named engine, or by default with its own."""
+        self.close()
+        caller = Caller("", self.wait_timeout_s, self.out.note, self.out.warn)
+        options = EngineOptions(self.options.cluster, self.wait_timeout_s, caller)
+        self._engine, self._owns_engine = open_engine(options, name), True
+        return self._engine
+
+    def close(self) -> None:
+        """Close the engine, unless it was passed to the constructor."""
+        if self._engine is not None and self._owns_engine:
+            self._engine.close()
 
     def connect(
         self, at: DcOptions = DEFAULT_DC_OPTIONS, *, r: int | None = None, w: int | None = None
-    ) -> Client:
+    ) -> KeyValueClient:
         """Return a client for the cluster, to be used as a context manager.
 
         `r` and `w` are the quorums that the command will request. Raises `InvalidRequestError` if
         they exceed N or are combined with a consistency level.
         """
         at.reject_explicit_quorums(r, w)
-        self._uses_cluster = True
-        client = kvctl.connect(
-            self.options.cluster, timeout_s=self.request_timeout_s, dc=at.dc, level=at.level
-        )
+        client = self.engine.connect(timeout_s=self.request_timeout_s, dc=at.dc, level=at.level)
         client.check_replicas(r=r, w=w)
         return client
 
-    def cluster(self, *, may_be_new: bool = False) -> Cluster:
-        """Return the selected `Cluster`, set up to report its progress on stderr.
+    def connect_full(
+        self, at: DcOptions = DEFAULT_DC_OPTIONS, *, r: int | None = None, w: int | None = None
+    ) -> Client:
+        """Like `connect`, for a command whose capability requires more of `Client`."""
+        return cast("Client", self.connect(at, r=r, w=w))
 
-        Raises `ClusterNotFoundError` if the cluster does not exist, unless `may_be_new` is true.
-        """
-        self._uses_cluster = True
-        if not may_be_new:
-            self.open_cluster()
-        caller = Caller("", self.wait_timeout_s, self.out.note, self.out.warn)
-        name = choose_cluster(self.options.cluster)
-        return kvctl.Cluster(name=name, timeout_s=self.wait_timeout_s, caller=caller)
+    def cluster(self) -> ClusterManager:
+        """Return the manager of the cluster's kvctl node processes. See `Engine.manager`."""
+        return self.engine.manager()
+
+    def open_cluster(self) -> tuple[ClusterDirectory, ClusterConfig]:
+        """Return the directory and configuration of a cluster of kvctl node processes."""
+        cluster = self.cluster()
+        return cluster.directory, cluster.config
 
     def report_error(self, error: StoreError) -> ExitCode:
         """Print an error without ending the command, and return the matching exit code."""
@@ -197,25 +215,27 @@ class Invocation:
 
     def note_if_stopped(self) -> None:
         """Print a note if no nodes are running, so that a waiting command does not seem to hang."""
-        cluster = self.cluster()
-        if not cluster.running_pids():
+        running = self.engine.running_nodes()
+        if running is not None and not running:
             self.out.note(
-                f"waiting for cluster {cluster.name!r}, which is not running; "
+                f"waiting for cluster {self.engine.name!r}, which is not running; "
                 "run `kvctl up` to start it"
             )
 
     def diagnose_unreachable(self, error: ClusterUnreachableError) -> ClusterUnreachableError:
         """Return a more specific error if the cluster or node is not running, or else `error`."""
-        if not self._uses_cluster:
+        engine = self._engine
+        if engine is None:  # The command has not used its cluster.
             return error
         try:
-            cluster = self.cluster()
-            running, names = cluster.running_pids(), cluster.nodes
+            running, names = engine.running_nodes(), engine.config.names
         except StoreError:
+            return error
+        if running is None:
             return error
         if not running:
             return ClusterUnreachableError(
-                f"cluster {cluster.name!r} is not running", hint="run `kvctl up` to start it"
+                f"cluster {engine.name!r} is not running", hint="run `kvctl up` to start it"
             )
         node = _only_node_in(error.message, names)
         if node is not None and node not in running:
@@ -239,6 +259,10 @@ class Command:
         self.module = function.__module__
         self.function = function
         self.ignore_broken_pipe = False
+        self.needs: Capability | None = None
+        """The capability that the engine must have, or None if the command needs no cluster."""
+        self.unless: str | None = None
+        """An option that makes the command use something other than the selected cluster."""
         self.diagrams: Sequence[OutputFormat] = ()
         """The diagram formats that the help and shell completion list for this command."""
         text, _, self.examples = (inspect.getdoc(function) or "").partition("\n\nExamples:\n")
@@ -307,10 +331,21 @@ class Command:
             for param in self.parameters
         }
 
-    def run(self, words: list[str], given: RawValues) -> ExitCode | None:
-        """Convert the arguments and call the command function.
+    def check_capabilities(self, engine: Engine, given: Container[str]) -> None:
+        """Raise `UnsupportedError` if the engine cannot run this command with these parameters."""
+        if self.needs is None:
+            return
+        engine.require(self.needs, f"`kvctl {self.path}`")
+        for param in self.parameters:
+            if param.needs is not None and param.name in given:
+                engine.require(param.needs, f"`kvctl {self.path} {param}`")
 
-        Raises `InvalidRequestError` if the arguments are invalid.
+    def run(
+        self, words: list[str], given: RawValues, engine: Engine | None = None
+    ) -> ExitCode | None:
+        """Convert the arguments and call the command function, on `engine` if one is given.
+
+        Raises `InvalidRequestError` if the arguments are invalid or the engine cannot run them.
         """
         values = self.parse_values(words, given)
         for name, group in self._groups.items():
@@ -320,11 +355,16 @@ class Command:
             options,
             ignore_broken_pipe=self.ignore_broken_pipe,
             supports_diagrams=bool(self.diagrams),
+            engine=engine,
         )
         try:
+            if self.needs is not None and self.unless not in given:
+                self.check_capabilities(invocation.engine, given)
             return self.function(invocation, **values)
         except ClusterUnreachableError as error:
             raise invocation.diagnose_unreachable(error) from error
+        finally:
+            invocation.close()
 
 
 _registered: list[Command] = []
@@ -349,12 +389,20 @@ CommandFunction = Callable[Concatenate[Invocation, Parameters], ExitCode | None]
 
 
 def command(
-    name: str, *, ignore_broken_pipe: bool = False, diagrams: bool | Sequence[OutputFormat] = False
+    name: str,
+    *,
+    needs: Capability | None = None,
+    unless: str | None = None,
+    ignore_broken_pipe: bool = False,
+    diagrams: bool | Sequence[OutputFormat] = False,
 ) -> Callable[[CommandFunction[Parameters]], CommandFunction[Parameters]]:
     """Return a decorator that registers a function as a command.
 
     The function's docstring is the help text: the first line is the summary, and the examples are
     shown below the options. The function returns an exit code, or None for success.
+
+    `needs` is the capability that the cluster's engine must have. It is not checked if the option
+    named `unless` is given.
 
     Set `ignore_broken_pipe` to keep the command running after stdout is closed. Use it for commands
     that make changes or whose exit code is their result. `diagrams` lists the diagram formats that
@@ -363,6 +411,7 @@ def command(
 
     def register(function: CommandFunction[Parameters]) -> CommandFunction[Parameters]:
         definition = Command(name, function)
+        definition.needs, definition.unless = needs, unless
         definition.ignore_broken_pipe = ignore_broken_pipe
         definition.diagrams = DIAGRAM_FORMATS if diagrams is True else diagrams or ()
         _registered.append(definition)

@@ -13,6 +13,7 @@ from typing import Annotated, Literal
 from msgspec import Struct
 
 from kvctl.cli.parameters import Between, Completer, Seconds
+from kvctl.engine.capabilities import Capability
 from kvctl.paths import cluster_names, open_cluster
 from kvctl_node.config import NODES_MAX
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -65,6 +66,7 @@ RequestMode = Annotated[
     Mode | None,
     "Quorum mode for this request. `sloppy`: fallback nodes count toward R and W. "
     "`strict`: only primary replicas do.",
+    Capability.QUORUM_MODES,
 ]
 ReadQuorum = Annotated[
     int | None, "-r", "Read quorum: the number of replicas that must respond.", Between(1)
@@ -76,13 +78,22 @@ Context = Annotated[
     str | None,
     "TOKEN",
     "Causal context from an earlier `get`. Overwrites only the versions that read returned.",
+    Capability.SIBLINGS,
 ]
-Trace = Annotated[Path | None, "File to append a trace of the request to, in OTLP JSON format."]
+Trace = Annotated[
+    Path | None,
+    "File to append a trace of the request to, in OTLP JSON format.",
+    Capability.TRACING,
+]
 Target = Annotated[
     str, "URL", "External store to use, such as redis://HOST:PORT or cassandra://HOST."
 ]
-For = Annotated[Seconds | None, "Time after which the action is undone automatically, such as 10s."]
-Explain = Annotated[bool, "Print an explanation of the output to stderr."]
+For = Annotated[
+    Seconds | None,
+    "Time after which the action is undone automatically, such as 10s.",
+    Capability.TIMED_ACTIONS,
+]
+Explain = Annotated[bool, "Print an explanation of the output to stderr.", Capability.EXPLAIN]
 
 
 class DcOptions(Struct, frozen=True):

@@ -11,7 +11,8 @@
 Parameters before the `*` are positional arguments, and those after it are options. In the
 `Annotated` metadata, strings that start with a dash are the option's flags, which default to the
 parameter name. The last remaining string is the help text, and an optional string before it is the
-metavar. A function supplies shell completions. A Struct parameter is a group of options.
+metavar. A function supplies shell completions. A `Capability` is required of the engine if the
+parameter is given. A Struct parameter is a group of options.
 
 The type determines how the text is converted, so commands receive typed values:
 
@@ -42,6 +43,7 @@ from pathlib import Path
 from types import NoneType
 from typing import Any, Literal, NamedTuple, NewType, get_args, get_origin
 
+from kvctl.engine.capabilities import Capability
 from kvctl.text.durations import parse_duration, parse_percentage
 from kvctl.text.node_names import split_list
 from kvctl_node.errors import InvalidRequestError
@@ -123,6 +125,8 @@ class Parameter:
             "".join(metavar) or self.metavar or _DEFAULT_METAVARS.get(self.kind, name.upper())
         )
         self.completer: Completer | None = next((item for item in metadata if callable(item)), None)
+        self.needs = next((item for item in metadata if isinstance(item, Capability)), None)
+        """The capability that the engine must have if this parameter is given."""
         self._limits = next((item for item in metadata if isinstance(item, Between)), Between())
 
     def __str__(self) -> str:

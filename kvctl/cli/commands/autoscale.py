@@ -10,11 +10,12 @@ import msgspec
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.parameters import Between
 from kvctl.cluster.state.autoscale import AutoscaleDocument
+from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
 
 
-@command("on")
+@command("on", needs=Capability.AUTOSCALE)
 def on(
     run: Invocation,
     *,
@@ -44,7 +45,7 @@ def on(
         status(run)
 
 
-@command("off")
+@command("off", needs=Capability.AUTOSCALE)
 def off(run: Invocation) -> None:
     """Disable autoscaling and keep the current nodes.
 
@@ -55,7 +56,7 @@ def off(run: Invocation) -> None:
     run.out.note_if_table("autoscaling is off; the current nodes stay in the cluster")
 
 
-@command("status")
+@command("status", needs=Capability.AUTOSCALE)
 def status(run: Invocation) -> None:
     """Show the current load and anything that blocks scaling.
 

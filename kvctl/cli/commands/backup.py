@@ -10,6 +10,7 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, check_directory_path
 from kvctl.cli.parameters import Between
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import Table
 from kvctl.terminal.progress import Progress
@@ -26,7 +27,7 @@ from kvctl.transfer.backup import (
 )
 
 
-@command("backup")
+@command("backup", needs=Capability.BACKUP)
 def backup(
     run: Invocation,
     directory: Annotated[Path, "DIR", "Backup directory; created if it does not exist."],
@@ -51,7 +52,10 @@ def backup(
     check_directory_path(directory, "specify a directory; it is created if it does not exist")
     require_no_backup(directory)
     cluster, config = run.open_cluster()
-    with run.connect(at, r=r) as client, Progress("backup", enabled=not run.out.quiet) as progress:
+    with (
+        run.connect_full(at, r=r) as client,
+        Progress("backup", enabled=not run.out.quiet) as progress,
+    ):
         if r is None and at.level is None:
             r = overlapping_read_quorum(config.quorum)
         document = write_backup(client, cluster.name, directory, r=r, on_key=progress.advance)
@@ -59,7 +63,7 @@ def backup(
     run.out.action_result(document, Table(("BACKUP", ">KEYS", ">WITH SIBLINGS", ">BYTES"), [row]))
 
 
-@command("restore", ignore_broken_pipe=True)
+@command("restore", needs=Capability.BACKUP, ignore_broken_pipe=True)
 def restore(
     run: Invocation,
     directory: Annotated[Path, "DIR", "Directory that contains the backup."],
@@ -90,7 +94,7 @@ def restore(
         hint = f"run `{restore_command}` to restore the backup that contains this file"
     check_directory_path(directory, hint)
     summary, reporter = read_manifest(directory), LoadReporter(run)
-    with run.connect(at) as client, Progress("restore", enabled=not run.out.quiet) as progress:
+    with run.connect_full(at) as client, Progress("restore", enabled=not run.out.quiet) as progress:
         restorer = Restorer(client, reporter.on_rejection)
         with reporter.summarizing(restorer):
             deleted = restorer.restore(directory, replace=replace, on_line=progress.advance)

@@ -14,6 +14,7 @@ from kvctl.cli.commands.load_target import connect
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.plural import pluralize
@@ -48,7 +49,7 @@ class BenchOptions(Struct, frozen=True):
     keys: Annotated[int, "K", "Number of distinct keys per client.", Between(1)] = 10_000
 
 
-@command("bench", ignore_broken_pipe=True)
+@command("bench", needs=Capability.BENCH, unless="target", ignore_broken_pipe=True)
 def bench(
     run: Invocation,
     *,
@@ -92,9 +93,10 @@ def bench(
         else:
             run.out.action_result({"removed": removed}, Table((">REMOVED",), [(str(removed),)]))
         return ExitCode.DONE
-    options, cluster = WorkloadOptions(**asdict(what)), "" if target else run.open_cluster()[0].name
+    options, cluster = WorkloadOptions(**asdict(what)), "" if target else run.engine.name
     order = WorkerConfig(options, cluster, target, run.request_timeout_s, at.dc, at.level, r, w)
-    return _show_report(run, run_bench(order, clients=clients, baseline=yardstick, keep=keep))
+    measure = run_bench if target else run.engine.bench
+    return _show_report(run, measure(order, clients=clients, baseline=yardstick, keep=keep))
 
 
 def _show_report(run: Invocation, report: BenchReport) -> ExitCode:

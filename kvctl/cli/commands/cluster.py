@@ -20,7 +20,9 @@ from kvctl.cli.render.faults import active_faults_note
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
 from kvctl.cluster.monitoring.models import DoctorFinding, UpReport
+from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.cluster.processes.foreground import run_in_foreground
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.gateway.settings import GatewaySettings, read_settings
 from kvctl.paths import cluster_names
@@ -111,12 +113,14 @@ def _to_up_options(options: ClusterOptions) -> UpOptions:
     )
 
 
-@command("up", ignore_broken_pipe=True)
+@command("up", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
 def up(
     run: Invocation,
     *,
     wish: ClusterOptions,
-    redis: Annotated[bool, "Also start the Redis gateway (see `kvctl gateway redis`)."] = False,
+    redis: Annotated[
+        bool, "Also start the Redis gateway (see `kvctl gateway redis`).", Capability.GATEWAY
+    ] = False,
     fg: Annotated[bool, "Run in the foreground; Ctrl-C stops the cluster."] = False,
     no_wait: Annotated[bool, "Return without waiting for the nodes to be ready."] = False,
 ) -> None:
@@ -134,15 +138,16 @@ def up(
       kvctl up -c shop --config shop.toml      settings from a configuration file
     """
     check_mutually_exclusive(fg=fg, no_wait=no_wait)
-    options, cluster = _to_up_options(wish), run.cluster(may_be_new=True)
+    options, engine = _to_up_options(wish), run.engine
 
     def start() -> None:
         with nullcontext() if fg else report_nodes_on_interrupt(run):
-            report = cluster.up(options, wait=not no_wait)
+            report = engine.up(options, wait=not no_wait)
         _show_up(run, report, waited=not no_wait)
         if report.in_force:
             run.out.note(active_faults_note(report.in_force))
         if redis:
+            cluster = run.cluster()
             settings = read_settings(cluster.directory) or GatewaySettings()
             cluster.set_gateway(settings)
             run.out.note(f"the Redis gateway is ready; connect with `redis-cli -p {settings.port}`")
@@ -153,7 +158,11 @@ def up(
             run.out.note("press Ctrl-C to stop the cluster")
 
     if fg:
-        run_in_foreground(up=start, is_up=lambda: bool(cluster.running_pids()), down=cluster.down)
+        run_in_foreground(
+            up=start,
+            is_up=lambda: bool(engine.running_nodes()),
+            down=lambda: engine.down(purge=False, grace_s=GRACE_S),
+        )
     else:
         start()
 
@@ -181,7 +190,7 @@ def _show_up(run: Invocation, report: UpReport, *, waited: bool) -> None:
         run.out.note(f"replicas per data center: {replicas}; consistency level: {config.level}")
 
 
-@command("down", ignore_broken_pipe=True)
+@command("down", needs=Capability.CLUSTER_CONTROL, ignore_broken_pipe=True)
 def down(
     run: Invocation, *, purge: Annotated[bool, "Delete the cluster and all of its data."] = False
 ) -> None:
@@ -194,7 +203,7 @@ def down(
       kvctl down              stop all nodes and keep their data
       kvctl down --purge      stop all nodes and delete the cluster
     """
-    report = run.cluster(may_be_new=True).down(purge=purge, grace_s=run.options.timeout or 10.0)
+    report = run.engine.down(purge=purge, grace_s=run.options.timeout or 10.0)
     if report.killed:
         run.out.warn(f"killed {', '.join(report.killed)} after the graceful shutdown timed out")
     if run.out.is_json:

@@ -26,6 +26,7 @@ from kvctl.cluster.config.diff import CHANGEABLE, EXPLAINED, setting_values, wit
 from kvctl.cluster.config.explain import explain as explain_quorum
 from kvctl.cluster.config.explain import explain_levels, may_miss_earlier_writes
 from kvctl.cluster.config.quorum_overlap import describe_overlap
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterNotFoundError, ExitCode, KvctlError
 from kvctl.paths import open_cluster
 from kvctl.schemas.settings import ConfigCheckDocument, SettingDocument
@@ -82,7 +83,7 @@ def check(
     )
 
 
-@command("show")
+@command("show", needs=Capability.SETTINGS)
 def show(run: Invocation) -> None:
     """Show the cluster's configuration, including ports.
 
@@ -99,7 +100,7 @@ def _complete_setting_names(cluster: str | None) -> Sequence[str]:
     return list(setting_values(open_cluster(cluster)[1]))
 
 
-@command("get")
+@command("get", needs=Capability.SETTINGS)
 def get(
     run: Invocation,
     names: Annotated[
@@ -140,7 +141,7 @@ def _unknown_setting_error(name: str, known: Sequence[str]) -> InvalidRequestErr
     return InvalidRequestError(f"unknown setting {name!r}", hint=hint)
 
 
-@command("set", ignore_broken_pipe=True)
+@command("set", needs=Capability.SETTINGS, ignore_broken_pipe=True)
 def set_(
     run: Invocation,
     settings: Annotated[
@@ -164,7 +165,7 @@ def set_(
     return _apply(run, parse_settings(settings, {"n": "quorum.n", **CHANGEABLE}))
 
 
-@command("edit", ignore_broken_pipe=True)
+@command("edit", needs=Capability.SETTINGS, ignore_broken_pipe=True)
 def edit(run: Invocation) -> ExitCode:
     """Edit cluster settings in $EDITOR and apply the changes.
 

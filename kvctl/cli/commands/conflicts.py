@@ -28,6 +28,7 @@ from kvctl.cli.render.versions import (
     show_siblings,
 )
 from kvctl.client import GetResult
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
 from kvctl.terminal.streams import print_error_lines
@@ -43,7 +44,7 @@ class MergeFailedError(KvctlError):
     exit_code = ExitCode.NO
 
 
-@command("conflicts")
+@command("conflicts", needs=Capability.SIBLINGS)
 def conflicts(
     run: Invocation,
     prefix: Prefix = b"",
@@ -124,7 +125,7 @@ class _ConflictListing:
             self._out.result({}, Table(("KEY", "VERSION", "VALUE"), rows))
 
 
-@command("resolve", ignore_broken_pipe=True)
+@command("resolve", needs=Capability.SIBLINGS, ignore_broken_pipe=True)
 def resolve(
     run: Invocation,
     key: Key,

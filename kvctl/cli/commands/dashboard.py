@@ -28,6 +28,7 @@ from kvctl.dashboard.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.asciicast import write_cast
 from kvctl.dashboard.lookups import Lookups
 from kvctl.dashboard.web.launch import DEFAULT_PORT, dashboard_command, serve
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.paths import home_directory
 from kvctl.terminal.tty import check_terminal
@@ -56,7 +57,7 @@ class DashboardOptions(Struct, frozen=True):
     writable: Annotated[bool, "With --web, allow every browser tab to change the cluster."] = False
 
 
-@command("dashboard")
+@command("dashboard", needs=Capability.DASHBOARD, unless="replay")
 def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
     """Monitor the cluster and inject faults in a terminal UI.
 
@@ -147,7 +148,7 @@ def create_live_app(name: str, **options: Any) -> KvctlApp:
         clock=wall_clock_ms,
         open_cluster=open_cluster,
         open_lookups=lambda: Lookups(open_cluster()),
-        used_mark=home_directory() / "dashboard-used",
+        usage_marker=home_directory() / "dashboard-used",
         **options,
     )
 

@@ -8,11 +8,11 @@ import sys
 from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cluster.environment import cluster_environment
+from kvctl.engine.capabilities import Capability
 from kvctl_node.errors import InvalidRequestError
 
 
-@command("exec")
+@command("exec", needs=Capability.EXEC)
 def execute(
     run: Invocation,
     words: Annotated[list[str], "CMD...", "Command to run and its arguments, given after --."],
@@ -28,8 +28,8 @@ def execute(
       kvctl exec -- python app.py          kvctl.connect() finds the cluster
       kvctl -c test exec -- sh -c 'redis-cli -u "$REDIS_URL" get user:1'
     """
-    directory, config = run.open_cluster()
-    environment = {**os.environ, **cluster_environment(directory)}
+    config = run.engine.config
+    environment = {**os.environ, **run.engine.environment()}
     sys.stdout.flush()
     try:
         # Python ignores these signals, and the program would inherit that. Installing a handler

@@ -19,10 +19,10 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Percentage
 from kvctl.cli.render.faults import format_effect, format_expiry, format_links
-from kvctl.cluster.faults.injection import Injected
-from kvctl.cluster.faults.links import isolate_links, partition_links
-from kvctl.cluster.node_selectors import expand_selectors
-from kvctl.cluster.node_selectors import nodes_by_dc
+from kvctl.cluster.faults.injection import FaultOptions, Injected
+from kvctl.cluster.faults.links import LinkSelector, partition_links
+from kvctl.cluster.node_selectors import expand_selectors, nodes_by_dc
+from kvctl.engine.capabilities import Capability
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.node_names import split_list
@@ -31,7 +31,9 @@ from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link
 
 NO_DELAY = Milliseconds(0)
-DryRun = Annotated[bool, "Show what each side could read and write, without cutting any links."]
+DryRun = Annotated[
+    bool, "Show what each side could read and write, without cutting any links.", Capability.EXPLAIN
+]
 FAULT_COLUMNS: Columns = {
     "ID": "id",
     "KIND": "kind",
@@ -42,7 +44,7 @@ FAULT_COLUMNS: Columns = {
 }
 
 
-@command("partition", ignore_broken_pipe=True)
+@command("partition", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
 def partition(
     run: Invocation,
     groups: Annotated[list[str], "NODE,...", "Groups of nodes to separate.", known_nodes],
@@ -63,19 +65,20 @@ def partition(
       kvctl partition n1,n2 n3,n4 --for 30s   n5 still reaches both groups
       kvctl partition @a @b                   separate two data centers
     """
-    config = run.open_cluster()[1]
+    config = run.engine.config
     dcs = nodes_by_dc(config)
     sides = [expand_selectors(dcs, split_list(group)) for group in groups]
     links, bridges = partition_links(config.names, sides)
     if dry_run:
         show_dry_run(run, links)
         return
-    _show_injected(run, run.cluster().partition(*groups, for_s=for_))
+    selector = LinkSelector.parse("partition", groups)
+    _show_injected(run, run.engine.inject_fault(selector, FaultOptions(drop=True, for_s=for_)))
     if bridges:
         run.out.note(f"{', '.join(bridges)} can still reach all groups (not listed in any group)")
 
 
-@command("isolate", ignore_broken_pipe=True)
+@command("isolate", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
 def isolate(
     run: Invocation,
     nodes: Annotated[Names, "NODE", "Nodes to isolate.", known_nodes],
@@ -96,25 +99,36 @@ def isolate(
       kvctl isolate n1 --in          n1 can send but not receive
       kvctl isolate n1 --out         n1 can receive but not send
     """
+    selector = isolation_selector(nodes, inward=inward, outward=outward)
+    if dry_run:
+        config = run.engine.config
+        show_dry_run(run, selector.resolve(config.names, nodes_by_dc(config)))
+        return
+    _show_injected(run, run.engine.inject_fault(selector, FaultOptions(drop=True, for_s=for_)))
+
+
+def isolation_selector(nodes: Names, *, inward: bool, outward: bool) -> LinkSelector:
+    """Return the links that `isolate` cuts. Without --in or --out, it cuts both directions."""
     if inward == outward:
         inward = outward = True
-    if dry_run:
-        config = run.open_cluster()[1]
-        dcs = nodes_by_dc(config)
-        show_dry_run(run, isolate_links(config.names, nodes, dcs, inward=inward, outward=outward))
-        return
-    _show_injected(run, run.cluster().isolate(*nodes, inward=inward, outward=outward, for_s=for_))
+    return LinkSelector.parse("isolate", [nodes], inward=inward, outward=outward)
 
 
 class EffectOptions(Struct, frozen=True):
     """Options that define how a link fault affects messages."""
 
-    delay_ms: Annotated[Milliseconds, "--delay", "Latency to add to each message."] = NO_DELAY
-    jitter_ms: Annotated[Milliseconds, "--jitter", "Random variation in the delay."] = NO_DELAY
-    loss: Annotated[Percentage, "Fraction of messages to drop, such as 10%."] = Percentage(0)
-    duplicate: Annotated[Percentage, "--dup", "Fraction of messages to deliver twice."] = (
-        Percentage(0)
-    )
+    delay_ms: Annotated[
+        Milliseconds, "--delay", "Latency to add to each message.", Capability.LINK_DELAY
+    ] = NO_DELAY
+    jitter_ms: Annotated[
+        Milliseconds, "--jitter", "Random variation in the delay.", Capability.LINK_DELAY
+    ] = NO_DELAY
+    loss: Annotated[
+        Percentage, "Fraction of messages to drop, such as 10%.", Capability.MESSAGE_FAULTS
+    ] = Percentage(0)
+    duplicate: Annotated[
+        Percentage, "--dup", "Fraction of messages to deliver twice.", Capability.MESSAGE_FAULTS
+    ] = Percentage(0)
     drop: Annotated[bool, "Drop all messages."] = False
     messages: Annotated[
         str,
@@ -122,11 +136,30 @@ class EffectOptions(Struct, frozen=True):
         "KIND",
         "Message type to affect, such as put, hint or gossip.",
         complete_from(MESSAGE_KINDS),
+        Capability.MESSAGE_FAULTS,
     ] = ""
-    first: Annotated[int, "Affect only the first N messages that each node sends.", Between(1)] = 0
+    first: Annotated[
+        int,
+        "Affect only the first N messages that each node sends.",
+        Between(1),
+        Capability.MESSAGE_FAULTS,
+    ] = 0
+
+    def to_fault_options(self, for_s: float | None) -> FaultOptions:
+        """Return the fault's effect, or raise `InvalidRequestError` if there is none."""
+        options = FaultOptions(**msgspec.structs.asdict(self), for_s=for_s)
+        is_partial = any((self.delay_ms, self.jitter_ms, self.loss, self.duplicate))
+        if (self.messages or self.first) and not is_partial:
+            # Use 100% loss for the selected messages, because a cut would drop all messages.
+            return options._replace(drop=False, loss=1.0)
+        if not (is_partial or self.drop):
+            raise InvalidRequestError(
+                "no effect specified for the link", hint="add --delay, --loss, --dup or --drop"
+            )
+        return options
 
 
-@command("link", ignore_broken_pipe=True)
+@command("link", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
 def link(
     run: Invocation,
     links: Annotated[Names, "LINK", "Links: n1>n2 (one way) or n1<>n2 (both); * means any node."],
@@ -146,15 +179,8 @@ def link(
       kvctl link '@a<>@b' --delay 80ms                 distant data centers
       kvctl link '*>n3' --kind hint --first 3          drop the first three hints
     """
-    is_partial = any((effect.delay_ms, effect.jitter_ms, effect.loss, effect.duplicate))
-    if (effect.messages or effect.first) and not is_partial:
-        # Use 100% loss for the selected messages, because a cut would drop all messages.
-        effect = msgspec.structs.replace(effect, drop=False, loss=1.0)
-    elif not (is_partial or effect.drop):
-        raise InvalidRequestError(
-            "no effect specified for the link", hint="add --delay, --loss, --dup or --drop"
-        )
-    _show_injected(run, run.cluster().link(*links, **msgspec.structs.asdict(effect), for_s=for_))
+    selector = LinkSelector.parse("link", [links])
+    _show_injected(run, run.engine.inject_fault(selector, effect.to_fault_options(for_)))
 
 
 def _show_injected(run: Invocation, injected: Injected) -> None:
@@ -173,7 +199,7 @@ def _show_injected(run: Invocation, injected: Injected) -> None:
         )
 
 
-@command("faults")
+@command("faults", needs=Capability.NETWORK_FAULTS)
 def faults(run: Invocation) -> None:
     """List active faults and how many messages each affected.
 
@@ -184,13 +210,13 @@ def faults(run: Invocation) -> None:
       kvctl faults
       kvctl faults -o json | jq '.faults[].hits'
     """
-    active = run.cluster().faults()
+    active = run.engine.faults()
     run.out.result(FaultsDocument(active), Table.from_items(active, FAULT_COLUMNS), active)
     if not active:
         run.out.note_if_table("no active faults")
 
 
-@command("heal", ignore_broken_pipe=True)
+@command("heal", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
 def heal(run: Invocation, fault: Annotated[str, "ID", "Fault ID (default: all)."] = "") -> None:
     """Remove one or all injected faults.
 
@@ -201,7 +227,7 @@ def heal(run: Invocation, fault: Annotated[str, "ID", "Fault ID (default: all)."
       kvctl heal          remove all faults
       kvctl heal f2       remove one fault
     """
-    healed = run.cluster().heal(fault)
+    healed = run.engine.heal(fault)
     document = HealedDocument(healed.faults, healed.later)
     columns: Columns = {"HEALED": "id", "KIND": "kind", ">HITS": "hits"}
     run.out.action_result(document, Table.from_items(healed, columns), document.healed)
@@ -224,11 +250,11 @@ def show_dry_run(run: Invocation, links: Iterable[Link]) -> None:
     This uses the same calculation as the dashboard's dialog, taking into account the nodes that are
     up and the links that are already cut.
     """
-    config, cluster = run.open_cluster()[1], run.cluster()
-    status = cluster.status(timeout_s=run.request_timeout_s)
-    cut = {link for fault in cluster.faults() if fault.cuts for link in fault.links}
+    config, engine = run.engine.config, run.engine
+    status = engine.status(timeout_s=run.request_timeout_s)
+    cut = {link for fault in engine.faults() if fault.cuts for link in fault.links}
     serving = [node.id for node in status.nodes if node.state == "up"]
-    with run.connect() as client:
+    with run.connect_full() as client:
         ring = client.describe().ring
     dc_by_node = {spec.name: spec.dc for spec in config.nodes}
     quorum = with_data_centers(status.quorum, dc_by_node, config.level)

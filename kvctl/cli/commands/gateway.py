@@ -10,12 +10,13 @@ from msgspec.structs import replace
 
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.parameters import Between
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.gateway.settings import GatewaySettings, read_settings
 from kvctl.terminal.output import Document, Table
 
 
-@command("redis")
+@command("redis", needs=Capability.GATEWAY)
 def redis(
     run: Invocation,
     *,
@@ -45,7 +46,7 @@ def redis(
     return _show(run, run.out.action_result)
 
 
-@command("off")
+@command("off", needs=Capability.GATEWAY)
 def off(run: Invocation) -> None:
     """Stop the gateway and leave the cluster running.
 
@@ -56,7 +57,7 @@ def off(run: Invocation) -> None:
     run.out.note_if_table("the Redis gateway is off")
 
 
-@command("status")
+@command("status", needs=Capability.GATEWAY)
 def status(run: Invocation) -> ExitCode:
     """Show the gateway's state and port.
 

@@ -19,6 +19,7 @@ from kvctl.cli.render.versions import (
     show_siblings,
 )
 from kvctl.cli.suggestions import hint_for_pattern
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError, ExitCode
 from kvctl.terminal.output import OutputFormat, escape_line
 from kvctl.text.command_hints import kvctl_command
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
     from kvctl.client import GetResult
 
 
-@command("get")
+@command("get", needs=Capability.KEY_VALUE)
 def get(
     run: Invocation,
     keys: Annotated[list[bytes], "KEY", "One or more keys to read."],
@@ -42,6 +43,7 @@ def get(
         Literal["async", "blocking"],
         "Read repair mode. `async`: repair stale replicas after responding. `blocking`: repair "
         "them before responding.",
+        Capability.READ_REPAIR_MODES,
     ] = "async",
     at: DcOptions,
     trace: Trace = None,
@@ -65,17 +67,19 @@ def get(
         for key in keys:
             with maybe_trace(run, client, trace):
                 result = client.get(key, r=r, mode=mode, repair=repair, via=via, explain=explain)
-            worst = max(worst, _show_get(run, result, is_only_key=len(keys) == 1))
+            worst = max(worst, _show_get(run, result, explain=explain, is_only_key=len(keys) == 1))
     run.out.note_truncated()
     return worst
 
 
-def _show_get(run: Invocation, result: GetResult, *, is_only_key: bool) -> ExitCode:
+def _show_get(run: Invocation, result: GetResult, *, explain: bool, is_only_key: bool) -> ExitCode:
     is_table = run.out.format is OutputFormat.TABLE
     if run.out.is_json:
         run.out.json_line(result.to_json())
+    elif explain and (sentences := run.engine.explain_read(result)) is not None:
+        run.out.explain(sentences)
     elif result.explanation is not None:
-        config = run.open_cluster()[1]
+        config = run.engine.config
         # Omit the write quorum if it is defined per data center.
         run.out.explain(explain_read(result, None if config.replicas else config.quorum))
     if not result.found:

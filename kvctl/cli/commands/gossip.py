@@ -17,11 +17,11 @@ from kvctl.cli.render.explain import explain_gossip, group_suspicions
 from kvctl.cli.render.faults import format_effect, format_links
 from kvctl.cluster.monitoring.logs import read_events
 from kvctl.cluster.monitoring.models import DEAD, PAUSED, STOPPED, UNRESPONSIVE, UP, ClusterStatus
+from kvctl.engine.capabilities import Capability
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, WaitDocument
 from kvctl.terminal.output import Table
 from kvctl.text.durations import format_duration
-from kvctl_node.protocol.admin_messages import GOSSIP, NoArguments
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import MemberBelief
@@ -38,7 +38,7 @@ SuspicionEvents = Mapping[tuple[str, str], Sequence[NodeEvent]]
 """The suspect and down events for each (viewer, member) pair since the member was last alive."""
 
 
-@command("gossip")
+@command("gossip", needs=Capability.GOSSIP)
 def gossip(run: Invocation, *, explain: Explain = False) -> None:
     """Show which peers each node considers up, suspect or down.
 
@@ -51,10 +51,8 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
       kvctl gossip --explain      explain why a node is suspect or down
       kvctl gossip -o json | jq .views.n1.n3.state
     """
-    directory, config = run.open_cluster()
-    with run.cluster().admin_client() as nodes:
-        rows = nodes.query_all(GOSSIP, NoArguments())
-        silent = nodes.unresponsive(rows)
+    config, rows = run.engine.config, run.engine.gossip()
+    silent = tuple(name for name in config.names if name not in rows)
     members = list(dict.fromkeys([*config.names, *chain(*rows.values())]))
     viewers = sorted(rows, key=members.index)
     dc_by_node = config.centers
@@ -83,7 +81,7 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
     document = GossipDocument(views=views)
     run.out.result(document, table, items)
     if explain:
-        suspicions = read_suspicion_events(directory, document.views)
+        suspicions = read_suspicion_events(run.cluster().directory, document.views)
         details = partial(_explain_suspicion, run.cluster().status(), suspicions)
         uses_fallbacks = config.quorum.mode == "sloppy" and len(config.nodes) > config.quorum.n
         explanation = explain_gossip(
@@ -92,7 +90,8 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
         run.out.explain(explanation)
     if silent:
         run.out.note(f"no response from {', '.join(silent)}")
-    if not explain and group_suspicions(document):
+    can_explain = Capability.EXPLAIN in run.engine.capabilities
+    if can_explain and not explain and group_suspicions(document):
         run.out.note_if_table(
             "hint: run `kvctl gossip --explain` to see why a node is suspect or down"
         )
@@ -106,7 +105,7 @@ def _format_liveness(liveness: MemberBelief | None) -> str:
     return f"{liveness.state} {format_duration(liveness.age_ms / 1000)}"
 
 
-@command("wait", ignore_broken_pipe=True)
+@command("wait", needs=Capability.WAIT, ignore_broken_pipe=True)
 def wait(
     run: Invocation,
     condition: Annotated[
@@ -130,7 +129,7 @@ def wait(
     """
     text = " ".join(condition)
     run.note_if_stopped()
-    seconds = run.cluster().wait(text, timeout_s=run.wait_timeout_s)
+    seconds = run.engine.wait(text, timeout_s=run.wait_timeout_s)
     if run.out.is_json:
         run.out.json_line(WaitDocument(text, round(seconds, 3)))
     else:

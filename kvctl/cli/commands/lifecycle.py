@@ -10,10 +10,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated
 
-from kvctl.api import Cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import For, known_nodes
 from kvctl.cli.parameters import Names
+from kvctl.engine.base import Engine
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterNotFoundError
 from kvctl.terminal.output import OutputFormat, Table
 from kvctl.text.durations import format_duration
@@ -29,7 +30,7 @@ All = Annotated[bool, "--all", "Select all nodes in the cluster."]
 NoWait = Annotated[bool, "Return without waiting for the nodes to be ready."]
 
 
-@command("start", ignore_broken_pipe=True)
+@command("start", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
 def start(
     run: Invocation, nodes: Nodes = (), *, everyone: All = False, no_wait: NoWait = False
 ) -> None:
@@ -42,11 +43,11 @@ def start(
       kvctl start --all
     """
     with report_nodes_on_interrupt(run):
-        affected = _cluster_for_selection(run, nodes, everyone).start(*nodes, wait=not no_wait)
+        affected = _engine_for_selection(run, nodes, everyone).start(*nodes, wait=not no_wait)
     _show(run, "started", affected)
 
 
-@command("stop", ignore_broken_pipe=True)
+@command("stop", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
 def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
     """Stop nodes gracefully.
 
@@ -58,20 +59,20 @@ def stop(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
       kvctl stop n3 --for 10s
     """
     grace_s = run.options.timeout or 10.0
-    affected = _cluster_for_selection(run, nodes, everyone).stop(
-        *nodes, for_s=for_, grace_s=grace_s
-    )
+    affected = _engine_for_selection(run, nodes, everyone).stop(*nodes, for_s=for_, grace_s=grace_s)
     _show(run, "stopped", affected, for_)
 
 
-@command("restart", ignore_broken_pipe=True)
+@command("restart", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
 def restart(
     run: Invocation,
     nodes: Nodes = (),
     *,
     everyone: All = False,
     rolling: Annotated[
-        bool, "Restart one node at a time, waiting for the replicas to converge in between."
+        bool,
+        "Restart one node at a time, waiting for the replicas to converge in between.",
+        Capability.ROLLING_RESTART,
     ] = False,
     no_wait: NoWait = False,
 ) -> None:
@@ -87,12 +88,12 @@ def restart(
     if rolling and no_wait:
         raise InvalidRequestError("--rolling and --no-wait cannot be used together")
     with report_nodes_on_interrupt(run):
-        cluster = _cluster_for_selection(run, nodes, everyone)
-        affected = cluster.restart(*nodes, wait=not no_wait, rolling=rolling)
+        engine = _engine_for_selection(run, nodes, everyone)
+        affected = engine.restart(*nodes, wait=not no_wait, rolling=rolling)
     _show(run, "restarted", affected)
 
 
-@command("kill", ignore_broken_pipe=True)
+@command("kill", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
 def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
     """Kill nodes immediately (SIGKILL).
 
@@ -103,12 +104,10 @@ def kill(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For
       kvctl kill n2
       kvctl kill n1,n2 --for 30s
     """
-    _show(
-        run, "killed", _cluster_for_selection(run, nodes, everyone).kill(*nodes, for_s=for_), for_
-    )
+    _show(run, "killed", _engine_for_selection(run, nodes, everyone).kill(*nodes, for_s=for_), for_)
 
 
-@command("pause", ignore_broken_pipe=True)
+@command("pause", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
 def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: For = None) -> None:
     """Suspend nodes so that they stop responding (SIGSTOP).
 
@@ -119,21 +118,21 @@ def pause(run: Invocation, nodes: Nodes = (), *, everyone: All = False, for_: Fo
       kvctl pause n2 --for 10s
     """
     _show(
-        run, "paused", _cluster_for_selection(run, nodes, everyone).pause(*nodes, for_s=for_), for_
+        run, "paused", _engine_for_selection(run, nodes, everyone).pause(*nodes, for_s=for_), for_
     )
 
 
-@command("resume", ignore_broken_pipe=True)
+@command("resume", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
 def resume(run: Invocation, nodes: Nodes = (), *, everyone: All = False) -> None:
     """Resume paused nodes (SIGCONT).
 
     Examples:
       kvctl resume n2
     """
-    _show(run, "resumed", _cluster_for_selection(run, nodes, everyone).resume(*nodes))
+    _show(run, "resumed", _engine_for_selection(run, nodes, everyone).resume(*nodes))
 
 
-@command("wipe", ignore_broken_pipe=True)
+@command("wipe", needs=Capability.NODE_CONTROL, ignore_broken_pipe=True)
 def wipe(
     run: Invocation, nodes: Nodes = (), *, everyone: All = False, no_wait: NoWait = False
 ) -> None:
@@ -146,7 +145,7 @@ def wipe(
       kvctl wipe n3
     """
     with report_nodes_on_interrupt(run):
-        affected = _cluster_for_selection(run, nodes, everyone).wipe(*nodes, wait=not no_wait)
+        affected = _engine_for_selection(run, nodes, everyone).wipe(*nodes, wait=not no_wait)
     _show(run, "wiped", affected)
     if affected:
         run.out.note_if_table(
@@ -156,10 +155,10 @@ def wipe(
         run.out.note_if_table("hint: run `kvctl wait converged` to wait for the rebuild")
 
 
-def _cluster_for_selection(run: Invocation, nodes: tuple[str, ...], select_all: bool) -> Cluster:
-    """Validate the node selection and return the cluster.
+def _engine_for_selection(run: Invocation, nodes: tuple[str, ...], select_all: bool) -> Engine:
+    """Validate the node selection and return the engine.
 
-    `Cluster` methods treat an empty selection as all nodes, so the CLI requires `--all` for that.
+    `Engine` methods treat an empty selection as all nodes, so the CLI requires `--all` for that.
     """
     if select_all and nodes:
         raise InvalidRequestError("--all cannot be used together with node names")
@@ -167,10 +166,9 @@ def _cluster_for_selection(run: Invocation, nodes: tuple[str, ...], select_all: 
         raise InvalidRequestError(
             "no nodes specified", hint="specify one or more nodes, or use --all"
         )
-    cluster = run.cluster()
-    if nodes == ("all",) and "all" not in cluster.nodes:
+    if nodes == ("all",) and "all" not in run.engine.config.names:
         raise InvalidRequestError("unknown node 'all'", hint="use --all to select all nodes")
-    return cluster
+    return run.engine
 
 
 def _show(run: Invocation, verb: str, nodes: tuple[str, ...], for_s: float | None = None) -> None:
@@ -193,21 +191,21 @@ def report_nodes_on_interrupt(run: Invocation) -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
-        for line in _interrupt_summary(run.cluster(may_be_new=True)):
+        for line in _interrupt_summary(run.engine):
             run.out.note(line)
         raise
 
 
-def _interrupt_summary(cluster: Cluster) -> list[str]:
+def _interrupt_summary(engine: Engine) -> list[str]:
     try:
-        pids, names = cluster.running_pids(), cluster.nodes
+        running, names = set(engine.running_nodes() or ()), engine.config.names
     except ClusterNotFoundError:
         return ["interrupted before any node was started"]
-    stopping = cluster.stopping() & pids.keys()  # Signaled nodes continue to shut down.
+    stopping = running & {*engine.stopping_nodes()}  # Signaled nodes continue to shut down.
     groups = {
-        "running": [node for node in names if node in pids and node not in stopping],
+        "running": [node for node in names if node in running and node not in stopping],
         "stopping": [node for node in names if node in stopping],
-        "not running": [node for node in names if node not in pids],
+        "not running": [node for node in names if node not in running],
     }
     states = [
         f"{', '.join(group)} {'is' if len(group) == 1 else 'are'} {state}"

@@ -24,6 +24,7 @@ from kvctl.cli.options import DcOptions, Prefix, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.client import GetResult
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.stores.client_adapter import EXPIRY, StoreClient
 from kvctl.terminal.progress import Progress
@@ -50,7 +51,7 @@ _DryRun = Annotated[
 ]
 
 
-@command("load", ignore_broken_pipe=True)
+@command("load", needs=Capability.LOAD, unless="target", ignore_broken_pipe=True)
 def load(
     run: Invocation,
     file: Annotated[str, "FILE", "JSON, CSV or TSV file, or - for standard input."] = "-",
@@ -133,7 +134,7 @@ def _open_input(file: str, stack: ExitStack) -> tuple[IO[bytes], int | None]:
     return stream, info.st_size if stat.S_ISREG(info.st_mode) else None
 
 
-@command("dump")
+@command("dump", needs=Capability.KEY_VALUE, unless="target")
 def dump(
     run: Invocation,
     prefix: Prefix = b"",

@@ -39,7 +39,7 @@ def connect(
     with `r` or `w`.
     """
     if not target:
-        return run.connect(at, r=r, w=w)
+        return run.connect_full(at, r=r, w=w)
     at.reject_explicit_quorums(r, w)
     return connect_external(target, RequestOptions(r, w, at.level, at.dc, run.options.timeout))
 

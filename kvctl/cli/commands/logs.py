@@ -27,11 +27,12 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import complete_from, known_nodes
 from kvctl.cli.parameters import Between, Names, Seconds
 from kvctl.client.request_builder import check_key
-from kvctl.cluster.monitoring.logs import STAMP_LENGTH, NodeLogTails, with_timestamps
+from kvctl.cluster.monitoring.logs import STAMP_LENGTH, with_timestamps
+from kvctl.engine.capabilities import Capability
+from kvctl.engine.protocols import NodeLogs
 from kvctl.errors import ClusterNotFoundError
 from kvctl.terminal.output import DIAGRAM_FORMATS, OutputFormat, escape_line
 from kvctl.terminal.streams import sleep_while_stdout_open
-from kvctl_node.config.node_layout import EVENT_FILE, LOG_FILE
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import ConfigError, InvalidRequestError
 from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent, read_event
@@ -39,13 +40,15 @@ from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent, read_event
 POLL_INTERVAL_S = 0.2
 
 Tail = Annotated[int | None, "-n", "--tail", "Show only the last N lines.", Between(0)]
-Follow = Annotated[bool, "-f", "--follow", "Keep printing new lines as they are written."]
-Since = Annotated[Seconds | None, "Maximum age of the lines to show, such as 5m."]
+Follow = Annotated[
+    bool, "-f", "--follow", "Keep printing new lines as they are written.", Capability.LOGS
+]
+Since = Annotated[Seconds | None, "Maximum age of the lines to show, such as 5m.", Capability.LOGS]
 Line = tuple[Any, str, Any]
 """A (timestamp, node, content) tuple. Timestamps are comparable only within one kind of file."""
 
 
-@command("logs")
+@command("logs", needs=Capability.LOGS)
 def logs(
     run: Invocation,
     nodes: Annotated[Names, "NODE", "Nodes to show (default: all).", known_nodes] = (),
@@ -64,7 +67,7 @@ def logs(
       kvctl logs --tail 20
       kvctl logs --since 5m
     """
-    files = NodeLogTails(run.open_cluster()[0], LOG_FILE, nodes)
+    files = run.engine.logs(*nodes)
     width = max(len(name) for name in files.by_name)
     begin = ""
     if since is not None:
@@ -82,7 +85,7 @@ def logs(
     run.out.end_items()
 
 
-@command("events", diagrams=True)
+@command("events", needs=Capability.EVENTS, diagrams=True)
 def events(
     run: Invocation,
     *,
@@ -124,8 +127,8 @@ def events(
                 or "see `kvctl help events` for the event kinds",
             )
     if key is not None:
-        check_key(key, run.open_cluster()[1].limits.key_bytes_max)
-    files = NodeLogTails(run.open_cluster()[0], EVENT_FILE, node)
+        check_key(key, run.engine.config.limits.key_bytes_max)
+    files = run.engine.events(*node)
     begin_ms = (time.time() - since) * 1000 if since is not None else 0
     is_brief = run.out.format is OutputFormat.TABLE and not kind
 
@@ -163,7 +166,7 @@ def _print_diagram(run: Invocation, events: list[NodeEvent], nodes: list[str]) -
 
 def _read_lines(
     run: Invocation,
-    files: NodeLogTails,
+    files: NodeLogs,
     read: Callable[[Iterable[bytes], str], Iterator[Line]],
     begin: Any,
     *,

@@ -20,8 +20,10 @@ from kvctl.cluster.membership.change_request import (
     reweight_request,
 )
 from kvctl.cluster.membership.data_loss import DataLossEstimate
-from kvctl.cluster.membership.manager import REBALANCE_TIMEOUT_S, Members
+from kvctl.cluster.membership.manager import REBALANCE_TIMEOUT_S
 from kvctl.cluster.processes.foreground import interrupt_on_termination
+from kvctl.engine.capabilities import Capability
+from kvctl.engine.protocols import Membership
 from kvctl.errors import AlreadyRunningError, ContradictionError, ExitCode, NameTakenError
 from kvctl.schemas.cluster import ChangesDocument, PlanDocument
 from kvctl.terminal.output import Document, OutputFormat, Table
@@ -73,7 +75,7 @@ class ApplyOptions(Struct, frozen=True):
     ] = False
 
 
-@command("changes")
+@command("changes", needs=Capability.MEMBERSHIP)
 def changes(
     run: Invocation,
     *,
@@ -88,7 +90,7 @@ def changes(
       kvctl node changes            show progress and what is blocking it
       kvctl node changes --watch    follow the change until it completes
     """
-    members = run.cluster().members
+    members = run.engine.members()
     run.out.ignore_broken_pipe = not watch  # The exit code is the result.
     while True:
         document = members.changes()
@@ -122,7 +124,7 @@ def _changes_table(document: ChangesDocument) -> Table:
     return Table(("NODE", ">KEYS LEFT", "WAITING BECAUSE"), rows, title)
 
 
-@command("add", ignore_broken_pipe=True)
+@command("add", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)
 def add(
     run: Invocation,
     names: Annotated[
@@ -156,7 +158,7 @@ def add(
             f"invalid node name {names[0]!r}",
             hint=f"run `kvctl node add --count {names[0]}` to add that many nodes",
         )
-    members = run.cluster().members
+    members = run.engine.members()
     if not steps.plan and set(names) & set(members.config.names):
         members.resume()  # A killed command may have left a running node that is not a member.
     return _run_change(
@@ -168,7 +170,7 @@ def add(
     )
 
 
-@command("rm", ignore_broken_pipe=True)
+@command("rm", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)
 def rm(
     run: Invocation,
     nodes: Annotated[Names, "NODE", "Nodes to remove.", known_nodes],
@@ -196,7 +198,7 @@ def rm(
     )
 
 
-@command("replace", ignore_broken_pipe=True)
+@command("replace", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)
 def replace(
     run: Invocation, node: Node, *, lost: Lost = False, force: Force = False, steps: ApplyOptions
 ) -> ExitCode:
@@ -214,7 +216,7 @@ def replace(
     )
 
 
-@command("set", ignore_broken_pipe=True)
+@command("set", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)
 def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: ApplyOptions) -> ExitCode:
     """Change a node's capacity and rebalance the ring.
 
@@ -228,7 +230,7 @@ def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: ApplyOptions
     return _run_change(run, lambda config: reweight_request(config, {node: capacity}), steps)
 
 
-@command("cancel", ignore_broken_pipe=True)
+@command("cancel", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)
 def cancel(run: Invocation) -> None:
     """Roll back the membership change in progress.
 
@@ -239,13 +241,13 @@ def cancel(run: Invocation) -> None:
     Examples:
       kvctl node cancel
     """
-    run.cluster().members.cancel(timeout_s=run.wait_timeout_s)
+    run.engine.members().cancel(timeout_s=run.wait_timeout_s)
     run.out.note("rolled back the membership change")
 
 
 def _run_change(run: Invocation, build_change: ChangeBuilder, options: ApplyOptions) -> ExitCode:
     """Plan, start and wait for a membership change, stopping earlier if `options` says so."""
-    members = run.cluster().members
+    members = run.engine.members()
     change = build_change(members.config)
     cost = members.cost(change) if change.gives_up else None
     if cost is not None:
@@ -296,7 +298,7 @@ def _confirm_data_loss(run: Invocation, change: MembershipChange, options: Apply
 
 def _start_change(
     run: Invocation,
-    members: Members,
+    members: Membership,
     build_change: ChangeBuilder,
     options: ApplyOptions,
     cost: DataLossEstimate | None,

@@ -20,13 +20,14 @@ from kvctl.cli.options import (
 )
 from kvctl.cli.render.versions import maybe_trace, show_put
 from kvctl.cli.suggestions import hint_for_pattern
+from kvctl.engine.capabilities import Capability
 from kvctl.terminal.streams import open_stdin
 from kvctl_node.errors import InvalidRequestError, TooLargeError
 
 _HINT_NO_VALUE = "use `kvctl put KEY VALUE`, or `kvctl put KEY -` to read from a file or pipe"
 
 
-@command("put", ignore_broken_pipe=True)
+@command("put", needs=Capability.KEY_VALUE, ignore_broken_pipe=True)
 def put(
     run: Invocation,
     key: Key,
@@ -38,7 +39,9 @@ def put(
     mode: RequestMode = None,
     context: Context = None,
     blind: Annotated[
-        bool, "Write without a causal context, keeping existing versions as siblings."
+        bool,
+        "Write without a causal context, keeping existing versions as siblings.",
+        Capability.SIBLINGS,
     ] = False,
     via: Via = None,
     at: DcOptions,
@@ -73,7 +76,7 @@ def _read_stdin(run: Invocation) -> bytes:
     fails.
     """
     stream = open_stdin("cannot read the value: standard input is a terminal", _HINT_NO_VALUE)
-    limit = run.open_cluster()[1].limits.value_bytes_max
+    limit = run.engine.config.limits.value_bytes_max
     value = stream.read(limit + 1)
     if len(value) > limit:
         raise TooLargeError(
@@ -83,7 +86,7 @@ def _read_stdin(run: Invocation) -> bytes:
     return value
 
 
-@command("del", ignore_broken_pipe=True)
+@command("del", needs=Capability.KEY_VALUE, ignore_broken_pipe=True)
 def delete(
     run: Invocation,
     key: Key,
@@ -115,7 +118,7 @@ def delete(
         run.out.note_if_table(f"key '{result.text}' not found; nothing to delete")
         if hint := hint_for_pattern(result.text):
             run.out.note_if_table(f"hint: {hint}")
-    if result.text in run.open_cluster()[1].names:  # `kvctl rm n5` probably meant the node.
+    if result.text in run.engine.config.names:  # `kvctl rm n5` probably meant the node.
         run.out.warn(
             f"{result.text} is a node, but this command only deletes keys",
             hint=f"run `kvctl node rm {result.text}` to remove the node",

@@ -14,6 +14,7 @@ from kvctl.cli.parameters import Between, Names
 from kvctl.cli.render.explain import explain_exchanges, explain_hints
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.repair_sessions import Rows
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.schemas.replication import HintsDocument, RepairDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table, escape_line, format_row
@@ -48,13 +49,14 @@ _HINT_COLUMNS: Columns = {
 # ------------------------------------------------------------------ hints
 
 
-@command("hints", ignore_broken_pipe=True)
+@command("hints", needs=Capability.HINTS, ignore_broken_pipe=True)
 def hints(
     run: Invocation,
     action: Annotated[
         Literal["hold", "release"] | None,
         "[hold|release]",
         "`hold` pauses hint delivery and `release` resumes it.",
+        Capability.HINT_CONTROL,
     ] = None,
     *,
     explain: Explain = False,
@@ -69,8 +71,7 @@ def hints(
       kvctl hints hold        pause delivery so that you can inspect the hints
       kvctl hints release     resume delivery
     """
-    replicas = run.cluster().replicas
-    document = replicas.hints() if action is None else replicas.hold_hints(action == "hold")
+    document = run.engine.hints() if action is None else run.engine.hold_hints(action == "hold")
     _show_hints(run, document, is_query=action is None)
     if action is not None:
         paused_note = "paused hint delivery; run `kvctl hints release` to resume it"
@@ -83,7 +84,7 @@ def hints(
         )
 
 
-@command("handoff", ignore_broken_pipe=True)
+@command("handoff", needs=Capability.HINT_CONTROL, ignore_broken_pipe=True)
 def handoff(
     run: Invocation,
     nodes: Annotated[
@@ -99,7 +100,7 @@ def handoff(
       kvctl handoff
       kvctl handoff n4
     """
-    remaining = run.cluster().replicas.push_hints(*nodes, timeout_s=run.wait_timeout_s)
+    remaining = run.engine.deliver_hints(*nodes, timeout_s=run.wait_timeout_s)
     _show_hints(run, remaining, is_query=False)
     if remaining.silent:
         run.out.warn(
@@ -132,7 +133,7 @@ def _show_hints(run: Invocation, document: HintsDocument, *, is_query: bool) -> 
 # ------------------------------------------------------------------ Merkle trees
 
 
-@command("merkle")
+@command("merkle", needs=Capability.REPAIR)
 def merkle(
     run: Invocation,
     one: Annotated[str, "NODE", "Node that runs the comparison.", known_nodes],
@@ -150,8 +151,7 @@ def merkle(
       kvctl merkle n1 n2 --check           exit with code 1 if the nodes differ
       kvctl merkle n1 n2 --explain         show how differing keys are found
     """
-    cluster = run.cluster()
-    row = cluster.replicas.compare(one, other, partition, timeout_s=run.wait_timeout_s)
+    row = run.engine.compare(one, other, partition, timeout_s=run.wait_timeout_s)
     run.out.ignore_broken_pipe = check  # The exit code is the result.
     rows = [] if row is None else [row]
     run.out.result(row or ComparisonRow(a=one, b=other, state="equal"), _exchange_table(run, rows))
@@ -160,13 +160,13 @@ def merkle(
     if explain:
         run.out.explain(explain_exchanges(rows))
         if row is not None and row.keys_differing:
-            with cluster.admin_client() as nodes:
+            with run.cluster().admin_client() as nodes:
                 run.out.explain(explain_differing_keys(nodes, (one, other), partition))
     code = _warn_if_interrupted(run, rows)
     return ExitCode.NO if check and row is not None and row.keys_differing else code
 
 
-@command("repair", ignore_broken_pipe=True)
+@command("repair", needs=Capability.REPAIR, ignore_broken_pipe=True)
 def repair(
     run: Invocation,
     nodes: Annotated[
@@ -202,7 +202,7 @@ def repair(
         for row in changed:
             run.out.item(row, "\t".join(format_row(row, _EXCHANGE_COLUMNS)))
 
-    rows = run.cluster().replicas.repair(
+    rows = run.engine.repair(
         *nodes,
         dc=dc,
         timeout_s=run.options.timeout,

@@ -7,6 +7,7 @@ from typing import Annotated
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, Limit, Prefix, ReadQuorum, Via
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ConflictError
 from kvctl.terminal.output import escape_line
 from kvctl.text.plural import pluralize
@@ -15,7 +16,7 @@ _CONFLICT_WARNINGS_MAX = 10
 """The maximum number of conflicting keys to warn about individually. The rest are only counted."""
 
 
-@command("scan")
+@command("scan", needs=Capability.KEY_VALUE)
 def scan(
     run: Invocation,
     prefix: Prefix = b"",

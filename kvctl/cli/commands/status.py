@@ -8,6 +8,7 @@ from typing import Annotated
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cluster.monitoring.models import ClusterStatus
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.schemas.cluster import StatusDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table
@@ -21,7 +22,7 @@ _DEAD_SIDECAR_NOTES = {
 """The note to print for each sidecar process that should be running but is not."""
 
 
-@command("status")
+@command("status", needs=Capability.STATUS)
 def status(
     run: Invocation,
     *,
@@ -42,9 +43,8 @@ def status(
       kvctl status -o json | jq -r '.nodes[].state'   node states for a script
     """
     run.out.ignore_broken_pipe = check and not watch  # The exit code is the result.
-    cluster = run.cluster()
     while True:
-        status = cluster.status(timeout_s=run.options.timeout or STATUS_TIMEOUT_S)
+        status = run.engine.status(timeout_s=run.options.timeout or STATUS_TIMEOUT_S)
         if watch:
             run.out.clear_screen()
         _show(run, status)

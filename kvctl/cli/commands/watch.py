@@ -32,6 +32,7 @@ from kvctl.cli.parameters import Between
 from kvctl.client import Client, GetResult
 from kvctl.cluster.monitoring.log_tail import LogTail
 from kvctl.cluster.monitoring.logs import NodeLogTails
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import MissedChangesError
 from kvctl.paths import ClusterDirectory
 from kvctl.terminal.output import Output, escape_line
@@ -51,7 +52,7 @@ _POSITION = re.compile(r"([^:]+):([0-9]{1,19}):([0-9]{1,19})")
 _RESTART_HINT = "read all keys again, then start a new watch without --after"
 
 
-@command("watch")
+@command("watch", needs=Capability.KEY_HISTORY)
 def watch(
     run: Invocation,
     prefix: Prefix = b"",
@@ -90,7 +91,7 @@ def watch(
         for event in gaps.counting(feed.events(after_poll=gaps.warn_if_due))
         if event.kind == "key_written" and str(event.fields.get("key")).startswith(prefix_text)
     )
-    with closing(feed), closing(gaps), run.connect() as client:
+    with closing(feed), closing(gaps), run.connect_full() as client:
         for event in islice(changes, limit):
             current = None if keys_only else _read_current(run, client, str(event.fields["key"]))
             _show(run, event, current, feed.position, gaps.take())

@@ -22,6 +22,7 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.render.versions import describe_dot, is_tombstone
 from kvctl.client.request_builder import check_key
 from kvctl.cluster.monitoring.logs import read_events
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import escape_line
@@ -29,7 +30,7 @@ from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.events import NodeEvent
 
 
-@command("why")
+@command("why", needs=Capability.KEY_HISTORY)
 def why(
     run: Invocation,
     key: Annotated[bytes, "KEY", "Key to explain; it may have been deleted."],
@@ -105,7 +106,7 @@ def _print_entry(run: Invocation, when: str, facts: Iterable[str]) -> None:
 def _describe_current_state(run: Invocation, key: bytes) -> Iterator[str]:
     """Read the key and describe its current versions."""
     try:
-        with run.connect() as client:
+        with run.connect_full() as client:
             result = client.get(key, explain=True)
     except (ClusterUnreachableError, UnavailableError) as error:
         yield f"The key cannot be read: {error.message}"

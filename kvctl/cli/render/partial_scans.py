@@ -7,11 +7,14 @@ from contextlib import contextmanager
 from typing import Annotated
 
 from kvctl.client import ScanGaps
+from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import Output
 from kvctl_node.errors import OverloadedError, UnavailableError
 
 Partial = Annotated[
-    bool, "Continue past ranges that have no read quorum, and report them on stderr."
+    bool,
+    "Continue past ranges that have no read quorum, and report them on stderr.",
+    Capability.PARTIAL_SCANS,
 ]
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from kvctl.cli.context import Invocation
 from kvctl.cluster.config.quorum_overlap import describe_overlap
@@ -17,6 +17,7 @@ from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
     from kvctl.client import Client, GetResult, PutResult
+    from kvctl.engine.protocols import KeyValueClient
     from kvctl_node.config import QuorumConfig
 
 
@@ -27,7 +28,9 @@ class KeyNotFoundError(KvctlError):
     exit_code = ExitCode.NO
 
 
-def maybe_trace(run: Invocation, client: Client, file: Path | None) -> AbstractContextManager[None]:
+def maybe_trace(
+    run: Invocation, client: KeyValueClient, file: Path | None
+) -> AbstractContextManager[None]:
     """Return a context manager that traces a put or get to `file`, or a no-op if it is None."""
     if file is None:
         return nullcontext()
@@ -38,7 +41,7 @@ def maybe_trace(run: Invocation, client: Client, file: Path | None) -> AbstractC
         )
     from kvctl.cli.render.trace import trace  # noqa: PLC0415 - only for --trace
 
-    return trace(client, *run.open_cluster(), file)
+    return trace(cast("Client", client), *run.open_cluster(), file)
 
 
 # ------------------------------------------------------------------ writes and versions

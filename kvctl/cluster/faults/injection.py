@@ -119,7 +119,7 @@ class Network:
         links. Raises `InvalidRequestError`.
         """
         selector = LinkSelector.parse("partition", groups)
-        return self._inject(selector, FaultOptions(drop=True, for_s=for_s))
+        return self.inject(selector, FaultOptions(drop=True, for_s=for_s))
 
     def isolate(
         self,
@@ -131,11 +131,11 @@ class Network:
     ) -> Injected:
         """Cut all links to (`inward`) and from (`outward`) nodes. Raises `InvalidRequestError`."""
         selector = LinkSelector.parse("isolate", [nodes], inward=inward, outward=outward)
-        return self._inject(selector, FaultOptions(drop=True, for_s=for_s))
+        return self.inject(selector, FaultOptions(drop=True, for_s=for_s))
 
     def link(self, links: Sequence[str], options: FaultOptions) -> Injected:
         """Drop, delay or duplicate messages on links like `n1>n2`. Raises `InvalidRequestError`."""
-        return self._inject(LinkSelector.parse("link", [links]), options)
+        return self.inject(LinkSelector.parse("link", [links]), options)
 
     def extend_faults(self, joining: Sequence[str]) -> None:
         """Extend the active faults to the joining nodes that their selectors match.
@@ -193,7 +193,7 @@ class Network:
     def _run(self) -> ClusterRun:
         return self._registry.read(self._directory.name)
 
-    def _inject(self, selector: LinkSelector, options: FaultOptions) -> Injected:
+    def inject(self, selector: LinkSelector, options: FaultOptions) -> Injected:
         """Inject a fault, which is active on every responsive node when this method returns.
 
         Raises `InvalidRequestError` if the fault is invalid or a node rejects it. In that case, no

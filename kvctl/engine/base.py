@@ -1,0 +1,221 @@
+"""`Engine`, the operations that commands perform on a cluster."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from typing import TYPE_CHECKING
+
+from kvctl.engine.capabilities import Capability, UnsupportedError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Mapping, Sequence
+
+    from kvctl.bench.runner import BenchReport
+    from kvctl.bench.worker import WorkerConfig
+    from kvctl.client import GetResult
+    from kvctl.cluster.config.up_options import UpOptions
+    from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
+    from kvctl.cluster.faults.links import LinkSelector
+    from kvctl.cluster.manager import ClusterManager
+    from kvctl.cluster.monitoring.models import ClusterStatus, UpReport
+    from kvctl.cluster.repair_sessions import Rows
+    from kvctl.engine.protocols import KeyValueClient, Membership, NodeLogs, Ring
+    from kvctl.schemas.cluster import DownDocument
+    from kvctl.schemas.replication import HintsDocument
+    from kvctl_node.config import ClusterConfig
+    from kvctl_node.protocol.admin_messages import ComparisonRow
+    from kvctl_node.protocol.link_fault import LinkFault
+    from kvctl_node.protocol.status import MemberBelief
+
+
+class Engine(ABC):
+    """One cluster, as commands see it.
+
+    A subclass sets `label` and `capabilities`, and overrides the methods that those capabilities
+    require. The other methods raise `UnsupportedError`. Creating an engine must not contact any
+    node or require the cluster to exist.
+
+    Each method returns once its effect is complete, and raises a `StoreError` on failure. `nodes`
+    arguments are selectors such as `n1`, `n1,n2` or `@b`, and an empty selection means all nodes.
+    """
+
+    label: str
+    """The engine's name as the subject of an error message, such as "the lab"."""
+    capabilities: frozenset[Capability]
+    """The supported features. They may depend on the cluster, such as on who started it."""
+
+    def require(self, capability: Capability, usage: str = "") -> None:
+        """Raise `UnsupportedError` if a capability is missing. `usage` names what needs it."""
+        if capability not in self.capabilities:
+            raise self.unsupported(capability.value, usage)
+
+    def unsupported(self, feature: str, usage: str = "") -> UnsupportedError:
+        """Return the error for a feature that this engine lacks."""
+        problem = f"{self.label} does not support {feature}"
+        return UnsupportedError(f"cannot use {usage}: {problem}" if usage else problem)
+
+    def _missing(self, capability: Capability) -> UnsupportedError:
+        return self.unsupported(capability.value)
+
+    # ------------------------------------------------------------------ identity
+
+    @property
+    @abstractmethod
+    def name(self) -> str:
+        """The cluster's name, for messages. It must not contain credentials."""
+
+    @property
+    @abstractmethod
+    def config(self) -> ClusterConfig:
+        """The current node names, data centers, default quorums and size limits."""
+
+    def manager(self, *, may_be_new: bool = False) -> ClusterManager:
+        """Return the manager of kvctl's own node processes, for features that only they have.
+
+        Raises `ClusterNotFoundError` if the cluster does not exist, unless `may_be_new` is true.
+        """
+        raise self.unsupported("this operation")
+
+    def close(self) -> None:  # noqa: B027 - optional
+        """Release any connections. The CLI calls this when the command ends."""
+
+    # ------------------------------------------------------------------ data
+
+    def connect(
+        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+    ) -> KeyValueClient:
+        """Return a new client with these defaults, to be used as a context manager."""
+        raise self._missing(Capability.KEY_VALUE)
+
+    def explain_read(self, result: GetResult) -> Sequence[str] | None:
+        """Return the sentences for `get --explain`, or None to use a kvctl coordinator's report."""
+        return None
+
+    def bench(
+        self, worker: WorkerConfig, *, clients: int, baseline: bool, keep: bool
+    ) -> BenchReport:
+        """Run the workload in `worker` against this cluster."""
+        raise self._missing(Capability.BENCH)
+
+    # ------------------------------------------------------------------ inspection
+
+    def status(self, *, timeout_s: float) -> ClusterStatus:
+        """Return the state of every node, with None for any count that is unknown."""
+        raise self._missing(Capability.STATUS)
+
+    def ring(self, *, timeout_s: float) -> Ring:
+        """Return a snapshot of the token ring."""
+        raise self._missing(Capability.RING)
+
+    def gossip(self) -> Mapping[str, Mapping[str, MemberBelief]]:
+        """Return each responding node's view of its peers.
+
+        Raises `ClusterUnreachableError` if no node responds.
+        """
+        raise self._missing(Capability.GOSSIP)
+
+    def wait(self, condition: str, *, timeout_s: float) -> float:
+        """Wait for a `kvctl wait` condition and return the seconds, or raise `WaitTimeoutError`."""
+        raise self._missing(Capability.WAIT)
+
+    def logs(self, *nodes: str) -> NodeLogs:
+        """Open the nodes' text logs. Lines are merged by a leading ISO 8601 UTC timestamp."""
+        raise self._missing(Capability.LOGS)
+
+    def events(self, *nodes: str) -> NodeLogs:
+        """Open the nodes' event logs, which have one JSON-encoded `NodeEvent` per line."""
+        raise self._missing(Capability.EVENTS)
+
+    def running_nodes(self) -> Collection[str] | None:
+        """Return the nodes that have a process, or None if the engine cannot see processes."""
+        return None
+
+    def stopping_nodes(self) -> Collection[str]:
+        """Return the running nodes that have been asked to stop."""
+        return ()
+
+    def environment(self) -> Mapping[str, str]:
+        """Return the environment variables that point a program at this cluster."""
+        raise self._missing(Capability.EXEC)
+
+    # ------------------------------------------------------------------ cluster and nodes
+
+    def up(self, options: UpOptions, *, wait: bool = True) -> UpReport:
+        """Create the cluster if necessary, and start its nodes."""
+        raise self._missing(Capability.CLUSTER_CONTROL)
+
+    def down(self, *, purge: bool, grace_s: float) -> DownDocument:
+        """Stop all of the cluster's processes, and delete its data if `purge` is true."""
+        raise self._missing(Capability.CLUSTER_CONTROL)
+
+    def start(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
+        """Start nodes. Like the methods below, return the nodes whose state changed."""
+        raise self._missing(Capability.NODE_CONTROL)
+
+    def stop(self, *nodes: str, for_s: float | None = None, grace_s: float) -> tuple[str, ...]:
+        """Stop nodes gracefully. `for_s` is set only if the engine has `TIMED_ACTIONS`."""
+        raise self._missing(Capability.NODE_CONTROL)
+
+    def restart(self, *nodes: str, wait: bool = True, rolling: bool = False) -> tuple[str, ...]:
+        """Stop nodes gracefully and start them again."""
+        raise self._missing(Capability.NODE_CONTROL)
+
+    def kill(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
+        """Crash nodes."""
+        raise self._missing(Capability.NODE_CONTROL)
+
+    def pause(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
+        """Freeze nodes without closing their connections."""
+        raise self._missing(Capability.NODE_CONTROL)
+
+    def resume(self, *nodes: str) -> tuple[str, ...]:
+        """Resume paused nodes."""
+        raise self._missing(Capability.NODE_CONTROL)
+
+    def wipe(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
+        """Delete the data of nodes, and restart those that were running."""
+        raise self._missing(Capability.NODE_CONTROL)
+
+    def members(self) -> Membership:
+        """Return the interface for adding and removing nodes."""
+        raise self._missing(Capability.MEMBERSHIP)
+
+    # ------------------------------------------------------------------ network faults
+
+    def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:
+        """Apply a fault to the selected links. This serves `partition`, `isolate` and `link`."""
+        raise self._missing(Capability.NETWORK_FAULTS)
+
+    def faults(self) -> tuple[LinkFault, ...]:
+        """Return the active faults, oldest first."""
+        raise self._missing(Capability.NETWORK_FAULTS)
+
+    def heal(self, fault_id: str = "") -> Healed:
+        """Remove one fault, or all faults by default."""
+        raise self._missing(Capability.NETWORK_FAULTS)
+
+    # ------------------------------------------------------------------ replication
+
+    def hints(self) -> HintsDocument:
+        """Return the hints that are pending on each node."""
+        raise self._missing(Capability.HINTS)
+
+    def hold_hints(self, held: bool) -> HintsDocument:
+        """Pause or resume hint delivery, and return the pending hints."""
+        raise self._missing(Capability.HINT_CONTROL)
+
+    def deliver_hints(self, *nodes: str, timeout_s: float) -> HintsDocument:
+        """Deliver the hints that `nodes` hold, and return those that remain."""
+        raise self._missing(Capability.HINT_CONTROL)
+
+    def compare(
+        self, one: str, other: str, partition: int | None, *, timeout_s: float
+    ) -> ComparisonRow | None:
+        """Compare two replicas without repairing them. Return None if they share no ranges."""
+        raise self._missing(Capability.REPAIR)
+
+    def repair(
+        self, *nodes: str, dc: str, timeout_s: float | None, on_progress: Callable[[Rows], None]
+    ) -> tuple[ComparisonRow, ...]:
+        """Repair `nodes`, or data center `dc`, and return one row per pair of nodes."""
+        raise self._missing(Capability.REPAIR)

@@ -1,0 +1,77 @@
+"""The features that an engine can support, and the error for a missing one."""
+
+from __future__ import annotations
+
+from enum import Enum
+
+from kvctl_node.errors import InvalidRequestError
+
+
+class UnsupportedError(InvalidRequestError):
+    """The cluster's engine lacks a capability that the command needs (exit code 2)."""
+
+
+class Capability(Enum):
+    """A feature that a command or option needs. The value completes "X does not support ...".
+
+    Each docstring lists the `Engine` members that the capability requires. A capability without any
+    enables options, whose values the engine receives as arguments.
+    """
+
+    KEY_VALUE = "reading and writing keys"
+    """`connect`."""
+    SIBLINGS = "siblings and causal contexts"
+    QUORUM_MODES = "quorum modes"
+    READ_REPAIR_MODES = "read repair modes"
+    PARTIAL_SCANS = "partial scans"
+    LOAD = "bulk loading"
+    """`connect`, whose client also has `batch` and `usual_in_flight`."""
+    BENCH = "benchmarks"
+    """`bench`."""
+
+    STATUS = "health checks"
+    """`status`."""
+    RING = "ring inspection"
+    """`ring`."""
+    GOSSIP = "gossip inspection"
+    """`gossip`."""
+    WAIT = "waiting for conditions"
+    """`wait`."""
+    LOGS = "node logs"
+    """`logs`."""
+    EVENTS = "node events"
+    """`events`."""
+    DASHBOARD = "the dashboard"
+
+    CLUSTER_CONTROL = "starting and stopping the cluster"
+    """`up` and `down`."""
+    NODE_CONTROL = "starting and stopping nodes"
+    """`start`, `stop`, `restart`, `kill`, `pause`, `resume`, `wipe` and `running_nodes`."""
+    ROLLING_RESTART = "rolling restarts"
+    TIMED_ACTIONS = "undoing actions automatically"
+    MEMBERSHIP = "membership changes"
+    """`members`."""
+    EXEC = "running programs against the cluster"
+    """`environment`."""
+
+    NETWORK_FAULTS = "network faults"
+    """`inject_fault`, `faults` and `heal`."""
+    LINK_DELAY = "delaying messages"
+    MESSAGE_FAULTS = "faults on individual messages"
+
+    HINTS = "hint inspection"
+    """`hints`."""
+    HINT_CONTROL = "controlling hint delivery"
+    """`hold_hints` and `deliver_hints`."""
+    REPAIR = "anti-entropy repair"
+    """`compare` and `repair`."""
+
+    # These use kvctl's own node protocol and files, through `manager` and the complete `Client`.
+    EXPLAIN = "explanations and dry runs"
+    TRACING = "request traces"
+    KEY_HISTORY = "key histories"
+    SETTINGS = "viewing and changing settings"
+    METRICS = "metrics"
+    BACKUP = "backups"
+    GATEWAY = "the Redis gateway"
+    AUTOSCALE = "autoscaling"

@@ -1,0 +1,159 @@
+"""The objects that an `Engine` returns. Engines implement these protocols structurally."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Protocol, Self
+
+from kvctl.client import GetResult, PutResult, ScanGaps
+from kvctl.cluster.membership.change_request import MembershipChange
+from kvctl.cluster.membership.data_loss import DataLossEstimate
+from kvctl.schemas.cluster import ChangesDocument, PlaceDocument, RingDocument
+from kvctl_node.config import ClusterConfig
+from kvctl_node.protocol.admin_messages import PlanAnswer
+from kvctl_node.ring.partition_map import PartitionMap
+
+
+class KeyValueClient(Protocol):
+    """The part of `kvctl.Client` that the data commands use. See that class for the arguments.
+
+    An argument that belongs to a capability the engine lacks always has its default value.
+    """
+
+    def __enter__(self) -> Self: ...
+
+    def __exit__(self, *exception: object) -> None: ...
+
+    def check_replicas(self, *, r: int | None = None, w: int | None = None) -> None:
+        """Raise `InvalidRequestError` if the cluster cannot provide these quorums."""
+
+    def get(
+        self,
+        key: bytes,
+        *,
+        r: int | None = None,
+        mode: str | None = None,
+        repair: str = "async",
+        via: str | None = None,
+        explain: bool = False,
+    ) -> GetResult:
+        """Read all current versions of a key."""
+
+    def put(
+        self,
+        key: bytes,
+        value: bytes,
+        *,
+        w: int | None = None,
+        mode: str | None = None,
+        context: str | None = None,
+        blind: bool = False,
+        via: str | None = None,
+    ) -> PutResult:
+        """Write a value."""
+
+    def delete(
+        self,
+        key: bytes,
+        *,
+        context: str | None = None,
+        w: int | None = None,
+        mode: str | None = None,
+        via: str | None = None,
+    ) -> PutResult:
+        """Delete a key."""
+
+    def scan(
+        self,
+        prefix: bytes = b"",
+        *,
+        keys_only: bool = False,
+        conflicts_only: bool = False,
+        limit: int | None = None,
+        r: int | None = None,
+        via: str | None = None,
+        gaps: ScanGaps | None = None,
+    ) -> Iterator[GetResult]:
+        """Iterate over the keys that start with `prefix`."""
+
+
+class Ring(Protocol):
+    """A snapshot of a cluster's token ring."""
+
+    @property
+    def replication_factor(self) -> int:
+        """The number of replicas of each key, over all data centers."""
+
+    @property
+    def is_live(self) -> bool:
+        """Whether a running node reported the ring. Otherwise it comes from the configuration."""
+
+    @property
+    def partition_map(self) -> PartitionMap:
+        """The ring in the format of kvctl's own nodes. Only `Capability.EXPLAIN` requires it."""
+
+    def ownership(self) -> RingDocument:
+        """Return each node's share of the ring."""
+
+    def locate(self, key: bytes, without: Sequence[str] = ()) -> PlaceDocument:
+        """Return a key's replicas if the nodes in `without` were unreachable.
+
+        Raises `InvalidRequestError` for an unknown node.
+        """
+
+
+class Membership(Protocol):
+    """The steps of a membership change, as `kvctl node` takes them."""
+
+    @property
+    def config(self) -> ClusterConfig:
+        """The cluster's current configuration."""
+
+    def changes(self) -> ChangesDocument:
+        """Return the progress of the current change."""
+
+    def plan(self, wanted: MembershipChange) -> PlanAnswer:
+        """Return what a change would move, without starting it."""
+
+    def cost(self, wanted: MembershipChange) -> DataLossEstimate:
+        """Estimate the data loss from force-removing the leaving nodes."""
+
+    def begin(
+        self, wanted: MembershipChange, *, version: str | None = None, timeout_s: float
+    ) -> PlanAnswer:
+        """Start a change. `version` is the version of a plan that the user reviewed."""
+
+    def follow(
+        self, wanted: MembershipChange, begun: PlanAnswer, *, timeout_s: float
+    ) -> Iterator[ChangesDocument]:
+        """Yield the progress of a change until it is complete."""
+
+    def detach(self, wanted: MembershipChange) -> None:
+        """Let a change finish in the background."""
+
+    def resume(self) -> None:
+        """Finish a change whose command was killed."""
+
+    def cancel(self, *, timeout_s: float) -> None:
+        """Roll back the change in progress."""
+
+
+class LineSource(Protocol):
+    """One node's log."""
+
+    def new_lines(self) -> Iterable[bytes]:
+        """Return the lines written since the previous call, or all lines on the first call."""
+
+
+class NodeLogs(Protocol):
+    """The same log on each selected node."""
+
+    @property
+    def by_name(self) -> Mapping[str, LineSource]:
+        """The logs by node name."""
+
+    def refresh_nodes(self) -> None:
+        """Add the logs of nodes that have joined."""
+
+    def close(self) -> None:
+        """Close all logs."""
