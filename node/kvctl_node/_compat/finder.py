@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from importlib import import_module
 from importlib.machinery import ModuleSpec
-from types import ModuleType, SimpleNamespace
+from types import ModuleType
 from typing import Any
 
 
@@ -40,11 +40,12 @@ class _AliasFinder:
         self, name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         if name in self._modules:
-            return ModuleSpec(name, _loader(self._redirect), is_package=not self._modules[name])
+            return ModuleSpec(name, _Loader(self._redirect), is_package=not self._modules[name])  # type: ignore[arg-type]
         if name in self._names or name in self._parents:
             for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
                 if spec := finder.find_spec(name, path, target):
-                    spec.loader = _loader(partial(self._load_with_old_names, spec.loader))
+                    load = partial(self._load_with_old_names, spec.loader)
+                    spec.loader = _Loader(load, spec.loader)  # type: ignore[assignment]
                     return spec
         return None
 
@@ -69,6 +70,15 @@ class _AliasFinder:
         return getattr(import_module(module or path), name)
 
 
-def _loader(exec_module: Callable[[ModuleType], None]) -> Any:
-    """Return a loader that creates modules in the default way and runs `exec_module` on them."""
-    return SimpleNamespace(create_module=lambda spec: None, exec_module=exec_module)
+class _Loader:
+    """A loader that runs `exec_module`, and forwards other calls (such as `python -m`'s)."""
+
+    def __init__(self, exec_module: Callable[[ModuleType], None], wrapped: object = None) -> None:
+        self.exec_module = exec_module
+        self._wrapped = wrapped
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._wrapped, name)
