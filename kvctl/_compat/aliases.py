@@ -185,7 +185,7 @@ MODULES: dict[str, str] = {
     "kvctl.dashboard.tui.pages.timeline": "kvctl.dashboard.pages.timeline",
     "kvctl.dashboard.tui.scene": "kvctl.dashboard.render_context",
     "kvctl.dashboard.tui.screens": "kvctl.dashboard.screens",
-    "kvctl.dashboard.tui.watching_app": "kvctl.dashboard.app_base",
+    "kvctl.dashboard.tui.watching_app": "kvctl.dashboard.painter",
     "kvctl.dashboard.tui.widgets": "",
     "kvctl.dashboard.tui.widgets.glyphs": "kvctl.dashboard.widgets.glyphs",
     "kvctl.dashboard.tui.widgets.key_names": "kvctl.dashboard.widgets.key_names",
@@ -874,7 +874,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.dashboard.actions.controller": {
         "ASK_AGAIN_S": "CONFIRM_RETRY_S",
-        "ActingApp": "WritableApp",
+        "ActingApp": "kvctl.dashboard.app:KvctlApp",
         "FIRST_STEPS": "FIRST_USE_TIP",
     },
     "kvctl.dashboard.actions.key_requests": {
@@ -897,10 +897,11 @@ NAMES: dict[str, dict[str, str]] = {
         "take": "keep_sibling",
         "take_newest": "keep_newest",
     },
-    "kvctl.dashboard.app": {"PAGES_BEFORE_MAX": "PAGE_HISTORY_MAX"},
-    "kvctl.dashboard.app_base": {
+    "kvctl.dashboard.app": {"PAGES_BEFORE_MAX": "kvctl.dashboard.navigator:PAGE_HISTORY_MAX"},
+    "kvctl.dashboard.painter": {
         "FIRST_PICTURE_S": "FIRST_FRAME_TIMEOUT_S",
-        "WatchingApp": "ReadOnlyApp",
+        "WatchingApp": "kvctl.dashboard.app:KvctlApp",
+        "wall_clock_ms": "kvctl.dashboard.app:wall_clock_ms",
     },
     "kvctl.dashboard.asciicast": {"STILL_S": "LAST_FRAME_S"},
     "kvctl.dashboard.command_line": {
@@ -1181,7 +1182,7 @@ NAMES: dict[str, dict[str, str]] = {
         "WatchedCluster": "TracedCluster",
     },
     "kvctl.lab.tui.precompute": {"DRAWN_AFTER_S": "REDRAW_DELAY_S", "IdleWork": "UndoPrecomputer"},
-    "kvctl.lab.tui.puzzle_app": {"TYPED": "INSTRUCTIONS"},
+    "kvctl.lab.tui.puzzle_app": {"PuzzleApp": "create_puzzle_app", "TYPED": "INSTRUCTIONS"},
     "kvctl.lab.tui.view": {"view_of": "build_view"},
     "kvctl.metrics.exposition": {"Figures": "MetricValues", "exposition": "format_metrics"},
     "kvctl.metrics.server": {"SILENCE_S": "IDLE_TIMEOUT_S", "format_for": "negotiate_format"},

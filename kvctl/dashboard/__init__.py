@@ -1,20 +1,21 @@
 """The dashboard, a Textual application built on `kvctl.analysis`.
 
-    feed ──▶ ReadOnlyApp.observe ──▶ reduce ──▶ view      (immediate; nothing is drawn)
+    feed ──▶ FeedMonitor.observe ──▶ reduce ──▶ view      (immediate; nothing is drawn)
     timer, a few times per second ──▶ RenderContext ──▶ current page ──▶ changed rows
 
 Suggested reading order:
 
-* `app_base`: the read-only base application, with the feed, lookups and paint timer. `screens` has
-  the main screen and the base class for dialogs.
+* `app`: the application, which routes keys to the collaborators below. `keymap` has the key
+  bindings, and `screens` has the main screen and the base class for dialogs.
+* `monitor`: runs the feed and maintains the view. `painter` draws it, and `status` shows messages.
+* `navigator`: page switching and filters. `menus` opens the context menu and the help.
 * `actions`: changes to the cluster. `actions.controller` runs and undoes them.
-* `app`: the complete application, with navigation, the palette and commands. `keymap` has the key
-  bindings.
 * `render_context`: the input to a page, which is the view plus values derived from it.
 * `pages`: one class per page, built from `widgets`.
-* `command_line`: parsing and completion of the commands typed after a colon.
+* `command_line`: parsing and completion of the commands typed after a colon. `interpreter` runs
+  them.
 * `dialogs`: menus, confirmation, help, the partition planner and the value editor.
-* `lookups`: on-demand queries for data that only one page needs.
+* `lookups`: on-demand queries for data that only one page needs. `lookup_runner` schedules them.
 * `web`, `export` and `asciicast`: the browser version, exported files and asciinema output.
 
 The dashboard attaches to a running cluster and can be closed or killed at any time. Headless

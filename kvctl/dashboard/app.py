@@ -1,55 +1,234 @@
-"""The complete dashboard application: navigation, the command palette and typed commands.
+"""The dashboard application, which lays out the screen and routes input to its collaborators.
 
-It extends `ReadOnlyApp`, which displays the cluster, and `WritableApp`, which changes it.
+To add a key, list it in `keymap` (or in a page's `KEYS`) and add an `action_*` method that calls a
+collaborator. Collaborators never import this module: each receives the ones it needs, and uses the
+application only through Textual's `App` interface.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from functools import partial
+import os
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from textual.actions import SkipAction
-from textual.app import SystemCommand
+from textual.actions import ActionParseResult, SkipAction
+from textual.app import App, ComposeResult, SystemCommand
 from textual.binding import BindingType
 from textual.command import CommandPalette
+from textual.containers import Vertical
+from textual.dom import DOMNode
+from textual.filter import LineFilter
 from textual.screen import ModalScreen, Screen
 from textual.widgets import ContentSwitcher
 
+from kvctl.analysis.feeds.base import Clock, Feed
+from kvctl.analysis.feeds.recorder import FeedRecorder
+from kvctl.analysis.model.state import ClusterView
 from kvctl.dashboard import keymap
-from kvctl.dashboard.actions.commands import USAGES
-from kvctl.dashboard.actions.controller import WritableApp
-from kvctl.dashboard.app_base import wall_clock_ms
-from kvctl.dashboard.command_line import complete_line, parse_command
-from kvctl.dashboard.dialogs.common import HelpDialog, MenuDialog
-from kvctl.dashboard.dialogs.help_text import collect_explanations, help_text
-from kvctl.dashboard.export import strip_web_fonts, write_new_file
+from kvctl.dashboard.actions.action import Action
+from kvctl.dashboard.actions.controller import ActionRunner, ClusterActionRunner
+from kvctl.dashboard.actions.shortcuts import Shortcuts
+from kvctl.dashboard.export import save_screenshot
+from kvctl.dashboard.interpreter import CommandInterpreter, DashboardInterpreter
+from kvctl.dashboard.lookup_runner import LookupRunner, ThreadedLookupRunner, look_up_forever
+from kvctl.dashboard.menus import Menus
+from kvctl.dashboard.monitor import FeedMonitor
+from kvctl.dashboard.navigator import Navigator
+from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.overview import OverviewPage
-from kvctl.dashboard.screens import Dialog
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
-from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.painter import PAINTS_PER_S, Painter
+from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, is_typing
+from kvctl.dashboard.status import StatusReporter
+from kvctl.dashboard.web.launch import exit_with_server
+from kvctl.dashboard.widgets.glyphs import DIM
+from kvctl.dashboard.widgets.narration_pane import Narration, NarrationPane
 from kvctl.dashboard.widgets.prompt import PromptLine
-from kvctl_node.errors import StoreError
+from kvctl.dashboard.widgets.replay_control import ReplayBar
+from kvctl.dashboard.widgets.status_bar import StatusBar
+from kvctl.dashboard.widgets.terminal_compat import AsciiFilter, BlackBackgroundFilter
+from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 
 if TYPE_CHECKING:
-    from kvctl.dashboard.actions.menu import MenuItem
-
-__all__ = ["KvctlApp", "wall_clock_ms"]
-
-PAGE_HISTORY_MAX = 20
+    from kvctl.api import Cluster
+    from kvctl.dashboard.lookups import Lookups
 
 
-class KvctlApp(WritableApp):
-    """The interactive dashboard for one cluster."""
+class KvctlApp(App[None]):
+    """The interactive dashboard for one cluster.
 
+    The `create_*` methods supply the collaborators that differ for a simulated cluster.
+    """
+
+    TITLE = "kvctl dashboard"
+    PAGES: ClassVar[Mapping[str, str]] = PAGES
+    """Page names by key binding."""
     BINDINGS: ClassVar[list[BindingType]] = keymap.BINDINGS
+    HORIZONTAL_BREAKPOINTS = WIDTHS
+    VERTICAL_BREAKPOINTS = HEIGHTS
+    CSS = """
+    Screen { background: $background; }
+    ModalScreen { background: $background 50%; }
+    Static { link-style: none; link-style-hover: reverse; link-background-hover: $background; }
+    #header { dock: top; background: $panel; }
+    #pages { height: 1fr; }
+    #bottom { dock: bottom; height: auto; }
+    #keys { background: $panel; text-wrap: nowrap; }
+    #bottom.-asking #keys { display: none; }
+    .panel { border-top: solid $surface-lighten-2; border-title-color: $text-muted; }
+    .panel:focus { border-top: solid $primary; border-title-color: $text; }
+    .-wide .panel, .-vast .panel { border: round $surface-lighten-2; }
+    .-wide .panel:focus, .-vast .panel:focus { border: round $primary; }
+    .-low .panel, .-narrow RingPane { border: none !important; }
+    .-ascii SearchIcon { display: none; }
+    """
 
-    def __init__(self, *arguments: Any, **options: Any) -> None:
-        super().__init__(*arguments, **options)
-        self._page_history: list[str] = []
-        """The pages that Escape returns to, most recent last."""
+    def __init__(
+        self,
+        feed: Feed,
+        *,
+        clock: Clock,
+        open_cluster: Callable[[], Cluster] | None = None,
+        read_only: bool = False,
+        usage_marker: Path | None = None,
+        open_lookups: Callable[[], Lookups] | None = None,
+        recorder: FeedRecorder | None = None,
+        ascii: bool = False,
+        paints_per_s: int = PAINTS_PER_S,
+        cluster_option: str = "",
+        narration: Narration | None = None,
+    ) -> None:
+        """Create the application.
+
+        * `open_cluster`, `read_only` and `usage_marker`: see `ClusterActionRunner`.
+        * `open_lookups`: a factory for on-demand queries. If None, only the feed's data is shown.
+        * `paints_per_s`: the paint rate. Tests pass 0, then call `paint` and `look_up` themselves.
+        * `cluster_option`: the cluster name to show in commands, or "" for the default cluster.
+        * `narration`: text to show below the current page.
+        """
+        # Textual omits color codes only if NO_COLOR is combined with ANSI colors.
+        super().__init__(ansi_color=True if "NO_COLOR" in os.environ else None)
+        self._terminal_filters: list[LineFilter] = [AsciiFilter()] if ascii else []
+        if self.console.color_system == "standard":
+            # None of the 16 colors is close to the default theme's backgrounds, so use a theme
+            # without backgrounds.
+            self.theme = "ansi-dark"
+            self._terminal_filters.append(BlackBackgroundFilter())
+        self.set_class(ascii, "-ascii")
+        self.set_class(narration is not None, "-told")
+        self.narration = narration
+        self._paints_per_s = paints_per_s
         self._k_notice_shown = False
+
+        self.status = StatusReporter(self, cluster_option)
+        self.monitor = FeedMonitor(feed, clock, self.status, recorder)
+        self.navigator = Navigator(self, self.PAGES, self.create_first_page(), repaint=self.paint)
+        self.monitor.on_cluster_recreated(self.navigator.reset_lookups)
+        self.lookups = self.create_lookup_runner(open_lookups)
+        self.actions = self.create_action_runner(open_cluster, read_only, usage_marker)
+        self.shortcuts = Shortcuts(self, self.monitor, self.navigator, self.status, self.actions)
+        self.interpreter = self.create_interpreter()
+        read_only = self.actions.is_read_only
+        self.menus = Menus(
+            self, self.navigator, self.status, self.interpreter, self.shortcuts, read_only=read_only
+        )
+        self.painter = Painter(
+            self,
+            self.monitor,
+            self.navigator,
+            read_only=read_only,
+            use_symbols=ascii or self.no_color,
+        )
+
+    def create_first_page(self) -> Page:
+        """Return the page to show at startup."""
+        return OverviewPage()
+
+    def create_lookup_runner(self, open_lookups: Callable[[], Lookups] | None) -> LookupRunner:
+        """Return the collaborator that fetches page-specific data."""
+        return ThreadedLookupRunner(self.monitor, open_lookups)
+
+    def create_action_runner(
+        self, open_cluster: Callable[[], Cluster] | None, read_only: bool, usage_marker: Path | None
+    ) -> ActionRunner:
+        """Return the collaborator that changes the cluster."""
+        return ClusterActionRunner(
+            self,
+            self.monitor,
+            self.status,
+            repaint=self.paint,
+            open_cluster=open_cluster,
+            read_only=read_only,
+            usage_marker=usage_marker,
+        )
+
+    def create_interpreter(self) -> CommandInterpreter:
+        """Return the collaborator that runs typed commands."""
+        return DashboardInterpreter(self, self.monitor, self.navigator, self.status, self.actions)
+
+    # ------------------------------------------------------------ Textual hooks
+
+    def get_line_filters(self) -> Sequence[LineFilter]:
+        """Add the filters for limited terminals, which Textual applies to all output."""
+        return [*super().get_line_filters(), *self._terminal_filters]
+
+    def get_default_screen(self) -> MainScreen:
+        """Return the main screen, with its size classes already set."""
+        return MainScreen(self.size)
+
+    def compose(self) -> ComposeResult:
+        yield TextPane(id="header")
+        with ContentSwitcher(id="pages", initial=self.page.id):
+            yield self.page
+        with Vertical(id="bottom"):
+            if self.narration is not None:
+                yield NarrationPane(self.narration)
+            yield StatusBar()
+            if self.monitor.replay is not None:
+                yield ReplayBar(self.monitor.replay)
+            yield WrappedText(id="keys")
+
+    def on_mount(self) -> None:
+        """Start the feed, paint and lookup workers."""
+        self.actions.show_first_use_tip()
+        # Redraw after a suspend, because the shell's output has overwritten the screen.
+        self.app_resume_signal.subscribe(self, lambda _: self.refresh(layout=True))
+        self.run_worker(self.monitor.run(), name="feed")
+        if self._paints_per_s:
+            self.run_worker(self.painter.run(self._paints_per_s), name="paints")
+            self.run_worker(look_up_forever(self.lookups, self.navigator), name="lookups")
+        if self.is_web:
+            exit_with_server()
+        self.page.focus_main_widget()
+        self.monitor.warn_if_truncated()
+        self.call_after_refresh(self.paint)
+
+    def on_resize(self) -> None:
+        """Repaint with the columns and key hints that fit the new size."""
+        self.call_after_refresh(self.paint)
+
+    def on_replay_bar_jumped(self) -> None:
+        """Repaint after the user clicks on the replay bar."""
+        self.paint()
+
+    async def run_action(
+        self,
+        action: str | ActionParseResult,
+        default_namespace: DOMNode | None = None,
+        namespaces: Mapping[str, DOMNode] | None = None,
+    ) -> bool:
+        """Run a Textual action once loading has finished, then schedule a repaint.
+
+        Every key press, click and command passes through here, so no other code has to wait for
+        the pages that are loaded after the first frame.
+        """
+        await self.navigator.finish_loading()
+        is_handled = await super().run_action(action, default_namespace, namespaces)
+        self.page.revision += 1
+        self.call_later(self.paint)  # a burst of keys is painted only once
+        return is_handled
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
         """Disable priority bindings while the user is typing or a dialog needs their keys.
@@ -59,7 +238,7 @@ class KvctlApp(WritableApp):
         table or dialog.
         """
         if action in ("command", "filter", "walk", "quorum", "seek", "tell_of_k"):
-            if self.is_typing or (action == "seek" and self._replay is None):
+            if is_typing(self) or (action == "seek" and self.monitor.replay is None):
                 return False
             screen = self.screen
             if isinstance(screen, Dialog):
@@ -67,10 +246,98 @@ class KvctlApp(WritableApp):
             return not isinstance(screen, ModalScreen)
         return True
 
-    def _close_dialog(self) -> None:
-        """Dismiss any open dialog, so that the prompt can take the focus."""
-        if isinstance(self.screen, Dialog):
-            self.screen.dismiss()
+    def get_system_commands(self, screen: Screen[Any]) -> Iterable[SystemCommand]:
+        """Return the entries of the command palette."""
+        return self.menus.palette_entries(self.open_command_prompt)
+
+    # ------------------------------------------------------------ the `PageHost` interface
+
+    @property
+    def view(self) -> ClusterView:
+        """The latest view of the cluster."""
+        return self.monitor.view
+
+    @property
+    def page(self) -> Page:
+        """The current page."""
+        return self.navigator.page
+
+    def submit_command(self, *words: str) -> None:
+        """Resolve a command such as `kill n2` and submit its action."""
+        self.shortcuts.submit_command(*words)
+
+    def submit_action(self, action: Action) -> None:
+        """Run an action, asking for confirmation first if needed."""
+        self.actions.submit(action)
+
+    def request_lookup(self) -> None:
+        """Run the current page's lookup as soon as possible."""
+        self.navigator.lookup_requested.set()
+
+    def show_status(
+        self, message: str, style: str = "", hint: str = "", command: Sequence[str] = ()
+    ) -> None:
+        """Show a message in the status bar."""
+        self.status.show(message, style, hint, command)
+
+    def paint(self) -> None:
+        """Paint the current page if anything has changed."""
+        self.painter.paint()
+
+    # ------------------------------------------------------------ keys
+
+    def action_show_page(self, name: str) -> None:
+        self.navigator.show_page(name)
+
+    def action_show_node(self, page: str, node: str) -> None:
+        self.navigator.show_node(page, node)
+
+    def action_walk_key(self, key: str) -> None:
+        self.navigator.locate_key(key)
+
+    def action_step_back(self) -> None:
+        self.navigator.step_back()
+
+    def action_freeze(self) -> None:
+        self.monitor.toggle_freeze()
+
+    def action_seek(self, steps: int) -> None:
+        self.monitor.seek(steps)
+
+    def action_speed(self, steps: int) -> None:
+        self.monitor.change_speed(steps)
+
+    def action_act(self, command: str) -> None:
+        self.shortcuts.submit_command(command)
+
+    def action_to_node(self, command: str) -> None:
+        self.shortcuts.run_on_selected_node(command)
+
+    def action_add_node(self) -> None:
+        self.shortcuts.add_node()
+
+    def action_partition(self) -> None:
+        self.shortcuts.plan_partition()
+
+    def action_undo(self) -> None:
+        self.actions.undo()
+
+    def action_open(self) -> None:
+        self.menus.open_context_menu(self.painter.render_context)
+
+    def action_help(self) -> None:
+        self.menus.open_help(self.painter.render_context)
+
+    def action_export_screen(self) -> None:
+        save_screenshot(self, self.page.NAME, self.status)
+
+    def action_command_palette(self) -> None:
+        if not isinstance(self.screen, CommandPalette):
+            self.push_screen(CommandPalette(placeholder="search pages and commands"))
+
+    def action_go_on(self) -> None:
+        if self.narration is not None:
+            self.narration.proceed()
 
     def action_interrupt(self) -> None:
         """Copy the selected text, or else quit from any screen. The cluster keeps running."""
@@ -80,176 +347,52 @@ class KvctlApp(WritableApp):
 
     def action_renamed(self, before: str, now: str, what: str) -> None:
         """Show the new binding for a key that has been remapped."""
-        self.show_status(f"{before} has been remapped; press {now} to {what}", DIM)
+        self.status.show(f"{before} has been remapped; press {now} to {what}", DIM)
 
     def action_tell_of_k(self) -> None:
         """Show a one-time notice that `k` moves the cursor up and that `K` kills a node."""
-        if not self._k_notice_shown and not self.is_read_only:
+        if not self._k_notice_shown and not self.actions.is_read_only:
             self._k_notice_shown = True
-            self.show_status(
+            self.status.show(
                 "k has been remapped to move the cursor up; press K to kill a node", DIM
             )
         raise SkipAction
 
-    # ------------------------------------------------------------ navigation
-
-    def action_show_page(self, name: str) -> None:
-        """Switch to a page, and remember the current one for Escape."""
-        if name != self.page.NAME:
-            self._page_history = [*self._page_history[-PAGE_HISTORY_MAX:], self.page.NAME]
-        self._show_page(name)
-
-    def _show_page(self, name: str) -> None:
-        self.page = self.query_one(f"#page-{name}", Page)
-        self.query_one("#pages", ContentSwitcher).current = self.page.id
-        self.request_lookup()
-        self.paint()
-        self.page.focus_main_widget()
-
-    def action_show_node(self, page: str, node: str) -> None:
-        """Switch to `page` and select `node` on it."""
-        self.action_show_page(page)
-        self.page.show_node(node)
-
-    def action_open(self) -> None:
-        """Open the context menu for the item under the cursor."""
-        menu = None if self.render_context is None else self.page.menu(self.render_context)
-        if menu is None:
-            self.show_status("nothing is selected", DIM)
-            return
-        allowed = [
-            item for item in menu.choices if not (item.modifies_cluster and self.is_read_only)
-        ]
-        dialog = MenuDialog(menu._replace(choices=allowed), self.cluster_option)
-        self.push_screen(dialog, self._on_choice)
-
-    async def _on_choice(self, choice: MenuItem | None) -> None:
-        if choice is None:
-            return
-        if isinstance(choice.command, str):
-            await self.run_action(choice.command, default_namespace=self.page)
-        else:
-            self.submit_command(*choice.command)
-
-    def action_go_on(self) -> None:
-        if self.narration is not None:
-            self.narration.proceed()
-
-    def action_export_screen(self) -> None:
-        """Save a screenshot as an SVG file in the working directory."""
-        if self.is_web:
-            self.show_status("the web dashboard cannot save files", DIM)
-            return
-        try:
-            svg = strip_web_fonts(self.export_screenshot(title="kvctl"))
-            name = write_new_file(f"kvctl-{self.page.NAME}", "svg", svg)
-        except StoreError as error:
-            self.show_status(error.message, BAD, error.hint)
-        else:
-            self.show_status(f"saved screenshot to {name}", OK)
+    # ------------------------------------------------------------ prompts
 
     def action_filter(self) -> None:
         """Prompt for a filter, and apply it to the current page as the user types."""
         self._close_dialog()
-        self.query_one(PromptLine).open("/", self._set_filter, restore=self.text_filter)
-
-    def _set_filter(self, text: str) -> None:
-        self.filters[self.page.NAME] = text
-        self.paint()
-        if self.page.selection_table is not None:
-            # Filtering down to a node counts as selecting it deliberately.
-            self.page.selection_table.cursor_drifted = False
-
-    def action_step_back(self) -> None:
-        """Clear the filter, go back within the page, or return to the previous page."""
-        if self.text_filter:
-            self._set_filter("")
-        elif not self.page.step_back() and self._page_history:
-            self._show_page(self._page_history.pop())
+        self.query_one(PromptLine).open(
+            "/", self.navigator.set_filter, restore=self.navigator.text_filter
+        )
 
     def action_walk(self) -> None:
         """Prompt for a key and show its replicas on the ring."""
         self._close_dialog()
-        self.query_one(PromptLine).open("locate key: ", self.action_walk_key)
-
-    def action_walk_key(self, key: str) -> None:
-        """Show the replicas of `key` on the overview page."""
-        self.action_show_page(OverviewPage.NAME)
-        self.query_one(OverviewPage).locate(key)
-        self.paint()
-
-    def action_help(self) -> None:
-        def press(key: str | None) -> None:
-            if key:
-                self.call_later(self.simulate_key, key)
-
-        explanations = (
-            []
-            if self.render_context is None
-            else collect_explanations(self.page, self.render_context)
-        )
-        can_act = not self.is_read_only
-        pages = [
-            Key(key, f"{name}: {self.page_class(name).SUMMARY}") for key, name in self.PAGES.items()
-        ]
-        text = help_text(
-            self.page,
-            explanations,
-            can_act=can_act,
-            pages=pages,
-            commands=self.command_usages(),
-        )
-        self.push_screen(HelpDialog(text), press)
-
-    def action_command_palette(self) -> None:
-        if not isinstance(self.screen, CommandPalette):
-            self.push_screen(CommandPalette(placeholder="search pages and commands"))
-
-    def get_system_commands(self, screen: Screen[Any]) -> Iterable[SystemCommand]:
-        """Yield a command palette entry for every page and command."""
-        for name in self.PAGES.values():
-            summary = self.page_class(name).SUMMARY
-            yield SystemCommand(name, summary, partial(self.action_show_page, name))
-        for usage, summary in self.command_usages():
-            # Titles are parsed as markup, so `[ID]` would be read as a style. Textual's `escape`
-            # handles only lower-case tags.
-            open_prompt = partial(self._open_command_prompt, f"{usage.split()[0]} ")
-            yield SystemCommand(usage.replace("[", r"\["), summary, open_prompt)
-
-    # ------------------------------------------------------------ commands
-
-    def command_usages(self) -> Sequence[tuple[str, str]]:
-        """Return the usage line and summary of each command that can be typed."""
-        return USAGES
-
-    def complete_command(self, text: str) -> str:
-        """Return `text` with its last word completed, or "" if there is no completion."""
-        return complete_line(text, self.view, tuple(self.PAGES.values()))
-
-    def action_command(self) -> None:
-        self._open_command_prompt()
-
-    def _open_command_prompt(self, value: str = "") -> None:
-        self._close_dialog()
-        self.query_one(PromptLine).open(
-            ":", self.run_command, value=value, complete=self.complete_command
-        )
-
-    def run_command(self, text: str) -> None:
-        """Run a typed command."""
-        pages = tuple(self.PAGES.values())
-        resolved = self.try_resolve(parse_command, text, self.view, pages) if text else None
-        if isinstance(resolved, str):
-            self.call_next(self.run_action, resolved)
-        elif resolved is not None:
-            self.query_one(OverviewPage).locate("")  # let the ring show the new operation
-            self.submit_action(resolved)
-            if resolved.words[0] == "merkle":
-                self.action_show_page("merkle")
-                self.page.show_pair(*resolved.words[1:])
-                self._set_filter("")
+        self.query_one(PromptLine).open("locate key: ", self.navigator.locate_key)
 
     def action_quorum(self) -> None:
         """Open the prompt with a command that changes R, W or the quorum mode."""
         quorum = self.view.quorum
-        self._open_command_prompt(f"config set r={quorum.r} w={quorum.w} mode={quorum.mode}")
+        self.open_command_prompt(f"config set r={quorum.r} w={quorum.w} mode={quorum.mode}")
+
+    def action_command(self) -> None:
+        self.open_command_prompt()
+
+    def open_command_prompt(self, value: str = "") -> None:
+        """Open the `:` prompt with `value` filled in."""
+        self._close_dialog()
+        self.query_one(PromptLine).open(
+            ":", self.interpreter.run, value=value, complete=self.interpreter.complete
+        )
+
+    def _close_dialog(self) -> None:
+        """Dismiss any open dialog, so that the prompt can take the focus."""
+        if isinstance(self.screen, Dialog):
+            self.screen.dismiss()
+
+
+def wall_clock_ms() -> int:
+    """Return the wall-clock time in milliseconds."""
+    return time.time_ns() // 1_000_000

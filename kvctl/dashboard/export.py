@@ -6,11 +6,29 @@ import os
 import re
 from pathlib import Path
 
+from textual.app import App
+
+from kvctl.dashboard.status import StatusReporter
+from kvctl.dashboard.widgets.glyphs import DIM, OK
 from kvctl.errors import HomeError
 
 _NUMBERS_MAX = 1000
 _UNSAFE_CHARACTERS = re.compile(r"[^A-Za-z0-9._-]")
 _WEB_FONTS = re.compile(r"@font-face\s*\{[^}]*\}")
+
+
+def save_screenshot(app: App[None], page_name: str, status: StatusReporter) -> None:
+    """Save a screenshot as an SVG file in the working directory, and report the result."""
+    if app.is_web:
+        status.show("the web dashboard cannot save files", DIM)
+        return
+    try:
+        svg = strip_web_fonts(app.export_screenshot(title="kvctl"))
+        name = write_new_file(f"kvctl-{page_name}", "svg", svg)
+    except HomeError as error:
+        status.show_error(error)
+    else:
+        status.show(f"saved screenshot to {name}", OK)
 
 
 def write_new_file(stem: str, suffix: str, content: str) -> str:

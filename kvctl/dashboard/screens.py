@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import ClassVar, TypeVar
 
+from textual.app import App
 from textual.await_complete import AwaitComplete
 from textual.binding import Binding, BindingType
 from textual.containers import VerticalScroll
@@ -66,6 +67,12 @@ class Dialog(ModalScreen[DialogResult]):
         """Scroll the dialog's text, as the arrow keys do."""
         for pane in self.query(VerticalScroll):
             pane.scroll_relative(y=by, animate=False)
+
+
+def is_typing(app: App[None]) -> bool:
+    """Return whether a text field has the focus."""
+    # `Input` and `TextArea` share this attribute, but have no text-specific base class.
+    return hasattr(app.focused, "selected_text")
 
 
 def _size_class(length: int, classes: Iterable[tuple[int, str]]) -> str:

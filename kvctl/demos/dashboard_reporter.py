@@ -134,7 +134,7 @@ def run_on_dashboard(scenario: Scenario, out: Output, fixture: ClusterFixture) -
         pause=story.pause,
     )
     try:
-        app = create_live_app(fixture.cluster, read_only=True, story=story)
+        app = create_live_app(fixture.cluster, read_only=True, narration=story)
         return run_with_app(app, runner, story, reporter)
     finally:
         if fixture.needs_cleanup:

@@ -21,6 +21,6 @@ def run_in_lab_app(scenario: Scenario) -> Result:
         while not app.is_open.wait(OPEN_POLL_S):
             story.pause(0)  # Abort the scenario if the UI failed to open.
         story.pause(0)  # Abort the scenario if the user has quit.
-        app.call_from_thread(app.take_step, line)
+        app.call_from_thread(app.steps.take, line)
 
     return run_with_app(app, create_lab_runner(run, scenario, reporter, take), story, reporter)

@@ -83,7 +83,7 @@ class FakeCluster:
     def begin(self, wanted: MembershipChange, *, version: str) -> None:
         self._do("begin", version, *wanted.leaving, *(one.dc for one in wanted.joining))
 
-    def leave_going(self, wanted: MembershipChange) -> None:
+    def detach(self, wanted: MembershipChange) -> None:
         assert self.calls[-1][0] == "begin"
 
     def client(self, **_: object) -> AbstractContextManager[FakeCluster]:
@@ -151,7 +151,7 @@ class Dashboard:
 
     async def look_up(self) -> None:
         """Let the page look up what it wants to know, and paint."""
-        await self.app.look_up()
+        await self.app.lookups.look_up(self.app.page)
         await self.settle()
 
     async def press(self, *keys: str) -> None:
@@ -280,8 +280,8 @@ def run_dashboard(
         ascii=ascii,
         paints_per_s=0,
         read_only=read_only,
-        story=story,
-        used_mark=used_mark,
+        narration=story,
+        usage_marker=used_mark,
     )
 
     run_app(scenario, app, size, cluster, source)
@@ -298,7 +298,7 @@ def run_app(
 
     async def run() -> None:
         async with app.run_test(size=size) as pilot, quick(pilot):
-            await app.finish_loading()
+            await app.navigator.finish_loading()
             dashboard = Dashboard(app, pilot, cluster or FakeCluster(), feed)
             await dashboard.settle()
             await scenario(dashboard)

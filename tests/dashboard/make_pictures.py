@@ -74,9 +74,9 @@ async def take_lab() -> None:
     """Open the lab, run `LAB_STEPS` and save the screen."""
     app = LabApp(Run())
     async with app.run_test(size=LAB_SIZE) as pilot:
-        await app.finish_loading()
+        await app.navigator.finish_loading()
         for step in LAB_STEPS:
-            app.take_step(step)
+            app.steps.take(step)
         await pilot.pause(1.0)
         save(app, "lab")
 

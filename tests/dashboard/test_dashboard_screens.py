@@ -100,9 +100,9 @@ def test_the_picture_follows_the_cluster_and_is_painted_only_if_something_change
     now_ms = [NOW_MS]
 
     async def scenario(dashboard: Dashboard) -> None:
-        app, scene = dashboard.app, dashboard.app.render_context
+        app, scene = dashboard.app, dashboard.app.painter.render_context
         await dashboard.settle()
-        assert app.render_context is scene, "nothing has changed"
+        assert app.painter.render_context is scene, "nothing has changed"
         pane = app.query_one(RingPane)
         labels = {label.text: label.position for label in pane.picture.overlay.labels}
         assert list(labels) == ["n1✓", "n2✓", "n3✗", "n4·", "n5"]

@@ -224,9 +224,9 @@ def puzzles_command(
         return _check_solution(run.out, puzzle, solved)
     else:
         check_terminal()
-        from kvctl.lab.tui.puzzle_app import PuzzleApp  # noqa: PLC0415 - Textual takes a while
+        from kvctl.lab.tui.puzzle_app import create_puzzle_app  # noqa: PLC0415 - slow to import
 
-        PuzzleApp(Attempt(puzzle), solved).run()
+        create_puzzle_app(Attempt(puzzle), solved).run()
     return ExitCode.DONE
 
 

@@ -4,6 +4,7 @@
 * `commands`: the commands behind key bindings, menu items and typed input.
 * `members`: actions that add, decommission and wipe nodes.
 * `resolve`: actions that resolve siblings, using the client requests in `key_requests`.
-* `controller`: the application layer that confirms, runs and undoes actions.
+* `controller`: confirms, runs and undoes actions.
+* `shortcuts`: the keys that build a command from the selection.
 * `menu`: context menus for nodes, requests and keys.
 """

@@ -4,7 +4,7 @@ Each page has its own module, `base` has their base class, and their tables and 
 `kvctl.dashboard.widgets`.
 
 A page's module is imported when the page is created. For every page except the overview, that
-happens after the first frame (see `kvctl.dashboard.app_base`).
+happens after the first frame (see `kvctl.dashboard.navigator`).
 """
 
 from __future__ import annotations

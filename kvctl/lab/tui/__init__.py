@@ -1,9 +1,10 @@
 """The lab's terminal UI: the dashboard, driven by a run, plus a page for the lab itself.
 
-* `app`: the application, which turns keys and typed commands into steps on every page.
+* `app`: the application, which gives the dashboard the lab's collaborators.
+* `step_runner`: executes, undoes and redoes steps. `interpreter` handles typed input.
 * `page`: the lab page, with in-flight messages, stored records and the step history.
 * `view`: converts a run to the dashboard's cluster view.
-* `lookups`: additional data for individual pages.
+* `lookups`: additional data for individual pages. `lookup_runner` fetches it.
 * `precompute`: prepares undo states while the user is idle.
-* `puzzle_app`: the application with a puzzle goal.
+* `mode`: the interface for additional rules and commands. `puzzle_app` implements it for puzzles.
 """

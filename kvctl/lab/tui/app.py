@@ -1,37 +1,30 @@
-"""The lab application, in which dashboard keys and typed commands become steps.
-
-The lab reuses the dashboard's pages. A key that kills a node or partitions the network produces an
-`Action` with kvctl command arguments, which the lab executes as a step.
-"""
+"""The lab application: the dashboard with the lab's page, keys and collaborators."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from pathlib import Path
+from collections.abc import Mapping
 from threading import Event
 from typing import ClassVar
 
 from textual.binding import Binding, BindingType
 
-from kvctl.analysis.model.observation import Observation
-from kvctl.dashboard.actions.action import Action
+from kvctl.dashboard.actions.controller import ActionRunner
 from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.interpreter import CommandInterpreter
+from kvctl.dashboard.lookup_runner import LookupRunner
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
-from kvctl.dashboard.pages.logs import LogsPage
-from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK
+from kvctl.dashboard.painter import PAINTS_PER_S
+from kvctl.dashboard.screens import is_typing
 from kvctl.dashboard.widgets.narration_pane import Narration
-from kvctl.lab.steps.grammar import STEPS
-from kvctl.lab.steps.in_flight import quote_arg
-from kvctl.lab.steps.session import Run, StepResult
+from kvctl.lab.steps.session import Run
+from kvctl.lab.tui.interpreter import LabInterpreter
+from kvctl.lab.tui.lookup_runner import InlineLookupRunner
 from kvctl.lab.tui.lookups import LabLookups
+from kvctl.lab.tui.mode import FreePlay, LabMode
 from kvctl.lab.tui.page import LabPage
-from kvctl.lab.tui.precompute import UndoPrecomputer
+from kvctl.lab.tui.step_runner import StepRunner
 from kvctl.lab.tui.view import LabFeed
-from kvctl.text.plural import pluralize
-from kvctl_node.errors import StoreError
-
-SAVE = ("save FILE", "Save the run as a lab script.")
 
 
 class LabApp(KvctlApp):
@@ -50,50 +43,42 @@ class LabApp(KvctlApp):
         self,
         lab: Run,
         *,
+        mode: LabMode | None = None,
         ascii: bool = False,
-        paints_per_s: int = 3,
+        paints_per_s: int = PAINTS_PER_S,
         narration: Narration | None = None,
     ) -> None:
         self.lab = lab
-        self._precomputer = UndoPrecomputer(lab)
-        self._lab_feed = LabFeed(lab)
+        self._lab_mode = mode or FreePlay(lab)
         self._lab_lookups = LabLookups(lab)
+        feed = LabFeed(lab)
+        self.steps = StepRunner(self, lab, self._lab_mode, feed, self._lab_lookups)
         super().__init__(
-            self._lab_feed,
+            feed,
             clock=lambda: lab.cluster.wall_ms,
             ascii=ascii,
             paints_per_s=paints_per_s,
-            story=narration,
+            narration=narration,
         )
-        self.page = LabPage(lab)
         self.is_open = Event()
         """Set once the UI is ready for another thread to submit steps."""
 
+    def create_first_page(self) -> Page:
+        return LabPage(self.lab)
+
+    def create_lookup_runner(self, *_: object, **__: object) -> LookupRunner:
+        return InlineLookupRunner(self.monitor, self._lab_lookups)
+
+    def create_action_runner(self, *_: object, **__: object) -> ActionRunner:
+        return self.steps
+
+    def create_interpreter(self) -> CommandInterpreter:
+        return LabInterpreter(self, self.lab, self._lab_mode, self.steps)
+
     def on_mount(self) -> None:
         """Start the idle-time worker. Textual also calls the base class's handler."""
-        self.run_worker(self._precomputer.run())
+        self.run_worker(self.steps.precomputer.run())
         self.call_after_refresh(self.is_open.set)
-
-    def page_class(self, name: str) -> type[Page]:
-        return LabPage if name == LabPage.NAME else super().page_class(name)
-
-    @property
-    def is_read_only(self) -> bool:
-        """False, because the lab always accepts steps."""
-        return False
-
-    # ------------------------------------------------------------ steps
-
-    def action_step(self, line: str) -> None:
-        """Execute a step and display its effects or its error."""
-        try:
-            self.take_step(line)
-        except StoreError as error:
-            self.show_status(error.message, BAD, error.hint)
-
-    def take_step(self, line: str) -> None:
-        """Execute a step and display its effects. Raise `StoreError` if it is impossible."""
-        self._show_step(self.lab.take(line))
 
     def on_lab_page_takes(self, event: LabPage.Takes) -> None:
         if event.is_whole:
@@ -101,123 +86,22 @@ class LabApp(KvctlApp):
         else:
             self.action_type_step(f"{event.line} ")
 
-    def _show_step(self, result: StepResult) -> None:
-        """Show a step's first event in the notice line. The lab page lists all of them."""
-        first, *others = result.events
-        more = f" ({pluralize(len(others), 'more event')} on page 9)" if others else ""
-        self._redraw(f"{first}{more}", OK)
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Enable the arrow keys for undo and redo, as when replaying a recording."""
+        if action == "seek":
+            return not is_typing(self) and len(self.screen_stack) == 1
+        return super().check_action("command" if action == "type_step" else action, parameters)
 
-    def _redraw(self, notice: str, style: str) -> None:
-        self._precomputer.on_step()
-        self._lab_feed.publish()
-        for page in self.query(Page):
-            page.revision += 1
-        is_on_lab_page = self.page.NAME == LabPage.NAME  # Its history shows the same text.
-        self.show_status("" if is_on_lab_page else notice, style)
-        self.paint()
+    def action_step(self, line: str) -> None:
+        self.steps.try_take(line)
 
     def action_type_step(self, prefix: str) -> None:
         """Open the command prompt with the beginning of a step filled in."""
-        self._open_command_prompt(prefix)
+        self.open_command_prompt(prefix)
 
     def action_seek(self, steps: int) -> None:
         """Undo one step if `steps` is negative, otherwise redo one."""
         if steps < 0:
-            if not self.lab.history:
-                self.show_status("no steps to undo", DIM)
-                return
-            line = self.lab.lines[-1]
-            self.lab.undo()
-            self._precomputer.on_step()
-            self._lab_lookups.reset_log()
-            for page in self.query(LogsPage):
-                page.reset_lookups()
-            self.call_later(self._show_undo, line, len(self.lab.history))
+            self.steps.undo()
         else:
-            try:
-                result = self.lab.redo()
-            except StoreError as error:
-                self.show_status(error.message, BAD, error.hint)
-                return
-            if result is None:
-                self.show_status("no steps to redo", DIM)
-            else:
-                self._show_step(result)
-
-    def _show_undo(self, line: str, steps_left: int) -> None:
-        """Redraw only after the last of several queued undos, since each may replay the run."""
-        if steps_left == len(self.lab.history):
-            self._redraw(f"undid `{line}`", DIM)
-
-    def action_undo(self) -> None:
-        self.action_seek(-1)
-
-    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Enable the arrow keys for undo and redo, as when replaying a recording."""
-        if action == "seek":
-            return not self.is_typing and len(self.screen_stack) == 1
-        return super().check_action("command" if action == "type_step" else action, parameters)
-
-    def submit_action(self, action: Action, *, undoes: bool = False) -> None:
-        """Execute a dashboard action as a step, or point the user to the closest equivalent."""
-        match action.words:
-            case ("node", "add", *options):
-                self.action_step(" ".join(("add", *options)).removesuffix(" --plan"))
-            case ("node", "rm", name, *_):
-                self.action_step(f"remove {name}")
-            case ("repair", name):
-                self.action_type_step(f"repair {name} ")
-            case ("handoff", *_):
-                self.show_status("hints are delivered as time advances", DIM, "type `:time`")
-            case () | ("resolve", *_):
-                hint = "type `:put KEY VALUE` to overwrite them"
-                self.show_status("the lab resolves siblings with a write", DIM, hint)
-            case words:
-                self.action_step(" ".join(quote_arg(word) for word in words if word != "--drop"))
-
-    # ------------------------------------------------------------ typed commands
-
-    def command_usages(self) -> Sequence[tuple[str, str]]:
-        return (*((kind.usage, kind.summary) for kind in STEPS.values()), SAVE)
-
-    def complete_command(self, text: str) -> str:
-        before, _, word = text.rpartition(" ")
-        choices: Iterable[str] = self.lab.cluster.hosts if before else (*STEPS, "save")
-        completion = next((choice for choice in choices if word and choice.startswith(word)), "")
-        return f"{before} {completion}".lstrip() if completion else ""
-
-    def run_command(self, text: str) -> None:
-        """Handle a typed step, page name, `save FILE` or `quit`."""
-        first, _, rest = text.partition(" ")
-        if text in self.PAGES.values():
-            self.action_show_page(text)
-        elif first == "save":
-            self._save(rest)
-        elif text in ("quit", "q"):
-            self.exit()
-        elif text:
-            self.action_step(text.removeprefix("config "))  # The `c` key types `config set`.
-
-    def _save(self, path: str) -> None:
-        if not path:
-            self.show_status("missing file name", BAD, "usage: save FILE")
-            return
-        try:
-            with Path(path).open("x", encoding="utf-8") as file:
-                file.write(self.lab.text)
-        except OSError as error:
-            self.show_status(f"cannot write {path}: {error.strerror}", BAD)
-        else:
-            self.show_status(f"saved {path}", OK, f"run `kvctl lab {path}` to reopen it")
-
-    # ------------------------------------------------------------ lookups
-
-    async def look_up(self) -> None:
-        """Run the current page's lookup inline. Lab lookups never block, so no thread is needed."""
-        lookup = self.page.lookup(self.view)
-        if lookup is None or not self.page.is_attached:
-            return
-        result = lookup(self._lab_lookups)
-        if isinstance(result, Observation):
-            self.observe(result)
-        self.page.receive_lookup(result)
+            self.steps.redo()

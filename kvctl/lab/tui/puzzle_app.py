@@ -1,15 +1,15 @@
-"""The lab application for puzzles, with a pane that shows the task and the goal's status."""
+"""The lab's puzzle mode, with a pane that shows the task and the goal's status."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-
 from rich.text import Text
 
+from kvctl.dashboard.painter import PAINTS_PER_S
 from kvctl.dashboard.widgets.glyphs import OK
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import PuzzleProgress
+from kvctl.lab.steps.session import StepResult
 from kvctl.lab.tui.app import LabApp
 
 HINT = ("hint", "Show the next hint.")
@@ -19,36 +19,38 @@ INSTRUCTIONS = (
 )
 
 
-class PuzzleApp(LabApp):
-    """A lab application that evaluates a puzzle's goal after every step."""
+def create_puzzle_app(
+    attempt: Attempt, progress: PuzzleProgress, *, paints_per_s: int = PAINTS_PER_S
+) -> LabApp:
+    """Return a lab application for an attempt at a puzzle."""
+    mode = PuzzleMode(attempt, progress)
+    return LabApp(attempt.run, mode=mode, narration=mode.pane, paints_per_s=paints_per_s)
 
-    def __init__(
-        self, attempt: Attempt, progress: PuzzleProgress, *, paints_per_s: int = 3
-    ) -> None:
-        self.attempt, self._progress = attempt, progress
-        self._pane = Narration()
+
+class PuzzleMode:
+    """A `LabMode` that enforces a puzzle's rules and evaluates its goal after every step."""
+
+    def __init__(self, attempt: Attempt, progress: PuzzleProgress) -> None:
+        self.pane = Narration()
+        self.pane.title = f"{attempt.puzzle.number}. {attempt.puzzle.title}"
+        name, summary = HINT
+        self.commands = {name: (summary, self._show_next_hint)}
+        self._attempt, self._progress = attempt, progress
         self._hints: list[str] = []
-        self._pane.title = f"{attempt.puzzle.number}. {attempt.puzzle.title}"
-        super().__init__(attempt.run, narration=self._pane, paints_per_s=paints_per_s)
-        self._check_goal()
+        self.on_run_changed()
 
-    def take_step(self, line: str) -> None:
-        taken = self.attempt.take(line)
-        if taken is not None:
-            self._show_step(taken)
+    def take(self, line: str) -> StepResult | None:
+        """Execute a step. Raise `StoreError` if it is impossible or not allowed."""
+        return self._attempt.take(line)
 
-    def _redraw(self, notice: str, style: str) -> None:
-        super()._redraw(notice, style)
-        self._check_goal()
-
-    def _check_goal(self) -> None:
+    def on_run_changed(self) -> None:
         """Evaluate the goal, update the pane, and save the solution if the goal is reached."""
-        puzzle, result = self.attempt.puzzle, self.attempt.goal_result
-        self._pane.hint = "solved" if result.holds else "type :hint for a hint"
+        puzzle, result = self._attempt.puzzle, self._attempt.goal_result
+        self.pane.hint = "solved" if result.holds else "type :hint for a hint"
         if result.holds:
-            self._progress.record_solution(puzzle.name, self.lab.lines)
+            self._progress.record_solution(puzzle.name, self._attempt.run.lines)
             phenomenon, cause = puzzle.lesson
-            self._pane.lines = (
+            self.pane.lines = (
                 Text(f"Solved: {result.reason}.", OK),
                 Text(phenomenon, "bold"),
                 Text(cause),
@@ -56,20 +58,13 @@ class PuzzleApp(LabApp):
             )
             return
         rules = f" Not allowed: {', '.join(puzzle.banned)}." if puzzle.banned else ""
-        self._pane.lines = (
+        self.pane.lines = (
             Text(puzzle.task),
             Text(f"Goal: {puzzle.goal.text}.{rules}"),
             *(Text(hint) for hint in self._hints or [INSTRUCTIONS]),
             Text(f"Not solved yet: {result.reason}."),
         )
 
-    def command_usages(self) -> Sequence[tuple[str, str]]:
-        return (*super().command_usages(), HINT)
-
-    def run_command(self, text: str) -> None:
-        """Handle `hint`, and pass any other command to the lab."""
-        if text == HINT[0]:
-            self._hints.append(self._progress.next_hint(self.attempt.puzzle))
-            self._check_goal()
-        else:
-            super().run_command(text)
+    def _show_next_hint(self) -> None:
+        self._hints.append(self._progress.next_hint(self._attempt.puzzle))
+        self.on_run_changed()

@@ -78,7 +78,7 @@ def test_a_picture_stands_still_when_it_is_frozen_or_its_feed_tells_nothing() ->
         feed.fail(f"{CLEARS} is gone.")
         await dashboard.until(lambda: r"a\x1b[2J" in dashboard.header)
         assert "STALE" in dashboard.header and flaws(dashboard.lines, 120) == []
-        dashboard.app.observe(answered("n1", now_ms[0] + 1))
+        dashboard.app.monitor.observe(answered("n1", now_ms[0] + 1))
         await dashboard.until(lambda: "LIVE" in dashboard.header)
 
     run_dashboard(scenario, feed=feed, clock=lambda: now_ms[0])

@@ -201,11 +201,11 @@ def test_commands_on_the_screen_are_whole_and_name_the_cluster_that_was_named() 
         await dashboard.until(lambda: COMMANDS["handoff"].usage in dashboard.text)
         await dashboard.press("escape")
         for length, told in ((30, "acknowledged"), (60, "command too long to show")):
-            dashboard.app.run_command(f"put {'k' * length} {'v' * length}")
+            dashboard.app.interpreter.run(f"put {'k' * length} {'v' * length}")
             await dashboard.until(lambda told=told: told in dashboard.notice)
             is_whole = f"[kvctl put {'k' * length} {'v' * length}]" in dashboard.lines
             assert is_whole == ("kvctl put" in dashboard.text) == (length == 30)
-        dashboard.app.cluster_option = "demo"
+        dashboard.app.status.cluster_option = "demo"
         await dashboard.play(("P", ("pause", "n1"), "[kvctl -c demo pause n1]"))
         await dashboard.press("X", "h")
         assert "kvctl -c demo partition n1,n2 n3,n4,n5" in dashboard.text

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from kvctl.analysis.model.observation import Observation
-from kvctl.dashboard import app_base
+from kvctl.dashboard import painter
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
@@ -48,14 +48,14 @@ def test_a_key_that_comes_before_the_other_pages_waits_for_them() -> None:
 def test_the_other_pages_come_by_themselves_whatever_the_nodes_say(
     told: list[Observation], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(app_base, "FIRST_FRAME_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(painter, "FIRST_FRAME_TIMEOUT_S", 0.01)
 
     async def scenario() -> None:
         app = KvctlApp(ScriptedFeed(*told), clock=lambda: NOW_MS)
         async with app.run_test() as pilot, asyncio.timeout(DEADLINE_S):
             while len(app.query(Page)) < len(PAGES):
                 await pilot.pause(0.01)
-            assert app.render_context is not None, "the picture came first"
-            assert len(app.render_context.view.nodes) == (5 if told else 0)
+            assert app.painter.render_context is not None, "the picture came first"
+            assert len(app.painter.render_context.view.nodes) == (5 if told else 0)
 
     asyncio.run(scenario())

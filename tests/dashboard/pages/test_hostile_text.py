@@ -139,7 +139,7 @@ def test_what_is_exported_is_free_of_control_characters_and_stays_in_its_directo
 
     async def scenario(dashboard: Dashboard) -> None:
         view = msgspec.structs.replace(dashboard.app.view, cluster="x/../../outside")
-        dashboard.app.replace(view)
+        dashboard.app.monitor.replace(view)
         await dashboard.press("6", "E", "s")
 
     run_dashboard(scenario, *evil_cluster())

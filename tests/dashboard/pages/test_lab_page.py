@@ -57,7 +57,7 @@ def test_keys_are_steps_on_every_page_and_can_be_taken_back() -> None:
         await lab.press("U")
         assert run.lines == steps
         for line in ("put cart milk --blind", "put cart bread --blind", "settle"):
-            lab.app.run_command(line)
+            lab.app.interpreter.run(line)
         await lab.press("3")
         await lab.look_up()
         assert "bread" in lab.text and "conflicts 1" in lab.header
@@ -68,7 +68,7 @@ def test_keys_are_steps_on_every_page_and_can_be_taken_back() -> None:
 def test_keys_of_the_other_pages_take_a_step_or_lead_to_one() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
         for line in ("put a 1 --blind --via n1", "put a 2 --blind --via n2", "settle"):
-            lab.app.run_command(line)
+            lab.app.interpreter.run(line)
         await lab.press("3")
         await lab.look_up()
         await lab.press("t")
@@ -118,7 +118,7 @@ def test_of_many_messages_the_first_are_shown_and_the_filter_finds_the_others() 
     async def scenario(lab: Dashboard, run: Run) -> None:
         for number in range(MESSAGES_SHOWN):
             run.take(f"put key{number} v --via n1")
-        lab.app.run_command("put last v --via n1")
+        lab.app.interpreter.run("put last v --via n1")
         await lab.press("end", "d")
         assert f"{2 * MESSAGES_SHOWN + 2} total" in " ".join(lab.text.split())
         assert "no message selected" in lab.notice
@@ -132,12 +132,12 @@ def test_of_many_messages_the_first_are_shown_and_the_filter_finds_the_others() 
 
 def test_the_events_of_a_long_step_can_be_scrolled_until_the_next_step() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
-        lab.app.run_command("add n4")
+        lab.app.interpreter.run("add n4")
         await lab.settle()
         assert "> add n4" not in lab.text
         await lab.press("shift+up", "shift+up", "shift+up")
         assert "> add n4" in lab.text
-        lab.app.run_command("where cart")
+        lab.app.interpreter.run("where cart")
         await lab.settle()
         assert "primary replicas for cart" in lab.text
 
@@ -146,7 +146,7 @@ def test_the_events_of_a_long_step_can_be_scrolled_until_the_next_step() -> None
 
 def test_a_small_screen_shows_the_messages_and_the_steps() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
-        lab.app.run_command("put cart apples --via n1")
+        lab.app.interpreter.run("put cart apples --via n1")
         await lab.settle()
         assert "n1>n2   put" in lab.text and "n1 stored cart = apples" in lab.text
 

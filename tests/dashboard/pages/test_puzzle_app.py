@@ -7,22 +7,22 @@ from pathlib import Path
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import PuzzleProgress
 from kvctl.lab.puzzles.puzzle import find_puzzle
-from kvctl.lab.tui.puzzle_app import PuzzleApp
+from kvctl.lab.tui.puzzle_app import create_puzzle_app
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
 
 
 def test_a_puzzle_is_solved_on_the_dashboard(tmp_path: Path) -> None:
     attempt = Attempt(find_puzzle("two-siblings"))
-    app = PuzzleApp(attempt, PuzzleProgress(tmp_path), paints_per_s=0)
+    app = create_puzzle_app(attempt, PuzzleProgress(tmp_path), paints_per_s=0)
 
     async def scenario(lab: Dashboard) -> None:
-        app.run_command("hint")
-        app.run_command("put cart apples --blind")
+        app.interpreter.run("hint")
+        app.interpreter.run("put cart apples --blind")
         assert attempt.run.lines == [], "that is not allowed here"
         for step in ("put cart apples --via n1", "put cart pears --via n2", "settle"):
             assert app.narration is not None
             assert "Not solved yet: " in app.narration.lines[-1].plain
-            app.run_command(step)
+            app.interpreter.run(step)
         solved, phenomenon, cause, _ = (line.plain for line in app.narration.lines)
         assert solved.startswith("Solved: ")
         assert phenomenon.startswith("This is a write conflict")

@@ -1,0 +1,83 @@
+"""Scheduling and execution of the current page's lookup.
+
+Data that only one page needs is fetched in a thread while that page is visible, so the UI never
+waits for a node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Protocol
+
+from kvctl.analysis.model.observation import Observation
+from kvctl.dashboard.monitor import FeedMonitor
+from kvctl.dashboard.navigator import Navigator
+from kvctl.dashboard.pages.base import Page
+from kvctl_node.errors import StoreError
+
+if TYPE_CHECKING:
+    from kvctl.dashboard.lookups import Lookups
+
+LOOKUP_INTERVAL_S = 1.0
+LOOKUP_SHARE_MAX = 0.1
+"""The maximum fraction of time spent on lookups, however slow each one is."""
+LOOKUP_RETRY_MAX_S = 3.0
+"""The maximum delay before retrying an incomplete lookup, whose time was mostly timeouts."""
+
+
+class LookupRunner(Protocol):
+    """Executes page lookups."""
+
+    async def look_up(self, page: Page) -> None:
+        """Run the page's lookup, if one is due, and pass the result to the page."""
+
+
+class ThreadedLookupRunner:
+    """Runs lookups against a cluster in a worker thread."""
+
+    def __init__(self, monitor: FeedMonitor, open_lookups: Callable[[], Lookups] | None) -> None:
+        """Create the runner. Without `open_lookups`, no lookups are run."""
+        self._monitor = monitor
+        self._open_lookups = open_lookups
+        self._lookups: Lookups | None = None
+        monitor.on_cluster_recreated(self._reset)
+
+    def _reset(self) -> None:
+        self._lookups = None
+
+    async def look_up(self, page: Page) -> None:
+        """Run the page's lookup in a thread."""
+        cluster_id, open_lookups = self._monitor.view.cluster_id, self._open_lookups
+        if open_lookups is None or self._monitor.frozen or not page.is_attached:
+            return
+        lookup = page.lookup(self._monitor.view)
+        if lookup is None:
+            return
+        try:
+            if self._lookups is None:
+                self._lookups = await asyncio.to_thread(open_lookups)
+            result = await asyncio.to_thread(lookup, self._lookups)
+        except StoreError as error:
+            page.on_lookup_failed(error)
+            return
+        if cluster_id == self._monitor.view.cluster_id:
+            if isinstance(result, Observation):
+                self._monitor.observe(result)
+            page.receive_lookup(result)
+
+
+async def look_up_forever(runner: LookupRunner, navigator: Navigator) -> None:
+    """Run the current page's lookup about once per second."""
+    while True:
+        started_s = time.monotonic()
+        navigator.lookup_requested.clear()
+        await runner.look_up(navigator.page)
+        pause_s = max(LOOKUP_INTERVAL_S, (time.monotonic() - started_s) / LOOKUP_SHARE_MAX)
+        if navigator.page.awaits_recovery:
+            pause_s = min(pause_s, LOOKUP_RETRY_MAX_S)
+        with suppress(TimeoutError):
+            async with asyncio.timeout(pause_s):
+                await navigator.lookup_requested.wait()

@@ -1,0 +1,96 @@
+"""The context menu, the help dialog and the entries of the command palette."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from textual.app import App, SystemCommand
+
+from kvctl.dashboard.actions.shortcuts import Shortcuts
+from kvctl.dashboard.dialogs.common import HelpDialog, MenuDialog
+from kvctl.dashboard.dialogs.help_text import collect_explanations, help_text
+from kvctl.dashboard.interpreter import CommandInterpreter
+from kvctl.dashboard.navigator import Navigator
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.status import StatusReporter
+from kvctl.dashboard.widgets.glyphs import DIM
+from kvctl.dashboard.widgets.key_names import Key
+
+if TYPE_CHECKING:
+    from kvctl.dashboard.actions.menu import MenuItem
+
+
+class Menus:
+    """Opens the dialogs that list what the user can do."""
+
+    def __init__(
+        self,
+        app: App[None],
+        navigator: Navigator,
+        status: StatusReporter,
+        interpreter: CommandInterpreter,
+        shortcuts: Shortcuts,
+        *,
+        read_only: bool,
+    ) -> None:
+        self._app = app
+        self._navigator = navigator
+        self._status = status
+        self._interpreter = interpreter
+        self._shortcuts = shortcuts
+        self._read_only = read_only
+
+    def open_context_menu(self, context: RenderContext | None) -> None:
+        """Open the context menu for the item under the cursor."""
+        menu = None if context is None else self._navigator.page.menu(context)
+        if menu is None:
+            self._status.show("nothing is selected", DIM)
+            return
+        allowed = [item for item in menu.choices if not (item.modifies_cluster and self._read_only)]
+        dialog = MenuDialog(menu._replace(choices=allowed), self._status.cluster_option)
+        self._app.push_screen(dialog, self._on_choice)
+
+    async def _on_choice(self, choice: MenuItem | None) -> None:
+        if choice is None:
+            return
+        if isinstance(choice.command, str):
+            await self._app.run_action(choice.command, default_namespace=self._navigator.page)
+        else:
+            self._shortcuts.submit_command(*choice.command)
+
+    def open_help(self, context: RenderContext | None) -> None:
+        """Open the help dialog for the current page."""
+
+        def press(key: str | None) -> None:
+            if key:
+                self._app.call_later(self._app.simulate_key, key)
+
+        explanations = (
+            [] if context is None else collect_explanations(self._navigator.page, context)
+        )
+        can_act = not self._read_only
+        pages = [
+            Key(key, f"{name}: {self._navigator.page_class(name).SUMMARY}")
+            for key, name in self._navigator.pages.items()
+        ]
+        text = help_text(
+            self._navigator.page,
+            explanations,
+            can_act=can_act,
+            pages=pages,
+            commands=self._interpreter.usages(),
+        )
+        self._app.push_screen(HelpDialog(text), press)
+
+    def palette_entries(self, open_prompt: Callable[[str], None]) -> Iterable[SystemCommand]:
+        """Yield a command palette entry for every page and command."""
+        for name in self._navigator.pages.values():
+            summary = self._navigator.page_class(name).SUMMARY
+            yield SystemCommand(name, summary, partial(self._navigator.show_page, name))
+        for usage, summary in self._interpreter.usages():
+            # Titles are parsed as markup, so `[ID]` would be read as a style. Textual's `escape`
+            # handles only lower-case tags.
+            start_command = partial(open_prompt, f"{usage.split()[0]} ")
+            yield SystemCommand(usage.replace("[", r"\["), summary, start_command)

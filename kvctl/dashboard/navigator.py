@@ -1,0 +1,116 @@
+"""Page loading, page switching, the history behind Escape, and per-page filters.
+
+The first frame needs only one page, the header and the footer. The other pages, their modules and
+the prompt take longer to load than that frame, so they are loaded after it is drawn.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping
+
+from textual.app import App
+from textual.widgets import ContentSwitcher
+
+from kvctl.dashboard.pages import page_class
+from kvctl.dashboard.pages.base import Page
+from kvctl.dashboard.pages.overview import OverviewPage
+from kvctl.dashboard.widgets.prompt import PromptLine
+
+PAGE_HISTORY_MAX = 20
+
+
+class Navigator:
+    """Owns the pages and tracks which one is visible."""
+
+    def __init__(
+        self,
+        app: App[None],
+        pages: Mapping[str, str],
+        first_page: Page,
+        *,
+        repaint: Callable[[], None],
+    ) -> None:
+        self.pages = pages
+        """Page names by key binding."""
+        self.page = first_page
+        """The current page."""
+        self.lookup_requested = asyncio.Event()
+        """Set when the current page's lookup should run as soon as possible."""
+        self._app = app
+        self._first_page = first_page
+        self._repaint = repaint
+        self._history: list[str] = []
+        """The pages that Escape returns to, most recent last."""
+        self._filters: dict[str, str] = {}
+        """The filter text of each page, by page name."""
+        self._loading = asyncio.Lock()
+        self._is_fully_loaded = False
+        """Whether all pages and the prompt are mounted."""
+
+    def page_class(self, name: str) -> type[Page]:
+        """Return the class of the page called `name`."""
+        return type(self._first_page) if name == self._first_page.NAME else page_class(name)
+
+    async def finish_loading(self) -> None:
+        """Mount the remaining pages and the prompt, unless they are already mounted."""
+        async with self._loading:
+            if self._is_fully_loaded:
+                return
+            others = [name for name in self.pages.values() if name != self.page.NAME]
+            pages = [self.page_class(name)() for name in others]
+            for page in pages:
+                page.display = False
+            mounted = self._app.query_one("#pages").mount(*pages)
+            await self._app.query_one("#bottom").mount(PromptLine())
+            await mounted
+            self._is_fully_loaded = True
+
+    def show_page(self, name: str) -> None:
+        """Switch to a page, and remember the current one for Escape."""
+        if name != self.page.NAME:
+            self._history = [*self._history[-PAGE_HISTORY_MAX:], self.page.NAME]
+        self._switch_to(name)
+
+    def _switch_to(self, name: str) -> None:
+        self.page = self._app.query_one(f"#page-{name}", Page)
+        self._app.query_one("#pages", ContentSwitcher).current = self.page.id
+        self.lookup_requested.set()
+        self._repaint()
+        self.page.focus_main_widget()
+
+    def show_node(self, page: str, node: str) -> None:
+        """Switch to `page` and select `node` on it."""
+        self.show_page(page)
+        self.page.show_node(node)
+
+    def locate_key(self, key: str) -> None:
+        """Show the replicas of `key` on the overview page."""
+        self.show_page(OverviewPage.NAME)
+        self._app.query_one(OverviewPage).locate(key)
+        self._repaint()
+
+    def step_back(self) -> None:
+        """Clear the filter, go back within the page, or return to the previous page."""
+        if self.text_filter:
+            self.set_filter("")
+        elif not self.page.step_back() and self._history:
+            self._switch_to(self._history.pop())
+
+    @property
+    def text_filter(self) -> str:
+        """The filter text of the current page."""
+        return self._filters.get(self.page.NAME, "")
+
+    def set_filter(self, text: str) -> None:
+        """Filter the current page."""
+        self._filters[self.page.NAME] = text
+        self._repaint()
+        if self.page.selection_table is not None:
+            # Filtering down to a node counts as selecting it deliberately.
+            self.page.selection_table.cursor_drifted = False
+
+    def reset_lookups(self) -> None:
+        """Discard the lookup results of all pages."""
+        for page in self._app.query(Page):
+            page.reset_lookups()

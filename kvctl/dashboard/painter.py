@@ -1,0 +1,120 @@
+"""Painting of the current page, the header and the footer.
+
+The page is painted on a timer and after every action, but only if the render context or the page
+has changed.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import gc
+from contextlib import suppress
+
+from textual.app import App
+from textual.geometry import Size
+
+from kvctl.analysis.feeds.refresh_rate import IDLE_INTERVAL_MS, next_paint_delay_s
+from kvctl.dashboard.keymap import active_keys, footer_lines
+from kvctl.dashboard.monitor import FeedMonitor
+from kvctl.dashboard.navigator import Navigator
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.screens import Dialog
+from kvctl.dashboard.widgets.header import header_text
+from kvctl.dashboard.widgets.replay_control import ReplayBar, progress_text
+from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
+
+PAINTS_PER_S = 3
+FIRST_FRAME_TIMEOUT_S = 0.3
+"""How long the first frame waits for all nodes to respond."""
+
+
+class Painter:
+    """Turns the monitor's view into a render context and paints it."""
+
+    def __init__(
+        self,
+        app: App[None],
+        monitor: FeedMonitor,
+        navigator: Navigator,
+        *,
+        read_only: bool,
+        use_symbols: bool,
+    ) -> None:
+        self.render_context: RenderContext | None = None
+        """The context of the most recent paint."""
+        self._app = app
+        self._monitor = monitor
+        self._navigator = navigator
+        self._read_only = read_only
+        self._use_symbols = use_symbols
+        self._painted: tuple[object, ...] = ()
+
+    async def run(self, paints_per_s: int) -> None:
+        """Paint the first frame as soon as possible, then repaint a few times per second."""
+        with suppress(TimeoutError):  # the frame will show which nodes are not responding
+            async with asyncio.timeout(FIRST_FRAME_TIMEOUT_S):
+                while not self._monitor.view.is_complete:
+                    await asyncio.sleep(0.01)
+        self.paint()
+        is_drawn = asyncio.Event()
+        self._app.call_after_refresh(is_drawn.set)
+        await is_drawn.wait()
+        await self._navigator.finish_loading()
+        # The CLI disabled garbage collection for startup. Everything loaded so far is permanent, so
+        # exclude it from collection.
+        gc.freeze()
+        gc.enable()
+        while True:
+            await asyncio.sleep(next_paint_delay_s(self._monitor.clock(), paints_per_s))
+            self.paint()
+
+    def paint(self) -> None:
+        """Paint the current page if anything has changed."""
+        if not self._app.is_running:
+            return
+        monitor = self._monitor
+        page, replay = self._navigator.page, monitor.replay
+        context = RenderContext(
+            monitor.view if monitor.frozen is None else monitor.frozen,
+            now_ms=monitor.now_ms,
+            kind=monitor.feed.kind,
+            problem=monitor.problem,
+            frozen=monitor.frozen is not None,
+            observed_while_frozen=monitor.observed_while_frozen,
+            filter=self._navigator.text_filter,
+            recording=monitor.is_recording,
+            replay="" if replay is None else progress_text(replay),
+            read_only=self._read_only,
+            use_symbols=self._use_symbols,
+        )
+        # Displayed ages must advance with the clock even if no response triggers a repaint.
+        tick, sizes = context.now_ms // IDLE_INTERVAL_MS, self._sizes()
+        painted = (context, tick, page.NAME, page.revision, sizes)
+        if painted == self._painted:
+            return
+        self._painted, self.render_context = painted, context
+        page.paint(context)
+        # Do not repeat a name that the page shares with the cluster, as it does in the lab.
+        page_name = "" if context.view.cluster == page.NAME else page.NAME
+        header = header_text(context, max(20, self._app.size.width), [page_name, page.breadcrumb])
+        self._app.query_one("#header", TextPane).show(header)
+        keys = active_keys(page, can_act=not self._read_only, is_replay=replay is not None)
+        lines = footer_lines(tuple(self._navigator.pages.items()), page.NAME, keys, self._app.size)
+        self._app.query_one("#keys", WrappedText).show(*lines)
+        if replay is not None:
+            self._app.query_one(ReplayBar).paint()
+        if isinstance(self._app.screen, Dialog):
+            self._app.screen.update_content()
+        self._app.call_after_refresh(self._paint_if_resized, sizes)
+
+    def _sizes(self) -> tuple[Size, ...]:
+        """Return the sizes of the screen and of the widgets whose content depends on their size."""
+        return (
+            self._app.size,
+            *(pane.size for pane in self._navigator.page.query("TextPane, FixedTable")),
+        )
+
+    def _paint_if_resized(self, sizes: tuple[Size, ...]) -> None:
+        """Paint again if the last paint changed the sizes that it was computed for."""
+        if self._sizes() != sizes:
+            self.paint()

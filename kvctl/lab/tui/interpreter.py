@@ -1,0 +1,64 @@
+"""Execution of the steps and commands typed at the lab's prompt."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.widgets.glyphs import BAD, OK
+from kvctl.lab.steps.grammar import STEPS
+from kvctl.lab.steps.session import Run
+from kvctl.lab.tui.mode import LabMode
+from kvctl.lab.tui.step_runner import StepRunner
+
+SAVE = ("save FILE", "Save the run as a lab script.")
+
+
+class LabInterpreter:
+    """The lab's `CommandInterpreter`."""
+
+    def __init__(self, app: KvctlApp, lab: Run, mode: LabMode, steps: StepRunner) -> None:
+        self._app = app
+        self._lab = lab
+        self._mode = mode
+        self._steps = steps
+
+    def usages(self) -> Sequence[tuple[str, str]]:
+        """Return the usage line and summary of each step and command."""
+        extra = ((name, summary) for name, (summary, _) in self._mode.commands.items())
+        return (*((kind.usage, kind.summary) for kind in STEPS.values()), SAVE, *extra)
+
+    def complete(self, text: str) -> str:
+        """Complete a step or node name, or return "" if there is no completion."""
+        before, _, word = text.rpartition(" ")
+        choices: Iterable[str] = self._lab.cluster.hosts if before else (*STEPS, "save")
+        completion = next((choice for choice in choices if word and choice.startswith(word)), "")
+        return f"{before} {completion}".lstrip() if completion else ""
+
+    def run(self, text: str) -> None:
+        """Handle a typed step, page name, mode command, `save FILE` or `quit`."""
+        first, _, rest = text.partition(" ")
+        if text in self._mode.commands:
+            _, handler = self._mode.commands[text]
+            handler()
+        elif text in self._app.PAGES.values():
+            self._app.navigator.show_page(text)
+        elif first == "save":
+            self._save(rest)
+        elif text in ("quit", "q"):
+            self._app.exit()
+        elif text:
+            self._steps.try_take(text.removeprefix("config "))  # The `c` key types `config set`.
+
+    def _save(self, path: str) -> None:
+        if not path:
+            self._app.status.show("missing file name", BAD, "usage: save FILE")
+            return
+        try:
+            with Path(path).open("x", encoding="utf-8") as file:
+                file.write(self._lab.text)
+        except OSError as error:
+            self._app.status.show(f"cannot write {path}: {error.strerror}", BAD)
+        else:
+            self._app.status.show(f"saved {path}", OK, f"run `kvctl lab {path}` to reopen it")

@@ -1,0 +1,26 @@
+"""Execution of page lookups against a run."""
+
+from __future__ import annotations
+
+from kvctl.analysis.model.observation import Observation
+from kvctl.dashboard.monitor import FeedMonitor
+from kvctl.dashboard.pages.base import Page
+from kvctl.lab.tui.lookups import LabLookups
+
+
+class InlineLookupRunner:
+    """The lab's `LookupRunner`. Lab lookups never block, so no thread is needed."""
+
+    def __init__(self, monitor: FeedMonitor, lookups: LabLookups) -> None:
+        self._monitor = monitor
+        self._lookups = lookups
+
+    async def look_up(self, page: Page) -> None:
+        """Run the page's lookup, if one is due, and pass the result to the page."""
+        lookup = page.lookup(self._monitor.view)
+        if lookup is None or not page.is_attached:
+            return
+        result = lookup(self._lookups)
+        if isinstance(result, Observation):
+            self._monitor.observe(result)
+        page.receive_lookup(result)

@@ -1,0 +1,121 @@
+"""Execution, undo and redo of lab steps.
+
+A key that kills a node or partitions the network produces an `Action` with kvctl command arguments,
+which the lab executes as a step.
+"""
+
+from __future__ import annotations
+
+from kvctl.dashboard.actions.action import Action
+from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.pages.base import Page
+from kvctl.dashboard.pages.logs import LogsPage
+from kvctl.dashboard.widgets.glyphs import DIM, OK
+from kvctl.lab.steps.in_flight import quote_arg
+from kvctl.lab.steps.session import Run, StepResult
+from kvctl.lab.tui.lookups import LabLookups
+from kvctl.lab.tui.mode import LabMode
+from kvctl.lab.tui.page import LabPage
+from kvctl.lab.tui.precompute import UndoPrecomputer
+from kvctl.lab.tui.view import LabFeed
+from kvctl.text.plural import pluralize
+from kvctl_node.errors import StoreError
+
+
+class StepRunner:
+    """The lab's `ActionRunner`, which applies steps to a run and displays their effects."""
+
+    is_read_only = False
+
+    def __init__(
+        self, app: KvctlApp, lab: Run, mode: LabMode, feed: LabFeed, lookups: LabLookups
+    ) -> None:
+        self.precomputer = UndoPrecomputer(lab)
+        self._app = app
+        self._lab = lab
+        self._mode = mode
+        self._feed = feed
+        self._lookups = lookups
+
+    def try_take(self, line: str) -> None:
+        """Execute a step and display its effects or its error."""
+        try:
+            self.take(line)
+        except StoreError as error:
+            self._app.status.show_error(error)
+
+    def take(self, line: str) -> None:
+        """Execute a step and display its effects. Raise `StoreError` if it is impossible."""
+        result = self._mode.take(line)
+        if result is not None:
+            self._show_step(result)
+
+    def _show_step(self, result: StepResult) -> None:
+        """Show a step's first event in the notice line. The lab page lists all of them."""
+        first, *others = result.events
+        more = f" ({pluralize(len(others), 'more event')} on page 9)" if others else ""
+        self._redraw(f"{first}{more}", OK)
+
+    def _redraw(self, notice: str, style: str) -> None:
+        self.precomputer.on_step()
+        self._feed.publish()
+        for page in self._app.query(Page):
+            page.revision += 1
+        is_on_lab_page = self._app.page.NAME == LabPage.NAME  # Its history shows the same text.
+        self._app.status.show("" if is_on_lab_page else notice, style)
+        self._app.paint()
+        self._mode.on_run_changed()
+
+    def undo(self) -> None:
+        """Undo the last step."""
+        if not self._lab.history:
+            self._app.status.show("no steps to undo", DIM)
+            return
+        line = self._lab.lines[-1]
+        self._lab.undo()
+        self.precomputer.on_step()
+        self._lookups.reset_log()
+        for page in self._app.query(LogsPage):
+            page.reset_lookups()
+        self._app.call_later(self._show_undo, line, len(self._lab.history))
+
+    def redo(self) -> None:
+        """Redo the last step that was undone."""
+        try:
+            result = self._lab.redo()
+        except StoreError as error:
+            self._app.status.show_error(error)
+            return
+        if result is None:
+            self._app.status.show("no steps to redo", DIM)
+        else:
+            self._show_step(result)
+
+    def _show_undo(self, line: str, steps_left: int) -> None:
+        """Redraw only after the last of several queued undos, since each may replay the run."""
+        if steps_left == len(self._lab.history):
+            self._redraw(f"undid `{line}`", DIM)
+
+    def submit(self, action: Action) -> None:
+        """Execute a dashboard action as a step, or point the user to the closest equivalent."""
+        match action.words:
+            case ("node", "add", *options):
+                self.try_take(" ".join(("add", *options)).removesuffix(" --plan"))
+            case ("node", "rm", name, *_):
+                self.try_take(f"remove {name}")
+            case ("repair", name):
+                self._app.open_command_prompt(f"repair {name} ")
+            case ("handoff", *_):
+                self._app.status.show("hints are delivered as time advances", DIM, "type `:time`")
+            case () | ("resolve", *_):
+                hint = "type `:put KEY VALUE` to overwrite them"
+                self._app.status.show("the lab resolves siblings with a write", DIM, hint)
+            case words:
+                self.try_take(" ".join(quote_arg(word) for word in words if word != "--drop"))
+
+    def reject_if_busy(self) -> bool:
+        """Return False, because steps complete synchronously."""
+        return False
+
+    def show_first_use_tip(self) -> None:
+        """Do nothing, because the tip describes keys for a real cluster."""
