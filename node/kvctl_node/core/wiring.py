@@ -92,14 +92,8 @@ class NodeParts:
         self.quorum = quorum = QuorumDefaults(config.quorum, config.level)
         liveness = PeerLiveness(ring.name, ring.peers(), dead_after_ms=timing.link_dead_after_ms)
         self.handoff = handoff = HintedHandoff(ring, storage, liveness, outbox, limits, timing)
-        merkle = MerkleTree(config.partitions)
-        # After any membership change, a node with a new or restored disk must fetch the topology
-        # from its peers.
-        knows_ring = not config.members_changed
-        self.authority = authority = ReplicaAuthority(ring, storage, knows_ring=knows_ring)
-        self.replica = replica = Replica(
-            ring, storage, identity, limits, timing, outbox, merkle, authority
-        )
+        self.replica = replica = _build_replica(config, identity, storage, ring, outbox)
+        self.authority = replica.authority
         self.cleanup = cleanup = StrayCleanup(ring, replica, handoff, liveness, outbox, timing)
         self.membership = MembershipService(
             config,
@@ -111,7 +105,7 @@ class NodeParts:
             rng,
             has_foreign_data=lambda: handoff.count > 0 or not cleanup.is_clean,
         )
-        self.rebuild = rebuild = BootstrapTracker(ring, quorum, authority, outbox)
+        self.rebuild = rebuild = BootstrapTracker(ring, quorum, self.authority, outbox)
         progress = StreamingProgress(replica, rebuild, handoff, cleanup)
         self.consensus = ConsensusCoordinator(identity, chain, storage, outbox, rng, progress)
         self.replica_service = ReplicaService(ring, replica, handoff, outbox, self.membership.clock)
@@ -132,6 +126,20 @@ class NodeParts:
         )
         here = CoordinatingNode(config, ring, quorum, liveness, replica, handoff, outbox, tracer)
         self.requests = RequestParts(here, self.membership, identity, rng)
+
+
+def _build_replica(
+    config: ClusterConfig,
+    identity: NodeIdentity,
+    storage: StorageEngine,
+    ring: ActiveRing,
+    outbox: Outbox,
+) -> Replica:
+    # After any membership change, a node with a new or restored disk must fetch the topology from
+    # its peers.
+    authority = ReplicaAuthority(ring, storage, knows_ring=not config.members_changed)
+    merkle = MerkleTree(config.partitions)
+    return Replica(ring, storage, identity, config.limits, config.timing, outbox, merkle, authority)
 
 
 def register_admin_commands(parts: NodeParts, admin: AdminCommands) -> None:
