@@ -68,7 +68,7 @@ class StorePending:
     def result(self) -> StoreRecord:
         return StoreRecord(self.key, self.values)
 
-    def answered(self) -> None:
+    def wait_for_reply(self) -> None:
         """Raise the request's error, if any. Call this only after the batch has finished."""
         if self.error is not None:
             raise self.error

@@ -295,4 +295,13 @@ def _build_joining_server(current: ClusterMap, new: NewMember, *, is_plan: bool)
         )
     if not new.uuid and not is_plan:
         raise InvalidRequestError(f"cannot add {new.name}: its disk ID is unknown")
-    return RingNode(**structs.asdict(new) | {"uuid": new.uuid or f"planned {new.name}"})
+    return RingNode(
+        new.name,
+        new.uuid or f"planned {new.name}",
+        capacity=new.capacity,
+        zone=new.zone,
+        dc=new.center,
+        host=new.host,
+        ports=new.ports,
+        key=new.key,
+    )
