@@ -103,9 +103,9 @@ def test_walks_dialogs_and_notices_show_evil_text_by_its_codes() -> None:
         for number, key in enumerate(KEYS[:6]):  # one of each kind
             walk(dashboard, key)
             await shows_it()
-            app.filters[app.page.NAME] = key
+            app.navigator.set_filter(key)
             await shows_it()
-            app.filters[app.page.NAME] = ""
+            app.navigator.set_filter("")
             app.show_status(key, "", key, ("put", key, key))
             await shows_it()
             app.action_walk()
