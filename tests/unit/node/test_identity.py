@@ -1,4 +1,4 @@
-"""When a node must begin a new actor epoch, and when it must not."""
+"""Tests for when a node must start a new actor epoch."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ USUAL: dict[str, Any] = {
 }
 
 
-def start(storage: MemoryStorageEngine, **other: Any) -> NodeIdentity:
-    return open_identity(storage, **USUAL | other)
+def start(storage: MemoryStorageEngine, **overrides: Any) -> NodeIdentity:
+    return open_identity(storage, **USUAL | overrides)
 
 
 @pytest.fixture
@@ -48,7 +48,7 @@ def test_new_storage_begins_generation_and_epoch_one(storage: MemoryStorageEngin
     assert (identity.generation, identity.actor_epoch, identity.actor) == (1, 1, "n1#1")
     assert identity.storage_uuid == "founder"
     storage.crash()
-    assert start(storage).generation == 2, "it was durable before anybody heard of it"
+    assert start(storage).generation == 2, "the generation is durable before it is announced"
 
 
 @pytest.mark.parametrize(
@@ -63,34 +63,33 @@ def test_new_storage_begins_generation_and_epoch_one(storage: MemoryStorageEngin
         ({"disk_doubt": "the end is missing"}, "fresh", "the end is missing"),
     ],
     ids=[
-        "a restart",
-        "the machine went down",
-        "and all was synced",
-        "a copy was put back",
-        "kvctl remembers later starts",
-        "or a later epoch",
-        "a damaged tail",
+        "restart",
+        "host crash",
+        "host crash with fsync",
+        "restored copy",
+        "later generation is known",
+        "later epoch is known",
+        "truncated log",
     ],
 )
 def test_what_a_second_start_finds(
     storage: MemoryStorageEngine, then: dict[str, Any], uuid: str, rebuilds: str
 ) -> None:
-    """An old disk leaves room for the epochs that nobody else has seen, and its copies mint under
-    their own actors no more."""
+    """A node with a stale disk skips the epochs it may have used and retires its old actors."""
     first = start(storage)
     storage.set_metadata(REBUILDING_PARTITIONS, b"\x91\x01")
-    again = start(storage, **then)
-    assert again.generation > max(first.generation, then.get("known_generation", 0))
-    assert again.storage_uuid == uuid
+    restarted = start(storage, **then)
+    assert restarted.generation > max(first.generation, then.get("known_generation", 0))
+    assert restarted.storage_uuid == uuid
     assert (storage.metadata(REBUILDING) or b"").decode() == rebuilds
     if rebuilds:
-        assert again.actor_epoch > ACTOR_EPOCH_GAP
-        assert again.actor_for(first.actor) == again.actor
-        assert storage.metadata(REBUILDING_PARTITIONS) == b"", "all of them"
+        assert restarted.actor_epoch > ACTOR_EPOCH_GAP
+        assert restarted.actor_for(first.actor) == restarted.actor
+        assert storage.metadata(REBUILDING_PARTITIONS) == b"", "all ranges are rebuilt"
         later = start(storage, **then | {"known_generation": 0, "disk_doubt": ""})
         assert later.actor_for(first.actor) == later.actor, "also after the next restart"
     else:
-        assert again.actor_epoch == first.actor_epoch
+        assert restarted.actor_epoch == first.actor_epoch
 
 
 def test_a_clean_stop_costs_no_epoch_at_the_next_boot(storage: MemoryStorageEngine) -> None:
@@ -111,13 +110,13 @@ def test_copies_go_on_minting_under_their_own_actors_when_others_were_dropped(
 
 
 def test_a_wiped_disk_never_gets_the_founders_vote(storage: MemoryStorageEngine) -> None:
-    """Not even if the node dies before it has heard of any map."""
+    """This holds even if the node crashes before it learns any topology."""
     wiped = start(storage, known_generation=7, known_actor_epoch=3)
     assert wiped.generation > 7 and wiped.actor_epoch > 3
     assert storage.metadata(REBUILDING) == b"its disk was wiped"
     for boot_id in ("boot1", "boot2"):
-        again = start(storage, known_generation=8, boot_id=boot_id)
-        assert wiped.storage_uuid == again.storage_uuid == "fresh"
+        restarted = start(storage, known_generation=8, boot_id=boot_id)
+        assert wiped.storage_uuid == restarted.storage_uuid == "fresh"
 
 
 def test_a_new_database_beside_an_old_mark_is_a_wiped_disk(storage: MemoryStorageEngine) -> None:
@@ -149,7 +148,9 @@ def test_a_copied_cluster_takes_over_its_disks_without_a_rebuild(
 ) -> None:
     before = start(storage)
     after = start(storage, **COPIED)
-    assert after.actor_for(before.actor) == after.actor, "the other cluster mints under the old one"
+    assert after.actor_for(before.actor) == after.actor, (
+        "the source cluster still uses the old actor"
+    )
     assert not storage.metadata(REBUILDING)
     start(storage, **COPIED | {"disk_doubt": "the end is missing"})
     assert storage.metadata(REBUILDING) == b"the end is missing"

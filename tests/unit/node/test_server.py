@@ -1,4 +1,4 @@
-"""The node's process from outside: how it starts, how it ends, and how it says why."""
+"""Tests for the node process: startup, shutdown, exit codes and error reports."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ NONCE = "5eed"
 
 
 class Home:
-    """A cluster's directory, made but not running."""
+    """The directory of a single-node cluster that is configured but not running."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -61,7 +61,7 @@ def home(tmp_path: Path) -> Home:
 
 
 def ended(home: Home, capsys: pytest.CaptureFixture[str]) -> tuple[int, str]:
-    """Run a node that is expected to end by itself: its code and its stderr."""
+    """Run a node that is expected to fail, and return its exit code and stderr."""
     code = main(home.arguments())
     error = capsys.readouterr().err
     assert error.startswith("node n1: ")
@@ -73,7 +73,7 @@ def expect_running(process: subprocess.Popen[str]) -> None:
 
 
 def stop_at_start(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make a node in this process receive SIGTERM as soon as it starts."""
+    """Make an in-process node receive SIGTERM as soon as it starts."""
     start = Node.start
 
     def start_and_stop(self: Node, now: Instant) -> None:
@@ -100,8 +100,8 @@ def test_what_was_set_up_wrongly_ends_with_a_sentence_and_a_code(
     words: str,
 ) -> None:
     harm(home)
-    ended_with, error = ended(home, capsys)
-    assert ended_with == code
+    exit_code, error = ended(home, capsys)
+    assert exit_code == code
     assert words in error
     assert "Traceback" not in error
 
@@ -133,17 +133,17 @@ def test_a_commit_that_fails_ends_with_74_and_says_why(
     start, commit = Node.start, SqliteStorageEngine.commit
     started = []
 
-    def fail_after_the_start(self: SqliteStorageEngine) -> None:
+    def fail_after_start(self: SqliteStorageEngine) -> None:
         if started:
             raise StorageFullError("the disk is full.", hint="free some space.")
         commit(self)
 
-    def start_on_a_disk_that_fills_up(self: Node, now: Instant) -> None:
+    def start_and_fill_disk(self: Node, now: Instant) -> None:
         start(self, now)
         started.append(self)
 
-    monkeypatch.setattr(Node, "start", start_on_a_disk_that_fills_up)
-    monkeypatch.setattr(SqliteStorageEngine, "commit", fail_after_the_start)
+    monkeypatch.setattr(Node, "start", start_and_fill_disk)
+    monkeypatch.setattr(SqliteStorageEngine, "commit", fail_after_start)
     code, error = ended(home, capsys)
     assert code == 74
     assert error == "node n1: the disk is full.\nhint: free some space.\n"
@@ -200,7 +200,7 @@ def test_every_start_has_a_higher_generation_than_any_known_one(
     assert [event["generation"] for event in started] == [1, 41, 42]
     epochs = [event["actor_epoch"] for event in started]
     assert epochs[0] == 1
-    assert epochs[1] > 6 + ACTOR_EPOCH_GAP, "above whatever the disk may have forgotten"
+    assert epochs[1] > 6 + ACTOR_EPOCH_GAP, "above any epoch that the disk may have lost"
     assert epochs[2] == epochs[1]
 
 
@@ -210,15 +210,15 @@ def test_a_node_serves_as_its_own_process_and_stops_cleanly_when_told(home: Home
         [sys.executable, "-m", "kvctl_node", *home.arguments()], stderr=subprocess.PIPE, text=True
     )
     client = client_of(home.config, home.keys, "n1")
-    answers: list[StatusDone] = []
+    replies: list[StatusDone] = []
     try:
         client.send([ClientStatus(1)])
         wait_until(
-            lambda: bool(answers),
+            lambda: bool(replies),
             lambda: client.socket.poll(20) or expect_running(process),
-            lambda: answers.extend(client.replies() or []),  # type: ignore[arg-type]
+            lambda: replies.extend(client.replies() or []),  # type: ignore[arg-type]
         )
-        snapshot = answers[0].snapshot
+        snapshot = replies[0].snapshot
         assert (snapshot.pid, snapshot.nonce) == (process.pid, NONCE)
         assert snapshot.rss_bytes > 1_000_000
         assert snapshot.transport.clients.frames_in == 1
@@ -240,7 +240,7 @@ def test_a_node_serves_as_its_own_process_and_stops_cleanly_when_told(home: Home
 def test_a_node_that_ends_for_want_of_room_still_says_why(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Nothing can be written any more, not even to stderr, which is a file."""
+    """All writes fail, including those to stderr, which is redirected to a file."""
     home.node.mkdir(parents=True, exist_ok=True)
     server._reserve_exit_space(home.node)
 

@@ -1,4 +1,4 @@
-"""A causal context is a set of dots; everything else about it is representation."""
+"""Tests that a causal context behaves as a set of dots."""
 
 from hypothesis import example, given
 from hypothesis import strategies as st
@@ -11,7 +11,7 @@ dot_sets = st.frozensets(dots, max_size=12)
 
 
 def stamp_of(dot: tuple[str, int]) -> int:
-    """The stamp is a function of the dot, as it is where dots are minted."""
+    """Return a timestamp that depends only on the dot, as timestamps in a real cluster do."""
     return 1000 * ACTORS.index(dot[0]) + dot[1]
 
 
@@ -32,7 +32,7 @@ def dots_in(context: CausalContext) -> frozenset[tuple[str, int]]:
 
 
 @given(dot_sets)
-@example(frozenset({("n1#1", 2)}))  # two, but not one
+@example(frozenset({("n1#1", 2)}))  # Counter 2 without counter 1.
 def test_a_context_covers_exactly_the_dots_put_into_it(members):
     context = context_of(members)
     context.check_invariants()
@@ -41,7 +41,7 @@ def test_a_context_covers_exactly_the_dots_put_into_it(members):
 
 @given(dot_sets, dot_sets)
 def test_union_is_the_union_of_the_sets(left, right):
-    """To the last stamp: so it is commutative, associative and idempotent, as theirs is."""
+    """Equality includes timestamps, so union is commutative, associative and idempotent."""
     union = context_of(left).union(context_of(right))
     assert union == context_of(left | right)
 

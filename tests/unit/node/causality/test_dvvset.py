@@ -1,4 +1,4 @@
-"""The laws of versions, checked on replicas that put and merge in every order."""
+"""Properties of dotted version vector sets under any order of puts and merges."""
 
 import pytest
 from hypothesis import given, settings
@@ -27,7 +27,7 @@ ACTORS = ("x#1", "y#1", "z#1")
 
 
 class Replicas(RuleBasedStateMachine):
-    """Three replicas of one key, and clients that hold contexts they were once given."""
+    """Three replicas of one key, and clients that hold contexts from earlier responses."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -36,9 +36,10 @@ class Replicas(RuleBasedStateMachine):
         self.values = 0
         self.written: dict[tuple[str, int], bytes | None] = {}
         self.first_name: dict[tuple[str, int], tuple[str, int]] = {}
-        """Dot → the dot that it replaces."""
+        """For each replacement dot, the dot that it replaces."""
         self.ended_for_good: set[tuple[str, int]] = set()
-        """What a put had seen; what a replacement merely overtook is not among them."""
+        """Dots covered by the context of a put, excluding those superseded only by a replacement.
+        """
         self.superseded: set[tuple[str, int]] = set()
 
     @rule(actor=st.sampled_from(ACTORS), choice=st.integers(0, 1000), delete=st.booleans())
@@ -51,14 +52,14 @@ class Replicas(RuleBasedStateMachine):
         after.check_invariants()
         assert new in after.siblings
         dot = new.dot
-        assert dot not in self.written, "no dot names two values"
+        assert dot not in self.written, "a dot must identify a single value"
         self.written[dot] = value
         covered = {s.dot for s in before.siblings if self.has_seen(seen, s.dot)}
         assert {s.dot for s in after.siblings} == (
             {s.dot for s in before.siblings} - covered | {dot}
         ), "a put dominates exactly its context"
-        self.superseded |= {one for one in self.written if self.has_seen(seen, one)}
-        self.ended_for_good |= {one for one in self.written if seen.covers(*one)}
+        self.superseded |= {earlier for earlier in self.written if self.has_seen(seen, earlier)}
+        self.ended_for_good |= {earlier for earlier in self.written if seen.covers(*earlier)}
         self.copies[actor] = after
         self.contexts.append(seen.with_dot(*dot, self.values))
 
@@ -68,25 +69,27 @@ class Replicas(RuleBasedStateMachine):
 
     @rule(actor=st.sampled_from(ACTORS), reporter=st.sampled_from(ACTORS))
     def replace(self, actor: str, reporter: str) -> None:
-        """A write of `actor` learns what another replica holds, and takes that in as well."""
+        """Replace a write of `actor` with one that also supersedes the versions on `reporter`."""
         before = self.copies[actor]
         own = [s for s in before.siblings if s.actor == actor and not s.replaces]
         if not own:
             return
-        write, known = own[-1], self.copies[reporter]
-        if is_superseded(known, write.dot):
+        write, reported = own[-1], self.copies[reporter]
+        if is_superseded(reported, write.dot):
             return
         self.values += 1
-        after, renamed = replace_version(before, write.dot, known, stamp_ms=self.values)
+        after, replacement = replace_version(before, write.dot, reported, stamp_ms=self.values)
         after.check_invariants()
-        assert renamed in after.siblings
-        dot = renamed.dot
-        assert dot not in self.written, "no dot names two values"
+        assert replacement in after.siblings
+        dot = replacement.dot
+        assert dot not in self.written, "a dot must identify a single value"
         self.written[dot] = write.value
         self.first_name[dot] = write.dot
         if write.dot in self.ended_for_good:
             self.superseded.add(dot)
-        self.superseded |= {one for one in self.written if known.context.covers(*one)}
+        self.superseded |= {
+            earlier for earlier in self.written if reported.context.covers(*earlier)
+        }
         self.superseded.add(write.dot)
         self.copies[actor] = after
 
@@ -115,13 +118,13 @@ class Replicas(RuleBasedStateMachine):
         alive = {sibling.dot: sibling.value for sibling in everything.siblings}
         expected = {d: v for d, v in self.written.items() if d not in self.superseded}
         assert alive == expected
-        assert alive or not self.written, "writes may not all end each other"
+        assert alive or not self.written, "at least one write must survive"
 
     @invariant()
     def the_encoding_is_canonical(self) -> None:
-        for copy in self.copies.values():
-            content = encode_object(copy)
-            assert decode_object(content) == copy
+        for stored in self.copies.values():
+            content = encode_object(stored)
+            assert decode_object(content) == stored
             assert compute_digest(content) == compute_digest(encode_object(decode_object(content)))
 
 
@@ -163,10 +166,10 @@ def test_two_writers_from_one_context_through_one_replica_leave_both_values():
 def test_the_answer_to_a_blind_put_does_not_cover_the_sibling_its_client_never_saw():
     first, a = put_version(EMPTY_OBJECT, b"a", actor="n1#1", seen=EMPTY_CONTEXT, stamp_ms=0)
     second, b = put_version(first, b"b", actor="n1#1", seen=EMPTY_CONTEXT, stamp_ms=0)
-    answer = EMPTY_CONTEXT.with_dot(*b.dot, 0)
-    third = put(second, b"c", "n1#1", answer)
+    returned_context = EMPTY_CONTEXT.with_dot(*b.dot, 0)
+    third = put(second, b"c", "n1#1", returned_context)
     assert [s.value for s in third.siblings] == [b"a", b"c"]
-    assert not answer.covers(*a.dot)
+    assert not returned_context.covers(*a.dot)
 
 
 @given(st.lists(st.sampled_from([0, 1]), min_size=1, max_size=20))

@@ -1,4 +1,4 @@
-"""One request is one write: whoever supersedes it under one dot has superseded it under all."""
+"""Tests that a retried request acts as one write: superseding any of its dots supersedes all."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ NO_LIMIT = 10_000
 
 
 class Copy(NamedTuple):
-    """What a replica holds of a key."""
+    """A replica's record of a key: the object and its idempotency log."""
 
     stored: StoredObject = EMPTY_OBJECT
     recent: IdempotencyLog = EMPTY_IDEMPOTENCY_LOG
@@ -49,11 +49,11 @@ class Copy(NamedTuple):
 class Request(NamedTuple):
     sequence: int
     given: CausalContext | None
-    """None: an overwrite, which supersedes what its replica holds."""
+    """The client's context, or None for an overwrite, which supersedes the replica's versions."""
 
 
 class Minted(NamedTuple):
-    """A dot, and the facts by which one takes another with it."""
+    """A minted dot, with the fields that determine which other attempts it supersedes."""
 
     dot: Dot
     request: Request
@@ -64,7 +64,10 @@ class Minted(NamedTuple):
 def put(
     copy: Copy, node: str, request: Request, attempt: int, stamp_ms: int
 ) -> tuple[Copy, Minted, CausalContext]:
-    """As `Replica.mint` does it; the last is what was superseded."""
+    """Apply a put as `Replica.mint` does.
+
+    Return the new record, the minted dot and the context that the put superseded.
+    """
     seen = copy.stored.context if request.given is None else request.given
     stored, write = put_version(
         copy.stored,
@@ -82,7 +85,7 @@ def put(
 
 
 class RetryingClients(RuleBasedStateMachine):
-    """Three replicas of one key, and clients whose requests reach several of them."""
+    """Three replicas of one key, and clients whose retries reach different replicas."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -92,18 +95,18 @@ class RetryingClients(RuleBasedStateMachine):
         self.attempts: list[int] = []
         self.minted: list[Minted] = []
         self.superseded_by: dict[Dot, set[Dot]] = {}
-        """Dot → the dots whose puts had seen it."""
+        """For each dot, the dots of the puts that superseded it."""
         self.second_names: set[Dot] = set()
         self.now_ms = 0
 
     def mint(self, node: str, request: Request, attempt: int) -> None:
         self.now_ms += 1
-        copy, minted, seen = put(self.copies[node], node, request, attempt, self.now_ms)
-        copy.stored.check_invariants()
-        self.copies[node] = copy
-        for one in self.minted:
-            if seen.covers(*one.dot):
-                self.superseded_by.setdefault(one.dot, set()).add(minted.dot)
+        record, minted, seen = put(self.copies[node], node, request, attempt, self.now_ms)
+        record.stored.check_invariants()
+        self.copies[node] = record
+        for earlier in self.minted:
+            if seen.covers(*earlier.dot):
+                self.superseded_by.setdefault(earlier.dot, set()).add(minted.dot)
         self.minted.append(minted)
         self.contexts.append(seen.with_dot(*minted.dot, self.now_ms))
 
@@ -117,44 +120,44 @@ class RetryingClients(RuleBasedStateMachine):
 
     @rule(node=st.sampled_from(NODES), choice=st.integers(0, 1000))
     def send_again(self, node: str, choice: int) -> None:
-        """To a replica that has not heard of the request."""
+        """Retry a request on a replica that has no idempotency record for it."""
         if not self.requests:
             return
-        at = choice % len(self.requests)
-        request = self.requests[at]
-        if self.attempts[at] == 0 and not self.copies[node].recent.find(1, request.sequence):
-            self.attempts[at] += 1
-            self.mint(node, request, self.attempts[at])
+        index = choice % len(self.requests)
+        request = self.requests[index]
+        if self.attempts[index] == 0 and not self.copies[node].recent.find(1, request.sequence):
+            self.attempts[index] += 1
+            self.mint(node, request, self.attempts[index])
 
     @rule(node=st.sampled_from(NODES), reporter=st.sampled_from(NODES))
     def replace(self, node: str, reporter: str) -> None:
-        """A write learns what another replica holds, and takes that in as well."""
-        copy, (known, recent) = self.copies[node], self.copies[reporter]
-        overwrites = {one.dot for one in self.minted if one.request.given is None}
+        """Replace a write of `node` with one that also supersedes the versions on `reporter`."""
+        record, (reported, recent) = self.copies[node], self.copies[reporter]
+        overwrites = {version.dot for version in self.minted if version.request.given is None}
         own = [
-            one
-            for one in copy.stored.siblings
-            if one.actor == node and not one.replaces and one.dot in overwrites
+            version
+            for version in record.stored.siblings
+            if version.actor == node and not version.replaces and version.dot in overwrites
         ]
-        if not own or is_superseded(known, own[-1].dot):
+        if not own or is_superseded(reported, own[-1].dot):
             return
         if recent.find_other_dot(*own[-1].request, own[-1].dot):
-            return  # the coordinator takes such a write back instead
+            return  # The coordinator rolls back such a write instead.
         self.now_ms += 1
-        stored, write = replace_version(copy.stored, own[-1].dot, known, stamp_ms=self.now_ms)
+        stored, write = replace_version(record.stored, own[-1].dot, reported, stamp_ms=self.now_ms)
         stored.check_invariants()
         dot = write.dot
         applied = (self.now_ms, *write.request, *dot, write.attempt, write.basis)
-        self.copies[node] = copy.remembering(stored, applied)
-        before = next(one for one in self.minted if one.dot == own[-1].dot)
-        ended_before = self.superseded_by.get(before.dot, set())
-        for one in self.minted:
-            if known.context.covers(*one.dot) and one.dot != before.dot:
-                self.superseded_by.setdefault(one.dot, set()).add(dot)
-        self.superseded_by[dot] = set(ended_before)
-        self.superseded_by.setdefault(before.dot, set()).add(dot)
+        self.copies[node] = record.remembering(stored, applied)
+        original = next(version for version in self.minted if version.dot == own[-1].dot)
+        superseding_dots = self.superseded_by.get(original.dot, set())
+        for version in self.minted:
+            if reported.context.covers(*version.dot) and version.dot != original.dot:
+                self.superseded_by.setdefault(version.dot, set()).add(dot)
+        self.superseded_by[dot] = set(superseding_dots)
+        self.superseded_by.setdefault(original.dot, set()).add(dot)
         self.second_names.add(dot)
-        self.minted.append(Minted(dot, before.request, write.attempt, write.basis))
+        self.minted.append(Minted(dot, original.request, write.attempt, write.basis))
 
     @rule(node=st.sampled_from(NODES))
     def read(self, node: str) -> None:
@@ -176,24 +179,24 @@ class RetryingClients(RuleBasedStateMachine):
 
     @invariant()
     def no_write_is_lost(self) -> None:
-        """From every write, who superseded whom leads to one that is alive."""
+        """Check that every write is live or transitively superseded by a live write."""
         x, y, z = self.copies.values()
-        alive = {one.dot for one in x.merged(y).merged(z).stored.siblings}
+        alive = {version.dot for version in x.merged(y).merged(z).stored.siblings}
         by_request: dict[int, set[Dot]] = {}
-        for one in self.minted:
-            by_request.setdefault(one.request.sequence, set()).add(one.dot)
-        reached = {one.request.sequence for one in self.minted if one.dot in alive}
-        above = {
-            one.dot: {
+        for version in self.minted:
+            by_request.setdefault(version.request.sequence, set()).add(version.dot)
+        reached = {version.request.sequence for version in self.minted if version.dot in alive}
+        superseding_requests = {
+            version.dot: {
                 other.request.sequence
                 for other in self.minted
-                if other.dot in self.superseded_by.get(one.dot, ())
+                if other.dot in self.superseded_by.get(version.dot, ())
             }
-            for one in self.minted
+            for version in self.minted
         }
         for _ in self.requests:
             for sequence, dots in by_request.items():
-                if any(above[dot] & reached for dot in dots):
+                if any(superseding_requests[dot] & reached for dot in dots):
                     reached.add(sequence)
         assert reached == set(by_request)
 
@@ -201,15 +204,15 @@ class RetryingClients(RuleBasedStateMachine):
     def a_request_ends_as_one(self) -> None:
         x, y, z = self.copies.values()
         everything = x.merged(y).merged(z).stored
-        alive = {one.dot for one in everything.siblings}
-        ended = [one for one in self.minted if is_superseded(everything, one.dot)]
-        replaced = {Dot(one.actor, one.replaces) for one in everything.siblings}
-        for one in self.minted:
-            for other in ended:
-                is_one_write = one.request is other.request and other.dot not in replaced
-                if is_one_write and one.dot in alive - self.second_names:
-                    assert one.attempt >= other.attempt
-                    assert one.basis not in (0, other.basis)
+        alive = {version.dot for version in everything.siblings}
+        superseded = [version for version in self.minted if is_superseded(everything, version.dot)]
+        replaced = {Dot(version.actor, version.replaces) for version in everything.siblings}
+        for version in self.minted:
+            for other in superseded:
+                is_same_write = version.request is other.request and other.dot not in replaced
+                if is_same_write and version.dot in alive - self.second_names:
+                    assert version.attempt >= other.attempt
+                    assert version.basis not in (0, other.basis)
 
 
 RetryingClients.TestCase.settings = settings(
@@ -221,16 +224,16 @@ test_one_request_is_one_write = pytest.mark.slow(RetryingClients.TestCase)
 @pytest.mark.parametrize("existed", [False, True])
 @pytest.mark.parametrize("ended", [0, 1])
 def test_a_retried_write_that_was_superseded_does_not_come_back(existed: bool, ended: int) -> None:
-    """The first attempt reached x alone, the second y; one of the two was deleted."""
+    """The first attempt reaches only x and the retry only y; a delete supersedes one of them."""
     shared = Copy()
     if existed:
         shared, _, _ = put(shared, "z#1", Request(1, None), 0, 1)
     old = Request(2, None)
-    copies = [put(shared, node, old, at, 2)[0] for at, node in enumerate(("x#1", "y#1"))]
+    records = [put(shared, node, old, attempt, 2)[0] for attempt, node in enumerate(("x#1", "y#1"))]
     delete = Request(3, None)
-    copies[ended], _, _ = put(copies[ended], "z#1", delete, 0, 3)
-    both = copies[0].merged(copies[1]).stored
-    assert [one.sequence for one in both.siblings] == [3]
+    records[ended], _, _ = put(records[ended], "z#1", delete, 0, 3)
+    both = records[0].merged(records[1]).stored
+    assert [sibling.sequence for sibling in both.siblings] == [3]
 
 
 def test_two_requests_that_supersede_each_other_do_not_both_vanish() -> None:
@@ -240,16 +243,16 @@ def test_two_requests_that_supersede_each_other_do_not_both_vanish() -> None:
     y, _, _ = put(Copy(), "y#1", second, 1, 3)
     y, _, _ = put(y, "y#1", first, 1, 4)
     z, _, _ = put(Copy(), "z#1", blind, 0, 5)
-    left = x.merged(y).merged(z).stored
-    assert [one.sequence for one in left.siblings] in ([1, 3], [2, 3])
+    merged = x.merged(y).merged(z).stored
+    assert [sibling.sequence for sibling in merged.siblings] in ([1, 3], [2, 3])
 
 
 def test_what_a_put_has_seen_of_a_request_ends_its_other_dot_at_once() -> None:
     old = Request(1, EMPTY_CONTEXT)
-    x, one, _ = put(Copy(), "x#1", old, 0, 1)
+    x, sibling, _ = put(Copy(), "x#1", old, 0, 1)
     y, _, _ = put(Copy(), "y#1", old, 1, 1)
     both = x.merged(y)
     assert len(both.stored.siblings) == 2
-    seen = EMPTY_CONTEXT.with_dot(*one.dot, 1)
+    seen = EMPTY_CONTEXT.with_dot(*sibling.dot, 1)
     after, _, _ = put(both, "x#1", Request(2, seen), 0, 2)
-    assert [one.sequence for one in after.stored.siblings] == [2]
+    assert [sibling.sequence for sibling in after.stored.siblings] == [2]

@@ -1,4 +1,4 @@
-"""What a backup had of a key is there again: the same for people, under names of its own."""
+"""Tests that a restored key looks the same to clients but has new internal dots."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from kvctl_node.errors import InvalidRequestError
 
 LIMITS = LimitsConfig(value_bytes_max=100, siblings_max=4)
 ACTORS = ("n1#1", "n1#2", "n1#10", "n2#1", "n10#3")
-"""Of which the names and the epochs sort differently."""
+"""Actors whose string order differs from their numeric order."""
 ORDERS = st.lists(
     st.tuples(
         st.sampled_from(ACTORS), st.sampled_from(("blind", "overwrite", "merge")), st.booleans()
@@ -43,22 +43,22 @@ ORDERS = st.lists(
 
 
 def object_after(orders: list[tuple[str, str, bool]], start: StoredObject) -> StoredObject:
-    """What replicas hold, each under an actor, once they have met after these puts."""
-    copies = dict.fromkeys(ACTORS, start)
-    for number, (actor, how, deletes) in enumerate(orders):
-        mine = copies[actor]
-        if how == "merge":
+    """Apply each operation on its actor's replica and return the merge of all replicas."""
+    replicas = dict.fromkeys(ACTORS, start)
+    for number, (actor, kind, deletes) in enumerate(orders):
+        local = replicas[actor]
+        if kind == "merge":
             for other in ACTORS:
-                mine = merge_objects(mine, copies[other])
-            copies[actor] = mine
+                local = merge_objects(local, replicas[other])
+            replicas[actor] = local
         else:
-            seen = mine.context if how == "overwrite" else EMPTY_CONTEXT
+            seen = local.context if kind == "overwrite" else EMPTY_CONTEXT
             value = None if deletes else b"%d" % number
-            copies[actor] = put_version(mine, value, actor=actor, seen=seen, stamp_ms=number)[0]
-    everything = start
-    for copy in copies.values():
-        everything = merge_objects(everything, copy)
-    return everything
+            replicas[actor] = put_version(local, value, actor=actor, seen=seen, stamp_ms=number)[0]
+    merged = start
+    for stored in replicas.values():
+        merged = merge_objects(merged, stored)
+    return merged
 
 
 def seen_by_people(stored: StoredObject) -> GetResult:
@@ -85,18 +85,20 @@ def test_people_see_the_same_after_a_backup_was_restored(orders, truncates, late
     before = seen_by_people(source)
     if not before.found:
         return
-    line = msgspec.json.encode({"key": "k", "siblings": [one.to_json() for one in before.siblings]})
-    key, kept = parse_backup_line(line)
-    assert (key, kept) == ("k", to_backup_object(before))
-    copy = restored(kept)
-    copy.check_invariants()
-    after = seen_by_people(copy)
+    line = msgspec.json.encode(
+        {"key": "k", "siblings": [sibling.to_json() for sibling in before.siblings]}
+    )
+    key, backup = parse_backup_line(line)
+    assert (key, backup) == ("k", to_backup_object(before))
+    result = restored(backup)
+    result.check_invariants()
+    after = seen_by_people(result)
     assert after.siblings == before.siblings
 
-    # It is a source like any other: after more writes, in the other cluster, too.
-    source = object_after(later, copy)
+    # A restored key can be written to, backed up and restored again like any other.
+    source = object_after(later, result)
     before = seen_by_people(source)
-    dots = [one.dot for one in before.siblings]
+    dots = [sibling.dot for sibling in before.siblings]
     assert len(set(dots)) == len(dots)
     if before.found:
         assert seen_by_people(restored(to_backup_object(before))).siblings == before.siblings
@@ -104,39 +106,45 @@ def test_people_see_the_same_after_a_backup_was_restored(orders, truncates, late
 
 @given(ORDERS, ORDERS)
 def test_what_is_restored_takes_the_place_of_what_was_seen_and_of_nothing_else(orders, more):
-    kept = BackupObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
-    here = object_after(orders, EMPTY_OBJECT)
-    copy = restored(kept, seen=here.context)
-    values = {one.value for one in copy.siblings}
-    assert {one.value for one in merge_objects(here, copy).siblings} == values == {b"old", b"other"}
+    backup = BackupObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
+    existing = object_after(orders, EMPTY_OBJECT)
+    result = restored(backup, seen=existing.context)
+    values = {sibling.value for sibling in result.siblings}
+    assert (
+        {sibling.value for sibling in merge_objects(existing, result).siblings}
+        == values
+        == {b"old", b"other"}
+    )
 
-    later = object_after(more, here)
-    unseen = {one.value for one in later.siblings if not here.context.covers(*one.dot)}
-    merged = merge_objects(later, copy)
-    assert {one.value for one in merged.siblings} == values | unseen
-    assert merge_objects(merged, copy) == merged, "a retry changes nothing"
-    again = restored(kept, seen=merged.context, sequence=2)
-    assert {one.value for one in merge_objects(merged, again).siblings} == values
+    later = object_after(more, existing)
+    unseen = {
+        sibling.value for sibling in later.siblings if not existing.context.covers(*sibling.dot)
+    }
+    merged = merge_objects(later, result)
+    assert {sibling.value for sibling in merged.siblings} == values | unseen
+    assert merge_objects(merged, result) == merged, "a retry changes nothing"
+    again = restored(backup, seen=merged.context, sequence=2)
+    assert {sibling.value for sibling in merge_objects(merged, again).siblings} == values
 
 
 @given(ORDERS)
 def test_later_writes_never_collide_with_restored_ones(orders):
-    copy = restored(BackupObject({"n1": 9, "n2": 1}, (("n1", 9, b"old"),)))
-    number_before = dict(seen_by_people(copy).siblings[0].version)
-    later = object_after(orders, copy)
+    result = restored(BackupObject({"n1": 9, "n2": 1}, (("n1", 9, b"old"),)))
+    clock_before = dict(seen_by_people(result).siblings[0].version)
+    later = object_after(orders, result)
     later.check_invariants()
-    alive = {one.value for one in later.siblings}
-    overwritten = any(how == "overwrite" for _, how, _ in orders)
+    alive = {sibling.value for sibling in later.siblings}
+    overwritten = any(kind == "overwrite" for _, kind, _ in orders)
     assert (b"old" in alive) == (not overwritten)
     clock = dict(seen_by_people(later).siblings[0].version) if alive != {None} else None
     if clock is not None:
-        assert all(clock[node] >= count for node, count in number_before.items())
+        assert all(clock[node] >= count for node, count in clock_before.items())
 
 
 def test_a_key_that_was_restored_twice_at_once_has_four_versions_with_names_of_their_own():
-    kept = BackupObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
-    both = merge_objects(restored(kept), restored(kept, sequence=2))
-    assert len({one.dot for one in seen_by_people(both).siblings}) == 4
+    backup = BackupObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
+    both = merge_objects(restored(backup), restored(backup, sequence=2))
+    assert len({sibling.dot for sibling in seen_by_people(both).siblings}) == 4
 
 
 ONE = ("n1", 1, b"v")

@@ -1,4 +1,4 @@
-"""Tokens, folding, truncation and the memory of request ids."""
+"""Tests for context tokens, clock folding, clock pruning and the idempotency log."""
 
 import pytest
 from hypothesis import example, given
@@ -39,10 +39,10 @@ def test_a_token_of_another_key_or_cluster_is_refused(cluster_id, key):
 
 @given(st.integers(0, len(TOKEN) - 1), st.integers(1, 255))
 def test_a_token_with_any_byte_changed_is_refused(place, change):
-    damaged = bytearray(TOKEN)
-    damaged[place] ^= change
+    corrupted = bytearray(TOKEN)
+    corrupted[place] ^= change
     with pytest.raises(WrongContextError):
-        decode_token(bytes(damaged), cluster_id="c", key=b"k")
+        decode_token(bytes(corrupted), cluster_id="c", key=b"k")
 
 
 @given(st.text())
@@ -65,18 +65,18 @@ def long_object(entries: int, *, value: bytes | None = b"v") -> StoredObject:
 
 def test_truncation_drops_the_oldest_entries_and_keeps_its_own_and_the_living():
     stored = long_object(25)
-    shorter, dropped = prune_context(stored, own_actor="n0#1", entries_max=20, shared_by_all=True)
+    pruned, dropped = prune_context(stored, own_actor="n0#1", entries_max=20, shared_by_all=True)
     assert [entry[0] for entry in dropped] == ["n1#1", "n2#1", "n3#1", "n4#1", "n5#1"]
-    assert len(shorter.context.vector) == 20
-    assert shorter.siblings == stored.siblings
-    shorter.check_invariants()
+    assert len(pruned.context.vector) == 20
+    assert pruned.siblings == stored.siblings
+    pruned.check_invariants()
 
 
 def test_truncation_waits_until_all_primaries_share_the_entries_or_the_hard_cap_is_passed():
-    patient, dropped = prune_context(
+    unpruned, dropped = prune_context(
         long_object(80), own_actor="n0#1", entries_max=20, shared_by_all=False
     )
-    assert not dropped and len(patient.context.vector) == 80
+    assert not dropped and len(unpruned.context.vector) == 80
     forced, dropped = prune_context(
         long_object(81), own_actor="n0#1", entries_max=20, shared_by_all=False
     )
@@ -90,7 +90,7 @@ def test_truncation_never_touches_an_object_with_a_tombstone():
 
 
 def remember(count: int, *, entries_max: int = 4, clients: int = 100) -> IdempotencyLog:
-    """Requests 1, 2, ... of as many clients in turn, ten milliseconds apart."""
+    """Return a log of `count` requests, 10 ms apart, from `clients` clients in rotation."""
     recent = EMPTY_IDEMPOTENCY_LOG
     for number in range(1, count + 1):
         recent = recent.with_request(
@@ -112,14 +112,14 @@ def test_recent_requests_are_found_by_client_and_sequence():
 def test_what_was_pushed_out_by_other_clients_can_no_longer_be_decided():
     recent = remember(6)
     assert recent.find(2, 2) is None
-    assert not recent.proves_not_applied(2, 2, 20, 0), "request 2 was applied and forgotten"
+    assert not recent.proves_not_applied(2, 2, 20, 0), "request 2 was applied and evicted"
     assert recent.proves_not_applied(2, 2, 21, 0)
-    assert not recent.proves_not_applied(2, 2, 25, 5), "the skew bound counts against certainty"
+    assert not recent.proves_not_applied(2, 2, 25, 5), "clock skew widens the undecidable window"
 
 
 def test_only_the_latest_requests_of_one_client_are_kept_and_older_ones_are_undecidable():
     recent = remember(50, clients=1, entries_max=32)
-    assert [one[2] for one in recent.applied] == [48, 49, 50]
+    assert [entry[2] for entry in recent.applied] == [48, 49, 50]
     assert recent.floor_ms == 0, "another client's retries stay decidable"
     assert not recent.proves_not_applied(0, 47, 10_000, 0)
     assert recent.proves_not_applied(0, 51, 10_000, 0)
@@ -127,7 +127,7 @@ def test_only_the_latest_requests_of_one_client_are_kept_and_older_ones_are_unde
 
 
 @given(st.lists(st.tuples(st.integers(0, 2), st.integers(1, 30)), max_size=30, unique=True))
-@example([(0, 1), (1, 2), (1, 3), (1, 4), (1, 5), (1, 1)])  # the oldest one comes last
+@example([(0, 1), (1, 2), (1, 3), (1, 4), (1, 5), (1, 1)])  # The oldest request arrives last.
 def test_a_request_that_is_not_found_and_decidable_was_never_applied(history):
     recent = EMPTY_IDEMPOTENCY_LOG
     for number, (client, sequence) in enumerate(history, start=1):
@@ -159,8 +159,8 @@ def test_remembering_a_request_is_uniting_with_a_memory_of_one(history, entries_
     for applied in history:
         before = recent
         recent = before.with_request(applied, entries_max=entries_max, retry_window_ms=1000)
-        alone = IdempotencyLog(0, (applied,))
-        assert recent == before.union(alone, entries_max=entries_max)
+        singleton = IdempotencyLog(0, (applied,))
+        assert recent == before.union(singleton, entries_max=entries_max)
 
 
 @given(st.integers(0, 8), st.integers(0, 8), st.integers(0, 8), st.integers(1, 4))
@@ -188,17 +188,19 @@ def test_what_is_not_settled_is_kept_up_to_the_hard_cap():
 
 def test_what_was_sent_again_or_left_in_doubt_stays_until_it_is_settled():
     bound = {"entries_max": 4, "retry_window_ms": 1}
-    again = (10, 7, 1, "n2#1", 1, 1, 0)
+    retried = (10, 7, 1, "n2#1", 1, 1, 0)
     recent = EMPTY_IDEMPOTENCY_LOG.with_request((5, 7, 1, "n1#1", 1, 0, 0), **bound)
-    recent = recent.with_request(again, **bound).with_request((11, 8, 1, "n1#1", 2, 0, 0), **bound)
+    recent = recent.with_request(retried, **bound).with_request(
+        (11, 8, 1, "n1#1", 2, 0, 0), **bound
+    )
     recent = recent.pin(8, 1, entries_max=4)
-    kept = {Dot(*one[3:5]) for one in recent.applied}
+    kept = {Dot(*entry[3:5]) for entry in recent.applied}
     for number in range(3, 100):
         recent = recent.with_request((number * 10, 9, number, "n1#1", number, 0, 0), **bound)
-    assert kept <= {Dot(*one[3:5]) for one in recent.applied}
+    assert kept <= {Dot(*entry[3:5]) for entry in recent.applied}
     assert len(recent.applied) <= 4 * HARD_CAP_FACTOR + len(kept)
-    settled = recent.with_request((5000, 9, 100, "n1#1", 100, 0, 0), **bound, stable=recent.applied)
-    assert [one[2] for one in settled.applied] == [100]
+    trimmed = recent.with_request((5000, 9, 100, "n1#1", 100, 0, 0), **bound, stable=recent.applied)
+    assert [entry[2] for entry in trimmed.applied] == [100]
 
 
 def test_no_more_is_sent_again_than_can_be_remembered():
@@ -225,11 +227,11 @@ def test_restarts_keep_few_requests_and_take_no_room_from_retries():
 def test_of_the_settled_only_what_a_retry_may_ask_for_is_kept():
     recent = EMPTY_IDEMPOTENCY_LOG
     for number in range(1, 9):
-        settled = [one for one in recent.applied if one[2] != 2]
+        stable = [entry for entry in recent.applied if entry[2] != 2]
         recent = recent.with_request(
             (number * 10, 7, number, "n1#1", number, 0, 0),
             entries_max=32,
             retry_window_ms=1000,
-            stable=settled,
+            stable=stable,
         )
-    assert [one[2] for one in recent.applied] == [2, 6, 7, 8]
+    assert [entry[2] for entry in recent.applied] == [2, 6, 7, 8]

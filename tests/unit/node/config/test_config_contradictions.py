@@ -1,4 +1,4 @@
-"""A configuration that cannot work is refused at the door, and the sentence names what is wrong."""
+"""Tests that an invalid configuration is rejected with a message that names the problem."""
 
 from __future__ import annotations
 
@@ -8,7 +8,9 @@ from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.loader import parse_config
 from kvctl_node.errors import ConfigError
 
-IN_CENTERS = "".join(f'[[nodes]]\nname = "{dc}{at}"\ndc = "{dc}"\n' for dc in "ab" for at in "123")
+IN_CENTERS = "".join(
+    f'[[nodes]]\nname = "{dc}{number}"\ndc = "{dc}"\n' for dc in "ab" for number in "123"
+)
 
 
 @pytest.mark.parametrize(
@@ -44,10 +46,10 @@ def test_a_file_that_cannot_work_is_refused_by_name(toml: str, words: str) -> No
 
 
 def test_two_nodes_of_one_host_cannot_have_one_port() -> None:
-    one = NodeSpec("n1", client_port=7000)
-    other = NodeSpec("n2", event_port=7000)
+    first = NodeSpec("n1", client_port=7000)
+    same_host = NodeSpec("n2", event_port=7000)
     quorum = QuorumConfig(1, 1, 1)
     with pytest.raises(ConfigError, match="n1 and n2 are both configured to use port 7000"):
-        ClusterConfig(nodes=(one, other), quorum=quorum).validate()
-    elsewhere = NodeSpec("n2", host="127.0.0.2", event_port=7000)
-    ClusterConfig(nodes=(one, elsewhere), quorum=quorum).validate()
+        ClusterConfig(nodes=(first, same_host), quorum=quorum).validate()
+    other_host = NodeSpec("n2", host="127.0.0.2", event_port=7000)
+    ClusterConfig(nodes=(first, other_host), quorum=quorum).validate()

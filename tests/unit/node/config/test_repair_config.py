@@ -1,4 +1,4 @@
-"""The repair section refuses values that would undo what it is for."""
+"""Tests for validation of the `repair` configuration section."""
 
 import pytest
 

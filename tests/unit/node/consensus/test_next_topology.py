@@ -1,4 +1,4 @@
-"""What a driver proposes, and what it waits for."""
+"""Tests for which topology the driver proposes next and what it waits for."""
 
 from __future__ import annotations
 
@@ -24,18 +24,18 @@ Told = dict[str, dict[str, object]]
 
 
 def without(nodes: int | str, *names: str) -> ClusterMap:
-    """The map that begins their removal."""
+    """Return the first topology of a change that removes the named nodes."""
     return removal(founding_map(nodes), names).first_topology
 
 
 def with_quorums(r: int, w: int) -> ClusterMap:
-    """The map that begins a change of R and W alone."""
+    """Return the first topology of a change to R and W only."""
     current = founding_map(3)
     return begin_change(current, Goal.from_nodes(current.members, replace(current.old, r=r, w=w)))
 
 
 def report(current: ClusterMap, name: str, told: dict[str, object]) -> MemberReport:
-    """A member follows, and is whole and drained, but for what it is told to say."""
+    """Return the report of an up-to-date, caught-up and drained member, with overrides applied."""
     told = dict(told)
     member = current.by_name[name]
     silent_s = told.pop("silent_s", math.inf if member.lost else 0.0)
@@ -43,13 +43,13 @@ def report(current: ClusterMap, name: str, told: dict[str, object]) -> MemberRep
     return MemberReport(replace(status, **told), silent_s)  # type: ignore[arg-type]
 
 
-def say(names: str, **told: object) -> Told:
-    """These members say something else."""
-    return dict.fromkeys(names.split(), told)
+def say(names: str, **fields: object) -> Told:
+    """Override `fields` in the reports of the named members."""
+    return dict.fromkeys(names.split(), fields)
 
 
 PENDING = without(4, "n4")
-"""Each of the others gains something."""
+"""A removal in which every remaining node gains ranges."""
 SWITCHED = switch_reads(PENDING)
 FIRST_OF_TWO = finish_change(switch_reads(without(5, "n4", "n5")))
 THINNER, SMALLER_READS = without(3, "n3"), with_quorums(1, 3)
@@ -62,60 +62,104 @@ B_IS_AWAY = say("n5 n6 n7", hash=b"", whole=False, silent_s=60.0)
 assert FIRST_OF_TWO.goal is not None
 
 CASES: dict[str, tuple[ClusterMap, Told, ClusterMap | str | None]] = {
-    "reads switch when all is moved": (PENDING, {}, switch_reads(PENDING)),
-    "then the change is through": (SWITCHED, {}, finish_change(SWITCHED)),
-    "and nothing is left to do": (finish_change(SWITCHED), {}, None),
-    "unless there is a goal": (FIRST_OF_TWO, {}, begin_change(FIRST_OF_TWO, FIRST_OF_TWO.goal)),
-    "a new disk is admitted": (PENDING, say("n2", uuid="x"), admit_disk(PENDING, "n2", "x")),
-    "but not by a report from before the listed one": (
+    "reads switch after streaming": (PENDING, {}, switch_reads(PENDING)),
+    "change finishes after reads switch": (SWITCHED, {}, finish_change(SWITCHED)),
+    "no proposal after the change": (finish_change(SWITCHED), {}, None),
+    "remaining goal begins the next change": (
+        FIRST_OF_TWO,
+        {},
+        begin_change(FIRST_OF_TWO, FIRST_OF_TWO.goal),
+    ),
+    "new disk is admitted": (PENDING, say("n2", uuid="x"), admit_disk(PENDING, "n2", "x")),
+    "outdated report does not admit a disk": (
         WITH_NEW_DISK,
         say("n2", uuid="earlier", epoch=WITH_NEW_DISK.epoch - 1),
         None,
     ),
-    "reads wait for every gainer": (PENDING, say("n2", whole=False), "n2 has not finished"),
-    "which is whole under this map": (PENDING, say("n2", hash=b""), "n2 has not finished"),
-    "a row grows thinner": (THINNER, say("n1", whole=False), "too few of"),
-    "reads grow smaller": (SMALLER_READS, say("n3", whole=False), "too few of"),
-    "a silent gainer": (PENDING, say("n2", whole=False, silent_s=59.0), "n2 has not finished"),
-    "is gone after a minute": (
+    "reads wait for every pending replica": (
+        PENDING,
+        say("n2", whole=False),
+        "n2 has not finished",
+    ),
+    "report for another topology does not count": (
+        PENDING,
+        say("n2", hash=b""),
+        "n2 has not finished",
+    ),
+    "shrinking replica set waits for repair": (THINNER, say("n1", whole=False), "too few of"),
+    "smaller read quorum waits for repair": (SMALLER_READS, say("n3", whole=False), "too few of"),
+    "pending replica silent for 59 s is awaited": (
+        PENDING,
+        say("n2", whole=False, silent_s=59.0),
+        "n2 has not finished",
+    ),
+    "pending replica silent for 60 s cancels": (
         PENDING,
         say("n2", whole=False, silent_s=60.0),
         cancel_change(PENDING),
     ),
-    "or if it is lost": (LOST_GAINER, say("n2", whole=False), cancel_change(LOST_GAINER)),
-    "two of three new owners answer": (
+    "lost pending replica cancels": (
+        LOST_GAINER,
+        say("n2", whole=False),
+        cancel_change(LOST_GAINER),
+    ),
+    "two of three new replicas respond": (
         OF_SIX,
         say("n1", whole=False, silent_s=15.0),
         "n1 has not finished",
     ),
-    "and one does": (OF_SIX, say("n1 n2", whole=False, silent_s=15.0), cancel_change(OF_SIX)),
-    "old owners may answer reads": (SWITCHED, say("n1 n2", hash=b"", silent_s=99.0), "n1 still"),
-    "a straggler gets a moment": (
+    "one of three new replicas responds": (
+        OF_SIX,
+        say("n1 n2", whole=False, silent_s=15.0),
+        cancel_change(OF_SIX),
+    ),
+    "old replicas may still serve reads": (
+        SWITCHED,
+        say("n1 n2", hash=b"", silent_s=99.0),
+        "n1 still",
+    ),
+    "straggler silent for 9 s is awaited": (
         SWITCHED,
         say("n1", hash=b"", silent_s=9.0),
         "n1 has not switched",
     ),
-    "and no more": (SWITCHED, say("n1", hash=b"", silent_s=10.0), finish_change(SWITCHED)),
-    "a leaver hands over": (SWITCHED, say("n4", drained=False), "n4 still has data"),
-    "unless it is lost": (LOST_LEAVER, say("n4", drained=False), finish_change(LOST_LEAVER)),
-    "nobody could vote then": (
+    "straggler silent for 10 s is skipped": (
+        SWITCHED,
+        say("n1", hash=b"", silent_s=10.0),
+        finish_change(SWITCHED),
+    ),
+    "leaving node must hand off its data": (
+        SWITCHED,
+        say("n4", drained=False),
+        "n4 still has data",
+    ),
+    "lost leaving node is not awaited": (
+        LOST_LEAVER,
+        say("n4", drained=False),
+        finish_change(LOST_LEAVER),
+    ),
+    "too few voters would remain": (
         switch_reads(without(2, "n1")),
         say("n2", silent_s=99.0),
         "too few voters",
     ),
-    "another center is away": (IN_A, B_IS_AWAY, switch_reads(IN_A)),
-    "to the end": (switch_reads(IN_A), B_IS_AWAY, finish_change(switch_reads(IN_A))),
+    "reads switch with another dc down": (IN_A, B_IS_AWAY, switch_reads(IN_A)),
+    "change finishes with another dc down": (
+        switch_reads(IN_A),
+        B_IS_AWAY,
+        finish_change(switch_reads(IN_A)),
+    ),
     "local reads": (SWITCHED_IN_A, say("n2 n3", hash=b"", silent_s=99.0), "n2 still serves"),
 }
 
 
 @pytest.mark.parametrize(("current", "told", "expected"), CASES.values(), ids=CASES)
 def test_the_next_map(current: ClusterMap, told: Told, expected: ClusterMap | str | None) -> None:
-    """`expected`: what is proposed, or what is waited for."""
+    """`expected` is the proposal, or the start of a reason for waiting."""
     reports = {name: report(current, name, told.get(name, {})) for name in current.by_name}
-    driving = choose_next_topology(current, reports)
+    decision = choose_next_topology(current, reports)
     if isinstance(expected, str):
-        assert any(one.startswith(expected) for one in driving.waits), driving.waits
-        assert driving.proposal is None
+        assert any(reason.startswith(expected) for reason in decision.waits), decision.waits
+        assert decision.proposal is None
     else:
-        assert driving.proposal == expected, driving.waits
+        assert decision.proposal == expected, decision.waits

@@ -1,4 +1,4 @@
-"""The small parts of the agreement, each by itself."""
+"""Unit tests for the components of topology consensus."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.unit.node.topology.cluster_maps import founding_map
 
 
 def status_of(current: ClusterMap, name: str, **changes: object) -> MapStatus:
-    """What a member at rest says."""
+    """Return the status of an idle member, with `changes` applied."""
     uuid = f"disk-of-{name}"
     status = MapStatus(uuid, current.epoch, current.hash, False, False, True, True, answers=7)
     return replace(status, **changes)
@@ -35,18 +35,25 @@ def status_of(current: ClusterMap, name: str, **changes: object) -> MapStatus:
         ({"in_doubt": True}, None, False),
         ({"in_doubt": True}, {"in_doubt": True}, True),
     ],
-    ids=["one of three", "a map may be decided", "or is", "a quorum", "in doubt", "all are"],
+    ids=[
+        "one of three",
+        "undecided proposal",
+        "different topology",
+        "a quorum",
+        "in doubt",
+        "all in doubt",
+    ],
 )
 def test_where_the_chain_ends(
     n2: dict[str, object], n3: dict[str, object] | None, is_at_the_end: bool
 ) -> None:
-    """By the answers of the others, if they differ from those of a member at rest."""
+    """`n2` and `n3` override the status of an idle member; None means no response."""
     current = founding_map(3)
-    chain = TopologyLog(MemoryStorageEngine(), current, may_be_stale=False)
-    told = {"n2": status_of(current, "n2", **n2)}
+    log = TopologyLog(MemoryStorageEngine(), current, may_be_stale=False)
+    statuses = {"n2": status_of(current, "n2", **n2)}
     if n3 is not None:
-        told["n3"] = status_of(current, "n3", **n3)
-    assert chain.is_caught_up("n1", told) is is_at_the_end
+        statuses["n3"] = status_of(current, "n3", **n3)
+    assert log.is_caught_up("n1", statuses) is is_at_the_end
 
 
 def test_only_answers_to_the_last_question_count() -> None:
@@ -66,7 +73,7 @@ def test_voters_drive_in_their_order(name: str, reachable: str, from_s: int, to_
     assert part is not None
     new_disk = MapStatus("a new disk", 1, b"", False, False, True, True)
     part.on_map_status("n3" if name == "n2" else "n2", new_disk, world.now)
-    while not any(isinstance(one, MapPrepare) for _, _, one in world.messages):
+    while not any(isinstance(message, MapPrepare) for _, _, message in world.messages):
         assert world.time_s < to_s
         world.turn(world.hosts[name], lambda part: part.on_tick(world.now, reachable.split()))
         world.time_s += 0.25
@@ -79,8 +86,8 @@ def test_nobody_is_silent_who_was_not_asked() -> None:
     reports.record("n1", status_of(current, "n1"), 100.5)
     assert not reports.start_poll_if_due(100.6)
     assert reports.start_poll_if_due(500.0)
-    heard = reports.for_members(current, 503.0)
-    assert heard["n1"].silent_s == heard["n2"].silent_s == 3.0
+    by_member = reports.for_members(current, 503.0)
+    assert by_member["n1"].silent_s == by_member["n2"].silent_s == 3.0
 
 
 def test_no_two_attempts_share_a_ballot_even_from_one_disk() -> None:
@@ -92,7 +99,9 @@ def test_no_two_attempts_share_a_ballot_even_from_one_disk() -> None:
         assert host.part is not None
         host.part.requested = declare_lost(world.founding, ["n3"])
         world.tick("n1")
-        ballots |= {one.ballot for _, _, one in world.messages if isinstance(one, MapPrepare)}
+        ballots |= {
+            message.ballot for _, _, message in world.messages if isinstance(message, MapPrepare)
+        }
         world.messages.clear()
         world.crash("n1")
         host.storage.restore(DiskImage(metadata=before.metadata))

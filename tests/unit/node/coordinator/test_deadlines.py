@@ -1,4 +1,4 @@
-"""The table of requests tells each of its deadline once, never early, and soon after."""
+"""Tests that in-flight requests time out exactly once, never early and with bounded delay."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -9,7 +9,7 @@ from kvctl_node.ports import Instant
 
 
 class Waiting:
-    """A request that does nothing but wait."""
+    """A request that only waits for its deadline."""
 
     size, answered = 1, False
 
@@ -18,8 +18,8 @@ class Waiting:
         self.done = False
 
     def on_deadline(self, now: Instant) -> None:
-        assert not self.done, "told twice"
-        assert self.due_ms < now.monotonic_s * 1000, "told early"
+        assert not self.done, "the deadline fired twice"
+        assert self.due_ms < now.monotonic_s * 1000, "the deadline fired early"
         self.done = True
 
 
@@ -34,7 +34,11 @@ def test_every_deadline_is_told_once_in_time(deadlines, steps):
         now_ms += step_ms
         if now_ms / 1000 >= table.next_s():
             table.on_tick(Instant(now_ms / 1000, 0))
-        late = [one for one in requests if not one.done and one.due_ms + RESOLUTION_MS < now_ms]
+        late = [
+            request
+            for request in requests
+            if not request.done and request.due_ms + RESOLUTION_MS < now_ms
+        ]
         assert not late
     assert not table.coordinated
 

@@ -1,4 +1,4 @@
-"""A quorum counts each node once in each of its groups, and knows when it is over."""
+"""Tests that a quorum counts each node once per group and detects success and failure."""
 
 from __future__ import annotations
 
@@ -38,22 +38,24 @@ answers = st.lists(st.tuples(st.booleans(), st.sampled_from(NODES + "x")), max_s
 def test_each_node_is_heard_once_and_each_group_needs_its_own(
     groups: list[QuorumGroup], answers: list[tuple[bool, str]]
 ) -> None:
-    def suffices(nodes: set[str]) -> bool:
+    def is_quorum(nodes: set[str]) -> bool:
         return all(len(nodes.intersection(group.nodes)) >= group.needed for group in groups)
 
-    asked = {node for group in groups for node in group.nodes}
-    quorum = Quorum(groups, asked)
-    heard: dict[str, bool] = {}
-    for says_yes, node in answers:
-        is_new = node in asked and node not in heard
-        if says_yes:
+    queried = {node for group in groups for node in group.nodes}
+    quorum = Quorum(groups, queried)
+    responses: dict[str, bool] = {}
+    for is_ack, node in answers:
+        is_new = node in queried and node not in responses
+        if is_ack:
             assert quorum.add_ack(node) == is_new
         else:
             quorum.add_failure(node)
         if is_new:
-            heard[node] = says_yes
-        assert quorum.is_reached == suffices({one for one, yes in heard.items() if yes})
-        assert quorum.is_missed != suffices({one for one in asked if heard.get(one, True)})
-        assert quorum.is_complete == (heard.keys() == asked)
-    again = Quorum(groups, asked).add_all(quorum)
-    assert (again.is_reached, again.is_missed) == (quorum.is_reached, quorum.is_missed)
+            responses[node] = is_ack
+        assert quorum.is_reached == is_quorum({name for name, acked in responses.items() if acked})
+        assert quorum.is_missed != is_quorum(
+            {name for name in queried if responses.get(name, True)}
+        )
+        assert quorum.is_complete == (responses.keys() == queried)
+    replayed = Quorum(groups, queried).add_all(quorum)
+    assert (replayed.is_reached, replayed.is_missed) == (quorum.is_reached, quorum.is_missed)

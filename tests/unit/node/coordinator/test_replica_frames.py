@@ -1,4 +1,4 @@
-"""What a replica makes of the messages of one frame, however they are mixed."""
+"""Tests for how a replica handles a frame with a mix of messages."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def cluster() -> SimulatedCluster:
 
 
 def content_of(value: bytes, counter: int = 1) -> bytes:
-    """An object with one version, the counter-th of n2's."""
+    """Return an encoded object whose only version is write number `counter` of n2."""
     stored = EMPTY_OBJECT
     for _ in range(counter):
         stored, _ = put_version(stored, value, actor="n2#1", seen=stored.context, stamp_ms=1)
@@ -46,7 +46,7 @@ def get(cluster: SimulatedCluster, number: int, key: bytes, known: bytes = b"") 
 
 
 def answers(cluster: SimulatedCluster, *messages: PeerMessage) -> list[PeerMessage]:
-    """What n1 answers to a frame of n2."""
+    """Deliver a frame from n2 to n1 and return n1's responses."""
     node = cluster.node("n1")
     node.outbox.clear()
     node.on_peer_frame(PeerFrame("n2", node.ring_epoch, list(messages)), cluster.now)
@@ -54,7 +54,7 @@ def answers(cluster: SimulatedCluster, *messages: PeerMessage) -> list[PeerMessa
 
 
 def held(cluster: SimulatedCluster, key: bytes) -> bytes | None:
-    """What n1 has of a key."""
+    """Return n1's content for the key, or None."""
     return cluster.primary_records(key.decode())["n1"]
 
 
@@ -63,7 +63,7 @@ def test_a_bad_message_is_dropped_and_those_around_it_are_handled(
 ) -> None:
     node = cluster.node("n1")
     good = content_of(b"v")
-    told = answers(
+    responses = answers(
         cluster,
         put(cluster, 1, b"a", good),
         put(cluster, 2, b"b", b"no object"),
@@ -71,7 +71,7 @@ def test_a_bad_message_is_dropped_and_those_around_it_are_handled(
         put(cluster, 4, b"d", good),
         get(cluster, 5, b"d", compute_digest(good)),
     )
-    assert told == [ReplicaPutAck(1), ReplicaPutAck(4), ReplicaSame(5)]
+    assert responses == [ReplicaPutAck(1), ReplicaPutAck(4), ReplicaSame(5)]
     assert node.rejected_messages == 2
     assert [event.kind for event in node.outbox.events].count("message_refused") == 2
     assert [held(cluster, key) for key in (b"a", b"b", b"c", b"d")] == [good, None, None, good]
@@ -79,7 +79,7 @@ def test_a_bad_message_is_dropped_and_those_around_it_are_handled(
 
 def test_messages_of_one_frame_are_handled_in_their_order(cluster: SimulatedCluster) -> None:
     first, second = content_of(b"v"), content_of(b"v", counter=2)
-    told = answers(
+    responses = answers(
         cluster,
         get(cluster, 1, b"k"),
         put(cluster, 2, b"k", first),
@@ -87,7 +87,7 @@ def test_messages_of_one_frame_are_handled_in_their_order(cluster: SimulatedClus
         put(cluster, 4, b"k", second),
         get(cluster, 5, b"k", compute_digest(first)),
     )
-    assert told == [
+    assert responses == [
         ReplicaGetReply(1, ReplicaState.ABSENT),
         ReplicaPutAck(2),
         ReplicaSame(3),
@@ -98,16 +98,16 @@ def test_messages_of_one_frame_are_handled_in_their_order(cluster: SimulatedClus
 
 def test_what_is_past_its_deadline_is_left_and_the_rest_is_done(cluster: SimulatedCluster) -> None:
     node, content = cluster.node("n1"), content_of(b"v")
-    over_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
-    told = answers(
+    expired_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
+    responses = answers(
         cluster,
-        ReplicaPut(1, b"late", content, b"", over_ms),
+        ReplicaPut(1, b"late", content, b"", expired_ms),
         put(cluster, 2, b"k", content),
-        ReplicaGet(3, b"k", b"", over_ms),
-        ReplicaGet(4, b"k", compute_digest(content), over_ms + 1),
+        ReplicaGet(3, b"k", b"", expired_ms),
+        ReplicaGet(4, b"k", compute_digest(content), expired_ms + 1),
     )
-    assert [type(message) for message in told] == [ReplicaRefused, ReplicaPutAck, ReplicaSame]
-    assert told[1:] == [ReplicaPutAck(2), ReplicaSame(4)]
+    assert [type(message) for message in responses] == [ReplicaRefused, ReplicaPutAck, ReplicaSame]
+    assert responses[1:] == [ReplicaPutAck(2), ReplicaSame(4)]
     assert node.parts.replica_service.stale_requests == 2
     assert held(cluster, b"late") is None
 
@@ -118,13 +118,13 @@ def test_a_repair_is_merged_only_until_its_deadline(
 ) -> None:
     content = content_of(b"v")
     deadline_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - late_ms
-    told = answers(
+    responses = answers(
         cluster,
         HandoffPut(1, b"a", content, b"", deadline_ms),
         HomeCopies(2, ((b"b", compute_digest(content), content, b""),), deadline_ms),
         RepairKeys(3, ((b"c", content, b""),), deadline_ms),
     )
-    assert len(told) == 3 - cluster.node("n1").parts.replica_service.stale_requests
+    assert len(responses) == 3 - cluster.node("n1").parts.replica_service.stale_requests
     assert {held(cluster, key) for key in (b"a", b"b", b"c")} == {None if late_ms else content}
 
 
@@ -134,10 +134,10 @@ def test_several_gets_in_one_message_are_answered_as_one_but_for_those_that_diff
     content = content_of(b"v")
     answers(cluster, put(cluster, 1, b"a", content), put(cluster, 2, b"b", content))
     digest = compute_digest(content)
-    asked = [(b"a", digest), (b"b", b"another digest"), (b"none", digest)]
+    gets = [(b"a", digest), (b"b", b"another digest"), (b"none", digest)]
     deadline_ms = cluster.now.wall_ms + 1000
-    assert answers(cluster, ReplicaGets(3, asked[:1], deadline_ms)) == [ReplicaSame(3)]
-    assert answers(cluster, ReplicaGets(4, asked, deadline_ms)) == [
+    assert answers(cluster, ReplicaGets(3, gets[:1], deadline_ms)) == [ReplicaSame(3)]
+    assert answers(cluster, ReplicaGets(4, gets, deadline_ms)) == [
         ReplicaGetReply(4, ReplicaState.DIFFERENT, content, b"", 1),
         ReplicaGetReply(4, ReplicaState.ABSENT, index=2),
         ReplicaSame(4, [1, 2]),
@@ -146,8 +146,8 @@ def test_several_gets_in_one_message_are_answered_as_one_but_for_those_that_diff
 
 def test_several_gets_past_their_deadline_are_all_counted(cluster: SimulatedCluster) -> None:
     node = cluster.node("n1")
-    over_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
-    assert not answers(cluster, ReplicaGets(1, [(b"a", b""), (b"b", b"")], over_ms))
+    expired_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
+    assert not answers(cluster, ReplicaGets(1, [(b"a", b""), (b"b", b"")], expired_ms))
     assert node.parts.replica_service.stale_requests == 2
 
 
@@ -193,10 +193,10 @@ def test_several_puts_are_refused_together(
 ) -> None:
     node = cluster.node("n1")
     put_a = (b"a", content_of(b"v"), b"", b"", 0)
-    over_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
-    (late,) = answers(cluster, ReplicaPuts(1, [put_a, put_a], over_ms))
+    expired_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
+    (late,) = answers(cluster, ReplicaPuts(1, [put_a, put_a], expired_ms))
     monkeypatch.setattr(node.parts.replica.storage, "accepts_writes", lambda: False)
-    (full,) = answers(cluster, ReplicaPuts(2, [put_a, put_a], over_ms + 1000))
+    (full,) = answers(cluster, ReplicaPuts(2, [put_a, put_a], expired_ms + 1000))
     assert (type(late), late.id, late.kind) == (ReplicaRefused, 1, FailureKind.UNAVAILABLE)
     assert (type(full), full.id, full.kind) == (ReplicaRefused, 2, FailureKind.OVERLOADED)
     assert held(cluster, b"a") is None

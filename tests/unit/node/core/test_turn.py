@@ -1,4 +1,4 @@
-"""The order of a turn, and when it looks at the timers: now and then for puts and gets."""
+"""Tests for the order of steps in a turn and for throttled timer polling."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from kvctl_node.protocol.peer_messages import PeerFrame
 
 
 class TimedPart:
-    """A part of the process, due at a time of its own."""
+    """A runtime component with its own timer."""
 
     def __init__(self) -> None:
         self.due_s = math.inf
@@ -28,6 +28,7 @@ class TimedPart:
 
 
 def looks(timers: Timers, at_s: float) -> bool:
+    """Tick the timers at `at_s` and return True if they were polled."""
     timers.on_tick(Instant(at_s, 0))
     return timers.has_polled
 
@@ -39,7 +40,7 @@ def part() -> TimedPart:
 
 @pytest.fixture
 def timers(part: TimedPart) -> Timers:
-    """Those of a node that has just looked at them, at 100 s, and has nothing to do for long."""
+    """Return the timers of an idle node that last polled them at 100 s."""
     cluster = SimulatedCluster(1)
     timers = cluster.node("n1").timers
     timers.runtime_timers = (part,)
@@ -79,5 +80,5 @@ def test_a_message_that_may_have_left_something_to_do_has_them_looked_at(
 ) -> None:
     timers.poll_requested = True
     assert looks(timers, 100.0)
-    assert not looks(timers, 100.0), "once"
+    assert not looks(timers, 100.0), "a request triggers only one poll"
     assert part.ticks == 1

@@ -1,4 +1,4 @@
-"""The failure detector: who may conclude what, from which evidence."""
+"""Tests for the evidence that the failure detector needs to mark a node suspect or down."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def at(seconds: float) -> Instant:
 
 
 class Watcher:
-    """n1, which judges the others by their records. The window is 4 s."""
+    """The failure detector of n1 and its gossip records, with a 4 s window."""
 
     def __init__(self) -> None:
         self.records = {member_id(name): Member(member_id(name), generation=1) for name in ALL}
@@ -29,15 +29,15 @@ class Watcher:
         assert self.judge(0) == dict.fromkeys(ALL, UP)
 
     def hear(self, seconds: float, *names: str, generation: int = 1) -> None:
-        """They were alive at that time."""
+        """Record a heartbeat from each named node at `seconds`."""
         for name in names:
             record = self.records[member_id(name)]
             record.heard_s, record.generation = seconds, generation
 
     def observe(self, observer: str, accused: dict[str, int]) -> None:
-        """A member's record says whom it misses, and in which generation."""
-        missed = {member_id(name): generation for name, generation in accused.items()}
-        self.records[member_id(observer)].set(StateKey.ACCUSED, encode_suspicions(missed))
+        """Record that `observer` suspects the given nodes, each in the given generation."""
+        suspicions = {member_id(name): generation for name, generation in accused.items()}
+        self.records[member_id(observer)].set(StateKey.ACCUSED, encode_suspicions(suspicions))
 
     def judge(self, seconds: float, reachable: tuple[str, ...] = ALL) -> dict[str, Liveness]:
         self.detector.evaluate(ALL, reachable, at(seconds))
@@ -46,12 +46,12 @@ class Watcher:
 
 
 CASES = {
-    "a failed contact alone suspects": ("", 3.9, ("n3", "n4"), 1, SUSPECT),
-    "a window has to pass": ("n2", 3.9, ALL, 1, UP),
-    "own silence alone suspects": ("n2", 4.0, ALL, None, SUSPECT),
-    "own silence and a fresh observation make down": ("n2", 4.0, ALL, 1, DOWN),
-    "an observation of another generation does not count": ("n2", 4.0, ALL, 7, SUSPECT),
-    "an observation is as fresh as its observer": ("n2 n3", 4.0, ALL, 1, SUSPECT),
+    "failed contact alone gives suspect": ("", 3.9, ("n3", "n4"), 1, SUSPECT),
+    "up until the window has passed": ("n2", 3.9, ALL, 1, UP),
+    "local silence alone gives suspect": ("n2", 4.0, ALL, None, SUSPECT),
+    "local silence and a fresh suspicion give down": ("n2", 4.0, ALL, 1, DOWN),
+    "suspicion of another generation is ignored": ("n2", 4.0, ALL, 7, SUSPECT),
+    "suspicion from a silent observer is ignored": ("n2 n3", 4.0, ALL, 1, SUSPECT),
 }
 
 
@@ -61,44 +61,44 @@ CASES = {
 def test_what_is_believed_of_n2(
     silent: str, seconds: float, reachable: tuple[str, ...], observed: int | None, belief: Liveness
 ) -> None:
-    """`observed`: the generation that n3 misses."""
-    one = Watcher()
-    one.hear(3.9, *(name for name in ALL if name not in silent))
+    """`observed` is the generation of n2 that n3 suspects."""
+    watcher = Watcher()
+    watcher.hear(3.9, *(name for name in ALL if name not in silent))
     if observed is not None:
-        one.observe("n3", {"n2": observed})
-    assert one.judge(seconds, reachable)["n2"] == belief
-    accuses = "n2" in silent and seconds >= 4
-    assert one.detector.suspicions().get("n2") == (1 if accuses else None)
+        watcher.observe("n3", {"n2": observed})
+    assert watcher.judge(seconds, reachable)["n2"] == belief
+    suspects = "n2" in silent and seconds >= 4
+    assert watcher.detector.suspicions().get("n2") == (1 if suspects else None)
 
 
 def test_a_verdict_survives_one_late_heartbeat_of_its_observer_and_ends_with_a_newer_one() -> None:
-    one = Watcher()
-    one.hear(4.6, "n3")
-    one.observe("n3", {"n2": 1})
-    assert one.judge(4.7)["n2"] == DOWN
-    assert one.detector.observers_of("n2") == ("n1", "n3")
-    assert one.judge(9)["n2"] == DOWN, "one late heartbeat of n3 is forgiven"
-    assert one.judge(12.7)["n2"] == SUSPECT, "two windows are not"
-    one.hear(13, "n2", "n3")
-    assert one.judge(13, ("n3", "n4"))["n2"] == SUSPECT, "only contact makes up"
-    assert one.judge(13)["n2"] == UP
+    watcher = Watcher()
+    watcher.hear(4.6, "n3")
+    watcher.observe("n3", {"n2": 1})
+    assert watcher.judge(4.7)["n2"] == DOWN
+    assert watcher.detector.observers_of("n2") == ("n1", "n3")
+    assert watcher.judge(9)["n2"] == DOWN, "one late heartbeat from n3 is tolerated"
+    assert watcher.judge(12.7)["n2"] == SUSPECT, "n3's suspicion expires after two windows"
+    watcher.hear(13, "n2", "n3")
+    assert watcher.judge(13, ("n3", "n4"))["n2"] == SUSPECT, "only direct contact marks a node up"
+    assert watcher.judge(13)["n2"] == UP
 
 
 def test_a_node_that_was_stalled_itself_accuses_nobody_for_a_whole_window() -> None:
-    one = Watcher()
-    one.observe("n3", {"n2": 1})
-    one.detector.on_local_pause(at(60))
-    assert set(one.judge(63.9).values()) == {UP} and one.detector.suspicions() == {}
-    assert one.judge(64)["n2"] != UP
+    watcher = Watcher()
+    watcher.observe("n3", {"n2": 1})
+    watcher.detector.on_local_pause(at(60))
+    assert set(watcher.judge(63.9).values()) == {UP} and watcher.detector.suspicions() == {}
+    assert watcher.judge(64)["n2"] != UP
 
 
 def test_a_member_that_left_is_watched_no_more_until_it_is_back() -> None:
-    one = Watcher()
-    one.detector.set_members(["n3", "n4"], at(1))
-    assert "n2" not in one.detector.members and one.detector.left == {"n2": 1}
-    one.detector.set_members(ALL, at(2))
-    assert one.detector.members["n2"].belief == SUSPECT, "until it answers"
-    one.detector.check_invariants()
+    watcher = Watcher()
+    watcher.detector.set_members(["n3", "n4"], at(1))
+    assert "n2" not in watcher.detector.members and watcher.detector.left == {"n2": 1}
+    watcher.detector.set_members(ALL, at(2))
+    assert watcher.detector.members["n2"].belief == SUSPECT, "suspect until it responds"
+    watcher.detector.check_invariants()
 
 
 @given(
@@ -117,24 +117,24 @@ def test_a_member_that_left_is_watched_no_more_until_it_is_back() -> None:
     )
 )
 def test_down_always_rests_on_own_silence_and_a_fresh_second_observer(steps) -> None:
-    one, now_s = Watcher(), 0.0
+    watcher, now_s = Watcher(), 0.0
     heard_s = dict.fromkeys(ALL, 0.0)
-    for what, first, second in steps:
-        if what == "news":
-            one.hear(now_s, first, generation=second)
+    for action, first, second in steps:
+        if action == "news":
+            watcher.hear(now_s, first, generation=second)
             heard_s[first] = now_s
-        elif what == "observes":
-            one.observe(first, second)
+        elif action == "observes":
+            watcher.observe(first, second)
         else:
             now_s += first
-            if what == "stall":
-                one.detector.on_local_pause(at(now_s))
+            if action == "stall":
+                watcher.detector.on_local_pause(at(now_s))
                 heard_s = dict.fromkeys(ALL, now_s)
-        beliefs = one.judge(now_s, tuple(second) if what == "wait" else ALL)
-        window_s = one.detector.window_s
-        for name in (name for name, belief in beliefs.items() if belief == DOWN):
+        liveness = watcher.judge(now_s, tuple(second) if action == "wait" else ALL)
+        window_s = watcher.detector.window_s
+        for name in (name for name, state in liveness.items() if state == DOWN):
             assert now_s - heard_s[name] >= window_s
-            others = one.detector.members[name].observers
+            others = watcher.detector.members[name].observers
             assert others and name not in others
             assert all(now_s - heard_s[other] < 2 * window_s for other in others)
 
@@ -146,7 +146,7 @@ def test_the_window_is_fixed_up_to_ten_members_and_then_grows_as_news_takes_long
 
 def test_phi_is_one_when_nine_of_ten_such_silences_would_have_ended() -> None:
     phi = PhiAccrual(1.0)
-    assert phi.phi(100.0) == 0.0, "no news yet"
+    assert phi.phi(100.0) == 0.0, "no heartbeat yet"
     for second in range(100):
         phi.on_heartbeat(float(second))
     assert phi.phi(99 + 2.302585) == pytest.approx(1.0, abs=1e-3)

@@ -1,4 +1,4 @@
-"""Gossip: after three messages both know the newer of everything, and no record has gaps."""
+"""Tests that a three-message gossip exchange syncs both nodes and leaves no version gaps."""
 
 from __future__ import annotations
 
@@ -66,28 +66,28 @@ def known(one: Gossip) -> dict[int, tuple]:
     )
 )
 def test_after_an_exchange_both_know_the_newer_of_every_record(steps) -> None:
-    everybody = [gossip(f"n{index}") for index in range(5)]
-    for at, what, number in steps:
-        own = everybody[at].own
-        if what == "beat":
+    nodes = [gossip(f"n{index}") for index in range(5)]
+    for position, action, number in steps:
+        own = nodes[position].own
+        if action == "beat":
             own.beat(0.0)
-        elif what == "set":
+        elif action == "set":
             own.set(StateKey.ACTOR_EPOCH, number % 7)
-        elif what == "restart":
+        elif action == "restart":
             own.begin_generation(own.generation + 1)
         else:
-            other = everybody[(at + 1 + number % 4) % 5]
-            before = [known(everybody[at]), known(other)]
-            exchange(everybody[at], other)
-            assert known(everybody[at]) == known(other)
+            other = nodes[(position + 1 + number % 4) % 5]
+            before = [known(nodes[position]), known(other)]
+            exchange(nodes[position], other)
+            assert known(nodes[position]) == known(other)
             for identifier, record in known(other).items():
-                stamps = [one[identifier][:3] for one in before if identifier in one]
+                stamps = [node[identifier][:3] for node in before if identifier in node]
                 assert record[:2] == max(stamp[:2] for stamp in stamps)
-    for one in everybody:
-        for other in everybody:
-            if one is not other:
-                exchange(one, other)
-    assert all(known(one) == known(everybody[0]) for one in everybody)
+    for node in nodes:
+        for other in nodes:
+            if node is not other:
+                exchange(node, other)
+    assert all(known(node) == known(nodes[0]) for node in nodes)
 
 
 def test_nobody_changes_this_nodes_own_record() -> None:
@@ -143,7 +143,7 @@ def test_bytes_that_end_in_the_middle_of_an_entry_are_refused(decode) -> None:
         decode(b"\0" * 13)
 
 
-# ------------------------------------------------------------ records
+# ------------------------------------------------------------ member records
 
 NAME = "n1"
 KEYS = (StateKey.RING_EPOCH, StateKey.ACTOR_EPOCH, StateKey.KEEPS_HINTS)
@@ -159,7 +159,7 @@ steps = st.lists(
 
 
 def history(operations) -> list[Member]:
-    """All states of one owner's record, oldest first."""
+    """Return every state of a member's own record, oldest first."""
     owner = Member(member_id(NAME), generation=1)
     owner.set(StateKey.NAME, NAME.encode())
     states = [deepcopy(owner)]
@@ -177,10 +177,9 @@ def history(operations) -> list[Member]:
 
 @given(steps, st.lists(st.tuples(st.integers(0, 30), st.integers(0, 30)), max_size=30))
 def test_a_copy_at_a_version_holds_exactly_what_the_owner_had_set_by_then(operations, picks):
-    """Deltas between any two states, lost, repeated and out of order, leave no gaps, and the newest
-    record wins."""
+    """Lost, repeated and reordered deltas leave no gaps, and the newest record wins."""
     states = history(operations)
-    at_version = {(one.generation, one.version): one.values for one in states}
+    at_version = {(snapshot.generation, snapshot.version): snapshot.values for snapshot in states}
     copy = Member(member_id(NAME))
     for base, later in picks:
         known, state = states[base % len(states)], states[later % len(states)]

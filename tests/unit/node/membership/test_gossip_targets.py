@@ -1,4 +1,4 @@
-"""Whom a round talks to."""
+"""Tests for the choice of gossip and probe targets."""
 
 import random
 

@@ -1,4 +1,4 @@
-"""First-hand liveness: what makes a link dead, and what brings it back."""
+"""Tests for direct liveness probes: when a peer becomes unreachable and when it recovers."""
 
 from __future__ import annotations
 
@@ -13,14 +13,17 @@ def at(seconds: float) -> Instant:
 
 
 def play(course: str) -> PeerLiveness:
-    """What n1 makes of n2: the second of each event, its name, and the number of a probe."""
+    """Replay events about n2 and return n1's liveness view.
+
+    Each comma-separated event has a time in seconds, an action and an optional probe number.
+    """
     liveness = PeerLiveness("n1", ["n2", "n3"], dead_after_ms=3000)
     for event in course.split(", "):
-        seconds, what, *numbers = event.split()
+        seconds, action, *numbers = event.split()
         now, sequence = at(float(seconds)), int("".join(numbers) or 0)
-        match what:
+        match action:
             case "opens" | "closes":
-                liveness.on_link("n2", what == "opens", now)
+                liveness.on_link("n2", action == "opens", now)
             case "asks":
                 liveness.on_probe("n2", sequence, now)
             case "answers":
@@ -42,21 +45,30 @@ SILENT = ALIVE + "4 asks 2, 5 asks 3, "
 
 
 CASES = {
-    "hearing proves the other direction only": ("0 heard, 0 opens", False),
-    "an answer proves both": ("0 opens, 0 asks 1, 0.1 answers 1", True),
-    "if there is a way to ask more": ("0 asks 1, 0 answers 1", False),
-    "a closed connection is dead at once": (ALIVE + "4 closes", False),
-    "an open one is no process that answers": (ALIVE + "4 closes, 5 opens", False),
-    "the next answer is": (ALIVE + "4 closes, 5 opens, 5 asks 2, 5 answers 2", True),
-    "a probe has three seconds": (SILENT + "6.5 heard, 6.9 looks", True),
-    "the first unanswered one counts": (SILENT + "6.5 heard, 7 looks", False),
-    "an answer from before proves nothing": (SILENT + "7 looks, 7.5 answers 2", False),
-    "nor does it later": (SILENT + "7 looks, 8 asks 4, 8.1 answers 2", False),
-    "one to a question since does": (SILENT + "7 looks, 8 asks 4, 8.1 answers 4", True),
-    "who was stalled itself forgives": (SILENT + "60 stalled, 62.9 looks", True),
-    "for three seconds": (SILENT + "60 stalled, 63 looks", False),
-    "who is distrusted": (ALIVE + "1 distrusts", False),
-    "owes a new answer": (ALIVE + "1 distrusts, 1 asks 2, 1 answers 2", True),
+    "inbound traffic proves only one direction": ("0 heard, 0 opens", False),
+    "probe response proves both directions": ("0 opens, 0 asks 1, 0.1 answers 1", True),
+    "probe response needs an open link": ("0 asks 1, 0 answers 1", False),
+    "closed link is unreachable immediately": (ALIVE + "4 closes", False),
+    "reopened link alone is not enough": (ALIVE + "4 closes, 5 opens", False),
+    "response after reopening restores the peer": (
+        ALIVE + "4 closes, 5 opens, 5 asks 2, 5 answers 2",
+        True,
+    ),
+    "probe has three seconds": (SILENT + "6.5 heard, 6.9 looks", True),
+    "timeout starts at the first unanswered probe": (SILENT + "6.5 heard, 7 looks", False),
+    "response to an expired probe is ignored": (SILENT + "7 looks, 7.5 answers 2", False),
+    "expired response is ignored after a new probe": (
+        SILENT + "7 looks, 8 asks 4, 8.1 answers 2",
+        False,
+    ),
+    "response to a new probe restores the peer": (
+        SILENT + "7 looks, 8 asks 4, 8.1 answers 4",
+        True,
+    ),
+    "local pause extends the timeout": (SILENT + "60 stalled, 62.9 looks", True),
+    "extension lasts three seconds": (SILENT + "60 stalled, 63 looks", False),
+    "peer can be marked unreachable": (ALIVE + "1 distrusts", False),
+    "new response restores a marked peer": (ALIVE + "1 distrusts, 1 asks 2, 1 answers 2", True),
 }
 
 

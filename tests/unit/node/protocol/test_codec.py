@@ -1,4 +1,4 @@
-"""The codec: every message survives the round trip, and no bytes do worse than a counted error."""
+"""Tests that every message round-trips and that invalid bytes raise only a classified error."""
 
 from __future__ import annotations
 
@@ -61,12 +61,12 @@ SIMPLE: dict[object, st.SearchStrategy[object]] = {
 
 
 def values_of(annotation: object) -> st.SearchStrategy[object]:
-    """A strategy for the value of a message field, from its annotation."""
+    """Return a Hypothesis strategy for a message field with this type annotation."""
     if annotation in SIMPLE:
         return SIMPLE[annotation]
     origin, parameters = typing.get_origin(annotation), typing.get_args(annotation)
     if origin in (typing.Union, types.UnionType):
-        return st.one_of([values_of(one) for one in parameters])
+        return st.one_of([values_of(parameter) for parameter in parameters])
     if origin is typing.Annotated:
         assert parameters[0] is int
         return st.integers(parameters[1].ge, parameters[1].le)
@@ -77,7 +77,7 @@ def values_of(annotation: object) -> st.SearchStrategy[object]:
     if origin is tuple and parameters[-1] is Ellipsis:
         return st.lists(values_of(parameters[0]), max_size=4).map(tuple)
     if origin is tuple:
-        return st.tuples(*[values_of(one) for one in parameters])
+        return st.tuples(*[values_of(parameter) for parameter in parameters])
     assert isinstance(annotation, type) and issubclass(annotation, msgspec.Struct), annotation
     hints = typing.get_type_hints(annotation, include_extras=True)
     fields = {name: values_of(hints[name]) for name in annotation.__struct_fields__}
@@ -104,12 +104,12 @@ def test_each_message_type_keeps_every_field(kind: Kind) -> None:
     @given(values_of(kind))
     def check(message: object) -> None:
         if kind in REQUESTS:
-            back = decode_requests(encode_frame([message]))
+            decoded = decode_requests(encode_frame([message]))
         elif kind in REPLIES:
-            back = decode_replies(encode_frame([message]))
+            decoded = decode_replies(encode_frame([message]))
         else:
-            back = decode_peer_frame(encode_as_peer([message])).messages
-        assert (back, type(back[0])) == ([message], kind)
+            decoded = decode_peer_frame(encode_as_peer([message])).messages
+        assert (decoded, type(decoded[0])) == ([message], kind)
 
     check()
 
@@ -129,7 +129,7 @@ def test_the_bytes_of_a_frame_stay_what_they_were() -> None:
     frame = PeerFrame("n1", 1, [ReplicaPutAck(5, [6])])
     assert encode_frame(frame) == b"\x05\x94\xa2n1\x01\x91\x93\x42\x05\x91\x06\xc4\x00"
     tags = [kind.__struct_config__.tag for kind in (*REQUESTS, *REPLIES, *PEER_MESSAGES)]
-    assert len(set(tags)) == len(tags), "each message has a tag of its own"
+    assert len(set(tags)) == len(tags), "message tags must be unique"
 
 
 @pytest.mark.slow
@@ -138,7 +138,9 @@ def test_each_request_finds_its_own_reply_among_all(replies: list) -> None:
     expected = []
     for message in replies:
         if isinstance(message, PutsDone):
-            expected += [msgspec.structs.replace(message.done, id=one) for one in message.ids]
+            expected += [
+                msgspec.structs.replace(message.done, id=request_id) for request_id in message.ids
+            ]
         else:
             expected.append(message)
     assert decode_expanded_replies(encode_frame(replies)) == expected
@@ -154,7 +156,7 @@ NESTED = b"\x91" * 1_000_000
     ("decode", "data", "reason"),
     [
         *((decode, b"", "empty") for decode in DECODERS),
-        *((decode, bytes([one]) + b"\x90", "version") for decode in DECODERS for one in (4, 6)),
+        *((decode, bytes([value]) + b"\x90", "version") for decode in DECODERS for value in (4, 6)),
         (decode_requests, VERSION + b"\x91\x92\x63\x01", "unknown_message"),
         (decode_peer_frame, VERSION + b"\x93\xa2n1\x00\x91\x92\x63\x01", "unknown_message"),
         (decode_requests, VERSION + b"\x91\x92\x04\xa1x", "malformed"),
@@ -170,10 +172,10 @@ NESTED = b"\x91" * 1_000_000
         (decode_peer_frame, encode_as_peer([ReplicaPutAck(1)] * (MANY + 1)), "oversized"),
         (decode_peer_frame, VERSION + b"\x93\xa2\xff\xfe\x00\x90", "malformed"),
         (decode_replies, encode_frame([AdminDone(1, {"a": None})])[:-1] + NESTED, "malformed"),
-        # Also where the decoder only skips: a later version may append fields to a message.
+        # Nesting is also limited in skipped fields, which a later version may append.
         (decode_peer_frame, VERSION + b"\x94\xa2n1\x00\x90" + NESTED, "malformed"),
     ],
-    ids=lambda one: one if isinstance(one, str) else "",
+    ids=lambda value: value if isinstance(value, str) else "",
 )
 def test_a_malformed_frame_is_refused_with_its_reason(
     decode: Decode, data: bytes, reason: str
@@ -188,7 +190,9 @@ def test_as_many_messages_as_are_allowed_fit_into_a_frame() -> None:
     assert len(decode_requests(encode_frame([ClientDescribe(1)] * MANY))) == MANY
 
 
-@pytest.mark.parametrize("header", [b"\xdd", b"\xdf", b"\xc6", b"\xdb"], ids=lambda one: one.hex())
+@pytest.mark.parametrize(
+    "header", [b"\xdd", b"\xdf", b"\xc6", b"\xdb"], ids=lambda value: value.hex()
+)
 @pytest.mark.parametrize(
     "place",
     [
@@ -233,9 +237,9 @@ def test_random_and_mutated_frames_raise_nothing_but_a_malformed_frame_error(
     for position, value in changes:
         data[position % len(data)] = value
     cut = place % len(data)
-    for damaged in (data, data[:cut], data[:cut] + inserted + data[cut:]):
+    for mutated in (data, data[:cut], data[:cut] + inserted + data[cut:]):
         for decode in DECODERS:
             try:
-                decode(bytes(damaged))
+                decode(bytes(mutated))
             except MalformedFrameError as error:
                 assert error.reason in REASONS

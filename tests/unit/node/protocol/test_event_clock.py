@@ -1,4 +1,4 @@
-"""The trace clock: what came before what, carried on frames, bounded, and nearly free."""
+"""Tests for the event clock, a bounded vector clock that frames carry to order events."""
 
 from __future__ import annotations
 
@@ -48,22 +48,24 @@ def test_the_same_bytes_from_a_sender_are_not_looked_into_again(
 
 
 @given(st.lists(st.tuples(st.integers(0, 3), st.integers(0, 3), st.booleans()), max_size=60))
-@example([(0, 1, True), (1, 0, True), (0, 0, True)])  # there and back
-@example([(0, 1, True), (1, 2, False), (2, 2, True)])  # through a node that tells nothing itself
+@example([(0, 1, True), (1, 0, True), (0, 0, True)])  # A round trip.
+@example(
+    [(0, 1, True), (1, 2, False), (2, 2, True)]
+)  # Through a node that emits no event in between.
 def test_a_clock_knows_exactly_the_events_that_came_before(
     steps: list[tuple[int, int, bool]],
 ) -> None:
     clocks = [EventClock(f"n{index}") for index in range(4)]
     pasts: list[dict[str, int]] = [{} for _ in range(4)]
-    for sender, receiver, tells in steps:
-        if tells:
+    for sender, receiver, emits in steps:
+        if emits:
             stamp = clocks[sender].advance()
             pasts[sender][f"n{sender}"] = pasts[sender].get(f"n{sender}", 0) + 1
-            assert {name: at for name, at in stamp.items() if at} == pasts[sender]
+            assert {name: count for name, count in stamp.items() if count} == pasts[sender]
         if sender != receiver:
             clocks[receiver].merge(f"n{sender}", clocks[sender].encoded)
-            for name, at in pasts[sender].items():
-                pasts[receiver][name] = max(at, pasts[receiver].get(name, 0))
+            for name, count in pasts[sender].items():
+                pasts[receiver][name] = max(count, pasts[receiver].get(name, 0))
         clocks[receiver].check_invariants()
 
 

@@ -1,4 +1,4 @@
-"""The list of event kinds, which the command line and the manual use, is that of the nodes."""
+"""Tests that the event catalog used by the CLI and the manual matches what nodes emit."""
 
 from __future__ import annotations
 
@@ -12,9 +12,11 @@ from kvctl_node.protocol.events import EVENT_KINDS, KEY_EVENTS
 
 
 def recorded_events() -> dict[str, set[str]]:
-    """Kind → the fields that are written out where a node gives it to `record`; "*" for a kind that
-    only gets there in a variable."""
-    told: dict[str, set[str]] = {}
+    """Return the keyword fields that the node's source passes to `record`, by event kind.
+
+    A kind that is only passed through a variable maps to `{"*"}`.
+    """
+    fields_by_kind: dict[str, set[str]] = {}
     mentioned: set[str] = set()
     for path in Path(kvctl_node.__file__).parent.rglob("*.py"):
         if path.name == "events.py":
@@ -26,8 +28,8 @@ def recorded_events() -> dict[str, set[str]]:
                 for kind in node.args[:1]:
                     if isinstance(kind, ast.Constant):
                         fields = {field.arg or "*" for field in node.keywords}
-                        told.setdefault(str(kind.value), set()).update(fields)
-    return {kind: {"*"} for kind in mentioned} | told
+                        fields_by_kind.setdefault(str(kind.value), set()).update(fields)
+    return {kind: {"*"} for kind in mentioned} | fields_by_kind
 
 
 @pytest.mark.slow

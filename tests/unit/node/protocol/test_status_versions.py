@@ -1,4 +1,4 @@
-"""Snapshots of nodes of other versions, and of nodes that talk nonsense."""
+"""Tests for decoding status snapshots that are malformed or come from other versions."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ STATUS_TAG = 37
 
 
 def read(snapshot: Any) -> NodeSnapshot:
-    """What kvctl makes of a snapshot as any node may send it."""
+    """Decode a status reply that carries the given raw snapshot."""
     frame = bytes([PROTOCOL_VERSION]) + msgspec.msgpack.encode([[STATUS_TAG, 1, snapshot]])
     [reply] = decode_replies(frame)
     assert isinstance(reply, StatusDone)
@@ -28,10 +28,10 @@ def read(snapshot: Any) -> NodeSnapshot:
 
 
 def test_fields_may_be_missing_or_new() -> None:
-    said = {"keys": 7, "tomorrow": [1, {"a": 2}], "transport": {"delayed_frames": 3, "moons": 2}}
-    assert read(said) == NodeSnapshot(keys=7, transport=TransportSnapshot(delayed_frames=3))
-    [[tag, _, sent]] = msgspec.msgpack.decode(encode_frame([StatusDone(1, read(said))])[1:])
-    assert (tag, sent["keys"]) == (STATUS_TAG, 7), "it is a map by field name"
+    raw = {"keys": 7, "tomorrow": [1, {"a": 2}], "transport": {"delayed_frames": 3, "moons": 2}}
+    assert read(raw) == NodeSnapshot(keys=7, transport=TransportSnapshot(delayed_frames=3))
+    [[tag, _, sent]] = msgspec.msgpack.decode(encode_frame([StatusDone(1, read(raw))])[1:])
+    assert (tag, sent["keys"]) == (STATUS_TAG, 7), "the snapshot is a map keyed by field name"
 
 
 @pytest.mark.parametrize("said", [{"keys": "seven"}, {"peers": {"n2": True}}, [1, 2], None])

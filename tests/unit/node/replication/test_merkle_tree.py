@@ -1,4 +1,4 @@
-"""The Merkle tree equals its recomputation, whatever is written, and whenever it is built."""
+"""Tests that the incrementally updated Merkle tree always equals a full recomputation."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def record(number: int) -> Record:
 
 
 class Disk:
-    """A storage engine and the tree that is told of every change, as `Replica` does it."""
+    """A storage engine and a Merkle tree that is updated on every change, as in `Replica`."""
 
     def __init__(self, partitions: int = PARTITIONS) -> None:
         self.partitions = partitions
@@ -39,11 +39,11 @@ class Disk:
         self.tree.on_change(partition, key, old, record(number))
 
     def put_new(self, keys: list[bytes], number: int) -> None:
-        """Those that are not there, together."""
-        places = [(partition_of(key, self.partitions), key) for key in keys]
-        held = self.storage.may_hold(placed(places))
-        new = placed(place for at, place in enumerate(places) if at not in held)
-        records = [record(number + at) for at in range(len(new.keys))]
+        """Store the keys that do not exist yet in one batch."""
+        positions = [(partition_of(key, self.partitions), key) for key in keys]
+        held = self.storage.may_hold(placed(positions))
+        new = placed(position for index, position in enumerate(positions) if index not in held)
+        records = [record(number + index) for index in range(len(new.keys))]
         self.storage.put_new(new, records)
         self.tree.on_new(new, records)
 
@@ -132,15 +132,15 @@ def test_a_damaged_record_makes_its_partition_damaged_and_the_others_stay_usable
     for key in KEYS:
         disk.put(key, 1)
     disk.storage.commit()
-    damaged = partition_of(KEYS[0], PARTITIONS)
-    disk.storage.corrupt(damaged, KEYS[0])
+    partition = partition_of(KEYS[0], PARTITIONS)
+    disk.storage.corrupt(partition, KEYS[0])
     disk.build()
-    assert disk.tree.corrupt == {damaged}
-    assert disk.pair().is_ready and disk.pair().corrupt == {damaged}
+    assert disk.tree.corrupt == {partition}
+    assert disk.pair().is_ready and disk.pair().corrupt == {partition}
     disk.tree.check_invariants(disk.storage)
-    disk.storage.put(damaged, KEYS[0], record(1))
-    disk.tree.on_change(damaged, KEYS[0], None, record(1))
-    disk.tree.schedule_rebuild(damaged, damaged + 1)
+    disk.storage.put(partition, KEYS[0], record(1))
+    disk.tree.on_change(partition, KEYS[0], None, record(1))
+    disk.tree.schedule_rebuild(partition, partition + 1)
     disk.build_on()
     assert disk.tree.corrupt == set()
     disk.tree.check_invariants(disk.storage)
@@ -162,16 +162,16 @@ def test_keys_are_estimated_until_the_tree_is_built() -> None:
     disk = Disk()
     for key in KEYS:
         disk.put(key, 1)
-    stored = 3 * len(KEYS)  # with older records and dropped copies
+    stored = 3 * len(KEYS)  # Includes older records and dropped ones.
     assert disk.tree.key_estimate(range(PARTITIONS), stored) == stored
-    assert disk.tree.key_estimate((), stored) == 0, "it owns nothing"
+    assert disk.tree.key_estimate((), stored) == 0, "the node owns no ranges"
     half = PARTITIONS // 2
     disk.tree.schedule_rebuild(0, half)
     disk.build_on()
     in_half = disk.tree.count_keys(range(half))
     assert 0 < in_half < len(KEYS)
     assert disk.tree.key_estimate(range(PARTITIONS), stored) == 2 * in_half
-    assert disk.tree.key_estimate(range(PARTITIONS), 1) == 1, "no more than storage counts"
+    assert disk.tree.key_estimate(range(PARTITIONS), 1) == 1, "capped at the storage engine's count"
     disk.build()
     assert disk.tree.key_estimate(range(PARTITIONS), stored) == len(KEYS)
 
@@ -181,23 +181,23 @@ def test_deleted_keys_are_no_keys_however_they_came_and_go() -> None:
         encode_object(
             put_version(EMPTY_OBJECT, value, actor="n1", seen=CausalContext(), stamp_ms=1)[0]
         )
-        for value in (None, b"\xc0")  # the byte that stands for a tombstone
+        for value in (None, b"\xc0")  # This value equals the byte that encodes a tombstone.
     )
-    gone, there = Record(deleted, b"g" * 16), Record(alive, b"t" * 16)
+    tombstone, live = Record(deleted, b"g" * 16), Record(alive, b"t" * 16)
     tree = MerkleTree(1)
     tree.schedule_rebuild(0, 1)
     tree.build_slice(MemoryStorageEngine(), 1)
     keys = placed([(0, b"a"), (0, b"b")])
-    seen = []
-    tree.on_new(keys, [there, gone])
-    seen.append(tree.key_estimate((0,), 9))
-    tree.on_change(0, b"a", there, gone)
-    seen.append(tree.key_estimate((0,), 9))
-    tree.on_change(0, b"a", gone, there)
-    seen.append(tree.key_estimate((0,), 9))
-    tree.on_change(0, b"b", gone, None)
-    seen.append(tree.key_estimate((0,), 9))
-    assert seen == [1, 0, 1, 1]
+    estimates = []
+    tree.on_new(keys, [live, tombstone])
+    estimates.append(tree.key_estimate((0,), 9))
+    tree.on_change(0, b"a", live, tombstone)
+    estimates.append(tree.key_estimate((0,), 9))
+    tree.on_change(0, b"a", tombstone, live)
+    estimates.append(tree.key_estimate((0,), 9))
+    tree.on_change(0, b"b", tombstone, None)
+    estimates.append(tree.key_estimate((0,), 9))
+    assert estimates == [1, 0, 1, 1]
     assert tree.count_keys((0,)) == 1
 
 
@@ -208,7 +208,7 @@ def test_a_listing_names_exactly_the_keys_of_the_leaves_asked_for(stop) -> None:
         disk.put(key, 1)
     partition = partition_of(KEYS[0], PARTITIONS)
     leaves = 1 << leaf_of(KEYS[0])
-    held, end = list_keys(disk.storage, partition, leaves, b"", stop)
+    listed, end = list_keys(disk.storage, partition, leaves, b"", stop)
     expected = sorted(
         key
         for key in KEYS
@@ -216,5 +216,5 @@ def test_a_listing_names_exactly_the_keys_of_the_leaves_asked_for(stop) -> None:
         and leaf_of(key) == leaf_of(KEYS[0])
         and (stop is None or key < stop)
     )
-    assert list(held) == expected and expected
+    assert list(listed) == expected and expected
     assert end == stop

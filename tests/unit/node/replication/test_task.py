@@ -1,4 +1,4 @@
-"""A story goes on when all have answered, or when the time is over."""
+"""Tests that a task resumes when all peers have responded or the timeout expires."""
 
 from __future__ import annotations
 
@@ -11,29 +11,32 @@ HELD = HomeHeld(7, ())
 
 
 def told(*steps: tuple[float, str, HomeHeld | HandoffAck] | float) -> tuple[list[str], float]:
-    """Who has answered after these steps, (when, who, what) or just when, and when it went on."""
-    outbox, done = Outbox(), list[tuple[list[str], float]]()
-    talk = TaskRunner(outbox, timeout_ms=2000)
+    """Run a task that queries n2 and n3, and return the responders and the time it resumed.
 
-    def story() -> Task[None]:
+    Each step is either a (time, sender, message) response or the time of a tick.
+    """
+    outbox, done = Outbox(), list[tuple[list[str], float]]()
+    runner = TaskRunner(outbox, timeout_ms=2000)
+
+    def task() -> Task[None]:
         yield 1.0
-        answers = yield from talk.request(
+        responses = yield from runner.request(
             dict.fromkeys(("n2", "n3"), HomeCopies(7, (), 0)), HomeHeld
         )
-        done.append((sorted(answers), talk.now.monotonic_s))
+        done.append((sorted(responses), runner.now.monotonic_s))
 
-    talk.start(story())
+    runner.start(task())
     for at_s in (0.0, 0.9, 1.0):
         assert not outbox.to_peers
-        talk.on_tick(Instant(at_s, 0))
+        runner.on_tick(Instant(at_s, 0))
     assert set(outbox.to_peers) == {"n2", "n3"}
     for step in steps:
         if isinstance(step, float):
-            talk.wake()  # ends no question
-            talk.on_tick(Instant(step, 0))
+            runner.wake()  # Waking the runner must not end a pending request.
+            runner.on_tick(Instant(step, 0))
         else:
-            talk.on_response(step[1], step[2], Instant(step[0], 0))
-    assert talk.next_s == float("inf")
+            runner.on_response(step[1], step[2], Instant(step[0], 0))
+    assert runner.next_s == float("inf")
     return done[0]
 
 
@@ -46,5 +49,8 @@ def test_after_the_time_it_goes_on_with_those_who_answered() -> None:
 
 
 def test_an_answer_to_another_question_or_of_another_kind_is_none() -> None:
-    strange = HomeHeld(8, ()), HandoffAck(7)
-    assert told(*[(1.1, "n2", one) for one in strange], (1.2, "n4", HELD), 3.0) == ([], 3.0)
+    unrelated = HomeHeld(8, ()), HandoffAck(7)
+    assert told(*[(1.1, "n2", message) for message in unrelated], (1.2, "n4", HELD), 3.0) == (
+        [],
+        3.0,
+    )

@@ -1,4 +1,4 @@
-"""Hypothesis strategies for clusters, and the checks that owners have to pass."""
+"""Hypothesis strategies for clusters and assertions about replica placement."""
 
 from __future__ import annotations
 
@@ -25,10 +25,10 @@ def server(name: str, capacity: float = 1.0, zone: str = "") -> RingNode:
 
 @st.composite
 def clusters(draw: st.DrawFn) -> tuple[list[RingNode], int]:
-    """Servers of any capacity and zone, and an N that they can hold."""
+    """Draw nodes with any capacity and zone, and a replication factor that they can satisfy."""
     count = draw(st.integers(1, 10))
-    servers = [server(f"n{i}", draw(capacities), draw(zones)) for i in range(1, count + 1)]
-    return servers, draw(st.integers(1, min(count, 5)))
+    nodes = [server(f"n{i}", draw(capacities), draw(zones)) for i in range(1, count + 1)]
+    return nodes, draw(st.integers(1, min(count, 5)))
 
 
 def equal_servers(count: int) -> list[RingNode]:
@@ -36,16 +36,16 @@ def equal_servers(count: int) -> list[RingNode]:
 
 
 def assert_lawful(rows: Sequence[ReplicaSet], servers: Sequence[RingNode], n: int) -> None:
-    """Distinct owners, zones within bounds, everyone on quota, primaries balanced."""
-    due = compute_quotas(servers, partitions=len(rows), n=n)
-    zone_of = dict(zip(due.names, due.zone_of, strict=True))
+    """Assert distinct replicas, zone bounds, node quotas and balanced primaries."""
+    quotas = compute_quotas(servers, partitions=len(rows), n=n)
+    zone_of = dict(zip(quotas.names, quotas.zone_of, strict=True))
     for row in rows:
         assert len(row) == len(set(row)) == n
         in_zone = Counter(zone_of[name] for name in row)
-        for zone, (low, high) in enumerate(due.bounds):
+        for zone, (low, high) in enumerate(quotas.bounds):
             assert low <= in_zone[zone] <= high
     replicas = Counter(name for row in rows for name in row)
     primaries = Counter(row[0] for row in rows)
-    for name, exact in zip(due.names, due.shares, strict=True):
+    for name, exact in zip(quotas.names, quotas.shares, strict=True):
         assert abs(replicas[name] - exact * len(rows)) < 1
         assert replicas[name] // n <= primaries[name] <= -(-replicas[name] // n)

@@ -1,4 +1,4 @@
-"""Laws of who owns what: in a new cluster, and after each change of its servers."""
+"""Properties of replica placement in a new cluster and after each topology change."""
 
 from __future__ import annotations
 
@@ -41,40 +41,40 @@ FIVE = [
 def after(
     rows: Sequence[ReplicaSet], servers: Sequence[RingNode], n: int = 3
 ) -> tuple[ReplicaSet, ...]:
-    """The owners once these are the servers."""
+    """Return the replica sets after the membership changes to `nodes`."""
     return claim_partitions(servers, {"": n}, partitions=len(rows), previous={"": rows})
 
 
 def gains(before: Sequence[ReplicaSet], now: Sequence[ReplicaSet]) -> Counter[str]:
-    """How many partitions each server owns that it did not own before."""
+    """Return the number of token ranges that each node gained."""
     rows = zip(before, now, strict=True)
     return Counter(name for old, new in rows for name in new if name not in old)
 
 
 def test_the_first_claim_is_pinned_since_nodes_of_a_cluster_must_agree_on_it() -> None:
-    """If this fails, a node started from this code no longer agrees with one from before."""
+    """If this test fails, nodes of this version disagree with older nodes about placement."""
     ring = first_ring(FIVE[::-1], partitions=1024, n=3)
     assert ring.hash.hex() == "f657f24bf000fe3188d90239655a04bb"
 
 
 @st.composite
 def changes(draw: st.DrawFn, servers: list[RingNode], n: int) -> tuple[list[RingNode], int]:
-    """Any topology change: join, leave, replace, another capacity, another zone, another N."""
+    """Draw a topology change: a join, leave or replacement, or a new capacity, zone or N."""
     kind = draw(st.sampled_from(["join", "leave", "replace", "capacity", "zone", "n"]))
     changed = list(servers)
-    at = draw(st.integers(0, len(servers) - 1))
+    index = draw(st.integers(0, len(servers) - 1))
     if kind == "leave" and len(servers) > n:
-        del changed[at]
+        del changed[index]
     elif kind == "capacity":
-        changed[at] = replace(changed[at], capacity=draw(capacities))
+        changed[index] = replace(changed[index], capacity=draw(capacities))
     elif kind == "zone":
-        changed[at] = replace(changed[at], zone=draw(zones))
+        changed[index] = replace(changed[index], zone=draw(zones))
     elif kind == "n":
         n = draw(st.integers(1, len(servers)))
     else:
         if kind == "replace":
-            del changed[at]
-        taken = {one.name for one in servers}
+            del changed[index]
+        taken = {node.name for node in servers}
         unused = draw(st.integers(100, 999).filter(lambda i: f"n{i}" not in taken))
         changed.append(server(f"n{unused}", draw(capacities), draw(zones)))
     return changed, n
@@ -86,32 +86,30 @@ def changes(draw: st.DrawFn, servers: list[RingNode], n: int) -> tuple[list[Ring
 def test_all_owners_of_a_history_are_lawful(
     cluster: tuple[list[RingNode], int], partitions: int, data: st.DataObject
 ) -> None:
-    servers, n = cluster
-    rows = first_ring(servers, partitions=partitions, n=n).owners
-    assert_lawful(rows, servers, n)
-    assert after(rows, servers[::-1], n) == rows, "nothing moves when no server changes"
+    nodes, n = cluster
+    rows = first_ring(nodes, partitions=partitions, n=n).owners
+    assert_lawful(rows, nodes, n)
+    assert after(rows, nodes[::-1], n) == rows, "nothing moves when no node changes"
     for _ in range(4):
-        servers, n = data.draw(changes(servers, n))
-        rows = after(rows, servers, n)
-        assert_lawful(rows, servers, n)
+        nodes, n = data.draw(changes(nodes, n))
+        rows = after(rows, nodes, n)
+        assert_lawful(rows, nodes, n)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("zone_count", [0, 3, 5])
 @pytest.mark.parametrize("count", [5, 10, 30])
 def test_a_join_and_a_leave_move_hardly_more_than_they_must(count: int, zone_count: int) -> None:
-    servers = [
-        server(f"n{i}", 1.0, f"z{i % zone_count}" if zone_count else "") for i in range(count)
-    ]
-    first = first_ring(servers, partitions=1024, n=3).owners
-    joined = after(first, [*servers, server("joiner", 1.0, "z0" if zone_count else "")])
-    due = gains(first, joined)["joiner"]
-    # With zones a quota may shift by one between any two servers of other zones, too.
-    assert due <= gains(first, joined).total() <= due + count
-    assert due <= gains(joined, after(joined, servers)).total() <= due + count
-    taken = [at for at, row in enumerate(joined) if "joiner" in row]
-    eighths = {at // 128 for at in taken}
-    assert len(eighths) == 8, "they lie all around the circle"
+    nodes = [server(f"n{i}", 1.0, f"z{i % zone_count}" if zone_count else "") for i in range(count)]
+    first = first_ring(nodes, partitions=1024, n=3).owners
+    joined = after(first, [*nodes, server("joiner", 1.0, "z0" if zone_count else "")])
+    minimum = gains(first, joined)["joiner"]
+    # With zones, a quota may also shift by one between any two nodes in other zones.
+    assert minimum <= gains(first, joined).total() <= minimum + count
+    assert minimum <= gains(joined, after(joined, nodes)).total() <= minimum + count
+    taken = [index for index, row in enumerate(joined) if "joiner" in row]
+    eighths = {index // 128 for index in taken}
+    assert len(eighths) == 8, "the gained ranges are spread around the ring"
 
 
 def test_another_number_of_replicas_moves_none() -> None:
@@ -123,14 +121,14 @@ def test_another_number_of_replicas_moves_none() -> None:
 
 def test_the_load_of_a_failed_server_spreads_over_all_others() -> None:
     ring = first_ring(equal_servers(10), partitions=1024, n=3)
-    stand_ins = Counter(
+    fallbacks = Counter(
         slot.node
         for partition in range(1024)
         for slot in assign_slots(ring.preference_list(partition), {"n4"})
         if slot.hinted
     )
-    assert len(stand_ins) == 9
-    assert max(stand_ins.values()) < 2 * stand_ins.total() / 9
+    assert len(fallbacks) == 9
+    assert max(fallbacks.values()) < 2 * fallbacks.total() / 9
 
 
 @pytest.mark.parametrize(

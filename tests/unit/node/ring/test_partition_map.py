@@ -1,4 +1,4 @@
-"""The document of a partition map."""
+"""Tests for the encoding of a partition map."""
 
 from __future__ import annotations
 
@@ -22,20 +22,20 @@ SMALL = PartitionMap(1, NO_PREVIOUS, ("n1", "n2", "n3"), (("n1", "n2"), ("n2", "
 @LAWS
 @given(clusters(), partition_counts)
 def test_a_document_round_trips(cluster: tuple[list[RingNode], int], partitions: int) -> None:
-    servers, n = cluster
-    ring = first_ring(servers, partitions=partitions, n=n)
-    copy = PartitionMap.from_document(ring.to_document())
-    assert (copy, hash(copy), copy.hash) == (ring, hash(ring), ring.hash)
+    nodes, n = cluster
+    ring = first_ring(nodes, partitions=partitions, n=n)
+    decoded = PartitionMap.from_document(ring.to_document())
+    assert (decoded, hash(decoded), decoded.hash) == (ring, hash(ring), ring.hash)
     assert len(ring.to_document()) < n * partitions + 200, "a byte for each virtual node"
 
 
 @LAWS
 @given(st.integers(0, len(DOCUMENT) * 8 - 1))
 def test_a_flipped_bit_is_noticed(bit: int) -> None:
-    damaged = bytearray(DOCUMENT)
-    damaged[bit // 8] ^= 1 << bit % 8
+    corrupted = bytearray(DOCUMENT)
+    corrupted[bit // 8] ^= 1 << bit % 8
     with pytest.raises(ProtocolError):
-        PartitionMap.from_document(bytes(damaged))
+        PartitionMap.from_document(bytes(corrupted))
 
 
 @LAWS

@@ -1,4 +1,4 @@
-"""Keys fall evenly and reproducibly on partitions and Merkle leaves."""
+"""Tests that keys map evenly and reproducibly to token ranges and Merkle leaves."""
 
 from __future__ import annotations
 
@@ -34,5 +34,5 @@ def test_keys_spread_evenly(place) -> None:  # type: ignore[no-untyped-def]
     counts = Counter(place(key) for key in KEYS)
     expected = len(KEYS) / 64
     chi_square = sum((counts[cell] - expected) ** 2 / expected for cell in range(64))
-    # 63 degrees of freedom: 99.9 % of fair spreads stay below 103.4.
+    # With 63 degrees of freedom, 99.9% of uniform samples stay below 103.4.
     assert chi_square < 103.4

@@ -1,4 +1,4 @@
-"""Preference lists and the walk that fills their slots."""
+"""Tests for preference lists and the assignment of fallback nodes."""
 
 from __future__ import annotations
 

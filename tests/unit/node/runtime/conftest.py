@@ -1,4 +1,4 @@
-"""Clusters of transports for one test each, closed after it."""
+"""Per-test clusters of ZeroMQ transports."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ from tests.unit.node.runtime.transport.transport_rig import SMALL, Cluster
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path)
-    yield made
-    made.close()
+    transports = Cluster(tmp_path)
+    yield transports
+    transports.close()
 
 
 @pytest.fixture
 def small_cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, SMALL)
-    yield made
-    made.close()
+    transports = Cluster(tmp_path, SMALL)
+    yield transports
+    transports.close()
 
 
 @pytest.fixture
 def small_cluster_of_three(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, SMALL, ("n1", "n2", "n3"))
-    yield made
-    made.close()
+    transports = Cluster(tmp_path, SMALL, ("n1", "n2", "n3"))
+    yield transports
+    transports.close()

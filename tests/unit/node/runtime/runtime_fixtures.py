@@ -1,4 +1,4 @@
-"""What the runtime's tests share: a small cluster's keys and ports, clients, and fake parts."""
+"""Shared helpers for runtime tests: cluster configuration, keys, clients and fakes."""
 
 from __future__ import annotations
 
@@ -49,16 +49,16 @@ def make_keys(directory: Path, names: tuple[str, ...]) -> Path:
 
 
 def wait_until(condition: Callable[[], bool], *turns: Callable[[], object]) -> None:
-    """Turn whatever has to be turned until the condition holds; fails after a deadline."""
+    """Call each of `turns` repeatedly until `condition` holds, and fail after `DEADLINE_S`."""
     deadline = time.monotonic() + DEADLINE_S
     while not condition():
-        assert time.monotonic() < deadline, "waited in vain"
+        assert time.monotonic() < deadline, "timed out waiting for the condition"
         for turn in turns:
             turn()
 
 
 class Client:
-    """A DEALER with a key, as kvctl connects."""
+    """A DEALER socket that authenticates with a CURVE key, as kvctl does."""
 
     def __init__(self, endpoint: str, server: CurveKey, own: CurveKey | None) -> None:
         self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
@@ -81,7 +81,7 @@ class Client:
             return None
 
     def has_met(self, events: int) -> bool:
-        """Whether one of these happened to its connection since this was last asked."""
+        """Return True if the connection had one of these monitor events since the last call."""
         while self.monitor.poll(0):
             if int.from_bytes(self.monitor.recv_multipart()[0][:2], "little") & events:
                 return True
@@ -101,14 +101,14 @@ def client_of(config: ClusterConfig, keys: Path, node: str, key: CurveKey | None
 
 
 class EchoNode:
-    """Answers every client request, remembers everything else."""
+    """A fake node that replies to every client request and records all other input."""
 
     def __init__(self, trace: list[str]) -> None:
         self.trace = trace
         self.outbox = Outbox()
         self.timers = SimpleNamespace(wanted=False, has_looked=True, look_s=0.0)
         self.timers.next_s = lambda: self.due_s
-        self.observer = RequestTracer("n1", self.outbox, ClusterClock(skew_ms=1000))
+        self.tracer = RequestTracer("n1", self.outbox, ClusterClock(skew_ms=1000))
         self.frames: list[PeerFrame] = []
         self.requests: list[ClientRequest] = []
         self.links: list[tuple[str, bool]] = []
@@ -131,7 +131,7 @@ class EchoNode:
 
 
 class StandingClock:
-    """A clock that a test moves."""
+    """A clock that moves only when the test sets it."""
 
     def __init__(self) -> None:
         self.at_s = 0.0
@@ -141,7 +141,7 @@ class StandingClock:
 
 
 class FakeStorage:
-    """Records what is asked of it; `fail` makes the next commit fail."""
+    """A fake storage engine that records calls. Setting `fail` makes commits raise."""
 
     def __init__(self, trace: list[str]) -> None:
         self.trace = trace
@@ -164,7 +164,7 @@ class FakeStorage:
 
 
 class Journal:
-    """Notes that it was written to, and what kinds of events came."""
+    """An event log that records its writes and the event kinds."""
 
     def __init__(self, trace: list[str]) -> None:
         self.trace = trace
@@ -176,6 +176,6 @@ class Journal:
 
 
 def parse_fault(document: dict[str, Any]) -> LinkFault:
-    """A fault as a node reads it from its file. Raises `InvalidRequestError`."""
+    """Decode a fault as a node reads it from its fault file, or raise `InvalidRequestError`."""
     [fault] = decode_faults(msgspec.json.encode({"faults": [document]}))
     return fault

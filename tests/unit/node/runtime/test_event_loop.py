@@ -1,4 +1,4 @@
-"""The turn: persist before send, end without a word when that fails, wait no longer than needed."""
+"""Tests that a turn commits before sending, sends nothing on failure and waits only as needed."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FRAME = PeerFrame("n2", 1, [])
 
 
 class FakeTransport:
-    """Hands out what the test put in; records what is sent."""
+    """A transport that returns the input queued by the test and records what is sent."""
 
     def __init__(self, trace: list[str]) -> None:
         self.trace = trace
@@ -70,7 +70,7 @@ class SteppingClock:
 
 
 class Rig:
-    """A loop with every part faked but the loop itself."""
+    """A real event loop with fake collaborators."""
 
     def __init__(self, clock: Clock | None = None) -> None:
         self.trace: list[str] = []
@@ -182,7 +182,7 @@ def test_after_a_turn_that_looked_at_no_timers_one_that_does_comes_soon() -> Non
     assert "maintain" not in rig.trace
     assert rig.loop.wait_ms() == 15
     rig.transport.holds_frames = True
-    assert rig.loop.wait_ms() == 995, "frames that are held back may be due sooner"
+    assert rig.loop.wait_ms() == 995, "delayed frames may be due sooner"
     rig.transport.holds_frames = False
     assert not rig.loop.turn(0)
     assert rig.trace[-1] == "maintain"
@@ -208,17 +208,17 @@ def test_the_last_commit_marks_the_clean_stop_and_nothing_follows_it(rig: Rig) -
 
 
 def test_a_stopping_node_goes_on_until_its_peers_fall_silent(rig: Rig) -> None:
-    answers = [[FRAME], [FRAME], [FRAME], []]
+    batches = [[FRAME], [FRAME], [FRAME], []]
     receive = rig.transport.receive
 
-    def answer(timeout_ms: int) -> Arrivals:
-        rig.transport.frames = answers.pop(0)
+    def receive_batch(timeout_ms: int) -> Arrivals:
+        rig.transport.frames = batches.pop(0)
         return receive(timeout_ms)
 
-    rig.transport.receive = answer  # type: ignore[method-assign]
+    rig.transport.receive = receive_batch  # type: ignore[method-assign]
     rig.loop.finish()
     assert len(rig.node.frames) == 3
-    assert answers == []
+    assert batches == []
 
 
 def test_a_stopping_node_does_not_wait_for_ever_for_silence(
@@ -233,10 +233,10 @@ def test_a_stopping_node_does_not_wait_for_ever_for_silence(
 
 def test_the_figures_of_the_process_are_plausible(rig: Rig) -> None:
     rig.loop.turn(0)
-    said = snapshot_of(rig)
-    assert said.turns == 1
-    assert said.rss_bytes > 1_000_000
-    assert said.cpu_s > 0
+    snapshot = snapshot_of(rig)
+    assert snapshot.turns == 1
+    assert snapshot.rss_bytes > 1_000_000
+    assert snapshot.cpu_s > 0
 
 
 @pytest.mark.parametrize(("frames", "looked_after"), [([], 3), ([FRAME], 0)])
@@ -259,14 +259,14 @@ def test_a_running_loop_keeps_the_process_in_order_when_it_looks_at_the_timers(
     trace = rig.trace
     with StopSignal() as stop:
 
-        def stop_in_the_third(timeout_ms: int) -> Arrivals:
+        def stop_in_third_turn(timeout_ms: int) -> Arrivals:
             turn = next(turns)
             if turn == 3:
                 os.kill(os.getpid(), signal.SIGTERM)
             return Arrivals(frames=frames if turn <= 3 else ())
 
-        turns = itertools.count(0)  # the start has a turn of its own
-        monkeypatch.setattr(rig.transport, "receive", stop_in_the_third)
+        turns = itertools.count(0)  # Startup takes one turn.
+        monkeypatch.setattr(rig.transport, "receive", stop_in_third_turn)
         rig.loop.run(stop)
     assert trace.count("garbage") == looked_after
     assert (trace.count("begin"), trace.count("end")) == (1, 1)

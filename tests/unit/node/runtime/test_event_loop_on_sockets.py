@@ -1,4 +1,4 @@
-"""The loop on real sockets, and what real signals do to it."""
+"""Tests for the event loop with real sockets and signals."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The limit of open files: reckoned, raised where that is allowed, else refused with the number."""
+"""Tests for computing the file descriptor budget and raising or checking the limit."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ import pytest
 
 from kvctl_node.config import ClusterConfig, NodeSpec, StorageConfig
 from kvctl_node.errors import OpenFilesError
+from kvctl_node.runtime import fd_limits
 from kvctl_node.runtime.fd_limits import (
-    COMPACTION_BACKLOG_FACTOR,
     check_hard_limit,
     client_fd_budget,
     ensure_fd_limit,
@@ -30,7 +30,7 @@ def config(nodes: int, **storage: int) -> ClusterConfig:
 
 
 def limited(soft: int, hard: int, *command: str) -> subprocess.CompletedProcess[str]:
-    """A process of its own under these limits; a hard limit cannot be raised again."""
+    """Run Python with these limits in a subprocess, because a hard limit cannot be raised again."""
     return subprocess.run(
         [sys.executable, *command],
         preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard)),
@@ -47,7 +47,7 @@ def test_what_a_node_needs_grows_with_the_cluster_and_the_tables() -> None:
         node_fd_budget(config(3, compaction_fanout=100)).tables > node_fd_budget(config(3)).tables
     )
     assert client_fd_budget(9) > client_fd_budget(3)
-    assert COMPACTION_BACKLOG_FACTOR == COMPACTION_BACKLOG_FACTOR
+    assert fd_limits.COMPACTION_BACKLOG_FACTOR == COMPACTION_BACKLOG_FACTOR
 
 
 @pytest.mark.slow
@@ -76,11 +76,11 @@ def test_a_low_hard_limit_is_refused_with_the_number_that_is_needed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(resource, "getrlimit", lambda which: (FEW, FEW))
-    for refuse in (check_hard_limit, ensure_fd_limit):
+    for check in (check_hard_limit, ensure_fd_limit):
         with pytest.raises(
             OpenFilesError, match=r"n1 needs up to 1000000 .* limit is 40"
         ) as caught:
-            refuse(1_000_000, "n1")
+            check(1_000_000, "n1")
         assert "ulimit -n" in caught.value.hint
     check_hard_limit(FEW, "n1")
     monkeypatch.setattr(resource, "getrlimit", lambda which: (FEW, resource.RLIM_INFINITY))
@@ -90,8 +90,8 @@ def test_a_low_hard_limit_is_refused_with_the_number_that_is_needed(
 @pytest.mark.slow
 def test_a_node_that_may_open_too_few_files_says_so_before_it_opens_any(tmp_path: Path) -> None:
     home = Home(tmp_path)
-    done = limited(FEW, FEW, "-m", "kvctl_node", *home.arguments())
-    assert done.returncode == 71
+    result = limited(FEW, FEW, "-m", "kvctl_node", *home.arguments())
+    assert result.returncode == 71
     needed = node_fd_budget(home.config).total
-    assert f"n1 needs up to {needed} open files, but the system limit is {FEW}" in done.stderr
+    assert f"n1 needs up to {needed} open files, but the system limit is {FEW}" in result.stderr
     assert not (home.node / "data.sqlite").exists()

@@ -1,4 +1,4 @@
-"""The small parts of the process: clock, boot id, figures, garbage collection."""
+"""Tests for GC scheduling, the boot ID and process statistics."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kvctl_node.runtime.python_gc import GcScheduler
 
 
 class Knot:
-    """Garbage only the cyclic collector can free."""
+    """An object that only the cyclic garbage collector can free."""
 
     def __init__(self) -> None:
         self.self = self
@@ -23,10 +23,10 @@ class Knot:
 
 @pytest.fixture
 def schedule() -> Iterator[GcScheduler]:
-    made = GcScheduler()
-    made.begin()
-    yield made
-    made.end()
+    scheduler = GcScheduler()
+    scheduler.begin()
+    yield scheduler
+    scheduler.end()
     assert gc.isenabled()
 
 
@@ -42,14 +42,14 @@ def tie() -> weakref.ref[Knot]:
 def test_garbage_is_collected_between_turns_once_enough_is_new(
     schedule: GcScheduler, idle: bool, new_objects: int
 ) -> None:
-    knot = tie()
+    cycle = tie()
     schedule.after_turn(idle=idle)
-    assert knot() is not None
+    assert cycle() is not None
     kept = [[] for _ in range(new_objects)]
-    assert knot() is not None, "not in the middle of a turn"
+    assert cycle() is not None, "GC must not run during a turn"
     schedule.after_turn(idle=idle)
     assert kept
-    assert knot() is None
+    assert cycle() is None
 
 
 def test_without_a_boot_id_every_start_counts_as_a_boot(
@@ -62,8 +62,8 @@ def test_without_a_boot_id_every_start_counts_as_a_boot(
 
 
 def test_memory_is_known_on_every_platform(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    here = process_stats.resident_bytes()
+    current = process_stats.resident_bytes()
     monkeypatch.setattr(process_stats, "_STATM", tmp_path / "missing")
     peak = process_stats.resident_bytes()
-    assert here > 1_000_000
-    assert here / 4 < peak < here * 64
+    assert current > 1_000_000
+    assert current / 4 < peak < current * 64

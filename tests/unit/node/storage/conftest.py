@@ -1,4 +1,4 @@
-"""Background work that failed is tried again at once: no test waits for the pause."""
+"""Fixture that shortens the retry delay of failed background jobs."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""What the tests of the engine share: stores that are filled in a known way."""
+"""Shared helpers that fill storage engines with predictable data."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def record(number: int, size: int = 40) -> Record:
 
 
 def fill(engine: SqliteStorageEngine, numbers: Iterable[int]) -> None:
-    """A turn for each key."""
+    """Write each key in its own commit."""
     for number in numbers:
         engine.put(*place(number), record(number))
         engine.commit()
@@ -46,7 +46,7 @@ def flush(engine: SqliteStorageEngine) -> None:
 
 
 def flushed(directory: Path, *ranges: range) -> list[Path]:
-    """A closed store with one SSTable per range; their paths, oldest first."""
+    """Create a closed store with one SSTable per range and return the paths, oldest first."""
     engine = open_engine(directory)
     for numbers in ranges:
         fill(engine, numbers)
@@ -56,5 +56,5 @@ def flushed(directory: Path, *ranges: range) -> list[Path]:
 
 
 def holds(engine: SqliteStorageEngine, numbers: Iterable[int]) -> bool:
-    """Whether all of these are there, as they were put."""
+    """Return True if every numbered key has the record that `fill` writes."""
     return all(engine.get(*place(number)) == record(number) for number in numbers)

@@ -1,4 +1,4 @@
-"""A data directory that is not the one that stopped here is known for it; a restart is not."""
+"""Tests that the commit marker detects a stale data directory but not a normal restart."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ HOUR_NS = 3_600_000_000_000
 
 @pytest.fixture(autouse=True)
 def _small_tolerance(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What a test does in milliseconds takes a person seconds."""
+    """Scale the tolerance down, because a test does in milliseconds what takes a person seconds."""
     monkeypatch.setattr(commit_marker, "_TOLERANCE_NS", TOLERANCE_NS)
 
 
 def later(directory: Path) -> None:
-    """Return when the file system's clock has moved on by more than the tolerance."""
+    """Wait until the file system's clock has advanced by more than the tolerance."""
     probe = directory / "clock"
     probe.touch()
     began_ns = probe.stat().st_ctime_ns
@@ -46,7 +46,7 @@ def later(directory: Path) -> None:
 
 
 def doubt(directory: Path, *, commits: bool = True) -> str:
-    """One start of a node on the directory, and a clean stop."""
+    """Open and cleanly close the store; return why the disk is stale, or an empty string."""
     with closing(open_engine(directory)) as engine:
         if commits:
             engine.set_metadata("generation", os.urandom(4))
@@ -55,7 +55,7 @@ def doubt(directory: Path, *, commits: bool = True) -> str:
 
 
 def killed(directory: Path, *, checkpointed: bool = False) -> Path:
-    """The directory as kill -9 leaves it, after ten turns."""
+    """Commit ten turns, leave the directory as `kill -9` would, and return it."""
     engine = open_engine(directory)
     fill(engine, range(10))
     if checkpointed:
@@ -81,7 +81,7 @@ def test_a_directory_that_was_stopped_or_killed_is_not_doubted(tmp_path: Path) -
     assert [doubt(tmp_path / "n1") for _ in range(3)] == [""] * 3
     assert doubt(killed(tmp_path / "n1")) == ""
     (tmp_path / "n1").rename(tmp_path / "elsewhere")
-    assert doubt(tmp_path / "elsewhere") == "", "it was moved"
+    assert doubt(tmp_path / "elsewhere") == "", "moving the directory is harmless"
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_a_commit_log_that_lost_its_tail_is_noticed(
 
 @pytest.mark.parametrize("page_bytes", [0, 2000, 4096])
 def test_a_kill_in_the_middle_of_a_commit_leaves_no_doubt(tmp_path: Path, page_bytes: int) -> None:
-    """The head of the frame is there, and not its page, or what stood there before."""
+    """The last WAL frame has its header, but its page is missing, partial or outdated."""
     wal = killed(tmp_path / "n1") / WAL
     last_frame = wal.read_bytes()[-FRAME_HEAD_BYTES - 4096 :]
     with wal.open("ab") as file:
@@ -118,7 +118,7 @@ def test_a_kill_in_the_middle_of_a_commit_leaves_no_doubt(tmp_path: Path, page_b
 
 
 def test_damage_in_what_was_checkpointed_already_is_noticed(tmp_path: Path) -> None:
-    """Its frames before the damage would put older pages over newer ones."""
+    """Replaying the frames before the corruption would overwrite newer pages with older ones."""
     directory = killed(tmp_path / "n1", checkpointed=True)
     flip(directory / WAL, -100)
     assert doubt(directory) == REASON_LOG_TRUNCATED
@@ -177,7 +177,7 @@ def test_a_backup_that_is_put_back_is_a_copy_until_that_was_noted(
 def test_a_backup_put_back_without_the_files_that_look_unchanged_is_a_copy(
     tmp_path: Path, in_place: bool
 ) -> None:
-    """As rsync does by default: equal size and time of change mean equal content."""
+    """By default, rsync skips files whose size and modification time are equal."""
     node, backup = tmp_path / "n1", tmp_path / "backup"
     doubt(node)
     shutil.copytree(node, backup, copy_function=shutil.copy2)
@@ -216,17 +216,17 @@ def test_a_clock_that_was_set_back_or_is_behind_that_of_the_disk_leaves_no_doubt
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now_ns = commit_marker.time.time_ns
-    mark = CommitMarker.open(tmp_path)
-    mark.write(1)
+    marker = CommitMarker.open(tmp_path)
+    marker.write(1)
     monkeypatch.setattr(commit_marker.time, "time_ns", lambda: now_ns() - HOUR_NS)
-    mark.write(2)
-    mark.write(3)
-    mark.close()
+    marker.write(2)
+    marker.write(3)
+    marker.close()
     for _ in range(2):
-        mark = CommitMarker.open(tmp_path)
-        assert mark.stale_reason(mark.inode, 3) == ""
-        mark.write(3)
-        mark.close()
+        marker = CommitMarker.open(tmp_path)
+        assert marker.stale_reason(marker.inode, 3) == ""
+        marker.write(3)
+        marker.close()
 
 
 def test_a_mark_that_cannot_be_made_is_an_error_in_a_sentence(tmp_path: Path) -> None:
@@ -238,18 +238,18 @@ def test_a_mark_that_cannot_be_made_is_an_error_in_a_sentence(tmp_path: Path) ->
 def test_a_directory_that_was_moved_replaced_or_removed_is_noticed(tmp_path: Path) -> None:
     directory = tmp_path / "n1"
     directory.mkdir()
-    mark = CommitMarker.open(directory)
-    mark.check_in_place()
+    marker = CommitMarker.open(directory)
+    marker.check_in_place()
     directory.rename(tmp_path / "elsewhere")
     with pytest.raises(DirectoryGoneError, match=r"n1 was moved"):
-        mark.check_in_place()
-    mark.write(1)  # what is in the files is not lost
+        marker.check_in_place()
+    marker.write(1)  # A write still succeeds, because the moved files keep their data.
     shutil.copytree(tmp_path / "elsewhere", directory)
     with pytest.raises(DirectoryGoneError, match=r"n1 was replaced"):
-        mark.check_in_place()
+        marker.check_in_place()
     shutil.rmtree(directory)
     shutil.rmtree(tmp_path / "elsewhere")
-    for notice in (lambda: mark.write(2), mark.check_in_place):
+    for operation in (lambda: marker.write(2), marker.check_in_place):
         with pytest.raises(DirectoryGoneError, match=r"n1 was removed"):
-            notice()
-    mark.close()
+            operation()
+    marker.close()

@@ -1,4 +1,4 @@
-"""Which tables are merged, when, and what becomes of a merge that cannot be taken."""
+"""Tests for which tables are compacted, when, and how failed compactions are handled."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ CONFIG = StorageConfig(compaction_fanout=FANOUT)
 WAIT_S = 30
 
 
-# ------------------------------------------------------------ which
+# ------------------------------------------------------------ table selection
 
 
 def table(first: int, last: int, size: int) -> SSTable:
@@ -68,7 +68,7 @@ def table(first: int, last: int, size: int) -> SSTable:
 def test_the_next_run_is_the_lowest_full_tier(sizes: tuple[int, ...], run: list[int]) -> None:
     tables = [table(number, number, size) for number, size in enumerate(sizes, 1)]
     chosen = choose_run(tables[::-1], base_bytes=BASE, fanout=FANOUT)
-    assert [one.description.table_id for one in reversed(chosen)] == run
+    assert [sstable.description.table_id for sstable in reversed(chosen)] == run
 
 
 @given(sizes=st.lists(st.integers(1, 10 * BASE), max_size=120), keep=st.floats(0.1, 1.0))
@@ -77,20 +77,22 @@ def test_there_are_always_fewer_than_fanout_tables_in_a_tier(sizes: list[int], k
     for segment, size in enumerate(sizes, 1):
         present.insert(0, table(segment, segment, size))
         while run := choose_run(present, base_bytes=BASE, fanout=FANOUT):
-            at = present.index(run[0])
-            assert present[at : at + len(run)] == run, "neighbours"
-            merged = 1 + int(keep * sum(one.description.file_bytes for one in run))
+            start = present.index(run[0])
+            assert present[start : start + len(run)] == run, "a run consists of adjacent tables"
+            merged = 1 + int(keep * sum(sstable.description.file_bytes for sstable in run))
             first, last = run[-1].description.first_segment, run[0].description.last_segment
-            present[at : at + len(run)] = [table(first, last, merged)]
-        tiers = 1 + max(size_tier(one.description.file_bytes, BASE, FANOUT) for one in present)
+            present[start : start + len(run)] = [table(first, last, merged)]
+        tiers = 1 + max(
+            size_tier(sstable.description.file_bytes, BASE, FANOUT) for sstable in present
+        )
         assert len(present) <= (FANOUT - 1) * tiers
 
 
-# ------------------------------------------------------------ when
+# ------------------------------------------------------------ scheduling
 
 
 class Clock:
-    """The schedule's time; stands still unless told."""
+    """A manually advanced clock for the maintenance schedule."""
 
     def __init__(self) -> None:
         self.now_s = 1000.0
@@ -114,15 +116,15 @@ def engine(tmp_path: Path, clock: Clock) -> Iterator[SqliteStorageEngine]:
 
 
 def keep_house(engine: SqliteStorageEngine, until: Callable[[], bool]) -> None:
-    """Maintain as a node does, until a condition holds and nothing can be done right now."""
+    """Run maintenance as a node does, until the condition holds and no work is ready."""
     deadline_s = time.monotonic() + WAIT_S
     while engine.maintain() or not until():
         assert time.monotonic() < deadline_s, engine.stats()
-        time.sleep(0.001)  # a loop that spins keeps the interpreter from the background threads
+        time.sleep(0.001)  # A busy loop would starve the background threads of the GIL.
 
 
 def flush(engine: SqliteStorageEngine, times: int) -> None:
-    """Fill so many memtables, and wait until each is a table."""
+    """Flush `times` memtables, waiting for each to become an SSTable."""
     for _ in range(times):
         flushed = engine.stats().flushes
         fill(engine, [flushed])
@@ -131,9 +133,9 @@ def flush(engine: SqliteStorageEngine, times: int) -> None:
 
 
 def spans(engine: SqliteStorageEngine) -> list[tuple[int, int]]:
-    """First and last segment of every table, newest first."""
+    """Return the first and last log segment of every table, newest first."""
     descriptions = [table.description for table in engine.tables.newest_first]
-    return [(one.first_segment, one.last_segment) for one in descriptions]
+    return [(description.first_segment, description.last_segment) for description in descriptions]
 
 
 def test_a_run_waits_while_memtables_fill_and_is_merged_once_they_do_not(
@@ -147,7 +149,7 @@ def test_a_run_waits_while_memtables_fill_and_is_merged_once_they_do_not(
     assert not engine.maintain()
     flush(engine, 1)
     clock.now_s += QUIET_S * 0.99
-    assert not engine.maintain(), "the flush began the quiet time anew"
+    assert not engine.maintain(), "the flush restarted the quiet period"
     assert (engine.stats().sstables, engine.stats().compactions) == (FANOUT + 2, 0)
     clock.now_s += QUIET_S
     keep_house(engine, engine.maintenance.is_idle)
@@ -171,13 +173,13 @@ def test_what_was_dropped_stays_so_while_a_table_that_is_not_merged_has_it(tmp_p
     stores.flush(engine)
     fill(engine, [2000])
     stores.flush(engine)
-    assert spans(engine) == [(2, 3), (1, 1)], "the large one is of another tier"
+    assert spans(engine) == [(2, 3), (1, 1)], "the large table is in another tier"
     assert engine.get(*place(5)) is None
     assert holds(engine, range(6, 2001))
     engine.close()
 
 
-# ------------------------------------------------------------ what can go wrong meanwhile
+# ------------------------------------------------------------ failures
 
 
 def test_a_merge_that_meets_damage_is_not_taken_and_newer_tables_go_on(
@@ -185,23 +187,23 @@ def test_a_merge_that_meets_damage_is_not_taken_and_newer_tables_go_on(
 ) -> None:
     flush(engine, 2 * FANOUT + 1)
     clock.now_s += QUIET_S
-    damaged = engine.tables.newest_first[FANOUT].path
-    damaged.write_bytes(damaged.read_bytes().replace(b"content", b"konkret"))
+    corrupted = engine.tables.newest_first[FANOUT].path
+    corrupted.write_bytes(corrupted.read_bytes().replace(b"content", b"konkret"))
     keep_house(engine, engine.maintenance.is_idle)
-    elders = [(segment, segment) for segment in range(FANOUT + 1, 0, -1)]
-    assert spans(engine) == [(FANOUT + 2, 2 * FANOUT + 1), *elders]
-    assert engine.stats().corrupt_sstables == (damaged.name,)
+    older = [(segment, segment) for segment in range(FANOUT + 1, 0, -1)]
+    assert spans(engine) == [(FANOUT + 2, 2 * FANOUT + 1), *older]
+    assert engine.stats().corrupt_sstables == (corrupted.name,)
 
 
 def test_a_table_that_is_condemned_while_it_is_merged_is_replaced_once(
     engine: SqliteStorageEngine, clock: Clock
 ) -> None:
-    written, go_on = Event(), Event()
+    written, resume = Event(), Event()
 
     def on_step(step: CrashPoint) -> None:
         if step == CrashPoint.COMPACTION_WRITTEN:
             written.set()
-            assert go_on.wait(WAIT_S)
+            assert resume.wait(WAIT_S)
 
     engine.on_step = on_step
     flush(engine, FANOUT)
@@ -209,7 +211,7 @@ def test_a_table_that_is_condemned_while_it_is_merged_is_replaced_once(
     keep_house(engine, written.is_set)
     engine.tables.newest_first[1].quarantine("found by a read")
     engine.maintain()
-    go_on.set()
+    resume.set()
     keep_house(engine, engine.maintenance.is_idle)
     assert spans(engine) == [(1, FANOUT)]
     assert engine.stats().compactions == 1
@@ -221,11 +223,11 @@ def test_a_merge_that_cannot_be_installed_is_installed_later(
     flush(engine, FANOUT)
     clock.now_s += QUIET_S
 
-    def is_full(*_: object) -> None:
+    def fail_install(*_: object) -> None:
         raise sqlite3.OperationalError("database or disk is full")
 
     with monkeypatch.context() as full:
-        full.setattr(TableSet, "install", is_full)
+        full.setattr(TableSet, "install", fail_install)
         keep_house(engine, lambda: "full" in engine.stats().background_error)
         assert engine.stats().compaction_due
     keep_house(engine, engine.maintenance.is_idle)

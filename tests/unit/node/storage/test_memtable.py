@@ -1,4 +1,4 @@
-"""A memtable counts what it holds, however it got there."""
+"""Tests that a memtable accounts for batched and single puts alike."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ def record(number: int) -> Record:
 def test_records_put_together_count_like_those_put_one_by_one(
     before: list[bytes], after: list[bytes]
 ) -> None:
-    together, one_by_one = Memtable(1), Memtable(1)
-    for memtable in (together, one_by_one):
-        for at, key in enumerate(before):
-            memtable.put(key[0], key, record(at) if at % 4 else None)
-    assert together.may_hold(after) == {at for at, key in enumerate(after) if key in before}
-    places = [(key[0], key) for key in after if key not in before]
-    records = [record(2 * at) for at in range(len(places))]
-    together.put_new(placed(places), records)
-    for place, one in zip(places, records, strict=True):
-        one_by_one.put(*place, record(7))
-        one_by_one.put(*place, one)
-    assert together.memory_bytes == one_by_one.memory_bytes
-    assert list(together.batches()) == list(one_by_one.batches())
+    batched, single = Memtable(1), Memtable(1)
+    for memtable in (batched, single):
+        for index, key in enumerate(before):
+            memtable.put(key[0], key, record(index) if index % 4 else None)
+    assert batched.may_hold(after) == {index for index, key in enumerate(after) if key in before}
+    positions = [(key[0], key) for key in after if key not in before]
+    records = [record(2 * index) for index in range(len(positions))]
+    batched.put_new(placed(positions), records)
+    for position, new_record in zip(positions, records, strict=True):
+        single.put(*position, record(7))
+        single.put(*position, new_record)
+    assert batched.memory_bytes == single.memory_bytes
+    assert list(batched.batches()) == list(single.batches())

@@ -1,4 +1,4 @@
-"""What an earlier version wrote is whole in the present format, whenever the way there was cut."""
+"""Tests that migration preserves data from earlier formats, even when it is interrupted."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ from tests.old_formats.stores import expected, unpack
 PARTITIONS = 64
 NODES = ("n1", "n2", "n3", "n4")
 Held = tuple[dict[bytes, Record], dict[str, set[bytes]]]
-"""Records, and the keys that are hinted for each target."""
+"""The records by key, and the hinted keys by target node."""
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ def data_format() -> int:
 
 @pytest.fixture
 def nodes(data_format: int, tmp_path: Path) -> Path:
-    """The directories of the nodes, as an earlier version left them."""
+    """Return the parent of the node directories that an earlier release wrote."""
     return unpack(data_format, tmp_path) / "clusters" / "shop" / "nodes"
 
 
@@ -64,13 +64,13 @@ def open_engine(home: Path) -> SqliteStorageEngine:
 
 @contextmanager
 def changing(path: Path) -> Iterator[sqlite3.Connection]:
-    """A database whose changes are committed, and which is closed, at the end."""
+    """Open a database, and commit and close it on exit."""
     with closing(sqlite3.connect(path)) as database, database:
         yield database
 
 
 def held(home: Path) -> Held:
-    """What a node holds for itself and for others."""
+    """Return a node's records and the hints that it stores for other nodes."""
     with closing(open_engine(home)) as engine:
         engine.commit()
         engine.check_invariants()
@@ -78,11 +78,11 @@ def held(home: Path) -> Held:
         records = {entry.key: entry.record for entry in page.entries}
         hinted: dict[str, set[bytes]] = {}
         for queue in engine.hints.queues():
-            places = engine.hints.page(queue.target, 0, 1000)
-            assert queue.hints == len(places)
-            for place in places:
-                assert place.number in [one.number for one in records[place.key].hints]
-            hinted[queue.target] = {place.key for place in places}
+            entries = engine.hints.page(queue.target, 0, 1000)
+            assert queue.hints == len(entries)
+            for place in entries:
+                assert place.number in [hint.number for hint in records[place.key].hints]
+            hinted[queue.target] = {place.key for place in entries}
         return records, hinted
 
 
@@ -96,25 +96,27 @@ def test_every_value_sibling_tombstone_and_hint_is_there(data_format: int, nodes
         upgrade(nodes / name)
         assert read_format_version(nodes / name) == FORMAT_VERSION
         records, hinted = held(nodes / name)
-        assert held(nodes / name) == (records, hinted), "once is enough"
+        assert held(nodes / name) == (records, hinted), "the contents are stable across restarts"
         assert hinted == old_hints
-        for key, copy in records.items():
-            stored = decode_object(copy.content)
+        for key, record in records.items():
+            stored = decode_object(record.content)
             stored.check_invariants()
-            assert encode_object(stored) == copy.content, "the same versions have the same bytes"
-            assert encode_idempotency_log(decode_idempotency_log(copy.recent)) == copy.recent
+            assert encode_object(stored) == record.content, "the encoding is canonical"
+            assert encode_idempotency_log(decode_idempotency_log(record.recent)) == record.recent
             if stored.deleted:
                 deleted.add(key.decode())
             found = values.setdefault(key.decode(), set())
-            found.update(one.value.decode() for one in stored.versions if one.value is not None)
+            found.update(
+                version.value.decode() for version in stored.versions if version.value is not None
+            )
     known = expected(nodes.parents[2])
     assert values.keys() == known.keys()
-    assert deleted == {key for key, its_values in known.items() if not its_values}
+    assert deleted == {key for key, key_values in known.items() if not key_values}
     assert all(found.issuperset(known[key]) for key, found in values.items())
 
 
 def hints_of(home: Path) -> dict[str, set[bytes]]:
-    """Target → keys, as data formats 4 and 5 kept them: in a table, and then in the log."""
+    """Return the hinted keys by target from the hints table and commit log of formats 4 and 5."""
     hinted: dict[str, set[bytes]] = {}
     with closing(sqlite3.connect(home / "data.sqlite")) as database:
         for target, key in database.execute("SELECT target, key FROM hints"):
@@ -128,22 +130,22 @@ def hints_of(home: Path) -> dict[str, set[bytes]]:
 
 @pytest.mark.slow
 def test_a_step_that_is_killed_at_any_moment_is_made_once_more(nodes: Path, tmp_path: Path) -> None:
-    moments: list[int] = []
-    whole = shutil.copytree(nodes / "n1", tmp_path / "whole")
-    upgrade(whole, moments.append)
-    wanted = held(whole)
-    last = len(moments)
-    for moment in sorted({*range(1, last, max(1, last // 16)), *range(last - 4, last + 1)}):
-        home = shutil.copytree(nodes / "n1", tmp_path / f"killed-{moment}")
-        kill_at(moment, home)
+    steps: list[int] = []
+    reference = shutil.copytree(nodes / "n1", tmp_path / "whole")
+    upgrade(reference, steps.append)
+    reference_contents = held(reference)
+    last = len(steps)
+    for step in sorted({*range(1, last, max(1, last // 16)), *range(last - 4, last + 1)}):
+        home = shutil.copytree(nodes / "n1", tmp_path / f"killed-{step}")
+        kill_at(step, home)
         upgrade(home)
-        assert held(home) == wanted, f"killed at {moment} of {last}"
-        left = {path.name for path in (home / "sstables").iterdir()}
-        assert len(left) == len(list((whole / "sstables").iterdir()))
+        assert held(home) == reference_contents, f"killed at {step} of {last}"
+        tables = {path.name for path in (home / "sstables").iterdir()}
+        assert len(tables) == len(list((reference / "sstables").iterdir()))
 
 
 def kill_at(moment: int, home: Path) -> None:
-    """Upgrade in a process that gets SIGKILL at the given step."""
+    """Run the migration in a child process that receives SIGKILL at the given step."""
     child = os.fork()
     if not child:
         passed = 0
@@ -160,7 +162,7 @@ def kill_at(moment: int, home: Path) -> None:
 
 
 def doubt(home: Path) -> str:
-    """What a node thinks of the disk after the step."""
+    """Migrate the directory and return why its disk is stale, or an empty string."""
     upgrade(home)
     engine = open_engine(home)
     engine.close()
@@ -168,25 +170,29 @@ def doubt(home: Path) -> str:
 
 
 def test_a_disk_is_doubted_if_it_is_a_copy_or_if_its_log_is_damaged(nodes: Path) -> None:
-    moved, copied, damaged = (nodes / name for name in ("n1", "n2", "n4"))
+    moved, copied, corrupted = (nodes / name for name in ("n1", "n2", "n4"))
     began = str((moved / "disk.mark").stat().st_ctime_ns).encode()
     with changing(moved / "data.sqlite") as database:
         row = (began, metadata_checksum("disk_mark", began))
         database.execute(
             "UPDATE metadata SET (value, checksum) = (?, ?) WHERE name = 'disk_mark'", row
         )
-    log = damaged / "data.sqlite-wal"
+    log = corrupted / "data.sqlite-wal"
     frames = bytearray(log.read_bytes())
     frames[len(frames) // 2] ^= 1
     log.write_bytes(frames)
-    assert [doubt(home) for home in (moved, copied, damaged)] == ["", IS_COPY, REASON_LOG_TRUNCATED]
+    assert [doubt(home) for home in (moved, copied, corrupted)] == [
+        "",
+        IS_COPY,
+        REASON_LOG_TRUNCATED,
+    ]
 
 
 def test_a_look_at_the_mark_is_not_taken_for_a_write_of_the_node(nodes: Path) -> None:
-    """It can have forgotten only what was old when it last wrote."""
+    """The node can have reaped only tombstones that were already old at its last write."""
     home = nodes / "n1"
     with closing(sqlite3.connect(home / "data.sqlite")) as database:
-        database.execute("PRAGMA wal_checkpoint")  # as if it had been stopped, not killed
+        database.execute("PRAGMA wal_checkpoint")  # Simulate a clean stop instead of a kill.
     os.utime(home / "data.sqlite", (1000, 1000))
     v4.read_marker_times(home)
     upgrade(home)
@@ -195,22 +201,24 @@ def test_a_look_at_the_mark_is_not_taken_for_a_write_of_the_node(nodes: Path) ->
 
 
 def damage(home: Path, key: bytes) -> None:
-    """Flip a bit of the record of a key, in each table that has one."""
+    """Flip a bit in the key's record in every table that contains it."""
     for path in (home / "sstables").iterdir():
         with changing(path) as table:
             blocks = table.execute("SELECT first, header, records FROM blocks").fetchall()
             for first, header, records in blocks:
-                _, places, ends, _ = msgspec.msgpack.decode(header)
-                keys = [place[4:] for place in places]
+                _, sort_keys, ends, _ = msgspec.msgpack.decode(header)
+                keys = [sort_key[4:] for sort_key in sort_keys]
                 if key in keys:
-                    at = ends[keys.index(key)] - 1
-                    flipped = records[:at] + bytes([records[at] ^ 1]) + records[at + 1 :]
+                    offset = ends[keys.index(key)] - 1
+                    flipped = (
+                        records[:offset] + bytes([records[offset] ^ 1]) + records[offset + 1 :]
+                    )
                     table.execute("UPDATE blocks SET records = ? WHERE first = ?", (flipped, first))
 
 
 @pytest.mark.parametrize("data_format", [4, 5])
 def test_the_filter_of_a_table_that_was_never_finished_is_in_nobodys_way(nodes: Path) -> None:
-    """Earlier versions wrote it before the table counted, and could end in between."""
+    """Earlier releases wrote the filter before registering the table and could crash in between."""
     with changing(nodes / "n1" / "data.sqlite") as database:
         (last,) = database.execute("SELECT max(table_id) FROM manifest").fetchone()
         rows = [(last + number, chunk, b"x") for number in (1, 2) for chunk in (0, 1)]
@@ -220,14 +228,14 @@ def test_the_filter_of_a_table_that_was_never_finished_is_in_nobodys_way(nodes: 
 
 
 def unreadable_after(harm: Callable[[], object], home: Path) -> set[bytes]:
-    """The keys that cannot be read after an upgrade. All others are as without the harm."""
-    whole = shutil.copytree(home, home.with_name("whole"))
-    upgrade(whole)
+    """Apply `corrupt`, migrate, and return the unreadable keys. All others must be intact."""
+    reference = shutil.copytree(home, home.with_name("whole"))
+    upgrade(reference)
     harm()
     upgrade(home)
     unreadable = set()
     with closing(open_engine(home)) as engine:
-        for key, record in held(whole)[0].items():
+        for key, record in held(reference)[0].items():
             try:
                 assert engine.get(partition_of(key, PARTITIONS), key) == record
             except CorruptRecordError:
@@ -236,7 +244,7 @@ def unreadable_after(harm: Callable[[], object], home: Path) -> set[bytes]:
 
 
 def test_a_damaged_record_stays_damaged_and_takes_no_other_with_it(nodes: Path) -> None:
-    home, lost = nodes / "n4", b"product:01"  # in a table, and not overwritten since
+    home, lost = nodes / "n4", b"product:01"  # This key is in an SSTable and has no newer version.
     assert unreadable_after(lambda: damage(home, lost), home) == {lost}
 
 
@@ -244,9 +252,9 @@ def test_a_page_that_cannot_be_read_takes_no_records_of_other_pages_with_it(node
     home = nodes / "n2"
     path = min((home / "sstables").iterdir())
     content = bytearray(path.read_bytes())
-    at = content.index(b"article") // PAGE_BYTES * PAGE_BYTES
-    page = bytes(content[at : at + PAGE_BYTES])
-    content[at : at + PAGE_BYTES] = bytes(PAGE_BYTES)
+    offset = content.index(b"article") // PAGE_BYTES * PAGE_BYTES
+    page = bytes(content[offset : offset + PAGE_BYTES])
+    content[offset : offset + PAGE_BYTES] = bytes(PAGE_BYTES)
     unreadable = unreadable_after(lambda: path.write_bytes(content), home)
     assert unreadable
     assert [key for key in unreadable if key not in page] == []
@@ -255,7 +263,7 @@ def test_a_page_that_cannot_be_read_takes_no_records_of_other_pages_with_it(node
 @pytest.mark.slow
 @pytest.mark.parametrize("data_format", [5])
 def test_hints_are_not_in_memory_all_at_once(nodes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each key has two, which do not meet in one memtable."""
+    """Each key has two hints, which end up in different memtables."""
     home, targets = nodes / "n4", ("n7", "n8")
     keys = {b"hinted-%d" % number for number in range(400)}
     content = bytes(20_000)

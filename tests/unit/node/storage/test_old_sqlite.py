@@ -1,4 +1,4 @@
-"""An SQLite that knows no strict tables: a store works with it, and what it cannot read is said."""
+"""Tests for running on an SQLite version that does not support STRICT tables."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.old_formats.stores import unpack
 
 @pytest.fixture
 def early_sqlite(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The SQLite at hand says that it is 3.34."""
+    """Make the installed SQLite report version 3.34."""
     monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 34, 0))
     monkeypatch.setattr(sqlite3, "sqlite_version", "3.34.0")
 
@@ -36,8 +36,8 @@ def test_an_early_sqlite_opens_new_and_older_data(tmp_path: Path) -> None:
 
 @pytest.mark.usefixtures("early_sqlite")
 def test_strict_tables_are_no_damage_to_an_early_sqlite(tmp_path: Path) -> None:
-    said = sqlite3.DatabaseError('malformed database schema (log) - near ",": syntax error')
-    error = translate_open_error(said, tmp_path)
+    cause = sqlite3.DatabaseError('malformed database schema (log) - near ",": syntax error')
+    error = translate_open_error(cause, tmp_path)
     assert isinstance(error, DataDirectoryError)
     assert "was written with SQLite 3.37 or later" in error.message
     assert "this Python has SQLite 3.34.0" in error.message

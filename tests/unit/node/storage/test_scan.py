@@ -1,4 +1,4 @@
-"""A scan by prefix costs what it finds: counted in reads, since time proves nothing."""
+"""Tests that the cost of a prefix scan depends on its results, measured in reads, not time."""
 
 from __future__ import annotations
 
@@ -32,10 +32,10 @@ def open_store(directory):
 
 @pytest.fixture
 def table(tmp_path):
-    """The one table of a closed store."""
+    """Return the path of the only SSTable of a closed store."""
     with closing(open_store(tmp_path)) as engine:
-        for place in USERS + OTHERS:
-            engine.put(*place, record(1))
+        for position in USERS + OTHERS:
+            engine.put(*position, record(1))
         flush(engine)
         return engine.tables.newest_first[0].path
 
@@ -80,7 +80,7 @@ def test_a_table_of_an_earlier_version_is_scanned_without_an_index(tmp_path, tab
     alter(table, "DROP TABLE key_index")
     with closing(open_store(tmp_path)) as engine:
         assert scanned(engine, b"user:") == sorted(USERS)
-        assert not engine.tables.damaged()
+        assert not engine.tables.quarantined_tables()
 
 
 OF_USERS = "instr(content, CAST('user:' AS BLOB))"
@@ -100,7 +100,9 @@ def test_a_damaged_index_hides_no_key(tmp_path, table, statement):
     with closing(open_store(tmp_path)) as engine:
         with pytest.raises(CorruptRecordError, match="key index"):
             scanned(engine, b"user:")
-        assert scanned(engine, b"user:") == sorted(USERS), "a table in quarantine does without"
+        assert scanned(engine, b"user:") == sorted(USERS), (
+            "a quarantined table is scanned without its index"
+        )
 
 
 KEYS = st.lists(st.sampled_from(b"a\x00\xff"), min_size=1, max_size=4).map(bytes)
@@ -108,12 +110,14 @@ KEYS = st.lists(st.sampled_from(b"a\x00\xff"), min_size=1, max_size=4).map(bytes
 
 @given(st.dictionaries(KEYS, st.integers(0, 3), max_size=30), KEYS)
 def test_the_index_has_exactly_the_keys_with_a_prefix(partition_of, prefix):
-    places = sorted(encode_sort_key(partition, key) for key, partition in partition_of.items())
+    sort_keys = sorted(encode_sort_key(partition, key) for key, partition in partition_of.items())
     with pytest.MonkeyPatch.context() as patch, closing(sqlite3.connect(":memory:")) as database:
         patch.setattr(key_index, "RUN_KEYS", 7)
         patch.setattr(key_index, "ROW_KEYS", 2)
         writer = key_index.KeyIndexWriter(database, 1)
-        writer.append(places)
+        writer.append(sort_keys)
         writer.write_run()
-        found = key_index.find_by_prefix(database, 1, len(places), prefix)
-    assert sorted(found) == [place for place in places if extract_key(place).startswith(prefix)]
+        found = key_index.find_by_prefix(database, 1, len(sort_keys), prefix)
+    assert sorted(found) == [
+        sort_key for sort_key in sort_keys if extract_key(sort_key).startswith(prefix)
+    ]

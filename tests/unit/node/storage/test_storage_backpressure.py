@@ -1,4 +1,4 @@
-"""A full disk, a failing flush, a slow one: writes are refused, reads go on, nothing is lost."""
+"""Tests that a full disk or failing flush rejects writes, keeps serving reads and loses nothing."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CONFIG = StorageConfig(memtable_bytes=4096, frozen_memtables_max=3, compaction_f
 
 
 class FailingDisk:
-    """Fails at one step of the engine until it is mended."""
+    """A disk that fails at one engine step while `broken` is true."""
 
     def __init__(self, point: CrashPoint) -> None:
         self.point = point
@@ -70,18 +70,18 @@ def test_a_failing_compaction_keeps_the_old_tables_and_is_done_later(tmp_path: P
 
 
 def test_closing_abandons_a_flush_and_loses_nothing(tmp_path: Path) -> None:
-    started, go_on = Event(), Event()
+    started, resume = Event(), Event()
 
     def on_step(step: CrashPoint) -> None:
         if step == CrashPoint.FLUSH_BATCH_WRITTEN:
             started.set()
-            assert go_on.wait(30)
+            assert resume.wait(30)
 
     engine = open_engine(tmp_path, CONFIG, on_step=on_step)
     fill(engine, range(60))
     engine.maintain()
     assert started.wait(30)
-    go_on.set()
+    resume.set()
     engine.close()
     engine = open_engine(tmp_path, CONFIG)
     assert holds(engine, range(60))

@@ -1,4 +1,4 @@
-"""SIGKILL at every step of the engine; afterwards the store is what was committed, exactly."""
+"""Tests that the store holds exactly the committed data after SIGKILL at any engine step."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ CONFIG = StorageConfig(memtable_bytes=8192, compaction_fanout=2, frozen_memtable
 
 
 def do_turn(engine: StorageEngine, turn: int) -> None:
-    """Each turn overwrites some keys, adds one, and now and then drops one; so with hints."""
+    """Commit one turn that overwrites and adds keys and sometimes drops a key or changes a hint."""
     for number in range(3):
-        at = (turn * 7 + number * 11) % 41
+        slot = (turn * 7 + number * 11) % 41
         value = b"turn-%d-%d" % (turn, number)
-        engine.put(at % PARTITIONS, b"hot-%02d" % at, Record(value, b"digest"))
+        engine.put(slot % PARTITIONS, b"hot-%02d" % slot, Record(value, b"digest"))
     engine.put(turn % PARTITIONS, b"new-%04d" % turn, Record(b"turn-%d" % turn, b"digest"))
     if turn % 5 == 4:
         engine.drop((turn - 4) % PARTITIONS, b"new-%04d" % (turn - 4))
@@ -35,7 +35,7 @@ def do_turn(engine: StorageEngine, turn: int) -> None:
 
 
 def run_until_killed(directory: Path, acknowledged: int, point: CrashPoint, count: int) -> None:
-    """In the child: work until the `count`-th passing of `point`, then SIGKILL."""
+    """Run turns in the child process and SIGKILL it the `count`-th time it reaches `point`."""
     passed = 0
 
     def on_step(step: CrashPoint) -> None:
@@ -56,7 +56,7 @@ def run_until_killed(directory: Path, acknowledged: int, point: CrashPoint, coun
 
 
 def killed_at(directory: Path, point: CrashPoint, count: int) -> int:
-    """Fork, run, and be killed; the number of turns that were acknowledged before."""
+    """Run `run_until_killed` in a child process and return the number of acknowledged turns."""
     reader, writer = os.pipe()
     child = os.fork()
     if child == 0:
@@ -77,17 +77,17 @@ def killed_at(directory: Path, point: CrashPoint, count: int) -> int:
 
 
 def contents(engine: StorageEngine) -> tuple[list[StoredEntry], list[HintedKey]]:
-    """All that is held; each record is read in both ways."""
+    """Return all entries and hints, checking that gets agree with the scan."""
     found: list[StoredEntry] = []
-    place: Position | None = Position(0, b"")
-    while place is not None:
-        page = engine.scan(place, PARTITIONS, limit=50, bytes_max=1 << 20)
+    position: Position | None = Position(0, b"")
+    while position is not None:
+        page = engine.scan(position, PARTITIONS, limit=50, bytes_max=1 << 20)
         found += page.entries
-        place = page.next
-    kept = {entry.key: entry.record for entry in found}
+        position = page.next
+    scanned = {entry.key: entry.record for entry in found}
     for turn in range(TURNS):
         key = b"new-%04d" % turn
-        assert engine.get(turn % PARTITIONS, key) == kept.get(key)
+        assert engine.get(turn % PARTITIONS, key) == scanned.get(key)
     return found, list(engine.hints.page("n2", 0, 1000))
 
 
@@ -102,7 +102,7 @@ def test_every_committed_turn_is_there_after_a_kill(
     for turn in range(acknowledged):
         do_turn(model, turn)
     acceptable = [contents(model)]
-    do_turn(model, acknowledged)  # it was under way: committed or not, nothing in between
+    do_turn(model, acknowledged)  # The turn in flight is either fully committed or absent.
     acceptable.append(contents(model))
     for _ in range(2):
         engine = open_engine(tmp_path, CONFIG)

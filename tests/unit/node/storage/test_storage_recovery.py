@@ -1,4 +1,4 @@
-"""What the engine does when it opens a directory: recover, quarantine, or refuse."""
+"""Tests for recovery, quarantine and rejection when the engine opens a data directory."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from kvctl_node.storage.engine import SqliteStorageEngine
 from tests.unit.node.storage.stores import CONFIG, fill, flush, flushed, holds, open_engine, record
 
 TABLES, LOG = range(40), range(40, 60)
-"""What lies in the SSTables of `store`, and what lies in its commit log."""
+"""The key numbers in the SSTables and in the commit log of the `store` fixture."""
 
 
 @pytest.fixture
 def store(tmp_path: Path) -> Path:
-    """A closed store with two tables and a commit log."""
+    """Return a closed store with two SSTables and a commit log."""
     flushed(tmp_path, TABLES[:20], TABLES[20:])
     engine = open_engine(tmp_path)
     fill(engine, LOG)
@@ -61,15 +61,15 @@ database.close()
 def test_another_program_cannot_open_the_database_and_take_its_log_away(
     store: Path, is_new: bool
 ) -> None:
-    """Whoever closes a database as its last user removes the write-ahead log."""
+    """SQLite deletes the write-ahead log when the last connection to a database closes."""
     directory = store / "new" if is_new else store
     engine = open_engine(directory)
     engine.sync()
     fill(engine, range(100, 110))
     flush(engine)
     engine.database.checkpoint()
-    line = [sys.executable, "-c", LOOK_INTO, str(directory / "data.sqlite")]
-    other = subprocess.run(line, capture_output=True, text=True, check=False)
+    command = [sys.executable, "-c", LOOK_INTO, str(directory / "data.sqlite")]
+    other = subprocess.run(command, capture_output=True, text=True, check=False)
     assert engine.database.wal_path.exists()
     assert "database is locked" in other.stderr
     engine.close()
@@ -85,7 +85,7 @@ def test_durability_sets_what_a_commit_waits_for(
     engine.close()
 
 
-# ------------------------------------------------------------ a damaged database
+# ------------------------------------------------------------ corrupt database
 
 
 def in_database(directory: Path, statement: str) -> None:
@@ -126,9 +126,11 @@ def test_another_data_format_may_be_another_kvctl_or_damage(store: Path, version
         lambda content: content[: 3 * PAGE_BYTES],
         lambda content: b"no database at all" * 300 + content[5400:],
         lambda content: bytes(4096) + content[4096:],
-        lambda content: content[:18] + b"\x03" + content[19:],  # SQLite would only read it
+        lambda content: (
+            content[:18] + b"\x03" + content[19:]
+        ),  # This makes the file read-only for SQLite.
     ],
-    ids=["cut in the header", "cut", "text", "zeros", "header"],
+    ids=["truncated header", "truncated", "text", "zeros", "header"],
 )
 def test_a_database_that_is_none_is_refused(store: Path, harm: Callable[[bytes], bytes]) -> None:
     database = store / "data.sqlite"
@@ -140,30 +142,30 @@ def test_a_database_that_is_none_is_refused(store: Path, harm: Callable[[bytes],
 @pytest.mark.slow
 def test_a_flipped_bit_anywhere_is_harmless_or_said(store: Path) -> None:
     database = store / "data.sqlite"
-    sound = database.read_bytes()
-    chance = random.Random(5)
-    places = [*range(100), *chance.sample(range(100, len(sound)), 300)]
-    refused = 0
-    for at in places:
-        damaged = bytearray(sound)
-        damaged[at] ^= 1 << chance.randrange(8)
-        database.write_bytes(damaged)
+    intact = database.read_bytes()
+    rng = random.Random(5)
+    offsets = [*range(100), *rng.sample(range(100, len(intact)), 300)]
+    rejected = 0
+    for offset in offsets:
+        corrupted = bytearray(intact)
+        corrupted[offset] ^= 1 << rng.randrange(8)
+        database.write_bytes(corrupted)
         try:
             engine = open_engine(store)
         except (CorruptRecordError, DataFormatError):
-            refused += 1
+            rejected += 1
         else:
-            assert holds(engine, [*TABLES, *LOG]), f"byte {at}"
+            assert holds(engine, [*TABLES, *LOG]), f"byte {offset}"
             engine.close()
-    assert refused > len(places) / 10
+    assert rejected > len(offsets) / 10
 
 
-# ------------------------------------------------------------ the log
+# ------------------------------------------------------------ commit log
 
 
 @pytest.mark.slow
 def test_segments_recovered_from_the_log_are_released_one_by_one(tmp_path: Path) -> None:
-    """A crash between the flushes of two recovered segments must not lose the second's start."""
+    """A crash between the flushes of two recovered segments must not lose the second segment."""
     config = StorageConfig(memtable_bytes=4096, compaction_fanout=100)
     flushes_allowed = 0
 

@@ -1,4 +1,4 @@
-"""Cluster maps for tests, by chance and by hand."""
+"""Builders and Hypothesis strategies for cluster topologies."""
 
 from __future__ import annotations
 
@@ -25,30 +25,35 @@ PARTITIONS = 8
 
 
 def founding_map(nodes: int | str, partitions: int = PARTITIONS) -> ClusterMap:
-    """n1 and so on: so many, or one in each of these data centers, a letter each. There are up to
-    three replicas in each center."""
-    centers = [""] * nodes if isinstance(nodes, int) else list(nodes)
+    """Return the initial topology of nodes n1, n2, and so on.
+
+    `nodes` is a node count, or a string with one data center letter per node. Each data center has
+    up to three replicas.
+    """
+    dcs = [""] * nodes if isinstance(nodes, int) else list(nodes)
     members = tuple(
-        RingNode(f"n{at}", f"disk-of-n{at}", dc=center)
-        for at, center in enumerate(centers, start=1)
+        RingNode(f"n{number}", f"disk-of-n{number}", dc=dc)
+        for number, dc in enumerate(dcs, start=1)
     )
-    rows = claim_partitions(members, default_dc_replicas(centers), partitions=partitions)
+    rows = claim_partitions(members, default_dc_replicas(dcs), partitions=partitions)
     quorum = majority(len(rows[0]))
     return ClusterMap(members, ReplicaPlacement(quorum, quorum, rows))
 
 
 def removal(current: ClusterMap, names: Collection[str]) -> RebalancePlan:
-    """The plan of a cluster without these members."""
-    return plan_rebalance(current, [one for one in current.members if one.name not in names])
+    """Return the rebalance plan that removes the named members."""
+    return plan_rebalance(
+        current, [member for member in current.members if member.name not in names]
+    )
 
 
 @st.composite
 def steps_from(draw: st.DrawFn, current: ClusterMap) -> ClusterMap:
-    """A map that may follow."""
+    """Draw a topology that may legally follow `current`."""
     fresh = f"disk-{current.epoch + 1}"
-    voters = [one.name for one in current.voters]
+    voters = [member.name for member in current.voters]
     choices: list[Callable[[], ClusterMap]] = []
-    name = draw(st.sampled_from([one.name for one in current.members]))
+    name = draw(st.sampled_from([member.name for member in current.members]))
     choices.append(lambda: admit_disk(current, name, fresh))
     if len(voters) > 1:
         choices.append(lambda: declare_lost(current, [draw(st.sampled_from(voters))]))
@@ -56,7 +61,7 @@ def steps_from(draw: st.DrawFn, current: ClusterMap) -> ClusterMap:
         choices += [lambda: switch_reads(current), lambda: cancel_change(current)]
         choices.append(lambda: switch_reads(current))
     elif current.phase == Phase.SWITCHED:
-        if any(one.is_voter and one.role != MemberRole.LEAVING for one in current.members):
+        if any(member.is_voter and member.role != MemberRole.LEAVING for member in current.members):
             choices += [lambda: finish_change(current)] * 3
     elif current.goal is not None:
         goal = current.goal
@@ -68,18 +73,18 @@ def steps_from(draw: st.DrawFn, current: ClusterMap) -> ClusterMap:
 
 @st.composite
 def changes_of(draw: st.DrawFn, current: ClusterMap, fresh: str) -> ClusterMap:
-    """The first map of a change of servers."""
-    servers = draw(st.lists(st.sampled_from(current.members), min_size=1, unique=True))
+    """Draw the first topology of a membership change."""
+    nodes = draw(st.lists(st.sampled_from(current.members), min_size=1, unique=True))
     for number in range(draw(st.integers(0, 3))):
         capacity = draw(st.sampled_from([1.0, 2.0]))
         name = f"j{current.epoch}-{number}"
-        servers.append(RingNode(name, f"{fresh}-{number}", capacity=capacity))
-    return plan_rebalance(current, servers).first_topology
+        nodes.append(RingNode(name, f"{fresh}-{number}", capacity=capacity))
+    return plan_rebalance(current, nodes).first_topology
 
 
 @st.composite
 def chains(draw: st.DrawFn) -> list[ClusterMap]:
-    """Maps that follow one another."""
+    """Draw a sequence of consecutive topologies."""
     maps = [founding_map(draw(st.integers(1, 5)))]
     for _ in range(draw(st.integers(1, 9))):
         maps.append(draw(steps_from(maps[-1])))

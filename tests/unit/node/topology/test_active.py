@@ -1,4 +1,4 @@
-"""Who is read and who is written to, in each phase of a change."""
+"""Tests for the read and write replicas in each phase of a topology change."""
 
 from __future__ import annotations
 

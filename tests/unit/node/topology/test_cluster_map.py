@@ -1,4 +1,4 @@
-"""Laws of the chain of maps: legal steps, one document per map, quorums that meet."""
+"""Properties of topologies: legal transitions, canonical encoding and overlapping quorums."""
 
 from __future__ import annotations
 
@@ -37,9 +37,9 @@ LAWS = settings(
 @LAWS
 @given(chains())
 def test_every_step_is_legal_and_its_map_has_one_document_only(maps: list[ClusterMap]) -> None:
-    for one in maps:
-        again = ClusterMap.from_document(one.document)
-        assert (again, again.hash) == (one, one.hash)
+    for topology in maps:
+        decoded = ClusterMap.from_document(topology.document)
+        assert (decoded, decoded.hash) == (topology, topology.hash)
     for before, after in pairwise(maps):
         assert transition_error(before, after) == ""
 
@@ -48,10 +48,10 @@ def test_every_step_is_legal_and_its_map_has_one_document_only(maps: list[Cluste
 @LAWS
 @given(chains(), st.data())
 def test_a_step_from_another_map_is_illegal(maps: list[ClusterMap], data: st.DataObject) -> None:
-    at = data.draw(st.integers(0, len(maps) - 1))
+    index = data.draw(st.integers(0, len(maps) - 1))
     other = data.draw(st.integers(0, len(maps) - 1))
-    after = data.draw(steps_from(maps[at]))
-    assert (transition_error(maps[other], after) == "") == (at == other)
+    after = data.draw(steps_from(maps[index]))
+    assert (transition_error(maps[other], after) == "") == (index == other)
 
 
 @pytest.mark.slow
@@ -62,7 +62,7 @@ def test_whoever_tampers_with_a_step_makes_it_illegal(
 ) -> None:
     before, after = maps[-2:]
     rows = after.write_placements[-1].rows
-    turned = replace(after.write_placements[-1], rows=(*rows[1:], rows[0]))
+    rotated = replace(after.write_placements[-1], rows=(*rows[1:], rows[0]))
     first = msgspec.structs.replace(after.members[0], capacity=7.0)
     tampered = data.draw(
         st.sampled_from(
@@ -70,7 +70,7 @@ def test_whoever_tampers_with_a_step_makes_it_illegal(
                 replace(after, epoch=after.epoch + 1),
                 replace(after, previous_hash=bytes(range(16))),
                 replace(after, removed=tuple(sorted({*after.removed, "somebody"}))),
-                replace(after, **{"old" if after.new is None else "new": turned}),
+                replace(after, **{"old" if after.new is None else "new": rotated}),
                 replace(after, members=(first, *after.members[1:])),
             ]
         )
@@ -86,15 +86,15 @@ def test_two_quorums_of_a_map_have_a_voter_in_common(
     maps: list[ClusterMap], data: st.DataObject
 ) -> None:
     uuids = sorted(voter.uuid for voter in maps[-1].voters)
-    one = data.draw(st.sets(st.sampled_from(uuids)))
-    rest = set(uuids) - one
-    assert not (is_quorum(maps[-1], one) and is_quorum(maps[-1], rest))
-    assert is_quorum(maps[-1], one) or is_quorum(maps[-1], rest), "one side can always decide"
+    side = data.draw(st.sets(st.sampled_from(uuids)))
+    rest = set(uuids) - side
+    assert not (is_quorum(maps[-1], side) and is_quorum(maps[-1], rest))
+    assert is_quorum(maps[-1], side) or is_quorum(maps[-1], rest), "one side can always decide"
 
 
 THREE = founding_map(3)
 PENDING = removal(THREE, ["n3"]).first_topology
-"""n3 leaves."""
+"""The pending removal of n3."""
 SWITCHED = switch_reads(PENDING)
 WIPED = admit_disk(THREE, "n2", "another-disk")
 
@@ -116,7 +116,12 @@ def test_a_document_is_pinned_since_the_disks_of_released_versions_have_them() -
         (SWITCHED, "n2 n3", True),
         (finish_change(SWITCHED), "n2 n3", False),
     ],
-    ids=["the first has the casting vote", "and nobody else", "who leaves votes", "to the end"],
+    ids=[
+        "first voter breaks ties",
+        "second voter does not",
+        "leaving node votes",
+        "removed node does not",
+    ],
 )
 def test_who_decides(current: ClusterMap, agreeing: str, decides: bool) -> None:
     assert is_quorum(current, {f"disk-of-{name}" for name in agreeing.split()}) is decides
@@ -129,7 +134,7 @@ def test_who_decides(current: ClusterMap, agreeing: str, decides: bool) -> None:
         (WIPED, admit_disk(WIPED, "n2", "disk-of-n2"), "it is not a valid transition"),
         (THREE, declare_lost(THREE, ["n1", "n2", "n3"]), "no member is a voter"),
     ],
-    ids=["no way back once reads have switched", "a removed disk returns", "all are lost"],
+    ids=["cancel after reads switched", "a removed disk returns", "all are lost"],
 )
 def test_what_may_never_follow(before: ClusterMap, after: ClusterMap, why: str) -> None:
     assert transition_error(before, after).startswith(why)

@@ -1,4 +1,4 @@
-"""The first map of a configuration, also over several data centers, and who owns how much of it."""
+"""Tests for the initial topology and ring ownership, with one or several data centers."""
 
 from __future__ import annotations
 
@@ -15,25 +15,27 @@ from tests.unit.node.ring.ring_strategies import equal_servers, server
 
 
 def test_a_center_is_shared_out_as_if_it_were_alone() -> None:
-    nodes = "".join(f'[[nodes]]\nname = "n{at}"\ndc = "{dc}"\n' for at, dc in enumerate("aaaabbb"))
+    nodes = "".join(
+        f'[[nodes]]\nname = "n{index}"\ndc = "{dc}"\n' for index, dc in enumerate("aaaabbb")
+    )
     toml = f"{nodes}[replicas]\na = 3\nb = 2\n"
     config = parse_config(toml.encode(), toml=True, source="shop.toml")
     founding = initial_topology(config)
     ring = founding.ring
     assert ring.n == config.quorum.n == 5
-    alone = first_ring([RingNode(f"n{number}") for number in range(4)], partitions=1024, n=3)
-    assert tuple(row[:3] for row in ring.owners) == alone.owners
+    single_dc = first_ring([RingNode(f"n{number}") for number in range(4)], partitions=1024, n=3)
+    assert tuple(row[:3] for row in ring.owners) == single_dc.owners
     assert all(config.centers[name] == "b" for row in ring.owners for name in row[3:])
-    for one in ownership(ring, founding.members):
-        assert one.share == pytest.approx(one.target, abs=0.001)
-        assert one.primaries == pytest.approx(1024 / (4 if one.node < "n4" else 3), abs=1)
+    for owner in ownership(ring, founding.members):
+        assert owner.share == pytest.approx(owner.target, abs=0.001)
+        assert owner.primaries == pytest.approx(1024 / (4 if owner.node < "n4" else 3), abs=1)
 
 
 def test_ownership_counts_replicas_primaries_and_shares() -> None:
     rows = (("n1", "n2"), ("n1", "n3"))
     ring = PartitionMap(1, NO_PREVIOUS, ("n1", "n2", "n3", "n4"), rows)
-    servers = [server("n4"), server("n3"), server("n2", 2), server("n1", 4), server("x", 9)]
-    assert ownership(ring, servers) == [
+    nodes = [server("n4"), server("n3"), server("n2", 2), server("n1", 4), server("x", 9)]
+    assert ownership(ring, nodes) == [
         OwnerShare("n1", 2, 2, 0.5, 0.5),
         OwnerShare("n2", 1, 0, 0.25, 0.25),
         OwnerShare("n3", 1, 0, 0.25, 0.125),

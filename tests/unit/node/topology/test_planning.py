@@ -1,4 +1,4 @@
-"""Plans: every goal is reached, by changes that no joiner can hold up."""
+"""Tests that rebalance plans reach their goal in steps that a joining node cannot block."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.unit.node.topology.cluster_maps import founding_map, removal
 
 @st.composite
 def placements(draw: st.DrawFn) -> ReplicaPlacement:
-    """Two partitions among six servers."""
+    """Draw a placement of two token ranges on six nodes."""
     n = draw(st.integers(1, 5))
     row = st.permutations("abcdef").map(lambda names: tuple(names[:n]))
     return ReplicaPlacement(
@@ -45,14 +45,14 @@ def test_changes_lead_to_every_goal_with_few_gainers_at_a_time(
 
 
 def test_a_capacity_that_moves_nothing_is_remembered_all_the_same() -> None:
-    current = founding_map(3)  # each server owns all: a larger one cannot get more
-    servers = [replace(current.members[0], capacity=2.0), *current.members[1:]]
-    plan = plan_rebalance(current, servers)
+    current = founding_map(3)  # Every node has all ranges, so a larger one gains nothing.
+    nodes = [replace(current.members[0], capacity=2.0), *current.members[1:]]
+    plan = plan_rebalance(current, nodes)
     assert plan.replicas_to_stream == 0 and plan.has_effect
     reached = finish_change(switch_reads(plan.first_topology))
     assert reached.by_name["n1"].capacity == 2.0
     assert reached.goal is None and reached.old == current.old
-    assert not plan_rebalance(reached, servers).has_effect
+    assert not plan_rebalance(reached, nodes).has_effect
 
 
 def test_owners_whose_disks_are_lost_are_replaced_at_once() -> None:
@@ -71,9 +71,9 @@ def test_a_small_cluster_has_as_many_replicas_as_members(
     before: int, after: int, replicas: list[int]
 ) -> None:
     current = founding_map(before)
-    joiners = [RingNode(f"n{one}", f"disk{one}") for one in range(before + 1, after + 1)]
+    joiners = [RingNode(f"n{number}", f"disk{number}") for number in range(before + 1, after + 1)]
     plan = plan_rebalance(current, [*current.members[:after], *joiners])
-    assert [begun.write_placements[-1].n for begun in plan.changes] == replicas
+    assert [topology.write_placements[-1].n for topology in plan.changes] == replicas
 
 
 def test_a_plan_keeps_its_version_while_its_map_is_in_force() -> None:
@@ -87,8 +87,8 @@ def test_a_plan_keeps_its_version_while_its_map_is_in_force() -> None:
 def test_another_quorum_is_a_change_of_every_row() -> None:
     current = founding_map(3)
     plan = plan_rebalance(current, current.members, quorum=QuorumConfig(3, 1, 3))
-    [begun] = plan.changes
-    assert len(begun.changes) == len(current.old.rows)
+    [topology] = plan.changes
+    assert len(topology.changes) == len(current.old.rows)
     assert plan.replicas_to_stream == 0
 
 
@@ -103,9 +103,9 @@ def test_a_new_server_takes_just_its_share_from_those_in_its_data_center(
     plan = plan_rebalance(current, [*current.members, RingNode("n7", "its disk", dc=center)])
     assert plan.replicas_to_stream == 64 * 3 // 4
     assert plan.shares()["n7"][1] == pytest.approx(3 / 4 / current.old.n)
-    [begun] = plan.changes
-    assert {change.gainers for change in begun.changes} == {("n7",)}
-    assert {name for change in begun.changes for name in change.losers} == givers
+    [topology] = plan.changes
+    assert {change.gainers for change in topology.changes} == {("n7",)}
+    assert {name for change in topology.changes for name in change.losers} == givers
 
 
 @pytest.mark.parametrize(("centers", "leaving"), [("aaabbb", "n6"), ("aaaabb", "n1")])
@@ -120,8 +120,10 @@ def test_each_data_center_has_as_many_replicas_as_its_members_up_to_three(
 
 def test_what_changes_in_two_data_centers_changes_in_one_after_the_other() -> None:
     plan = removal(founding_map("aaaabbbb"), ["n1", "n8"])
-    centers = [{begun.dc_by_node[name] for name in begun.incoming_nodes} for begun in plan.changes]
-    assert centers == [{"a"}, {"b"}]
+    dcs = [
+        {topology.dc_by_node[name] for name in topology.incoming_nodes} for topology in plan.changes
+    ]
+    assert dcs == [{"a"}, {"b"}]
 
 
 def test_servers_that_cannot_hold_the_copies_are_refused() -> None:

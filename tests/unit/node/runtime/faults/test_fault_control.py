@@ -1,4 +1,4 @@
-"""A node's faults by command, by file and by the clock: kept, found again, lifted for good."""
+"""Tests for setting, persisting and lifting link faults by command, fault file and expiry."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SLOW = {"id": "f2", "kind": "link", "links": [["n1", "n3"]], "delay_ms": 5}
 
 
 class Rig:
-    """One life of a node, as far as faults are concerned."""
+    """The fault-injection state of one node process."""
 
     def __init__(self, home: Path) -> None:
         self.path = home / FAULTS_FILE
@@ -55,17 +55,20 @@ class Rig:
         self.control.on_set_command(msgspec.convert(document, LinkFault), self.at(0))
 
     def tick(self, wall_ms: int = 0) -> None:
-        """A moment in which the file is looked at."""
+        """Advance the clock far enough that the fault file is polled."""
         self.now_s += FILE_POLL_INTERVAL_S
         self.control.on_tick(self.at(wall_ms))
 
 
 def write(path: Path, *documents: dict[str, Any]) -> None:
-    """What kvctl does while the node does not answer: replace the file."""
-    draft = path.with_name("draft")
-    faults = [LinkFault(**{**one, "links": tuple(map(tuple, one["links"]))}) for one in documents]
-    draft.write_bytes(encode_faults(faults))
-    draft.replace(path)
+    """Replace the fault file, as kvctl does when the node is unresponsive."""
+    temporary = path.with_name("draft")
+    faults = [
+        LinkFault(**{**document, "links": tuple(map(tuple, document["links"]))})
+        for document in documents
+    ]
+    temporary.write_bytes(encode_faults(faults))
+    temporary.replace(path)
 
 
 def test_what_a_fault_has_hit_stays_counted_whatever_becomes_of_it(tmp_path: Path) -> None:
@@ -73,13 +76,16 @@ def test_what_a_fault_has_hit_stays_counted_whatever_becomes_of_it(tmp_path: Pat
     rig.set(CUT)
     rig.faults.plan_delivery("n2", [1, 2])
     rig.tick()
-    assert len(rig.events) == 1, "its own file is no news"
+    assert len(rig.events) == 1, "the node's own write must not emit an event"
     rig.set({**CUT, "links": [["n1", "n2"], ["n1", "n4"]]})
     rig.faults.plan_delivery("n4", [1])
     write(rig.path, CUT, SLOW)
     rig.tick()
     rig.control.close()
-    assert [(one.id, one.hits) for one in Rig(tmp_path).faults.reports()] == [("f1", 3), ("f2", 0)]
+    assert [(fault.id, fault.hits) for fault in Rig(tmp_path).faults.reports()] == [
+        ("f1", 3),
+        ("f2", 0),
+    ]
 
 
 def test_a_fault_is_kept_when_it_is_answered_and_a_lifted_one_does_not_come_back(
@@ -123,7 +129,7 @@ def test_a_fault_put_into_the_file_is_in_force_a_moment_later_and_one_taken_out_
     assert rig.ids == ["f1", "f2"]
     write(rig.path, SLOW)
     rig.control.on_tick(rig.at(0))
-    assert rig.ids == ["f1", "f2"], "it is not looked at in every turn"
+    assert rig.ids == ["f1", "f2"], "the file is not polled on every turn"
     rig.tick()
     assert rig.ids == ["f2"]
     rig.path.unlink()
@@ -155,9 +161,9 @@ def test_if_the_file_cannot_be_written_no_fault_is_set_but_one_can_be_lifted(
     with pytest.raises(StorageError, match="cannot write"):
         rig.set({**CUT, "id": "f3"})
     assert rig.ids == ["f1", "f2"]
-    with pytest.raises(StorageError) as refused:
+    with pytest.raises(StorageError) as raised:
         rig.control.on_lift_command(LiftRequest("f1"), rig.at(0))
-    assert "return after a restart" in refused.value.hint
+    assert "return after a restart" in raised.value.hint
     assert rig.ids == ["f2"]
 
 
@@ -191,7 +197,7 @@ def test_a_command_sees_a_heal_that_was_written_during_a_pause(
     rig = Rig(tmp_path)
     rig.set(CUT)
     rig.set(SLOW)
-    write(rig.path, SLOW)  # the node resumes, and the command arrives before the next poll
+    write(rig.path, SLOW)  # The command then arrives before the next poll.
     if command == "list":
         rig.control.on_list_command(NoArguments(), rig.at(0))
     elif command == "set":

@@ -1,4 +1,4 @@
-"""The queue behind injected delays: order, time, and a bound on memory."""
+"""Tests for the ordering, timing and memory limit of the delayed-frame queue."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ def test_frames_leave_when_due_earliest_first_and_in_order_among_equals(
     delays = LinkDelays()
     for number, due_s in enumerate(dues_s):
         assert delays.hold(DelayedFrame("n2", b"x", number), due_s)
-    left = [held.messages for held in delays.take_due(now_s)]
+    released = [frame.messages for frame in delays.take_due(now_s)]
     due = [number for number, due_s in enumerate(dues_s) if due_s <= now_s]
-    assert left == sorted(due, key=lambda number: (dues_s[number], number))
+    assert released == sorted(due, key=lambda number: (dues_s[number], number))
     waiting = [due_s for due_s in dues_s if due_s > now_s]
     assert delays.next_s() == min(waiting, default=math.inf)
     assert delays.bytes == len(waiting) * (1 + FRAME_OVERHEAD_BYTES)
 
 
 def test_what_does_not_fit_is_refused_and_there_is_room_again_later() -> None:
-    one, two, three = (DelayedFrame("n2", b"x" * 100, number) for number in (1, 2, 3))
+    first, second, third = (DelayedFrame("n2", b"x" * 100, number) for number in (1, 2, 3))
     delays = LinkDelays(bytes_max=2 * (100 + FRAME_OVERHEAD_BYTES))
-    assert delays.hold(one, 1.0)
-    assert delays.hold(two, 2.0)
-    assert not delays.hold(three, 1.5)
-    assert list(delays.take_due(1.0)) == [one]
-    assert delays.hold(three, 3.0)
-    assert list(delays.take_due(9.0)) == [two, three]
+    assert delays.hold(first, 1.0)
+    assert delays.hold(second, 2.0)
+    assert not delays.hold(third, 1.5)
+    assert list(delays.take_due(1.0)) == [first]
+    assert delays.hold(third, 3.0)
+    assert list(delays.take_due(9.0)) == [second, third]

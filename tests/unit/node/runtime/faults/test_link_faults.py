@@ -1,4 +1,4 @@
-"""What faults do to messages: the laws of loss, delay and duplication, alone and combined."""
+"""Tests for message loss, delay and duplication, alone and in combination."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def faults_at_n1(*given: LinkFault, seed: int = 0) -> LinkFaults:
 def sent(
     faults: LinkFaults, count: int, peer: str = "n2"
 ) -> tuple[list[int], dict[int, list[int]]]:
-    """Messages 0, 1, ... to a peer: those that leave at once, and those that wait."""
+    """Send `count` numbered messages to `peer`; return the immediate ones and the delayed ones."""
     departures = faults.plan_delivery(peer, range(count))
     assert departures is not None
     return departures.immediate, departures.delayed
@@ -54,7 +54,7 @@ def test_a_cut_stops_what_leaves_and_refuses_what_arrives_only_in_its_direction(
     assert inward.plan_delivery("n2", [1]) is None
     assert inward.drops_incoming("n2", 4)
     assert not inward.drops_incoming("n3", 4)
-    assert [one.hits for one in (*outward.reports(), *inward.reports())] == [3, 4]
+    assert [report.hits for report in (*outward.reports(), *inward.reports())] == [3, 4]
 
 
 @pytest.mark.slow
@@ -65,15 +65,15 @@ def test_as_many_messages_are_lost_or_doubled_as_was_asked_for(
     effect: str, copies: int, share: float, seed: int
 ) -> None:
     faults = faults_at_n1(fault(**{effect: share}), seed=seed)
-    at_once, delayed = sent(faults, MANY)
-    assert at_once == sorted(at_once)
+    immediate, delayed = sent(faults, MANY)
+    assert immediate == sorted(immediate)
     assert not delayed
-    counted = Counter(at_once)
-    touched = sum(counted[number] == copies for number in range(MANY))
-    assert touched + sum(counted[number] == 1 for number in range(MANY)) == MANY
-    # Six standard deviations of a binomial distribution: a wrong share fails, luck does not.
-    assert abs(touched - share * MANY) <= 6 * (share * (1 - share) * MANY) ** 0.5
-    assert faults.reports()[0].hits == touched
+    counted = Counter(immediate)
+    affected = sum(counted[number] == copies for number in range(MANY))
+    assert affected + sum(counted[number] == 1 for number in range(MANY)) == MANY
+    # Allow six standard deviations of the binomial distribution, so only a wrong rate fails.
+    assert abs(affected - share * MANY) <= 6 * (share * (1 - share) * MANY) ** 0.5
+    assert faults.reports()[0].hits == affected
 
 
 @settings(max_examples=50, deadline=None)
@@ -88,10 +88,10 @@ def test_every_message_waits_within_the_jitter_around_the_delay(
 ) -> None:
     jitter_ms = int(delay_ms * jitter_share)
     faults = faults_at_n1(fault(delay_ms=delay_ms, jitter_ms=jitter_ms), seed=seed)
-    at_once, delayed = sent(faults, count)
-    waits = [0] * bool(at_once) + list(delayed)
+    immediate, delayed = sent(faults, count)
+    waits = [0] * bool(immediate) + list(delayed)
     assert all(delay_ms - jitter_ms <= wait_ms <= delay_ms + jitter_ms for wait_ms in waits)
-    everything = at_once + [one for waiting in delayed.values() for one in waiting]
+    everything = immediate + [message for waiting in delayed.values() for message in waiting]
     assert sorted(everything) == list(range(count))
     assert all(waiting == sorted(waiting) for waiting in delayed.values())
     assert faults.reports()[0].hits == count
@@ -103,7 +103,7 @@ def test_every_message_waits_within_the_jitter_around_the_delay(
 def test_delays_of_several_faults_add_up_and_each_counts_the_message_once() -> None:
     faults = faults_at_n1(fault(1, delay_ms=100), fault(2, delay_ms=20, duplicate=1.0))
     assert sent(faults, 2) == ([], {120: [0, 0, 1, 1]})
-    assert [one.hits for one in faults.reports()] == [2, 2]
+    assert [report.hits for report in faults.reports()] == [2, 2]
 
 
 def test_one_cut_is_enough_and_every_cut_counts_but_nothing_else_does() -> None:
@@ -111,13 +111,13 @@ def test_one_cut_is_enough_and_every_cut_counts_but_nothing_else_does() -> None:
         fault(1, delay_ms=100, duplicate=1.0), fault(2, drop=True), fault(3, drop=True)
     )
     assert sent(faults, 5) == ([], {})
-    assert [one.hits for one in faults.reports()] == [0, 5, 5]
+    assert [report.hits for report in faults.reports()] == [0, 5, 5]
 
 
 def test_copies_of_a_message_on_an_unsteady_link_travel_apart() -> None:
     faults = faults_at_n1(fault(delay_ms=1000, jitter_ms=1000, duplicate=1.0), seed=3)
-    at_once, delayed = sent(faults, 1)
-    assert (len(delayed), at_once) == (2, [])
+    immediate, delayed = sent(faults, 1)
+    assert (len(delayed), immediate) == (2, [])
 
 
 # ------------------------------------------------------------------ setting and lifting
@@ -135,7 +135,7 @@ def test_a_lifted_fault_touches_nothing_more_and_the_others_go_on() -> None:
     assert faults.plan_delivery("n2", [1]) is None
 
 
-# ------------------------------------------------------------------ the document
+# ------------------------------------------------------------------ fault documents
 
 
 @pytest.mark.parametrize(
@@ -167,9 +167,9 @@ def test_a_fault_that_makes_no_sense_is_refused(options: dict[str, object]) -> N
 def test_faults_survive_the_file_and_damage_to_it_is_refused() -> None:
     given = (fault(1, drop=True, expires_ms=7, hits=3), fault(2, delay_ms=5, jitter_ms=5, loss=0.5))
     assert decode_faults(encode_faults(given)) == given
-    for damaged in (b"", encode_faults(given)[:-9], b'{"faults": [{"id": "f1"}]}'):
+    for corrupted in (b"", encode_faults(given)[:-9], b'{"faults": [{"id": "f1"}]}'):
         with pytest.raises(InvalidRequestError):
-            decode_faults(damaged)
+            decode_faults(corrupted)
 
 
 def test_a_node_keeps_only_the_links_it_is_at_an_end_of() -> None:
@@ -178,7 +178,7 @@ def test_a_node_keeps_only_the_links_it_is_at_an_end_of() -> None:
     assert not fault(links=links, drop=True).touches("n4")
 
 
-# ------------------------------------------------------------------ some messages only
+# ------------------------------------------------------------------ message filters
 
 
 def test_only_messages_of_the_kind_are_lost_and_only_the_first_few() -> None:

@@ -1,4 +1,4 @@
-"""Faults between two real transports: silence without a closed connection, one way at a time."""
+"""Tests for one-way faults between real transports, which drop traffic but stay connected."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from tests.unit.node.runtime.transport.transport_rig import Cluster, ask
 
 
 class Pair:
-    """n1 and n2, linked."""
+    """Connected transports for n1 and n2."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.clock = StandingClock()
         self.served = {name: cluster.serve(name, self.clock) for name in ("n1", "n2")}
-        self.n1, self.n2 = (one.transport for one in self.served.values())
+        self.n1, self.n2 = (served.transport for served in self.served.values())
         self.heard: dict[str, list[int]] = {"n1": [], "n2": []}
         self.links: list[tuple[str, bool]] = []
         wait_until(lambda: len(self.links) == 2, self.turn)
@@ -27,7 +27,7 @@ class Pair:
             transport.on_tick(self.clock.now())
             self.links.extend(arrivals.links)
             for frame in arrivals.frames:
-                assert frame.messages, "an empty frame would pass for a sign of life"
+                assert frame.messages, "an empty frame would count as liveness evidence"
                 for message in frame.messages:
                     assert isinstance(message, Ping)
                     self.heard[transport.name].append(message.sequence)
@@ -54,7 +54,7 @@ def test_a_link_cut_one_way_still_carries_the_other_and_stays_connected(pair: Pa
     pair.n1.faults.activate([])
     pair.send("n1", 4)
     wait_until(lambda: bool(pair.heard["n2"]), pair.turn)
-    assert pair.heard["n2"] == [4], "what was sent over the cut link is gone, not late"
+    assert pair.heard["n2"] == [4], "messages sent over a cut link are dropped, not delayed"
     assert pair.links.count(("n2", True)) == 1
     assert ("n2", False) not in pair.links
     assert pair.n1.peer_traffic.dropped["link_fault"] == 2
@@ -96,7 +96,10 @@ def test_a_cut_made_meanwhile_stops_messages_that_are_under_way(pair: Pair) -> N
     pair.n1.faults.activate([*pair.n1.faults.reports(), cut])
     pair.clock.at_s = 0.02
     pair.turn()
-    assert [(one.id, one.hits) for one in pair.n1.faults.reports()] == [("f1", 1), ("f2", 1)]
+    assert [(report.id, report.hits) for report in pair.n1.faults.reports()] == [
+        ("f1", 1),
+        ("f2", 1),
+    ]
     pair.n1.faults.activate([])
     pair.send("n1", 2)
     wait_until(lambda: bool(pair.heard["n2"]), pair.turn)

@@ -1,4 +1,4 @@
-"""Events: one JSON line each, numbered, in a file and on a socket; they never hurt the store."""
+"""Tests that events are written and published as numbered JSON lines without failing the node."""
 
 from __future__ import annotations
 
@@ -20,18 +20,21 @@ NOW = Instant(1.0, 1_700_000_000_123)
 def test_every_event_is_one_line_in_the_file_and_on_the_socket_and_a_full_disk_costs_some(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    heard: list[tuple[bytes, bytes]] = []
+    published: list[tuple[bytes, bytes]] = []
     log = EventLog(
-        tmp_path, node="n1", generation=4, publish=lambda topic, line: heard.append((topic, line))
+        tmp_path,
+        node="n1",
+        generation=4,
+        publish=lambda topic, line: published.append((topic, line)),
     )
     log.write([Event("hint_stored", {"key": "k", "target": "n2"}, {"n1": 1, "n2": 9})], NOW)
     log.write([Event("idle", {"node": "n9", "seq": 99, "kind": "forged"})], NOW)
 
-    def refuse(self: RotatingFile, lines: bytes) -> None:
+    def fail_append(self: RotatingFile, lines: bytes) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
     with monkeypatch.context() as full:
-        full.setattr(RotatingFile, "append", refuse)
+        full.setattr(RotatingFile, "append", fail_append)
         log.write([Event("a", {}), Event("b", {})], NOW)
     log.write([Event("idle", {})], Instant(2.0, NOW.wall_ms + 5))
     log.close()
@@ -50,5 +53,5 @@ def test_every_event_is_one_line_in_the_file_and_on_the_socket_and_a_full_disk_c
         {**head, "at": NOW.wall_ms, "seq": 2, "kind": "idle", "clock": {}},
         {**head, "at": NOW.wall_ms + 5, "seq": 5, "kind": "idle", "clock": {}},
     ]
-    assert [topic for topic, _ in heard] == [b"hint_stored", b"idle", b"a", b"b", b"idle"]
-    assert [line for _, line in (*heard[:2], heard[4])] == written
+    assert [topic for topic, _ in published] == [b"hint_stored", b"idle", b"a", b"b", b"idle"]
+    assert [line for _, line in (*published[:2], published[4])] == written

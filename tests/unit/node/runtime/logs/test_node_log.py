@@ -1,4 +1,4 @@
-"""The node's log: stamped lines in a file, and repeated complaints kept short."""
+"""Tests for the node log's format and its suppression of repeated messages."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_records_are_written_with_time_level_and_origin(tmp_path: Path) -> None:
 def test_the_last_complaint_that_passes_says_that_more_are_left_out() -> None:
     limit = RepeatFilter()
 
-    def written(template: str, created_s: float) -> str:
+    def emit(template: str, created_s: float) -> str:
         record = logging.LogRecord("x", logging.WARNING, "x.py", 1, template, (), None)
         record.created = created_s
         return record.getMessage() if limit.filter(record) else ""
@@ -39,7 +39,10 @@ def test_the_last_complaint_that_passes_says_that_more_are_left_out() -> None:
     began_s = 100 * REPEAT_INTERVAL_S
     last = "bad (similar messages are temporarily suppressed)"
     expected = ["bad"] * (REPEATS_MAX - 1) + [last, "", ""]
-    assert [written("bad", began_s) for _ in expected] == expected
-    assert written("another", began_s) == "another"
-    for created_s in (began_s + REPEAT_INTERVAL_S, 5.0):  # later, and after a clock was set back
-        assert written("bad", created_s) == "bad"
+    assert [emit("bad", began_s) for _ in expected] == expected
+    assert emit("another", began_s) == "another"
+    for created_s in (
+        began_s + REPEAT_INTERVAL_S,
+        5.0,
+    ):  # The next interval, then a clock set back.
+        assert emit("bad", created_s) == "bad"

@@ -1,4 +1,4 @@
-"""Rotating files: bounded, whole lines, nothing lost before the oldest file goes."""
+"""Tests that rotating files stay bounded, keep lines intact and drop only the oldest file."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ def test_files_are_rotated_at_the_limit_and_only_a_few_are_kept(tmp_path: Path) 
     path = tmp_path / "log"
     file = RotatingFile(path, bytes_max=30, files_kept=2)
     for number in range(10):
-        file.append(b"line %04d\n" % number)  # ten bytes: three fit
+        file.append(b"line %04d\n" % number)  # Each line has ten bytes, so three fit in a file.
     file.close()
-    assert sorted(one.name for one in tmp_path.iterdir()) == ["log", "log.1", "log.2"]
+    assert sorted(entry.name for entry in tmp_path.iterdir()) == ["log", "log.1", "log.2"]
     assert path.read_bytes() == b"line 0009\n"
     assert (tmp_path / "log.1").read_bytes() == b"line 0006\nline 0007\nline 0008\n"
     assert (tmp_path / "log.2").read_bytes() == b"line 0003\nline 0004\nline 0005\n"
@@ -66,7 +66,7 @@ def test_the_line_after_a_torn_one_begins_afresh(
 
 @pytest.mark.parametrize("was_removed", [False, True])
 def test_a_new_file_is_begun_as_soon_as_it_can_be(tmp_path: Path, was_removed: bool) -> None:
-    """The disk is too full for another file, and somebody may remove the log to make room."""
+    """The disk is too full to create a file, and the operator may delete the log to free space."""
     path = tmp_path / "log"
     file = RotatingFile(path, bytes_max=4, files_kept=2)
     file.append(b"one\n")
@@ -78,4 +78,7 @@ def test_a_new_file_is_begun_as_soon_as_it_can_be(tmp_path: Path, was_removed: b
     file.append(b"six\n")
     file.close()
     kept = {} if was_removed else {"log.1": b"one\n"}
-    assert {one.name: one.read_bytes() for one in tmp_path.iterdir()} == {"log": b"six\n", **kept}
+    assert {entry.name: entry.read_bytes() for entry in tmp_path.iterdir()} == {
+        "log": b"six\n",
+        **kept,
+    }

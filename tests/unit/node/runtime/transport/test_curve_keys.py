@@ -1,4 +1,4 @@
-"""CURVE key files: made once, private from the first byte, refused when exposed or damaged."""
+"""Tests that CURVE key files are created once, private, and rejected if exposed or corrupt."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ def test_of_two_creators_at_once_the_first_wins(
 ) -> None:
     create_keys(tmp_path, ["n1"])
     before = key_path(tmp_path, "n1").read_bytes()
-    # The other creator's file appears after we looked for it.
+    # Simulate another process creating the file after the existence check.
     monkeypatch.setattr(Path, "exists", lambda self: False)
     create_keys(tmp_path, ["n1", "n2"])
     assert key_path(tmp_path, "n1").read_bytes() == before
     assert load_key(key_path(tmp_path, "n2")) != load_key(key_path(tmp_path, "n1"))
-    assert len(list(tmp_path.iterdir())) == 3, "no draft is left"
+    assert len(list(tmp_path.iterdir())) == 3, "no temporary file is left"
 
 
 @pytest.mark.parametrize("name", ["client", "../n1", "N1", ""])
@@ -102,8 +102,8 @@ def test_a_damaged_key_file_is_a_config_error(tmp_path: Path, text: str) -> None
 
 def test_one_damaged_file_does_not_take_the_others_off_the_list(tmp_path: Path) -> None:
     create_keys(tmp_path, ["n1", "n2"])
-    draft = tmp_path / ".n3.key.123"
-    draft.write_bytes(key_path(tmp_path, "n1").read_bytes())
+    temporary = tmp_path / ".n3.key.123"
+    temporary.write_bytes(key_path(tmp_path, "n1").read_bytes())
     key_path(tmp_path, "n1").write_text("rubbish")
     owners, unreadable = read_public_keys(tmp_path)
     assert sorted(owners.values()) == ["client", "n2"]

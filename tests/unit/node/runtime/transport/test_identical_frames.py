@@ -1,4 +1,4 @@
-"""What a turn sends to several peers alike is encoded once, and is right for each of them."""
+"""Tests that identical frames to several peers are encoded once and delivered correctly."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PUT = ReplicaPut(1, b"k", b"v", b"", 2)
 
 @pytest.fixture
 def encode(monkeypatch: pytest.MonkeyPatch) -> Mock:
-    """Counts the frames that are encoded."""
+    """Return a mock that counts calls to `encode_frame`."""
     counting = Mock(wraps=frame_io.encode_frame)
     monkeypatch.setattr(frame_io, "encode_frame", counting)
     return counting
@@ -25,7 +25,7 @@ def encode(monkeypatch: pytest.MonkeyPatch) -> Mock:
 
 @pytest.fixture
 def nodes(small_cluster_of_three: Cluster) -> Nodes:
-    """Three nodes, the first of which sees the others."""
+    """Return three nodes, with n1 connected to the other two."""
     n1, n2, n3 = (small_cluster_of_three.serve(name) for name in ("n1", "n2", "n3"))
     wait_until(lambda: len(n1.node.links) == 2, n1.turn, n2.turn, n3.turn)
     return n1, n2, n3

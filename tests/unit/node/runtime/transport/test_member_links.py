@@ -1,4 +1,4 @@
-"""Who joins is linked, and who left is not dialled for ever."""
+"""Tests that peer links follow membership changes."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_a_joiner_is_linked_once_its_key_is_there_and_dropped_when_it_has_left(
     links.by_peer["n4"].connected = True
     addresses.update(cancel_change(plan.first_topology))
     links.on_tick(at(20.0))
-    assert "n4" in links.by_peer, "it still asks what became of it"
+    assert "n4" in links.by_peer, "the removed node may still query its status"
     links.by_peer["n4"].connected = False
     links.on_tick(at(21.0))
     assert links.by_peer.keys() == {"n2", "n3"}

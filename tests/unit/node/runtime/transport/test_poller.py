@@ -1,4 +1,4 @@
-"""What is known to be readable, though ZeroMQ's descriptors speak of every change but once."""
+"""Tests for socket readiness on top of ZeroMQ's edge-triggered file descriptors."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.unit.node.runtime.runtime_fixtures import wait_until
 
 
 class Pair:
-    """A ROUTER that is watched, and a DEALER connected to it."""
+    """A polled ROUTER socket and a DEALER socket connected to it."""
 
     def __init__(self) -> None:
         self.context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
@@ -21,7 +21,7 @@ class Pair:
         self.dealer = self.context.socket(zmq.DEALER)
         for socket in (self.router, self.dealer):
             socket.linger = 0
-        # Within the process a message has arrived when it was sent: nothing comes later.
+        # With inproc, a message arrives as soon as it is sent, so nothing is in flight.
         self.router.bind("inproc://router")
         self.dealer.connect("inproc://router")
         self.socket_poll = SocketPoll()
@@ -32,12 +32,12 @@ class Pair:
         self.settle()
 
     def settle(self) -> None:
-        """Take in what the socket has been told, until its descriptor is silent."""
+        """Process the socket's pending notifications until its descriptor is not readable."""
         wait_until(lambda: not self.router.get(zmq.EVENTS) & zmq.POLLIN)
         wait_until(lambda: not self.socket_poll.wait(0), lambda: self.router.get(zmq.EVENTS))
 
     def send(self, count: int) -> None:
-        """So many messages wait at the router, as its descriptor tells."""
+        """Send `count` messages to the router and wait until its descriptor signals."""
         for number in range(count):
             self.dealer.send(b"%d" % number)
         wait_until(lambda: bool(self.socket_poll.wait(100)))
@@ -45,9 +45,9 @@ class Pair:
 
 @pytest.fixture
 def pair() -> Iterator[Pair]:
-    made = Pair()
-    yield made
-    made.context.destroy(linger=0)
+    sockets = Pair()
+    yield sockets
+    sockets.context.destroy(linger=0)
 
 
 def test_a_message_makes_a_socket_ready_and_taking_all_of_them_ends_it(pair: Pair) -> None:
@@ -63,10 +63,12 @@ def test_the_descriptor_is_silent_about_messages_that_were_left(pair: Pair) -> N
     wait_until(lambda: pair.router.get(zmq.EVENTS) & zmq.POLLIN)
     assert pair.router.recv_multipart() == [pair.identity, b"0"]
     pair.router.get(zmq.EVENTS)
-    assert pair.socket_poll.wait(20) == set(), "which is why whoever leaves some has to say so"
+    assert pair.socket_poll.wait(20) == set(), (
+        "a reader that leaves messages must request a recheck"
+    )
     pair.socket_poll.recheck(pair.descriptor)
     assert pair.socket_poll.wait(10_000) == {pair.descriptor}
-    assert pair.socket_poll.wait(20) == set(), "it is asked once, not for ever"
+    assert pair.socket_poll.wait(20) == set(), "a recheck applies only once"
 
 
 def test_a_socket_that_is_asked_again_in_vain_does_not_keep_from_waiting(pair: Pair) -> None:

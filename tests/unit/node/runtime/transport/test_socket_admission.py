@@ -1,4 +1,4 @@
-"""A node's sockets on loopback: who gets in, and who does not."""
+"""Tests for CURVE authentication on a node's loopback sockets."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ def test_a_client_without_a_key_gets_nothing(cluster: Cluster) -> None:
     endpoint = cluster.config.node("n1").client_endpoint
     plain = cluster.connect(endpoint, None)
     plain.send([ClientDescribe(1)])
-    refusal = zmq.EVENT_DISCONNECTED | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
-    wait_until(lambda: plain.has_met(refusal), served.turn)
+    rejection = zmq.EVENT_DISCONNECTED | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
+    wait_until(lambda: plain.has_met(rejection), served.turn)
     ask(cluster.client(), served, 2)
     assert plain.replies() is None
     assert served.node.requests == [ClientDescribe(2)]
@@ -50,8 +50,8 @@ def test_a_client_without_a_key_gets_nothing(cluster: Cluster) -> None:
 
 def test_the_clients_key_opens_no_peer_socket(cluster: Cluster) -> None:
     served = cluster.serve("n1")
-    posing = cluster.connect(cluster.config.node("n1").peer_endpoint, cluster.key("client"))
-    posing.socket.send(encode_frame(PeerFrame("n2", 1, [])))
+    impostor = cluster.connect(cluster.config.node("n1").peer_endpoint, cluster.key("client"))
+    impostor.socket.send(encode_frame(PeerFrame("n2", 1, [])))
     wait_until(lambda: served.transport.snapshot().handshakes_refused == 1, served.turn)
     assert served.node.frames == []
 
@@ -59,7 +59,7 @@ def test_the_clients_key_opens_no_peer_socket(cluster: Cluster) -> None:
 def test_events_are_for_holders_of_the_clients_key(cluster: Cluster) -> None:
     served = cluster.serve("n1")
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
-    heard: list[str] = []
+    receivers: list[str] = []
     for name in ("n2", "client"):
         key, server = cluster.key(name), cluster.key("n1")
         subscriber = context.socket(zmq.SUB)
@@ -75,14 +75,14 @@ def test_events_are_for_holders_of_the_clients_key(cluster: Cluster) -> None:
             served.transport.publish(b"hint_stored", b"{1}")
             if subscriber.poll(0):
                 assert subscriber.recv_multipart() == [b"hint_stored", b"{1}"]
-                heard.append(name)
+                receivers.append(name)
 
         if name == "client":
-            wait_until(lambda: bool(heard), turn)
+            wait_until(lambda: bool(receivers), turn)
         else:
             wait_until(lambda: served.transport.snapshot().handshakes_refused == 1, turn)
     context.destroy(linger=0)
-    assert heard[0] == "client"
+    assert receivers[0] == "client"
 
 
 def test_a_node_whose_key_came_later_is_let_in(
@@ -137,16 +137,16 @@ def test_more_handshakes_than_a_turn_answers_wait_for_the_next_and_no_longer(
     monkeypatch.setattr(authenticator, "HANDSHAKES_PER_TURN_MAX", 2)
     transport = cluster.serve("n1").transport
     wait_until(lambda: not (transport.receive(0) and transport._ready))
-    with transport._context.socket(zmq.DEALER) as knocking:
-        knocking.linger = 0
-        knocking.connect(authenticator.ZAP_ENDPOINT)
+    with transport._context.socket(zmq.DEALER) as zap_client:
+        zap_client.linger = 0
+        zap_client.connect(authenticator.ZAP_ENDPOINT)
         for number in range(5):
-            question = [b"%d" % number, b"peer", b"", b"", b"CURVE", b"key"]
-            knocking.send_multipart([b"", authenticator.ZAP_VERSION, *question])
-        refused = [0]
-        while refused[-1] < 5:
+            request = [b"%d" % number, b"peer", b"", b"", b"CURVE", b"key"]
+            zap_client.send_multipart([b"", authenticator.ZAP_VERSION, *request])
+        rejected = [0]
+        while rejected[-1] < 5:
             transport.receive(10_000)
             assert transport._ready
-            refused.append(transport.snapshot().handshakes_refused)
-    assert refused[-1] == 5
-    assert max(later - before for before, later in itertools.pairwise(refused)) <= 2
+            rejected.append(transport.snapshot().handshakes_refused)
+    assert rejected[-1] == 5
+    assert max(later - before for before, later in itertools.pairwise(rejected)) <= 2

@@ -1,4 +1,4 @@
-"""A node's sockets on loopback: what is dropped and counted, and that the rest is served."""
+"""Tests that the transport drops and counts bad or excess traffic and serves the rest."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from kvctl_node.runtime.transport import frame_io
 from tests.unit.node.runtime.runtime_fixtures import DEADLINE_S, wait_until
 from tests.unit.node.runtime.transport.transport_rig import SMALL, Cluster, ask, linked
 
-# ------------------------------------------------------------------ rubbish
+# ------------------------------------------------------------------ malformed frames
 
 VERSION = bytes([PROTOCOL_VERSION])
 GOOD = encode_frame(PeerFrame("n2", 1, [ReplicaPutAck(1)]))
@@ -56,17 +56,17 @@ def test_rubbish_on_the_client_socket_is_counted_by_reason_and_the_rest_is_serve
 ) -> None:
     served = cluster.serve("n1")
     client = cluster.client()
-    rubbish = {
+    malformed = {
         **RUBBISH,
         "unknown_message": VERSION + b"\x91\x92\x63\x01",
         "truncated": VERSION + b"\x91",
     }
-    for data in rubbish.values():
+    for data in malformed.values():
         client.socket.send(data)
     client.socket.send_multipart([b"", encode_frame([ClientDescribe(1)])])
     ask(client, served, 7)
     ask(cluster.client(), served, 8)
-    assert served.transport.client_traffic.malformed == dict.fromkeys([*rubbish, "multipart"], 1)
+    assert served.transport.client_traffic.malformed == dict.fromkeys([*malformed, "multipart"], 1)
 
 
 def test_a_frame_over_the_limit_closes_its_connection_and_no_other(
@@ -103,8 +103,8 @@ def test_links_come_up_and_go_down_with_the_peers_process(cluster: Cluster) -> N
     n2.transport.close()
     wait_until(lambda: len(n1.node.links) == 2, n1.turn)
     assert n1.node.links[-1] == ("n2", False)
-    again = cluster.serve("n2")
-    wait_until(lambda: len(n1.node.links) == 3, n1.turn, again.turn)
+    restarted = cluster.serve("n2")
+    wait_until(lambda: len(n1.node.links) == 3, n1.turn, restarted.turn)
     assert n1.node.links[-1] == ("n2", True)
     assert n1.transport.snapshot().links == {"n2": LinkSnapshot(True, 2)}
 
@@ -189,8 +189,8 @@ def test_a_frame_that_would_get_too_large_is_split_in_order(small_cluster: Clust
     n1.send(n2=messages)
     frames = n2.receive(18)
     assert [message for frame in frames for message in frame.messages] == messages
-    large = [one for one in frames if len(encode_frame(one)) > SMALL.frame_bytes_max // 2]
-    assert [one.messages for one in large] == [[messages[5]]]
+    large = [frame for frame in frames if len(encode_frame(frame)) > SMALL.frame_bytes_max // 2]
+    assert [frame.messages for frame in large] == [[messages[5]]]
 
 
 def test_one_message_over_the_frame_limit_is_dropped_and_the_others_are_sent(
@@ -199,7 +199,7 @@ def test_one_message_over_the_frame_limit_is_dropped_and_the_others_are_sent(
     n1, n2 = linked(small_cluster)
     sizes = {1: 10, 2: SMALL.message_bytes_max, 3: 10}
     n1.send(n2=[ReplicaGetReply(number, 1, b"v" * size) for number, size in sizes.items()])
-    assert [one.id for frame in n2.receive(2) for one in frame.messages] == [1, 3]
+    assert [message.id for frame in n2.receive(2) for message in frame.messages] == [1, 3]
     assert n1.transport.peer_traffic.dropped == {"oversized": 1}
     assert n1.node.links == [("n2", True)]
 
@@ -211,7 +211,7 @@ def test_more_messages_than_a_frame_may_hold_are_split(
     n1, n2 = linked(cluster)
     n1.send(n2=[HandoffAck(number) for number in range(10)])
     frames = n2.receive(10)
-    assert [one.id for frame in frames for one in frame.messages] == list(range(10))
+    assert [message.id for frame in frames for message in frame.messages] == list(range(10))
     assert max(len(frame.messages) for frame in frames) <= 3
 
 
@@ -235,7 +235,7 @@ def test_a_turn_takes_in_only_so_much_and_the_next_the_rest(
 
     wait_until(lambda: len(served.node.requests) == 11, turn)
     assert max(taken) <= requests_max
-    assert [one.id for one in served.node.requests] == list(range(11))
+    assert [request.id for request in served.node.requests] == list(range(11))
 
 
 def test_what_a_turn_left_makes_the_next_poll_return_at_once(
@@ -251,11 +251,11 @@ def test_what_a_turn_left_makes_the_next_poll_return_at_once(
     served.transport._poll.recheck(served.transport._requests_in.descriptor)
     for number in range(1, 6):
         ((_, requests),) = served.transport.receive(10_000).requests
-        assert [one.id for one in requests] == [number]
+        assert [request.id for request in requests] == [number]
 
 
 def test_a_request_that_came_while_answers_were_sent_is_found(cluster: Cluster) -> None:
-    """Sending takes in what the socket has been told, and its descriptor falls silent."""
+    """Sending consumes the socket's pending notifications, which clears its descriptor."""
     served = cluster.serve("n1")
     transport, client = served.transport, cluster.client()
     ask(client, served, 0)
@@ -264,16 +264,16 @@ def test_a_request_that_came_while_answers_were_sent_is_found(cluster: Cluster) 
     identities: list[bytes] = []
     wait_until(
         lambda: bool(identities),
-        lambda: identities.extend(one for one, _ in transport.receive(100).requests),
+        lambda: identities.extend(identity for identity, _ in transport.receive(100).requests),
     )
     client.send([ClientDescribe(2)])
-    silent = select.poll()
-    silent.register(descriptor, select.POLLIN)
-    assert silent.poll(10_000)
+    poller = select.poll()
+    poller.register(descriptor, select.POLLIN)
+    assert poller.poll(10_000)
     outbox = Outbox()
     outbox.reply(identities[0], QuorumSet(1))
-    # libzmq looks at what it was told only now and then while it sends.
-    wait_until(lambda: not silent.poll(0), lambda: transport.send(outbox))
+    # While sending, libzmq processes pending notifications only occasionally.
+    wait_until(lambda: not poller.poll(0), lambda: transport.send(outbox))
     ((_, requests),) = transport.receive(10_000).requests
     assert requests == [ClientDescribe(2)]
 
@@ -295,11 +295,11 @@ def test_a_client_that_reads_nothing_costs_a_bounded_queue_and_counted_drops(
     idle = small_cluster.client()
     identities: list[bytes] = []
 
-    def learn() -> None:
-        identities.extend(one for one, _ in served.transport.receive(5).requests)
+    def collect_identities() -> None:
+        identities.extend(identity for identity, _ in served.transport.receive(5).requests)
 
     idle.send([ClientDescribe(1)])
-    wait_until(lambda: bool(identities), learn)
+    wait_until(lambda: bool(identities), collect_identities)
     dropped = served.transport.client_traffic.dropped
     reply = partial(served.reply, identities[0], GetDone(1, b"v" * 2000, "n1", ("n1",)))
     wait_until(lambda: dropped["client_queue_full"] >= 10, reply)

@@ -1,4 +1,4 @@
-"""A served transport, and the clusters of them that tests of its sockets open."""
+"""Test harness for real ZeroMQ transports on loopback."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ SMALL = LimitsConfig(value_bytes_max=2048, frame_bytes_max=8192, frames_queued_m
 
 
 class Served:
-    """A transport whose client requests are answered; peer frames and links are kept."""
+    """A transport that replies to client requests and records peer frames and link changes."""
 
     def __init__(self, transport: ZmqTransport) -> None:
         self.transport = transport
@@ -40,7 +40,7 @@ class Served:
         node.outbox.clear()
 
     def send(self, *, ring_epoch: int = 0, **messages: Sequence[PeerMessage]) -> None:
-        """Send to each named peer its messages, as one turn."""
+        """Send each named peer its messages in a single turn."""
         outbox = Outbox()
         outbox.ring_epoch = ring_epoch
         for peer, queue in messages.items():
@@ -49,13 +49,13 @@ class Served:
         self.transport.send(outbox)
 
     def reply(self, client: bytes, reply: ClientReply) -> None:
-        """Send it, as one turn."""
+        """Send a reply to the client in a single turn."""
         outbox = Outbox()
         outbox.reply(client, reply)
         self.transport.send(outbox)
 
     def receive(self, count: int) -> list[PeerFrame]:
-        """The next frames, once they hold so many messages."""
+        """Wait until `count` messages have arrived and return their frames."""
         frames = self.node.frames
         wait_until(lambda: sum(len(frame.messages) for frame in frames) >= count, self.turn)
         self.node.frames = []
@@ -63,7 +63,7 @@ class Served:
 
 
 class Cluster:
-    """What a test opened, to be closed after it."""
+    """The transports and clients that a test opens, tracked for cleanup."""
 
     def __init__(
         self,
@@ -94,20 +94,20 @@ class Cluster:
         return load_key(key_path(self.keys, name))
 
     def close(self) -> None:
-        for one in self.opened:
-            one.close()
+        for endpoint in self.opened:
+            endpoint.close()
 
 
 def ask(client: Client, served: Served, request_id: int) -> None:
-    """One request and its answer: the node serves this client."""
+    """Send one request and assert that the node replies to it."""
     client.send([ClientDescribe(request_id)])
-    answers: list[object] = []
-    wait_until(lambda: bool(answers), served.turn, lambda: answers.extend(client.replies() or []))
-    assert answers == [QuorumSet(request_id)]
+    replies: list[object] = []
+    wait_until(lambda: bool(replies), served.turn, lambda: replies.extend(client.replies() or []))
+    assert replies == [QuorumSet(request_id)]
 
 
 def linked(cluster: Cluster) -> tuple[Served, Served]:
-    """Two nodes that see each other."""
+    """Start n1 and n2 and wait until they are connected to each other."""
     n1, n2 = cluster.serve("n1"), cluster.serve("n2")
     wait_until(lambda: bool(n1.node.links and n2.node.links), n1.turn, n2.turn)
     return n1, n2

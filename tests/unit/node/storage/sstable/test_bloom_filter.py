@@ -1,4 +1,4 @@
-"""Laws of the Bloom filter: no false negatives, few false positives."""
+"""Tests that the Bloom filter has no false negatives and few false positives."""
 
 from __future__ import annotations
 
@@ -31,11 +31,11 @@ def test_a_key_that_was_added_is_always_a_maybe(
     bloom.add(map(hash_of, keys))
     assert len(keys) * bits_per_key <= bloom.word_count * 64
     read_back = BloomFilter.from_bytes(bloom.to_bytes())
-    asked = keys + others
-    maybe = [at for at, key in enumerate(asked) if asks(read_back, key)]
-    assert maybe[: len(keys)] == list(range(len(keys)))
-    assert bloom.matching_indexes(map(hash_of, asked)) == maybe, (
-        "to ask for several is to ask for each"
+    queried = keys + others
+    matches = [index for index, key in enumerate(queried) if asks(read_back, key)]
+    assert matches[: len(keys)] == list(range(len(keys)))
+    assert bloom.matching_indexes(map(hash_of, queried)) == matches, (
+        "batched and single lookups must agree"
     )
 
 
@@ -45,13 +45,13 @@ def test_a_key_that_was_added_is_always_a_maybe(
 def test_false_positives_are_as_rare_as_was_measured(bits_per_key: int, rate_max: float) -> None:
     bloom = BloomFilter.for_keys(10_000, bits_per_key)
     bloom.add(hash_of(b"present-%d" % number) for number in range(10_000))
-    asked = 40_000
-    wrong = sum(asks(bloom, b"absent-%d" % number) for number in range(asked))
-    assert wrong / asked <= rate_max
+    lookups = 40_000
+    false_positives = sum(asks(bloom, b"absent-%d" % number) for number in range(lookups))
+    assert false_positives / lookups <= rate_max
 
 
 def test_the_keys_of_one_partition_spread_as_well() -> None:
-    """Partition and filter use the same hash, but other bits of it."""
+    """The partitioner and the filter use different bits of the same hash."""
     inside = [
         key
         for key in (b"key-%d" % number for number in range(100_000))
@@ -64,7 +64,7 @@ def test_the_keys_of_one_partition_spread_as_well() -> None:
 
 
 def test_patterns_are_the_same_for_ever() -> None:
-    """Filters are stored: other patterns would make false negatives of every one of them."""
+    """Filters are stored on disk, so different patterns would cause false negatives."""
     patterns = [pattern_bits(number) for number in range(PATTERN_COUNT)]
     assert {len(set(bits)) for bits in patterns} == {PATTERN_BITS}
     assert len(patterns) == PATTERN_COUNT

@@ -1,4 +1,4 @@
-"""An SSTable answers rightly or raises, whatever happened to its file."""
+"""Tests that an SSTable returns correct data or raises, however its file is corrupted."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.unit.node.storage.stores import key, record
 
 LAST = 478
 HELD = range(2, LAST + 1, 2)
-"""The odd keys between them are absent."""
+"""The even key numbers; the odd ones between them are absent."""
 
 
 def place(number: int) -> bytes:
@@ -44,7 +44,7 @@ def read_from(table: SSTable, start: Position) -> list[tuple[bytes, bytes]]:
 
 
 def check(table: SSTable, step: int = 1) -> int:
-    """Every answer is right or an error; how many are errors. The table is opened for it."""
+    """Open the table, assert that every read is correct or raises, and return the error count."""
     errors = 0
     table.open()
     for number in range(1, LAST + 2, step):
@@ -69,7 +69,7 @@ def test_too_many_open_files_are_no_damage(tmp_path: Path) -> None:
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     free = os.open(os.devnull, os.O_RDONLY)
     os.close(free)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (free, hard))  # the next one would be too many
+    resource.setrlimit(resource.RLIMIT_NOFILE, (free, hard))  # The next open exceeds the limit.
     try:
         with pytest.raises(OSError, match="Too many open files"):
             table.open()
@@ -81,13 +81,13 @@ def test_too_many_open_files_are_no_damage(tmp_path: Path) -> None:
 @pytest.mark.slow
 def test_a_flipped_bit_anywhere_gives_the_right_answer_or_an_error(tmp_path: Path) -> None:
     table = made(tmp_path)
-    sound = table.path.read_bytes()
-    assert len(sound) >= 4 * 4096, "interior pages are wanted as well"
+    intact = table.path.read_bytes()
+    assert len(intact) >= 4 * 4096, "the file must have interior pages"
     errors = 0
-    for offset in range(0, len(sound), 61):
-        damaged = bytearray(sound)
-        damaged[offset] ^= 1 << offset % 8
-        table.path.write_bytes(damaged)
+    for offset in range(0, len(intact), 61):
+        corrupted = bytearray(intact)
+        corrupted[offset] ^= 1 << offset % 8
+        table.path.write_bytes(corrupted)
         table.corruption = ""
         errors += check(table, step=31)
     assert errors > 50
@@ -96,14 +96,14 @@ def test_a_flipped_bit_anywhere_gives_the_right_answer_or_an_error(tmp_path: Pat
 def test_a_damaged_record_leaves_its_neighbours_readable(tmp_path: Path) -> None:
     table = made(tmp_path)
     table.path.write_bytes(table.path.read_bytes().replace(b"content-00200", b"content-90200"))
-    assert check(table) == 2, "of that record, and of the scan"
+    assert check(table) == 2, "one error for the record and one for the scan"
 
 
-# ------------------------------------------------------------ sound databases, wrong rows
+# ------------------------------------------------------------ valid databases with wrong rows
 
 
 def alter(table: SSTable, statement: str, *values: object) -> None:
-    """Change a table the way no page checksum would notice: the file stays a sound database."""
+    """Change the table's rows while keeping the file a valid SQLite database."""
     with closing(sqlite3.connect(table.path, isolation_level=None)) as connection:
         assert connection.execute(statement, values).rowcount >= 1
 
@@ -115,25 +115,27 @@ def firsts(table: SSTable) -> list[bytes]:
 
 @pytest.mark.parametrize("removed", [0, 2, -1])
 def test_a_block_that_was_removed_is_noticed_by_get_and_scan(tmp_path: Path, removed: int) -> None:
-    """A hole with sound neighbours: only what the block before it names as following can tell."""
+    """Only the preceding block's pointer to its successor reveals a gap between intact blocks."""
     table = made(tmp_path)
     blocks = firsts(table)
     assert len(blocks) >= 5
     alter(table, "DELETE FROM blocks WHERE first = ?", blocks[removed])
     table.open()
-    for looked_for in (blocks[removed], blocks[removed] + b"never there"):
+    for lookup in (blocks[removed], blocks[removed] + b"never there"):
         with pytest.raises(CorruptRecordError, match=r"rows (at its start )?are missing"):
-            table.find(looked_for)
+            table.find(lookup)
     with pytest.raises(CorruptRecordError):
         read_from(table, Position(0, b""))
     assert table.find(blocks[1]) != ABSENT
     assert table.find(blocks[3]) != ABSENT
-    assert table.find(blocks[2][:-1]) is ABSENT, "the end of the block before is still proven"
+    assert table.find(blocks[2][:-1]) is ABSENT, (
+        "absence at the end of the previous block is provable"
+    )
     table.close()
 
 
 def test_a_block_of_another_table_is_not_believed(tmp_path: Path) -> None:
-    """Both are sound, and of the same keys; yet one is older."""
+    """Both tables are intact and have the same keys, but one is older."""
     older, newer = made(tmp_path), made(tmp_path, table_id=2)
     shutil.copyfile(older.path, newer.path)
     newer.open()
@@ -153,9 +155,9 @@ def test_a_block_in_the_row_of_another_is_not_believed(
         update = f"UPDATE blocks SET {column} = {copied} WHERE first = ?"
         alter(table, update, blocks[source], blocks[target])
     table.open()
-    for looked_for in (blocks[target], blocks[target] + b"never there"):
+    for lookup in (blocks[target], blocks[target] + b"never there"):
         with pytest.raises(CorruptRecordError, match=r"rows are (missing|out of order)"):
-            table.find(looked_for)
+            table.find(lookup)
     with pytest.raises(CorruptRecordError):
         read_from(table, Position(0, b""))
     table.close()

@@ -1,4 +1,4 @@
-"""A damaged table: what can be read of it is kept, and nothing older comes back for the rest."""
+"""Tests that salvaging a corrupt SSTable keeps readable records and resurrects no old ones."""
 
 from __future__ import annotations
 
@@ -16,11 +16,15 @@ from tests.unit.node.storage.stores import CONFIG, PARTITIONS, flush, key, open_
 
 OLD, NEW, NEWEST = Record(b"old", b"1"), Record(b"new", b"2"), Record(b"newest", b"3")
 KEYS = sorted(range(2400), key=place)
-"""In the order of a table, so that each of its blocks is read once."""
+"""Key numbers in table order, so that each block is read once."""
 
 
 def three_tables(directory: Path) -> list[Path]:
-    """Old: keys 0-399. New: 100-149 overwritten, 150-199 dropped. Newest: 100-109 overwritten."""
+    """Write three tables and return their paths, oldest first.
+
+    The oldest has keys 0-399. The second overwrites 100-149 and drops 150-199. The newest
+    overwrites 100-109.
+    """
     engine = open_engine(directory)
     for numbers, record in ((range(400), OLD), (range(100, 150), NEW), (range(100, 110), NEWEST)):
         for number in numbers:
@@ -34,7 +38,7 @@ def three_tables(directory: Path) -> list[Path]:
 
 
 def give_up(engine: SqliteStorageEngine, partitions: Collection[int] = range(PARTITIONS)) -> bool:
-    """Whether no table is in quarantine any more."""
+    """Discard unreadable data in these ranges; return True if no table remains quarantined."""
     assert engine.wait_until_idle(30)
     engine.discard_quarantined(partitions)
     engine.commit()
@@ -49,7 +53,7 @@ def give_up(engine: SqliteStorageEngine, partitions: Collection[int] = range(PAR
         lambda path: path.write_bytes(path.read_bytes()[:-4096]),
         lambda path: path.write_bytes(b"\xa5" * path.stat().st_size),
     ],
-    ids=["removed", "cut", "scrambled"],
+    ids=["removed", "truncated", "scrambled"],
 )
 def test_older_versions_of_what_was_lost_do_not_come_back(
     tmp_path: Path, harm: Callable[[Path], object]
@@ -63,12 +67,12 @@ def test_older_versions_of_what_was_lost_do_not_come_back(
         with pytest.raises(CorruptRecordError):
             engine.get(1, key(number))
     assert give_up(engine)
-    for _ in range(2):  # also after the next start
+    for _ in range(2):  # The second pass runs after a restart.
         engine.check_invariants()
         assert all(engine.get(1, key(number)) == NEWEST for number in range(100, 110))
         assert all(engine.get(1, key(number)) is None for number in range(110, 200))
         assert all(engine.get(1, key(n)) == OLD for n in (*range(100), *range(200, 400)))
-        assert oldest.exists(), "it is not written anew"
+        assert oldest.exists(), "the oldest table is not rewritten"
         engine.close()
         engine = open_engine(tmp_path)
     engine.close()
@@ -86,7 +90,7 @@ def test_a_newer_table_that_is_damaged_while_an_older_one_waits_is_given_up_with
     newest.write_bytes(newest.read_bytes().replace(b"newest", b"nevest"))
     with pytest.raises(CorruptRecordError):
         engine.get(1, key(105))
-    assert engine.corrupt_partitions() is None, "there is more now"
+    assert engine.corrupt_partitions() is None, "the extent of the new corruption is unknown"
     assert give_up(engine)
     engine.check_invariants()
     assert all(engine.get(1, key(number)) is None for number in range(100, 200))
@@ -98,7 +102,7 @@ def test_a_table_without_a_single_damaged_record_is_salvaged_whole(tmp_path: Pat
     three_tables(tmp_path)
     engine = open_engine(tmp_path)
     engine.tables.newest_first[1].quarantine("found by someone else")
-    assert engine.get(1, key(120)) == NEW, "it is read from sound bytes"
+    assert engine.get(1, key(120)) == NEW, "the record is read from intact bytes"
     assert engine.wait_until_idle(30)
     assert not engine.stats().corrupt_sstables
     assert engine.get(1, key(120)) == NEW
@@ -106,7 +110,7 @@ def test_a_table_without_a_single_damaged_record_is_salvaged_whole(tmp_path: Pat
 
 
 def spread_tables(directory: Path) -> Path:
-    """The newer of two tables with the same keys, in all partitions."""
+    """Write two tables with the same keys in all ranges and return the newer one's path."""
     engine = open_engine(directory)
     for record in (OLD, NEW):
         for number in KEYS:
@@ -117,34 +121,34 @@ def spread_tables(directory: Path) -> Path:
 
 
 def destroy(path: Path, number: int) -> None:
-    """Damage the block that has this key."""
+    """Corrupt the block that contains this key."""
     data = path.read_bytes()
-    at = data.index(key(number))
-    path.write_bytes(data[:at] + b"\xff" + data[at + 1 :])
+    offset = data.index(key(number))
+    path.write_bytes(data[:offset] + b"\xff" + data[offset + 1 :])
 
 
 def readable(engine: SqliteStorageEngine) -> dict[int, Record | None]:
-    """What is answered, key by key."""
-    answers = {}
+    """Return the result of each key that can be read without an error."""
+    results = {}
     for number in KEYS:
         try:
-            answers[number] = engine.get(*place(number))
+            results[number] = engine.get(*place(number))
         except CorruptRecordError:
             continue
-    return answers
+    return results
 
 
 def check_salvaged(engine: SqliteStorageEngine, before: Collection[int]) -> None:
-    """Give up what cannot be read, and nothing else is missing; no old version came back."""
+    """Discard unreadable data, then assert that no other key is lost and no old version returns."""
     assert engine.wait_until_idle(30)
     holes = engine.corrupt_partitions()
     assert holes
     assert give_up(engine, holes)
     assert engine.corrupt_partitions() == frozenset()
-    answers = readable(engine)
-    assert len(answers) == len(KEYS)
-    assert set(answers.values()) <= {NEW, None}
-    lost = [number for number, record in answers.items() if record is None]
+    results = readable(engine)
+    assert len(results) == len(KEYS)
+    assert set(results.values()) <= {NEW, None}
+    lost = [number for number, record in results.items() if record is None]
     assert {place(number)[0] for number in lost} <= holes
     assert not set(lost).intersection(before)
 
@@ -152,14 +156,14 @@ def check_salvaged(engine: SqliteStorageEngine, before: Collection[int]) -> None
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(9))
 def test_what_can_be_read_of_a_damaged_table_is_kept(tmp_path: Path, seed: int) -> None:
-    """Some bytes anywhere are flipped, or the end is cut off."""
+    """The table has random bytes overwritten or is truncated."""
     rng = random.Random(seed)
     path = spread_tables(tmp_path)
     data = bytearray(path.read_bytes())
     if seed % 3:
         for _ in range(rng.randint(1, 4)):
-            at = rng.randrange(len(data))
-            data[at : at + rng.randint(1, 200)] = rng.randbytes(rng.randint(1, 200))
+            offset = rng.randrange(len(data))
+            data[offset : offset + rng.randint(1, 200)] = rng.randbytes(rng.randint(1, 200))
         del data[path.stat().st_size :]
     else:
         del data[rng.randrange(len(data)) :]
@@ -170,7 +174,7 @@ def test_what_can_be_read_of_a_damaged_table_is_kept(tmp_path: Path, seed: int) 
 
 
 def test_holes_are_those_on_the_disk_whatever_sqlite_remembers(tmp_path: Path) -> None:
-    """The first page, which SQLite never reads again, is destroyed under an open table."""
+    """The first page, which SQLite never rereads, is destroyed while the table is open."""
     path = spread_tables(tmp_path)
     engine = open_engine(tmp_path)
     assert engine.get(*place(1)) == NEW
@@ -212,11 +216,11 @@ def test_a_table_that_loses_more_after_it_was_given_up_is_asked_for_again(tmp_pa
 def test_a_table_that_can_be_read_again_loses_only_what_a_newer_one_hides(tmp_path: Path) -> None:
     oldest, lost, _ = three_tables(tmp_path)
     lost.unlink()
-    away = oldest.rename(tmp_path / "away")
+    moved = oldest.rename(tmp_path / "away")
     engine = open_engine(tmp_path)
     assert engine.wait_until_idle(30)
     engine.discard_quarantined({1})
-    away.rename(oldest)
+    moved.rename(oldest)
     assert engine.wait_until_idle(30)
     assert not engine.stats().corrupt_sstables
     assert all(engine.get(1, key(number)) is None for number in range(110, 200))
@@ -237,7 +241,7 @@ def test_what_was_given_up_is_not_taken_for_a_table_that_is_damaged_later(tmp_pa
     engine.close()
 
 
-# ------------------------------------------------------------ room on the disk
+# ------------------------------------------------------------ disk space
 
 
 def test_room_for_the_damaged_table_is_enough_to_give_it_up(tmp_path: Path) -> None:
@@ -267,7 +271,9 @@ def test_sound_tables_are_merged_while_there_is_no_room_for_a_damaged_one(tmp_pa
         assert not engine.wait_until_idle(0.02)
         assert time.monotonic() < deadline_s, engine.stats()
     assert engine.stats().corrupt_sstables == (path.name,)
-    assert engine.corrupt_partitions() is None, "nothing is given up that cannot be replaced"
+    assert engine.corrupt_partitions() is None, (
+        "nothing is discarded without space for the replacement"
+    )
     free_bytes += 1
     check_salvaged(engine, ())
     assert engine.stats().background_error == ""
@@ -275,7 +281,7 @@ def test_sound_tables_are_merged_while_there_is_no_room_for_a_damaged_one(tmp_pa
 
 
 def test_a_table_that_stays_in_quarantine_has_no_copy_beside_it(tmp_path: Path) -> None:
-    """As with a node whose keys have no other owners."""
+    """A table stays quarantined when its keys have no other replicas."""
     destroy(spread_tables(tmp_path), 1201)
     files = set((tmp_path / "sstables").iterdir())
     engine = open_engine(tmp_path)

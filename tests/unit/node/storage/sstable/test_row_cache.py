@@ -1,4 +1,4 @@
-"""The cache of recent table answers: bounded, and never wrong."""
+"""Tests that the row cache is bounded and never returns a wrong record."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_a_read_for_a_quorum_and_the_one_to_apply_open_a_table_once(tmp_path: Pa
         assert engine.get(1, b"absent") is None
     stats = engine.stats()
     assert (stats.bloom_hits, stats.bloom_false_positives) == (1, 0)
-    assert stats.bloom_negatives == 3, "asked anew: a filter answers as soon as a cache"
+    assert stats.bloom_negatives == 3, "absent keys are not cached; the Bloom filter is as fast"
     engine.close()
 
 
@@ -63,5 +63,5 @@ def test_a_newer_version_is_read_before_and_after_its_flush(tmp_path: Path) -> N
         flush(engine)
         assert engine.get(1, b"k") == engine.get(1, b"later-%d" % version) == newest
         assert (engine.get(1, b"gone") is None) == (version > 0)
-        assert engine.stats().bloom_hits == 0, "what was just flushed is not read from its table"
+        assert engine.stats().bloom_hits == 0, "freshly flushed records are served from the cache"
     engine.close()
