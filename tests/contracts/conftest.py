@@ -1,4 +1,4 @@
-"""Each test of a contract runs on every implementation."""
+"""Fixture that runs each contract test against every storage engine."""
 
 from __future__ import annotations
 

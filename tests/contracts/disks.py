@@ -1,7 +1,7 @@
-"""The disks on which the contract of a storage engine is tested: memory, and SQLite.
+"""In-memory and SQLite disks for the storage engine contract tests.
 
-A `Disk` is what survives a crash. The SQLite disk crashes by having its files copied as they are at
-that moment, which is what a SIGKILL leaves behind, and opening the copy.
+A `Disk` holds the state that survives a crash. The SQLite disk simulates a crash by copying its
+files while the engine is open, which is what SIGKILL leaves behind, and then opening the copy.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def record(number: int, size: int = 40) -> Record:
 
 
 class Disk(Protocol):
-    """Something an engine can be opened on, crash on, and be opened on again."""
+    """A disk with a storage engine that can be crashed and reopened."""
 
     @property
     def engine(self) -> StorageEngine: ...
@@ -67,12 +67,12 @@ class SqliteDisk:
         return SqliteStorageEngine.open(self.directory, CONFIG, partitions=PARTITIONS)
 
     def crash(self) -> None:
-        before = self.directory
+        old_directory = self.directory
         self._incarnation += 1
-        # The background thread removes unfinished tables at any time: they are not copied.
-        shutil.copytree(before, self.directory, ignore=shutil.ignore_patterns("*.tmp"))
+        # Skip unfinished tables, which the background thread may delete during the copy.
+        shutil.copytree(old_directory, self.directory, ignore=shutil.ignore_patterns("*.tmp"))
         self.engine.close()
-        shutil.rmtree(before)
+        shutil.rmtree(old_directory)
         self.engine = self._open()
 
     def flush(self) -> None:
@@ -82,7 +82,7 @@ class SqliteDisk:
         assert self.engine.wait_until_idle(30), self.engine.stats()
 
     def corrupt(self, partition: int, key: bytes) -> None:
-        """Flip a bit of every copy of the key's content in every SSTable."""
+        """Corrupt the first byte of the key's content in every SSTable that contains it."""
         self.flush()
         self.settle()
         record = self.engine.get(partition, key)
@@ -93,7 +93,7 @@ class SqliteDisk:
         self.crash()
 
     def fill(self) -> None:
-        """The database may not grow any more."""
+        """Simulate a full disk by preventing the database from growing."""
         self.engine.database.execute("PRAGMA max_page_count = 1")
 
     def remove(self) -> None:

@@ -1,4 +1,4 @@
-"""The contract of `HintQueues`: places in a queue live and die with the turn that changes them."""
+"""Contract tests for `HintQueues`: queue changes commit or roll back with their turn."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ def add(disk: Disk, target: str, key: bytes, since_ms: int = 1_000) -> int:
 
 
 def keys(disk: Disk, target: str, after: int = 0, limit: int = 10) -> list[bytes]:
-    return [one.key for one in disk.engine.hints.page(target, after, limit)]
+    return [hint.key for hint in disk.engine.hints.page(target, after, limit)]
 
 
 def test_a_hint_and_a_record_of_one_turn_survive_a_crash_together_or_not_at_all(disk: Disk) -> None:
@@ -30,16 +30,16 @@ def test_a_turn_that_only_takes_a_hint_out_is_durable_as_well(disk: Disk) -> Non
     add(disk, "n3", b"b")
     disk.engine.commit()
     disk.engine.hints.remove("n2", number)
-    assert keys(disk, "n2") == [], "not even before the commit"
+    assert keys(disk, "n2") == [], "the removal is visible before the commit"
     disk.engine.commit()
     disk.crash()
     assert keys(disk, "n2") == [] and keys(disk, "n3") == [b"b"]
-    assert add(disk, "n2", b"a") > number, "no number is given twice"
+    assert add(disk, "n2", b"a") > number, "hint numbers are never reused"
 
 
 def test_a_queue_is_read_page_by_page_in_the_order_in_which_it_grew(disk: Disk) -> None:
     numbers = [
-        add(disk, "n2", key, since_ms=5_000 - at) for at, key in enumerate((b"c", b"a", b"b"))
+        add(disk, "n2", key, since_ms=5_000 - index) for index, key in enumerate((b"c", b"a", b"b"))
     ]
     add(disk, "n1", b"d")
     disk.engine.hints.remove("n3", add(disk, "n3", b"never there"))

@@ -1,4 +1,4 @@
-"""The contract of `StorageEngine`: the same tests for the SQLite engine and the one in memory."""
+"""Contract tests for `StorageEngine`, run against the SQLite and in-memory engines."""
 
 from __future__ import annotations
 
@@ -25,28 +25,28 @@ def scan_all(
     bytes_max: int = 1 << 20,
     prefix: bytes = b"",
 ) -> list[StoredEntry]:
-    """Page through everything, checking each page against its bounds."""
+    """Return the entries of all scan pages, checking each page against its limits."""
     entries: list[StoredEntry] = []
-    place: Position | None = start
-    while place is not None:
-        page = engine.scan(place, stop, prefix=prefix, limit=limit, bytes_max=bytes_max)
+    position: Position | None = start
+    while position is not None:
+        page = engine.scan(position, stop, prefix=prefix, limit=limit, bytes_max=bytes_max)
         assert len(page.entries) <= limit
         assert len(page.entries) <= 1 or (
             sum(len(entry.record.content) for entry in page.entries) <= bytes_max
         )
-        assert all((entry.partition, entry.key) >= place for entry in page.entries)
-        assert page.next is None or page.next > place
+        assert all((entry.partition, entry.key) >= position for entry in page.entries)
+        assert page.next is None or page.next > position
         entries += page.entries
-        place = page.next
+        position = page.next
     return entries
 
 
 def test_which_keys_are_certainly_new_is_known_before_and_after_a_flush(disk: Disk) -> None:
-    places = [(1, b"a"), (1, b"b"), (2, b"c"), (2, b"d")]
+    positions = [(1, b"a"), (1, b"b"), (2, b"c"), (2, b"d")]
     disk.engine.put(1, b"b", record(1))
     disk.engine.put(2, b"c", record(2))
     for _ in range(2):
-        assert sorted(disk.engine.may_hold(placed(places))) == [1, 2]
+        assert sorted(disk.engine.may_hold(placed(positions))) == [1, 2]
         disk.engine.commit()
         disk.flush()
         disk.settle()
@@ -55,11 +55,13 @@ def test_which_keys_are_certainly_new_is_known_before_and_after_a_flush(disk: Di
 def test_a_scan_by_prefix_finds_the_keys_that_begin_with_it(
     disk: Disk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("kvctl_node.storage.scan.EXAMINED_MIN", 1)  # pages end for their work, too
+    monkeypatch.setattr(
+        "kvctl_node.storage.scan.EXAMINED_MIN", 1
+    )  # Make the limit on examined entries end pages as well.
     keys = [b"", b"a", b"ab", b"a\xff", b"a\xffb", b"a\xff\xff", b"b", b"\xff", b"\xff\xff"]
-    places = [(partition, key + b"0" * partition) for partition in range(3) for key in keys]
-    for number, place in enumerate(places):
-        disk.engine.put(*place, record(number))
+    positions = [(partition, key + b"0" * partition) for partition in range(3) for key in keys]
+    for number, position in enumerate(positions):
+        disk.engine.put(*position, record(number))
         if number == len(keys):
             disk.engine.commit()
             disk.flush()
@@ -67,8 +69,8 @@ def test_a_scan_by_prefix_finds_the_keys_that_begin_with_it(
     for prefix in (b"", b"a", b"a\xff", b"aa", b"b", b"b00", b"\xff", b"\xff\xff\xff"):
         for limit in (1, 100):
             found = scan_all(disk.engine, limit=limit, prefix=prefix)
-            expected = [place for place in places if place[1].startswith(prefix)]
-            assert [(one.partition, one.key) for one in found] == expected
+            expected = [position for position in positions if position[1].startswith(prefix)]
+            assert [(entry.partition, entry.key) for entry in found] == expected
 
 
 def test_a_damaged_record_raises_until_it_is_written_again(disk: Disk) -> None:
@@ -92,7 +94,7 @@ def test_what_is_damaged_can_be_given_up_and_is_then_missing(disk: Disk) -> None
     disk.engine.put(1, b"b", record(1))
     disk.engine.commit()
     disk.corrupt(1, b"a")
-    for commits in (False, True):  # it is part of the turn
+    for commits in (False, True):  # The discard commits or rolls back with the turn.
         with pytest.raises(CorruptRecordError):
             disk.engine.get(1, b"a")
         disk.settle()
@@ -131,13 +133,13 @@ KEYS = {
     **{b"c": 0, b"long-" * 20: 0, b"": 0, b"a\xff\xff": 0, b"aa": 1, b"b": 1, b"\xff\xff": 1},
     **{b"a": 2, b"bb": 2, b"a\xffb": 2, bytes(range(256)): 2},
 }
-"""Key → the partition it always comes with; neither order is that of the other."""
+"""The partition of each key. Key order and partition order deliberately differ."""
 PREFIXES = [b"", b"a", b"a\xff", b"b", b"bb", b"lo", b"z", b"\xff"]
 PLACES = st.sampled_from([(partition, key) for key, partition in KEYS.items()])
 
 
 class StorageMachine(RuleBasedStateMachine):
-    """Any history of turns, crashes and housekeeping, against two dicts: visible and durable."""
+    """Random writes, crashes and flushes, checked against a model of visible and durable data."""
 
     disk: Disk
 
@@ -150,7 +152,7 @@ class StorageMachine(RuleBasedStateMachine):
         self.durable: dict[tuple[int, bytes], Record] = {}
         self.written = 0
         self.kept: tuple[bytes | None, set[bytes]] = (None, set())
-        """Metadata and the keys with siblings, as of the last commit."""
+        """The metadata and the keys with siblings as of the last commit."""
 
     @property
     def noted(self) -> tuple[bytes | None, set[bytes]]:
@@ -168,9 +170,9 @@ class StorageMachine(RuleBasedStateMachine):
     @rule(places=st.lists(PLACES, unique_by=lambda place: place[1]))
     def put_together(self, places: list[tuple[int, bytes]]) -> None:
         held = self.disk.engine.may_hold(placed(places))
-        assert {at for at, place in enumerate(places) if place in self.visible} <= set(held)
-        places = [place for at, place in enumerate(places) if at not in held]
-        records = [record(self.written + at) for at in range(len(places))]
+        assert {index for index, place in enumerate(places) if place in self.visible} <= set(held)
+        places = [place for index, place in enumerate(places) if index not in held]
+        records = [record(self.written + index) for index in range(len(places))]
         self.written += len(places)
         self.visible.update(zip(places, records, strict=True))
         self.disk.engine.put_new(placed(places), records)
@@ -223,12 +225,12 @@ class StorageMachine(RuleBasedStateMachine):
             bytes_max=bytes_max,
             prefix=prefix,
         )
-        wanted = [
-            StoredEntry(*place, one)
-            for place, one in sorted(self.visible.items())
-            if start <= place < (stop, b"") and place[1].startswith(prefix)
+        expected = [
+            StoredEntry(*position, stored)
+            for position, stored in sorted(self.visible.items())
+            if start <= position < (stop, b"") and position[1].startswith(prefix)
         ]
-        assert entries == wanted
+        assert entries == expected
 
     @invariant()
     def every_key_reads_as_the_model_says(self) -> None:

@@ -1,8 +1,10 @@
-"""Write a store as a released version left it: `KVCTL=.../kvctl python make_store.py FILE.tar.xz`.
+"""Create a test store with a released version of kvctl.
 
-Run once for each data format, with a version that wrote it. The store is a home with one cluster of
-four nodes, all killed under a partition, with hints for the other side and a link that is slow;
-`expected.json` has what was acknowledged.
+Usage: `KVCTL=.../kvctl python make_store.py FILE.tar.xz`
+
+Run this script once per data format, with a release that writes that format. The store is a kvctl
+home directory with one four-node cluster. All nodes are killed during a network partition, leaving
+pending hints for the other side and one slow link. `expected.json` lists the acknowledged data.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ memtable_bytes = 4096
 
 
 def main() -> None:
-    """Write the store, and what belongs in it."""
+    """Archive a new store together with its expected contents."""
     with tempfile.TemporaryDirectory() as folder:
         home = Path(folder, "home")
         home.mkdir()
@@ -37,13 +39,13 @@ def main() -> None:
 
 
 def _fill(home: Path) -> dict[str, list[str]]:
-    """Values by key; none for a deleted one."""
+    """Write the test data and return the expected values by key (empty for a deleted key)."""
 
     def kvctl(*arguments: str, text: str = "", check: bool = True) -> bool:
         environment = {**os.environ, "KVCTL_HOME": str(home)}
-        line = [os.environ["KVCTL"], *arguments]
-        done = subprocess.run(line, env=environment, input=text, text=True, check=check)
-        return done.returncode == 0
+        command = [os.environ["KVCTL"], *arguments]
+        result = subprocess.run(command, env=environment, input=text, text=True, check=check)
+        return result.returncode == 0
 
     config = home / "shop.toml"
     config.write_text(CONFIG)
@@ -63,10 +65,10 @@ def _fill(home: Path) -> dict[str, list[str]]:
     kvctl("config", "set", "r=1")
     kvctl("link", "n1>n2", "--delay", "2ms")
     kvctl("partition", "n1,n2", "n3,n4")
-    for node, gone in (("n1", "gone:2"), ("n3", "gone:3")):
+    for node, deleted_key in (("n1", "gone:2"), ("n3", "gone:3")):
         while not kvctl("put", f"{node}:0", node, "--via", node, check=False):
-            pass  # until this side knows that the other one is away
-        kvctl("del", gone, "--via", node)
+            pass  # Retry until this side detects that the other side is unreachable.
+        kvctl("del", deleted_key, "--via", node)
         for number in range(4):
             kvctl("put", f"{node}:{number}", node, "--via", node)
             expected[f"{node}:{number}"] = [node]
