@@ -1,4 +1,4 @@
-"""The cluster that most scenarios play in."""
+"""The default three-node simulated cluster for scenario tests."""
 
 from __future__ import annotations
 

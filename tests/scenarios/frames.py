@@ -1,4 +1,4 @@
-"""Frames with several requests for scenarios, and what became of them."""
+"""Helpers that send multi-request frames and inspect the resulting traffic."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ KEYS = [f"k{number}" for number in range(8)]
 
 
 class Tap:
-    """Counts messages by kind, and loses those that it is told to."""
+    """A network tap that counts messages by type and drops the types in `lost`."""
 
     def __init__(self, cluster: SimulatedCluster) -> None:
         self.kinds: Counter[type] = Counter()
@@ -47,15 +47,15 @@ def puts(
 def ask(
     cluster: SimulatedCluster, *requests: ClientGet | ClientPut, via: str = "n1"
 ) -> list[ClientReply]:
-    """The answers to a frame sent to a node, in the order of its requests."""
-    for one in requests:
-        cluster.replies.pop(one.id, None)
+    """Send the requests to a node in one frame and return the replies in request order."""
+    for request in requests:
+        cluster.replies.pop(request.id, None)
     cluster.send(via, *requests)
-    return [cluster.await_reply(one.id) for one in requests]
+    return [cluster.await_reply(request.id) for request in requests]
 
 
 def write_behind_back(cluster: SimulatedCluster, name: str, key: str, value: bytes) -> None:
-    """A version that only one replica holds."""
+    """Write a version directly to one replica, without replicating it."""
     parts = cluster.node(name).parts
     now_ms = cluster.now.wall_ms
     put = ClientPut(1, key.encode(), value, PutKind.BLIND, now_ms, 77, 1, now_ms)
@@ -68,7 +68,7 @@ def in_flight(cluster: SimulatedCluster) -> int:
 
 
 def batch_of(cluster: SimulatedCluster) -> int:
-    """The id of the batch that n1 has in flight."""
+    """Return the ID of the only batch that n1 has in flight."""
     requests = cluster.node("n1").parts.requests.in_flight.coordinated.values()
-    (batch_id,) = [one.id for one in requests if one.size > 1]
+    (batch_id,) = [request.id for request in requests if request.size > 1]
     return batch_id

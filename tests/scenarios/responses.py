@@ -1,4 +1,4 @@
-"""What scenarios read out of an answer."""
+"""Helpers that extract results from client replies."""
 
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import decode_object, encode_context
@@ -6,7 +6,7 @@ from kvctl_node.protocol.client_messages import Failed, GetDone
 
 
 def values(reply):
-    """The values of a get, as text, without tombstones."""
+    """Return the values of a get reply as text, excluding tombstones."""
     assert isinstance(reply, GetDone), reply
     if not reply.content:
         return []
@@ -14,13 +14,13 @@ def values(reply):
 
 
 def failure_of(reply):
-    """The kind of failure that an answer has to be."""
+    """Assert that the reply is a failure and return its kind."""
     assert isinstance(reply, Failed), reply
     return reply.kind
 
 
 def token_of(cluster, key, reply):
-    """The context of a get or put, as a client sends it back."""
+    """Return the context token that a client would send after this get or put reply."""
     if isinstance(reply, GetDone):
         context = encode_context(decode_object(reply.content).context)
     else:

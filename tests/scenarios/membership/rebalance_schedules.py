@@ -1,8 +1,8 @@
-"""Schedules of moving partitions that chance seldom meets, each led to where one mistake shows.
+"""Scripted rebalance schedules that random simulation rarely hits, each exposing one mutant.
 
-The maps are handed to the nodes one by one, since nothing else about maps gets through: so a test
-decides who acts by which. Every schedule moves the partition of one key from `a b c` to `a b d`,
-and ends by reading what was acknowledged, or by finding nobody to read it from.
+All topology messages are dropped and topologies are delivered to nodes explicitly, so a schedule
+controls which topology each node has active. Most schedules move the token range of one key from
+replicas `a b c` to `a b d`, and end by checking that an acknowledged write is still readable.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ Schedule = Callable[[], None]
 
 
 class Stage:
-    """Five nodes, and the three maps of one move."""
+    """A five-node cluster and the three topologies that move one token range."""
 
     def __init__(self, *, mode: str = "strict") -> None:
         repair = RepairConfig(compare_interval_ms=0, recheck_pause_ms=500)
@@ -45,7 +45,7 @@ class Stage:
             5, partitions=8, mode=mode, timing=TIMING, repair=repair, latency_s=(0.001, 0.001)
         )
         self.lost: Callable[[str, str, PeerMessage], bool] = lambda *_: False
-        """Which messages get lost, besides those about maps."""
+        """A predicate that selects messages to drop, in addition to topology messages."""
         self.hints_get_lost = True
         self.lost_about_maps: tuple[type, ...] = MapMessage.__args__
         self.cluster.tap = self._passes
@@ -53,7 +53,7 @@ class Stage:
         self.partition = self.cluster.ring.partition_of(KEY.encode())
         row = founding.old.rows[self.partition]
         self.a, self.b, self.c = row
-        # The first to stand in gains nothing.
+        # The first fallback, e, gains no range.
         self.e, self.d = self.cluster.ring.preference_list(self.partition).fallbacks
         self.founding = founding
         rows = list(founding.old.rows)
@@ -67,164 +67,164 @@ class Stage:
         return not (self.hints_get_lost and isinstance(message, HandoffPut))
 
     def plan(self, pending: ClusterMap) -> None:
-        """Make this the move."""
+        """Use the change that begins with `pending` as the move."""
         self.pending = pending
         self.switched = switch_reads(pending)
         self.stable = finish_change(self.switched)
 
     def learn(self, cluster_map: ClusterMap, *names: str) -> None:
-        """These nodes (or all) act by this map from now on."""
+        """Activate the topology on the named nodes, or on all running nodes."""
         for name in names or tuple(self.cluster.running()):
             news = PeerFrame("n1" if name != "n1" else "n2", 1, [MapNews(cluster_map.document)])
             self.cluster.arrive(name, news)
         self.cluster.run_for(0.01)
 
     def lose(self, kinds: type | tuple[type, ...], *, to: Collection[str]) -> None:
-        """Messages of these kinds never reach these nodes."""
+        """Drop messages of these types that are addressed to the nodes in `to`."""
         self.lost = lambda _, receiver, message: receiver in to and isinstance(message, kinds)
 
     def put(self, via: str, value: str = "v", *, missing: Collection[str] = ()) -> ClientReply:
-        """Put, while these nodes hear of no write."""
+        """Put a value while dropping the replica writes to the nodes in `missing`."""
         self.lose(ReplicaPut, to=missing)
         return self.cluster.put(via, KEY, value, kind=PutKind.BLIND, timeout_s=0.6)
 
     def is_whole(self, name: str) -> bool:
-        """Whether a node says that it has all it gains."""
+        """Return True if the node reports that it has bootstrapped all of its pending ranges."""
         return self.cluster.node(name).parts.consensus.status().whole
 
     def compare(self, name: str, *, but: Collection[str] = ()) -> None:
-        """Let a gainer compare itself with all but these, and wait until it is whole."""
+        """Wait until the node has bootstrapped, blocking its exchanges with the excluded nodes."""
         self.lose((MerkleQuery, RepairKeys), to=but)
         assert self.cluster.run_until(lambda: self.is_whole(name), 20)
 
     def must_read(self, via: str, other: str) -> None:
-        """These two alone answer with what was acknowledged, or not at all."""
+        """Assert that a read from only these two nodes returns the acknowledged value or fails."""
         self.lost = lambda *_: False
         self.cluster.isolate([via, other])
         read = self.cluster.get(via, KEY, r=2)
         self.cluster.heal()
         if isinstance(read, GetDone):
-            assert values(read) == ["v"], "an acknowledged write is missed"
+            assert values(read) == ["v"], "the read missed an acknowledged write"
 
     def must_lose_its_copy(self, name: str, *, within_s: float = 20) -> None:
-        """This node owns nothing of it any more."""
+        """Assert that the node, which is not a replica of the key, removes its record in time."""
         self.hints_get_lost, self.lost = False, lambda *_: False
         storage = self.cluster.hosts[name].storage
         assert self.cluster.run_until(
             lambda: storage.committed(self.partition, KEY.encode()) is None, within_s
-        ), "a stray copy stays for ever"
+        ), "the stray record was never removed"
 
 
 def reads_stay_with_the_old_owners_while_the_new_one_is_filled() -> None:
-    """b has not heard of the write, and d has nothing yet."""
-    stage = Stage()
-    assert isinstance(stage.put(stage.a, missing=[stage.b]), PutDone)
-    stage.learn(stage.pending)
-    stage.lose((MerkleQuery, RepairKeys), to=stage.cluster.hosts)
-    stage.cluster.isolate([stage.b, stage.d, stage.c])
-    read = stage.cluster.get(stage.b, KEY, r=2)
+    """Read while b lacks the write and d has no data yet."""
+    move = Stage()
+    assert isinstance(move.put(move.a, missing=[move.b]), PutDone)
+    move.learn(move.pending)
+    move.lose((MerkleQuery, RepairKeys), to=move.cluster.hosts)
+    move.cluster.isolate([move.b, move.d, move.c])
+    read = move.cluster.get(move.b, KEY, r=2)
     assert isinstance(read, GetDone)
     assert values(read) == ["v"]
 
 
 def a_gainer_meets_the_one_owner_who_lacks_the_write() -> None:
-    """d can compare itself with b only, who has not heard of it."""
-    stage = Stage()
-    assert isinstance(stage.put(stage.a, missing=[stage.b]), PutDone)
-    stage.learn(stage.pending)
-    stage.lose((MerkleQuery, RepairKeys), to=[stage.a, stage.c])
-    stage.cluster.run_until(lambda: stage.is_whole(stage.d), 5)
-    if not stage.is_whole(stage.d):
-        stage.compare(stage.d)
-    stage.learn(stage.switched)
-    stage.must_read(stage.b, stage.d)
+    """Let d exchange only with b, which lacks the write."""
+    move = Stage()
+    assert isinstance(move.put(move.a, missing=[move.b]), PutDone)
+    move.learn(move.pending)
+    move.lose((MerkleQuery, RepairKeys), to=[move.a, move.c])
+    move.cluster.run_until(lambda: move.is_whole(move.d), 5)
+    if not move.is_whole(move.d):
+        move.compare(move.d)
+    move.learn(move.switched)
+    move.must_read(move.b, move.d)
 
 
 def a_gainer_was_compared_before_it_gained() -> None:
-    """d compared all that it shared with the others, which this partition was not part of."""
-    stage = Stage()
-    assert isinstance(stage.put(stage.a, missing=[stage.b]), PutDone)
-    repaired = stage.cluster.node(stage.d).parts.anti_entropy
-    for peer in (stage.a, stage.b, stage.c):
-        repaired.start_manual_exchange(peer, ExchangeMode.REPAIR, stage.cluster.now)
-    stage.cluster.run_for(1)
-    stage.lose((MerkleQuery, RepairKeys), to=stage.cluster.hosts)
-    stage.learn(stage.pending)
-    if not stage.is_whole(stage.d):
-        stage.compare(stage.d)
-    stage.learn(stage.switched)
-    stage.must_read(stage.b, stage.d)
+    """Let d finish exchanges before the move, when they do not cover the moving range."""
+    move = Stage()
+    assert isinstance(move.put(move.a, missing=[move.b]), PutDone)
+    anti_entropy = move.cluster.node(move.d).parts.anti_entropy
+    for peer in (move.a, move.b, move.c):
+        anti_entropy.start_manual_exchange(peer, ExchangeMode.REPAIR, move.cluster.now)
+    move.cluster.run_for(1)
+    move.lose((MerkleQuery, RepairKeys), to=move.cluster.hosts)
+    move.learn(move.pending)
+    if not move.is_whole(move.d):
+        move.compare(move.d)
+    move.learn(move.switched)
+    move.must_read(move.b, move.d)
 
 
 def a_put_is_under_way_when_the_partition_begins_to_move() -> None:
-    """It was stored at b alone; c, which d was compared with, hears of it afterwards."""
-    stage = Stage()
-    stage.lose((ReplicaPut, ReplicaPutAck), to=stage.cluster.hosts)
-    request = stage.cluster.put_request(KEY, "v", timeout_s=0.35)
-    stage.cluster.send(stage.b, request)
-    stage.cluster.run_for(0.01)
-    stage.learn(stage.pending, stage.a, stage.c, stage.d, stage.e)
-    stage.lost = lambda sender, receiver, message: (
-        stage.b in (sender, receiver) or isinstance(message, ReplicaPut)
+    """Store a put only on b, and replicate it to c after d has bootstrapped from c."""
+    move = Stage()
+    move.lose((ReplicaPut, ReplicaPutAck), to=move.cluster.hosts)
+    request = move.cluster.put_request(KEY, "v", timeout_s=0.35)
+    move.cluster.send(move.b, request)
+    move.cluster.run_for(0.01)
+    move.learn(move.pending, move.a, move.c, move.d, move.e)
+    move.lost = lambda sender, receiver, message: (
+        move.b in (sender, receiver) or isinstance(message, ReplicaPut)
     )
-    assert stage.cluster.run_until(lambda: stage.is_whole(stage.d), 0.3)
-    stage.lose(ReplicaPut, to=[stage.a, stage.d])
-    stage.learn(stage.pending, stage.b)
-    done = stage.cluster.await_reply(request.id)
-    stage.learn(stage.switched)
+    assert move.cluster.run_until(lambda: move.is_whole(move.d), 0.3)
+    move.lose(ReplicaPut, to=[move.a, move.d])
+    move.learn(move.pending, move.b)
+    done = move.cluster.await_reply(request.id)
+    move.learn(move.switched)
     if isinstance(done, PutDone):
-        stage.must_read(stage.a, stage.d)
+        move.must_read(move.a, move.d)
 
 
 def a_put_is_under_way_when_its_coordinator_gives_the_partition_away() -> None:
-    """Only c has it."""
-    stage = Stage()
-    stage.learn(stage.pending)
-    stage.compare(stage.d)
-    _supersede_what_is_under_way(stage, stage.c, then=stage.switched)
+    """Switch reads while only c has stored the put."""
+    move = Stage()
+    move.learn(move.pending)
+    move.compare(move.d)
+    _supersede_what_is_under_way(move, move.c, then=move.switched)
 
 
 def a_put_is_under_way_at_a_stand_in_when_owners_change() -> None:
-    """Only e has it, and c is back."""
-    stage = Stage(mode="sloppy")
-    stage.cluster.isolate([stage.c])
-    assert stage.cluster.run_until(lambda: not stage.cluster.can_reach(stage.e, stage.c), 5)
-    _supersede_what_is_under_way(stage, stage.e, then=stage.pending)
-    stage.must_lose_its_copy(stage.e)
+    """Begin the move while only the fallback e has stored the put and c is reachable again."""
+    move = Stage(mode="sloppy")
+    move.cluster.isolate([move.c])
+    assert move.cluster.run_until(lambda: not move.cluster.can_reach(move.e, move.c), 5)
+    _supersede_what_is_under_way(move, move.e, then=move.pending)
+    move.must_lose_its_copy(move.e)
 
 
 def a_put_is_under_way_when_its_copy_has_been_brought_home() -> None:
-    """c sleeps through the end of the move, and drops its copy before the owners answer."""
-    stage = Stage()
-    stage.learn(stage.pending)
-    stage.compare(stage.d)
-    parts = stage.cluster.node(stage.c).parts
+    """Let c skip to the final topology and drop its record before the replicas respond."""
+    move = Stage()
+    move.learn(move.pending)
+    move.compare(move.d)
+    parts = move.cluster.node(move.c).parts
 
-    def bring_home_first(_: str, receiver: str, message: PeerMessage) -> bool:
-        if receiver == stage.c and isinstance(message, ReplicaGetReply):
-            parts.replica.drop(stage.partition, KEY.encode())
-            parts.cleanup._cursor, parts.cleanup._in_flight = None, {}  # the walk is over
+    def clean_up_first(_: str, receiver: str, message: PeerMessage) -> bool:
+        if receiver == move.c and isinstance(message, ReplicaGetReply):
+            parts.replica.drop(move.partition, KEY.encode())
+            parts.cleanup._cursor, parts.cleanup._in_flight = None, {}  # End the cleanup scan.
             parts.cleanup._runner.start(parts.cleanup._run())
         return isinstance(message, HomeCopies)
 
-    stage.lose(ReplicaPut, to=stage.cluster.hosts)
-    request = stage.cluster.put_request(KEY, "v", kind=PutKind.BLIND)
-    stage.cluster.send(stage.c, request)
-    stage.cluster.run_for(0.01)
-    stage.lost = bring_home_first
-    stage.learn(stage.stable)
-    assert isinstance(stage.cluster.await_reply(request.id), PutDone)
-    stage.must_lose_its_copy(stage.c)
+    move.lose(ReplicaPut, to=move.cluster.hosts)
+    request = move.cluster.put_request(KEY, "v", kind=PutKind.BLIND)
+    move.cluster.send(move.c, request)
+    move.cluster.run_for(0.01)
+    move.lost = clean_up_first
+    move.learn(move.stable)
+    assert isinstance(move.cluster.await_reply(request.id), PutDone)
+    move.must_lose_its_copy(move.c)
 
 
 def _supersede_what_is_under_way(stage: Stage, via: str, *, then: ClusterMap) -> None:
-    """Read a put that has just begun, and put what takes its place once this map is in force."""
+    """Read an in-flight put, activate `then`, and check that a later put supersedes the first."""
     stage.lose(ReplicaPut, to=stage.cluster.hosts)
     request = stage.cluster.put_request(KEY, "v", kind=PutKind.BLIND)
     stage.cluster.send(via, request)
     stage.cluster.run_for(0.01)
     seen = token_of(stage.cluster, KEY, stage.cluster.get(via, KEY, r=1))
-    stage.cluster.run_for(0.01)  # the read repairs nobody either
+    stage.cluster.run_for(0.01)  # Read repair messages are dropped as well.
     stage.lost = lambda *_: False
     stage.cluster.heal()
     assert stage.cluster.run_until(
@@ -238,116 +238,121 @@ def _supersede_what_is_under_way(stage: Stage, via: str, *, then: ClusterMap) ->
 
 
 def a_write_is_acknowledged_by_old_owners_only() -> None:
-    """b and c are two of all who own the key, and one of those who will."""
-    stage = Stage()
-    stage.learn(stage.pending)
-    stage.compare(stage.d)
-    done = stage.put(stage.b, missing=[stage.a, stage.d])
-    stage.learn(stage.switched)
+    """Write to b and c, which are two of the old replicas but only one of the new ones."""
+    move = Stage()
+    move.learn(move.pending)
+    move.compare(move.d)
+    done = move.put(move.b, missing=[move.a, move.d])
+    move.learn(move.switched)
     if isinstance(done, PutDone):
-        stage.must_read(stage.a, stage.d)
+        move.must_read(move.a, move.d)
 
 
 def an_old_owner_sleeps_through_the_move() -> None:
-    """b goes on by the first map, and writes with c, who owns nothing of it any more."""
-    stage = Stage()
-    others = (stage.a, stage.c, stage.d, stage.e)
-    stage.learn(stage.pending, *others)
-    stage.compare(stage.d, but=[stage.b])
-    stage.learn(stage.switched, *others)
-    stage.learn(stage.stable, *others)
-    done = stage.put(stage.b, missing=[stage.a])
+    """Keep b on the first topology and let it write to c, which is not a replica anymore."""
+    move = Stage()
+    others = (move.a, move.c, move.d, move.e)
+    move.learn(move.pending, *others)
+    move.compare(move.d, but=[move.b])
+    move.learn(move.switched, *others)
+    move.learn(move.stable, *others)
+    done = move.put(move.b, missing=[move.a])
     if isinstance(done, PutDone):
-        stage.must_read(stage.a, stage.d)
+        move.must_read(move.a, move.d)
 
 
 def former_owners_are_left_with_their_copies() -> None:
-    """Nobody reads them, and they keep tombstones from being forgotten."""
-    stage = Stage()
-    assert isinstance(stage.put(stage.a), PutDone)
-    stage.learn(stage.pending)
-    stage.compare(stage.d)
-    stage.learn(stage.switched)
-    stage.learn(stage.stable)
-    stage.must_lose_its_copy(stage.c, within_s=1)
+    """Check that c removes its stray record, which is never read and blocks tombstone GC."""
+    move = Stage()
+    assert isinstance(move.put(move.a), PutDone)
+    move.learn(move.pending)
+    move.compare(move.d)
+    move.learn(move.switched)
+    move.learn(move.stable)
+    move.must_lose_its_copy(move.c, within_s=1)
 
 
 def a_hint_is_for_somebody_who_gives_the_partition_away() -> None:
-    """a lacks the write and c is away; its stand-in e delivers the hint after the switch."""
-    stage = Stage(mode="sloppy")
-    stage.cluster.isolate([stage.c])
-    stage.cluster.run_for(2)
-    done = stage.put(stage.b, missing=[stage.a])
+    """Deliver the fallback's hint for c after reads have switched, while a lacks the write."""
+    move = Stage(mode="sloppy")
+    move.cluster.isolate([move.c])
+    move.cluster.run_for(2)
+    done = move.put(move.b, missing=[move.a])
     assert isinstance(done, PutDone)
     [holder] = done.hinted
-    stage.cluster.heal()
-    stage.learn(stage.pending)
-    stage.compare(stage.d, but=[stage.a, stage.b])
-    stage.learn(stage.switched)
-    stage.hints_get_lost = False
-    stage.lost = lambda sender, _, message: (
-        isinstance(message, MerkleQuery | RepairKeys) or sender == stage.b
+    move.cluster.heal()
+    move.learn(move.pending)
+    move.compare(move.d, but=[move.a, move.b])
+    move.learn(move.switched)
+    move.hints_get_lost = False
+    move.lost = lambda sender, _, message: (
+        isinstance(message, MerkleQuery | RepairKeys) or sender == move.b
     )
-    hints = stage.cluster.hosts[holder].storage.hints
-    assert stage.cluster.run_until(
-        lambda: all(targets == {stage.b} for targets in hints.by_key().values()), 20
+    hints = move.cluster.hosts[holder].storage.hints
+    assert move.cluster.run_until(
+        lambda: all(targets == {move.b} for targets in hints.by_key().values()), 20
     )
-    stage.learn(stage.stable)
-    for gone in (stage.c, stage.b):
-        stage.cluster.kill(gone)
-    left = [
+    move.learn(move.stable)
+    for failed in (move.c, move.b):
+        move.cluster.kill(failed)
+    holders = [
         name
-        for name in stage.cluster.running()
-        if stage.cluster.hosts[name].storage.committed(stage.partition, KEY.encode())
+        for name in move.cluster.running()
+        if move.cluster.hosts[name].storage.committed(move.partition, KEY.encode())
     ]
-    assert left, "with one disk lost the write is nowhere"
+    assert holders, "losing one disk loses the write"
 
 
 def a_row_becomes_thinner() -> None:
-    """Of a, b and c, a and b remain; a lacks what the others took, and b's disk is lost."""
-    stage = Stage()
-    assert isinstance(stage.put(stage.b, missing=[stage.a]), PutDone)
-    thinner = ReplicaPlacement(2, 2, tuple(row[:2] for row in stage.founding.old.rows))
-    stage.plan(begin_change(stage.founding, Goal.from_nodes(stage.founding.members, thinner)))
-    stage.learn(stage.pending)
-    stage.lost = lambda *_: False
-    at_a, at_b = stage.a, stage.b
-    assert stage.cluster.run_until(lambda: stage.is_whole(at_a) and stage.is_whole(at_b), 20)
-    held = stage.cluster.hosts[stage.a].storage.committed(stage.partition, KEY.encode())
-    assert held, "those who remain lack an acknowledged write"
+    """Shrink the replica set to a and b, and check that a receives the write that it missed."""
+    move = Stage()
+    assert isinstance(move.put(move.b, missing=[move.a]), PutDone)
+    smaller = ReplicaPlacement(2, 2, tuple(row[:2] for row in move.founding.old.rows))
+    move.plan(begin_change(move.founding, Goal.from_nodes(move.founding.members, smaller)))
+    move.learn(move.pending)
+    move.lost = lambda *_: False
+    at_a, at_b = move.a, move.b
+    assert move.cluster.run_until(lambda: move.is_whole(at_a) and move.is_whole(at_b), 20)
+    record = move.cluster.hosts[move.a].storage.committed(move.partition, KEY.encode())
+    assert record, "a remaining replica lacks an acknowledged write"
 
 
 def a_joiner_is_the_only_one_who_could_stand_in() -> None:
-    """c, d and e are away, a does not hear of the write, and the joiner is given up again."""
-    stage = Stage(mode="sloppy")
-    cluster, founding = stage.cluster, stage.founding
+    """Write while c, d and e are unreachable and a misses the write.
+
+    The joining node must not count as a fallback, because its join can still be rolled back.
+    """
+    move = Stage(mode="sloppy")
+    cluster, founding = move.cluster, move.founding
     new = cluster.add_host("n6")
     entry = RingNode("n6", new.uuid)
     rows = list(founding.old.rows)
-    other = next(at for at in range(len(rows)) if at != stage.partition)
+    other = next(index for index in range(len(rows)) if index != move.partition)
     rows[other] = (*rows[other][:2], "n6")
     goal = Goal.from_nodes([*founding.members, entry], replace(founding.old, rows=tuple(rows)))
-    stage.plan(begin_change(founding, goal, [entry]))
-    stage.lost_about_maps = (MapPrepare, MapAccept)
-    stage.learn(stage.pending)
-    assert cluster.run_until(lambda: cluster.can_reach(stage.b, "n6"), 20)
-    cluster.isolate([stage.c, stage.d, stage.e])
+    move.plan(begin_change(founding, goal, [entry]))
+    move.lost_about_maps = (MapPrepare, MapAccept)
+    move.learn(move.pending)
+    assert cluster.run_until(lambda: cluster.can_reach(move.b, "n6"), 20)
+    cluster.isolate([move.c, move.d, move.e])
     cluster.run_for(2)
-    done = stage.put(stage.b, missing=[stage.a])
-    assert not isinstance(done, PutDone), "a copy that counts would go with the joiner"
+    done = move.put(move.b, missing=[move.a])
+    assert not isinstance(done, PutDone), "rolling back the join would lose a counted replica"
 
 
 def a_leaver_keeps_a_hint_for_somebody_who_is_away() -> None:
-    """It must not wait for them to come back."""
-    stage = Stage()
-    stage.plan(removal(stage.founding, [stage.a]).first_topology)
-    assert isinstance(stage.put(stage.a, missing=[stage.b]), PutDone)
-    assert stage.cluster.run_until(
-        lambda: stage.cluster.hosts[stage.a].storage.hints.by_key() != {}, 5
+    """Check that a decommission does not wait for a hint's target to return."""
+    move = Stage()
+    move.plan(removal(move.founding, [move.a]).first_topology)
+    assert isinstance(move.put(move.a, missing=[move.b]), PutDone)
+    assert move.cluster.run_until(
+        lambda: move.cluster.hosts[move.a].storage.hints.by_key() != {}, 5
     )
-    stage.cluster.kill(stage.b)
-    stage.learn(stage.pending)
-    stage.learn(stage.switched)
-    stage.hints_get_lost, stage.lost = False, lambda *_: False
-    leaver = stage.cluster.node(stage.a).parts.consensus
-    assert stage.cluster.run_until(lambda: leaver.status().drained, 20), "it stays for ever"
+    move.cluster.kill(move.b)
+    move.learn(move.pending)
+    move.learn(move.switched)
+    move.hints_get_lost, move.lost = False, lambda *_: False
+    leaver = move.cluster.node(move.a).parts.consensus
+    assert move.cluster.run_until(lambda: leaver.status().drained, 20), (
+        "the leaving node never drained"
+    )

@@ -1,6 +1,7 @@
-"""A node that has gained a partition loses something of it, before reads have gone over to it.
+"""Tests for a pending replica that loses data after bootstrap but before reads switch to it.
 
-It has said that it is whole, so the switch may come at any moment. b never heard of the write.
+The node has already reported that it is caught up, so reads may switch at any time. Replica b lacks
+the write.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ def a_table(stage: Stage) -> None:
 
 
 def a_record(stage: Stage) -> None:
-    """A write that has not seen it takes its place."""
+    """Corrupt the record and overwrite it with a write that has not seen it."""
     damage(stage.cluster, stage.d, KEY)
     assert isinstance(stage.put(stage.b, "beside"), PutDone)
     assert events(stage.cluster, "copy_lost")
@@ -33,22 +34,23 @@ def a_record(stage: Stage) -> None:
 def test_it_counts_in_no_read_until_it_was_compared_again(
     loses: Callable[[Stage], None], restarts: bool
 ) -> None:
-    stage = Stage()
-    cluster = stage.cluster
-    assert isinstance(stage.put(stage.a, missing=[stage.b]), PutDone)
-    stage.learn(stage.pending)
-    stage.compare(stage.d, but=[stage.b])
-    passes = cluster.tap
+    move = Stage()
+    cluster = move.cluster
+    assert isinstance(move.put(move.a, missing=[move.b]), PutDone)
+    move.learn(move.pending)
+    move.compare(move.d, but=[move.b])
+    original_tap = cluster.tap
     cluster.tap = lambda sender, receiver, message: (
-        not isinstance(message, MerkleQuery | RepairKeys) and passes(sender, receiver, message)
+        not isinstance(message, MerkleQuery | RepairKeys)
+        and original_tap(sender, receiver, message)
     )
-    loses(stage)
+    loses(move)
     if restarts:
-        restart(cluster, stage.d)
-    stage.learn(stage.switched)
-    replica = cluster.node(stage.d).parts.replica
-    assert not replica.read_for_quorum(stage.partition, KEY.encode())[1]
-    cluster.tap, stage.lost = passes, lambda *_: False
+        restart(cluster, move.d)
+    move.learn(move.switched)
+    replica = cluster.node(move.d).parts.replica
+    assert not replica.read_for_quorum(move.partition, KEY.encode())[1]
+    cluster.tap, move.lost = original_tap, lambda *_: False
     assert cluster.run_until(lambda: replica.authority.all_authoritative, 20)
-    copy = replica.read_or_none(stage.partition, KEY.encode())
-    assert b"v" in [one.value for one in decode_object(copy.content).siblings]
+    record = replica.read_or_none(move.partition, KEY.encode())
+    assert b"v" in [sibling.value for sibling in decode_object(record.content).siblings]

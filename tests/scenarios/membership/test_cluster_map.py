@@ -1,4 +1,4 @@
-"""The cluster map on real nodes: kept on disk, agreed upon, and read before a new disk serves."""
+"""Tests that nodes persist the topology, agree on it, and learn it before a new disk serves."""
 
 from __future__ import annotations
 
@@ -13,9 +13,14 @@ from tests.scenarios.responses import failure_of
 
 
 def agree(cluster: SimulatedCluster, epoch: int) -> bool:
-    """Whether all running nodes act by the same map of that epoch."""
-    acting = [cluster.node(name).parts.consensus.topology_log.active for name in cluster.running()]
-    return all(one is not None and one == acting[0] and one.epoch == epoch for one in acting)
+    """Return True if all running nodes have the same active topology with this epoch."""
+    topologies = [
+        cluster.node(name).parts.consensus.topology_log.active for name in cluster.running()
+    ]
+    return all(
+        topology is not None and topology == topologies[0] and topology.epoch == epoch
+        for topology in topologies
+    )
 
 
 def test_a_new_disk_is_voted_in_and_the_ring_stays_as_it_is(cluster):
@@ -46,10 +51,12 @@ def test_once_members_have_changed_a_new_disk_serves_nothing_before_it_knows_the
     cluster.kill("n3")
     wipe(cluster, "n2")
     cluster.run_for(10)
-    refused = cluster.put("n2", "k", "v", w=1)
-    assert failure_of(refused) == FailureKind.UNAVAILABLE
-    assert "learn the current topology" in refused.message
-    assert isinstance(cluster.put("n1", "k", "v"), Failed), "nobody counts on n2 either"
+    rejection = cluster.put("n2", "k", "v", w=1)
+    assert failure_of(rejection) == FailureKind.UNAVAILABLE
+    assert "learn the current topology" in rejection.message
+    assert isinstance(cluster.put("n1", "k", "v"), Failed), (
+        "n2 does not count toward other nodes' quorums"
+    )
     cluster.start("n3")
     assert cluster.run_until(lambda: cluster.node("n2").knows_ring, 10)
     cluster.run_for(2)

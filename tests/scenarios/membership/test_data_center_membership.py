@@ -1,4 +1,4 @@
-"""Servers join and leave in one data center, also while the other one is cut off."""
+"""Tests for membership changes in one data center, including during an outage of the other."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from tests.scenarios.responses import values
 
 
 def replicas(cluster: SimulatedCluster, name: str) -> dict[str, int]:
-    """N in each data center, by the map that a node knows."""
+    """Return each data center's replication factor in the node's newest topology."""
     current = newest(cluster, name)
-    return {center: part.n for center, part in split_by_dc(current.old, current.dc_by_node).items()}
+    return {dc: part.n for dc, part in split_by_dc(current.old, current.dc_by_node).items()}
 
 
 def work_in(cluster: SimulatedCluster, via: str, after: int, seconds: float = 90.0) -> int:
-    """Overwrite and read at `local` until the change is through there; how often."""
+    """Write and read at `local` until `via` sees the change finish; return the iteration count."""
     done, ends_s = 0, cluster.time_s + seconds
     while newest(cluster, via).epoch <= after or progress(cluster, via).pending:
         assert cluster.time_s < ends_s, progress(cluster, via)
@@ -74,7 +74,7 @@ def test_a_server_joins_and_another_leaves_in_one_center_while_the_other_is_cut_
 @pytest.mark.parametrize(
     "wanted",
     [{"remove": ["n6"]}, {"add": [{"name": "n2", "capacity": 1.0, "center": "b"}]}],
-    ids=["leaves", "joins under a name that has become free elsewhere"],
+    ids=["leaves", "joins with a name freed on the other side"],
 )
 def test_the_side_without_a_majority_of_all_members_says_who_decides(
     wanted: dict[str, object],
@@ -83,24 +83,26 @@ def test_the_side_without_a_majority_of_all_members_says_who_decides(
     cluster.isolate(("n1", "n2", "n3"))
     cluster.run_for(10)
     cluster.send("n4", ClientAdmin(7, CHANGE.name, wanted))
-    refused = cluster.await_reply(7)
-    assert isinstance(refused, Failed), refused
-    assert "require a majority of the 6 nodes" in refused.message
-    assert "the side that includes n1" in refused.hint
+    rejection = cluster.await_reply(7)
+    assert isinstance(rejection, Failed), rejection
+    assert "require a majority of the 6 nodes" in rejection.message
+    assert "the side that includes n1" in rejection.hint
 
 
 @pytest.mark.parametrize("level", [ConsistencyLevel.EACH, ConsistencyLevel.QUORUM])
-@pytest.mark.parametrize("is_usual", [False, True], ids=["asked for", "usual"])
+@pytest.mark.parametrize("is_usual", [False, True], ids=["explicit", "default"])
 def test_a_put_of_a_frame_keeps_its_level_when_owners_change(
     level: ConsistencyLevel, is_usual: bool
 ) -> None:
-    """Center b does not hear of it, and the three owners in a are W=3 of all four."""
+    """Data center b misses the put, but the three replicas in a are a majority of all four."""
     cluster = SimulatedCluster(dc="aaabb", replicas={"a": 3, "b": 1}, partitions=8)
     if is_usual:
         defaults = cluster.node("n1").parts.quorum
         defaults.level = level
         defaults.set(defaults.config)
-    write_behind_back(cluster, "n2", "k1", b"not known to n1")  # so that its put leaves the others
+    write_behind_back(
+        cluster, "n2", "k1", b"not known to n1"
+    )  # This splits k1's put from the batch.
     cluster.isolate(("n1", "n2", "n3"))
     requests = puts(cluster, "k1", "k2", w=0 if is_usual else level)
     cluster.tap = lambda sender, receiver, message: not isinstance(message, ReplicaPutAck)
@@ -108,13 +110,13 @@ def test_a_put_of_a_frame_keeps_its_level_when_owners_change(
     cluster.run_for(0.01)
     cluster.tap = None
     founding = newest(cluster, "n1")
-    moved = next(at for at, row in enumerate(founding.old.rows) if "n4" in row)
+    moved = next(index for index, row in enumerate(founding.old.rows) if "n4" in row)
     rows = list(founding.old.rows)
     rows[moved] = tuple("n5" if name == "n4" else name for name in rows[moved])
     moved_away = replace(founding.old, rows=tuple(rows))
     pending = begin_change(founding, Goal.from_nodes(founding.members, moved_away))
     for name, peer in (("n1", "n2"), ("n2", "n1"), ("n3", "n1")):
         cluster.arrive(name, PeerFrame(peer, 1, [MapNews(pending.document)]))
-    answers = [cluster.await_reply(one.id) for one in requests]
+    replies = [cluster.await_reply(request.id) for request in requests]
     expected = PutDone if level is ConsistencyLevel.QUORUM else Failed
-    assert [type(one) for one in answers] == [expected] * 2, answers
+    assert [type(reply) for reply in replies] == [expected] * 2, replies

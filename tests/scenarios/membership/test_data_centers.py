@@ -1,4 +1,4 @@
-"""Two data centers, each with a copy of everything: what passes between them, and what does not."""
+"""Tests for replication, consistency levels and cross-link traffic with two data centers."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ def cluster() -> SimulatedCluster:
 
 
 def darken(cluster: SimulatedCluster) -> None:
-    """Center b is cut off, and everybody knows it."""
+    """Partition data center b from a and wait until all nodes have detected it."""
     cluster.isolate(A)
     cluster.run_for(10)
 
 
 def put_locally(cluster: SimulatedCluster, count: int, value: str = "v") -> list[str]:
-    """Center a takes them; their keys."""
+    """Write `count` keys at `local` in data center a and return the keys."""
     keys = [f"k{number}" for number in range(count)]
     for key in keys:
         assert isinstance(cluster.put("n1", key, value, w=ConsistencyLevel.LOCAL), PutDone)
@@ -50,7 +50,7 @@ def put_locally(cluster: SimulatedCluster, count: int, value: str = "v") -> list
 
 
 def crossing(seen: list[tuple[str, str, PeerMessage]]) -> list[PeerMessage]:
-    """Those of the watched messages that went from one center to the other."""
+    """Return the recorded messages that went from one data center to the other."""
     return [message for sender, receiver, message in seen if (sender in A) != (receiver in A)]
 
 
@@ -91,7 +91,7 @@ def test_a_center_goes_on_by_itself_and_the_other_learns_of_it_later(mode: str) 
 def test_a_put_in_doubt_says_where_acknowledgements_lack(
     cluster: SimulatedCluster, level: ConsistencyLevel, said: str
 ) -> None:
-    cluster.isolate(A)  # and nobody has noticed it yet
+    cluster.isolate(A)  # No node has detected the partition yet.
     reply = cluster.put("n1", "k", "v", w=level)
     assert failure_of(reply) == FailureKind.INDETERMINATE
     assert reply.message.startswith(f"write quorum not met: {said}")
@@ -100,20 +100,20 @@ def test_a_put_in_doubt_says_where_acknowledgements_lack(
 def test_a_local_read_asks_nobody_far_away(cluster: SimulatedCluster) -> None:
     for number in range(8):
         assert isinstance(cluster.put("n1", f"k{number}", "v", w=ConsistencyLevel.EACH), PutDone)
-    asked = watch(cluster, ReplicaGet, ReplicaGets)
+    queries = watch(cluster, ReplicaGet, ReplicaGets)
     assert values(cluster.get("n1", "k1", r=ConsistencyLevel.LOCAL)) == ["v"]
     for reply in ask(
         cluster, *gets(cluster, *(f"k{n}" for n in range(8)), r=ConsistencyLevel.LOCAL)
     ):
         assert values(reply) == ["v"]
-    assert {(sender, receiver) for sender, receiver, _ in asked} == {("n1", "n2"), ("n1", "n3")}
+    assert {(sender, receiver) for sender, receiver, _ in queries} == {("n1", "n2"), ("n1", "n3")}
 
 
 @pytest.mark.parametrize("is_noticed", [False, True])
 def test_puts_of_one_frame_wait_for_their_own_center_only(
     cluster: SimulatedCluster, is_noticed: bool
 ) -> None:
-    """They go together all the same when the other one is known to be dark."""
+    """The puts stay batched when the other data center is known to be unreachable."""
     cluster.isolate(A)
     cluster.run_for(10 if is_noticed else 0)
     tap, keys = Tap(cluster), [f"k{number}" for number in range(8)]
@@ -121,7 +121,9 @@ def test_puts_of_one_frame_wait_for_their_own_center_only(
         for reply in ask(cluster, *puts(cluster, *keys, value=value, w=ConsistencyLevel.LOCAL)):
             assert isinstance(reply, PutDone) and set(reply.acked) <= set(A)
     if is_noticed:
-        assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (4, 0), "two at a time"
+        assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (4, 0), (
+            "two batches to each of two replicas"
+        )
     assert cluster.run_until(lambda: hints(cluster) == len(keys), 10)
     cluster.heal()
     assert cluster.run_until(lambda: hints(cluster) == 0, 30)
@@ -131,15 +133,15 @@ def test_puts_of_one_frame_wait_for_their_own_center_only(
 
 @pytest.mark.slow
 def test_what_a_dark_center_misses_crosses_the_link_once() -> None:
-    """Also if the node that receives it there owns none of it."""
+    """This holds even if the node that receives the hint is not a replica of the key."""
     cluster = SimulatedCluster(dc="aaabbbb", replicas={"a": 3, "b": 2})
     darken(cluster)
     keys = put_locally(cluster, 8)
     assert hints(cluster) == len(keys)
-    handed = watch(cluster, HandoffPut)
+    handoffs = watch(cluster, HandoffPut)
     cluster.heal()
     assert cluster.run_until(lambda: hints(cluster) == 0, 30)
-    assert sorted(one.key for one in crossing(handed)) == [key.encode() for key in keys]
+    assert sorted(message.key for message in crossing(handoffs)) == [key.encode() for key in keys]
     assert all(len(cluster.primary_records(key)) == 5 for key in keys)
     assert all(all(cluster.primary_records(key).values()) for key in keys)
 
@@ -167,7 +169,7 @@ def test_a_write_that_an_owner_missed_who_has_left_since_is_kept(cluster: Simula
 
 
 def with_more_hints_than_room() -> tuple[SimulatedCluster, list[str]]:
-    """Center b is dark, and missed the writes of these keys."""
+    """Return a cluster whose hints for partitioned data center b overflow, and the missed keys."""
     limits = LimitsConfig(hints_bytes_max=2000)
     cluster = SimulatedCluster(dc="aaabbb", limits=limits, timing=TIMING)
     darken(cluster)
@@ -181,7 +183,7 @@ def test_what_is_too_much_to_keep_for_a_dark_center_is_counted_and_repaired() ->
     handoff = cluster.node("n1").parts.handoff
     assert 0 < handoff.count < len(keys)
     assert handoff.count + handoff.dropped == len(keys)
-    assert handoff.has_room(), "its neighbours need it, too"
+    assert handoff.has_room(), "room must remain for hints to local nodes"
     cluster.heal()
     assert cluster.run_until(
         lambda: all(all(cluster.primary_records(key).values()) for key in keys), 60
@@ -197,9 +199,9 @@ def test_hints_of_a_center_take_no_more_room_when_they_become_hints_of_its_nodes
         cluster.kill(node)
     cluster.heal()
     assert cluster.run_until(
-        lambda: {one.target for one in handoff.summary(cluster.now)} == {"n5", "n6"}
+        lambda: {queue.target for queue in handoff.summary(cluster.now)} == {"n5", "n6"}
     )
-    assert handoff.has_room(), "its neighbours need it, too"
+    assert handoff.has_room(), "room must remain for hints to local nodes"
     assert handoff.count + handoff.dropped - dropped == 2 * kept
     for node in "n5", "n6":
         cluster.start(node)
@@ -225,14 +227,14 @@ def test_a_put_crosses_the_link_once(cluster: SimulatedCluster) -> None:
         assert all(isinstance(reply, PutDone) for reply in replies)
         cluster.run_for(1)
         assert all(cluster.primary_records(f"k{level}").values())
-        assert len(crossing(sent)) == 2, "the put alone, and those that came together"
+        assert len(crossing(sent)) == 2, "one message for the single put and one for the batch"
 
 
 @pytest.mark.parametrize("lost", [ReplicaPut, RelayedPut])
 def test_whoever_misses_a_relayed_put_gets_a_hint(
     cluster: SimulatedCluster, lost: type[PeerMessage]
 ) -> None:
-    """The relay itself may miss it, or those whom it passes it on to."""
+    """Either the relay or the replicas that it forwards to miss the put."""
 
     def lose(sender: str, receiver: str, message: PeerMessage) -> bool:
         crosses = (sender in A) != (receiver in A)
@@ -241,8 +243,10 @@ def test_whoever_misses_a_relayed_put_gets_a_hint(
     cluster.tap = lose
     assert isinstance(cluster.put("n1", "k", "v", w=ConsistencyLevel.LOCAL), PutDone)
     cluster.run_for(1)
-    there = [name for name, copy in cluster.primary_records("k").items() if copy and name in B]
-    assert len(there) == (0 if lost is RelayedPut else 1)
+    remote_holders = [
+        name for name, record in cluster.primary_records("k").items() if record and name in B
+    ]
+    assert len(remote_holders) == (0 if lost is RelayedPut else 1)
     assert cluster.run_until(lambda: all(cluster.primary_records("k").values()), 10)
 
 
@@ -290,7 +294,7 @@ CAUGHT_BY: dict[Variant, Callable[[], None]] = {
 }
 
 
-@pytest.mark.parametrize("mistake", CAUGHT_BY, ids=lambda one: one.__name__)
+@pytest.mark.parametrize("mistake", CAUGHT_BY, ids=lambda mutant: mutant.__name__)
 def test_the_schedule_catches(mistake: Variant, monkeypatch: pytest.MonkeyPatch) -> None:
     mistake(monkeypatch)
     with pytest.raises(AssertionError):

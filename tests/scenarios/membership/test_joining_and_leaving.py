@@ -1,4 +1,4 @@
-"""Servers join and leave while clients go on."""
+"""Tests for adding and removing nodes under client load."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ def test_a_dead_server_that_was_removed_is_refused_for_good_when_it_returns() ->
     restart(cluster, "n1")
     cluster.start("n4")
     cluster.run_for(5)
-    refused = cluster.put("n4", "k", "late")
-    assert isinstance(refused, Failed)
-    assert "was removed" in refused.message
-    assert [who for who, kind, _ in cluster.events if kind == "removed_from_cluster"] == ["n4"]
+    rejection = cluster.put("n4", "k", "late")
+    assert isinstance(rejection, Failed)
+    assert "was removed" in rejection.message
+    assert [node for node, kind, _ in cluster.events if kind == "removed_from_cluster"] == ["n4"]
     for name in ("n1", "n2", "n3"):
         assert not cluster.can_reach(name, "n4")
         records = cluster.node(name).parts.membership.gossip.members.values()
-        assert uuid not in [one.storage_uuid for one in records]
+        assert uuid not in [record.storage_uuid for record in records]
     assert values(cluster.get("n1", "k", r=3)) == ["v"]
 
 
@@ -50,12 +50,12 @@ def test_a_cluster_of_one_grows_to_three_and_back_and_its_quorums_with_it() -> N
     assert isinstance(cluster.put("n1", "k", "v"), PutDone)
     for name, quorum in (("n2", (2, 2, 2)), ("n3", (3, 2, 2))):
         new = cluster.add_host(name)
-        assert isinstance(cluster.put(name, "k", "v"), Failed), "it belongs to nobody yet"
+        assert isinstance(cluster.put(name, "k", "v"), Failed), "the node is not a member yet"
         plan = cluster.change_members("n1", add=(new,))
-        assert plan.quorum == quorum, "it is told before it is so"
+        assert plan.quorum == quorum, "the plan announces the new quorum"
         assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)  # noqa: B023
-        here = cluster.node("n1").parts.quorum
-        assert (here.n, here.r, here.w) == quorum
+        active = cluster.node("n1").parts.quorum
+        assert (active.n, active.r, active.w) == quorum
         assert values(cluster.get(name, "k", r=quorum[0])) == ["v"]
     for name, n in (("n3", 2), ("n2", 1)):
         cluster.change_members("n1", remove=(name,))
@@ -68,7 +68,7 @@ def test_a_cluster_of_one_grows_to_three_and_back_and_its_quorums_with_it() -> N
 
 @pytest.mark.slow
 def test_no_put_fails_while_a_cluster_of_one_grows_to_three_at_once() -> None:
-    """From one moment to the next it needs servers that it could not reach before."""
+    """Writes suddenly depend on nodes that were unreachable before the change."""
     cluster = SimulatedCluster(1, r=1, w=1, partitions=8)
     joiners = cluster.add_host("n2"), cluster.add_host("n3")
     cluster.run_for(3)
@@ -79,8 +79,8 @@ def test_no_put_fails_while_a_cluster_of_one_grows_to_three_at_once() -> None:
         requests.append(cluster.put_request(f"k{len(requests)}", "v"))
         cluster.send("n1", requests[-1])
         cluster.run_for(0.01)
-    answers = [cluster.await_reply(one.id) for one in requests]
-    assert [one for one in answers if not isinstance(one, PutDone)] == []
+    replies = [cluster.await_reply(message.id) for message in requests]
+    assert [message for message in replies if not isinstance(message, PutDone)] == []
 
 
 def test_a_put_that_waited_for_a_joiner_is_not_stored_after_its_time() -> None:
@@ -89,12 +89,12 @@ def test_a_put_that_waited_for_a_joiner_is_not_stored_after_its_time() -> None:
     cluster.change_members("n1", add=(new,))
     assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.PENDING, 10)
 
-    def stall_before_the_answer(_: str, receiver: str, message: PeerMessage) -> bool:
+    def pause_before_ping_ack(_: str, receiver: str, message: PeerMessage) -> bool:
         if receiver == "n1" and isinstance(message, PingAck):
             cluster.pause("n1")
         return True
 
-    cluster.tap = stall_before_the_answer
+    cluster.tap = pause_before_ping_ack
     request = cluster.put_request("k", "v", timeout_s=1)
     cluster.send("n1", request)
     cluster.run_for(5)
@@ -107,7 +107,7 @@ def test_a_put_that_waited_for_a_joiner_is_not_stored_after_its_time() -> None:
 
 
 def test_a_joiner_that_dies_is_given_up_and_writes_go_on() -> None:
-    """With N = 1 every write needs it."""
+    """With N=1, every write needs the joining node."""
     cluster = SimulatedCluster(1, r=1, w=1, partitions=8, timing=TIMING)
     new = cluster.add_host("n2")
     cluster.change_members("n1", add=(new,))
@@ -117,8 +117,8 @@ def test_a_joiner_that_dies_is_given_up_and_writes_go_on() -> None:
     assert isinstance(cluster.put("n1", "k", "v"), Failed)
     assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.STABLE, 25)
     assert newest(cluster, "n1").by_name.keys() == {"n1"}
-    told = [fields["why"] for _, kind, fields in cluster.events if kind == "change_taken_back"]
-    assert told == ["writes cannot reach their quorum without n2 (no response for 15 s)"]
+    reasons = [fields["why"] for _, kind, fields in cluster.events if kind == "change_taken_back"]
+    assert reasons == ["writes cannot reach their quorum without n2 (no response for 15 s)"]
     cluster.run_for(0.1)
     assert isinstance(cluster.put("n1", "k", "v"), PutDone)
 
@@ -131,7 +131,7 @@ def test_partitions_move_under_the_quorums_that_people_set_meanwhile() -> None:
     plan = cluster.change_members("n1", remove=("n4",))
     assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.PENDING, 10)
     old = newest(cluster, "n1").old
-    assert (old.r, old.w) == (2, 1), "one acknowledgement was enough"
+    assert (old.r, old.w) == (2, 1), "one acknowledgment was enough"
     assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch + 2), 60)
     assert (newest(cluster, "n1").old.r, newest(cluster, "n1").old.w) == (3, 1)
 
@@ -142,13 +142,13 @@ def test_those_who_are_left_go_on_without_a_majority_if_a_person_says_so() -> No
     for key in keys:
         assert isinstance(cluster.put("n1", key, "v", w=3), PutDone)
     lost = ("n3", "n4", "n5")
-    known = [key for key in keys if set(cluster.primary_records(key)) - set(lost)]
+    surviving = [key for key in keys if set(cluster.primary_records(key)) - set(lost)]
     for name in lost:
         cluster.kill(name)
     cluster.run_for(5)
     cluster.command("n1", LOST, names=lost)
     cluster.run_for(20)
-    assert progress(cluster, "n1").lost == (), "two of five decide nothing"
+    assert progress(cluster, "n1").lost == (), "two of five nodes are not a quorum"
     for name in ("n1", "n2"):
         cluster.command(name, LOST, names=lost, force_from=1)
     cluster.run_for(1)
@@ -156,7 +156,7 @@ def test_those_who_are_left_go_on_without_a_majority_if_a_person_says_so() -> No
     plan = cluster.change_members("n1", remove=lost)
     assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)
     assert newest(cluster, "n1").by_name.keys() == {"n1", "n2"}
-    for key in known:
+    for key in surviving:
         assert values(cluster.get("n2", key, r=2)) == ["v"]
 
 

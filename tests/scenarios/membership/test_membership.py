@@ -1,4 +1,4 @@
-"""Who believes what of whom, on whole virtual clusters: kills, pauses, cuts, splits."""
+"""Tests for liveness views in simulated clusters under kills, pauses and network partitions."""
 
 import pytest
 
@@ -14,7 +14,7 @@ DETECTION_MAX_S = 5.0
 
 
 def settled(nodes, **options):
-    """A cluster whose members all believe each other up."""
+    """Return a cluster in which every node considers every other node up."""
     cluster = SimulatedCluster(nodes, **options)
     assert cluster.run_until(lambda: everybody_up(cluster), 2)
     cluster.run_for(3)
@@ -25,23 +25,29 @@ def settled(nodes, **options):
 def believed(cluster, observer, member):
     if observer == member:
         return UP
-    return cluster.node(observer).parts.membership.detector.watched[member].belief
+    return cluster.node(observer).parts.membership.detector.members[member].belief
 
 
 def everybody_up(cluster):
     names = cluster.running()
-    return all(believed(cluster, one, other) == UP for one in names for other in names)
+    return all(believed(cluster, observer, other) == UP for observer in names for other in names)
 
 
 def in_every_row(cluster, member, belief):
     return all(
-        believed(cluster, one, member) == belief for one in cluster.running() if one != member
+        believed(cluster, observer, member) == belief
+        for observer in cluster.running()
+        if observer != member
     )
 
 
 def told_of(cluster, kind):
-    """Every (observer, member) of an event so far."""
-    return {(who, told["member"]) for who, what, told in cluster.events if what == kind}
+    """Return the (observer, member) pairs of all events of this kind."""
+    return {
+        (observer, fields["member"])
+        for observer, event_kind, fields in cluster.events
+        if event_kind == kind
+    }
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -52,11 +58,11 @@ def test_a_killed_node_is_suspect_at_once_and_down_in_every_row_within_five_seco
     assert in_every_row(cluster, "n5", SUSPECT), "its connections closed"
     assert cluster.run_until(lambda: in_every_row(cluster, "n5", DOWN), DETECTION_MAX_S)
     assert told_of(cluster, "member_down") == {(name, "n5") for name in cluster.running()}
-    row = cluster.node("n1").beliefs(cluster.now)["n5"]
+    row = cluster.node("n1").liveness_view(cluster.now)["n5"]
     assert row.state == "down" and row.observers[0] == "n1" and len(row.observers) >= 2
     cluster.start("n5")
     assert cluster.run_until(lambda: everybody_up(cluster), 1)
-    assert cluster.node("n1").beliefs(cluster.now)["n5"].generation == 2
+    assert cluster.node("n1").liveness_view(cluster.now)["n5"].generation == 2
 
 
 def test_a_quick_restart_is_never_taken_for_a_death():
@@ -84,9 +90,9 @@ def test_cuts_that_news_can_go_around_never_make_anybody_down(nodes, pairs):
     cluster.cut.update(pairs)
     cluster.run_for(60)
     assert not told_of(cluster, "member_down")
-    for one, other in pairs:
-        assert not cluster.can_reach(one, other) and not cluster.can_reach(other, one)
-        assert believed(cluster, one, other) == SUSPECT == believed(cluster, other, one)
+    for observer, other in pairs:
+        assert not cluster.can_reach(observer, other) and not cluster.can_reach(other, observer)
+        assert believed(cluster, observer, other) == SUSPECT == believed(cluster, other, observer)
     assert in_every_row(cluster, "n3", UP)
     cluster.heal()
     assert cluster.run_until(lambda: everybody_up(cluster), 5)
@@ -97,11 +103,11 @@ def test_each_side_of_a_split_needs_two_observers_to_declare_the_other_down(node
     cluster = settled(nodes)
     cluster.isolate(side)
     cluster.run_for(60)
-    for one in cluster.hosts:
-        own = side if one in side else cluster.hosts.keys() - side
+    for observer in cluster.hosts:
+        own = side if observer in side else cluster.hosts.keys() - side
         for other in cluster.hosts:
-            belief = UP if other in own else DOWN if len(own) > 1 else SUSPECT
-            assert believed(cluster, one, other) == belief
+            expected = UP if other in own else DOWN if len(own) > 1 else SUSPECT
+            assert believed(cluster, observer, other) == expected
     cluster.heal()
     assert cluster.run_until(lambda: everybody_up(cluster), 5), "without any restart"
     assert isinstance(cluster.put("n1", "k", "v", w=3), PutDone)
@@ -120,12 +126,14 @@ def test_a_resumed_node_accuses_nobody_and_is_taken_back(paused_s):
     cluster.run_for(10)
     assert everybody_up(cluster) and not told_of(cluster, "member_down")
     for observer in ("n1", "n3"):
-        told = [kind for who, kind, told in cluster.events if who == observer and "member" in told]
-        # Where the other observer took its word back first, one stands alone for a moment.
-        assert told[-2:] == ["member_refuted", "member_alive"]
-        assert set(told[:-2]) <= {"member_suspected"}
-    assert "n2" not in [who for who, _ in told_of(cluster, "member_suspected")]
-    assert [told for who, kind, told in cluster.events if kind == "was_stalled"]
+        kinds = [
+            kind for name, kind, fields in cluster.events if name == observer and "member" in fields
+        ]
+        # If the other observer withdrew its suspicion first, the node is briefly only suspect.
+        assert kinds[-2:] == ["member_refuted", "member_alive"]
+        assert set(kinds[:-2]) <= {"member_suspected"}
+    assert "n2" not in [source for source, _ in told_of(cluster, "member_suspected")]
+    assert [fields for source, kind, fields in cluster.events if kind == "was_stalled"]
 
 
 @pytest.mark.slow
@@ -148,14 +156,18 @@ def test_a_restored_old_disk_learns_from_its_peers_that_it_is_old():
     cluster.run_for(0.1)
     identity = cluster.node("n2").identity
     assert identity.generation > 4 and identity.actor_epoch > 1
-    assert [told for who, kind, told in cluster.events if kind == "disk_is_older" and who == "n2"]
+    assert [
+        fields
+        for source, kind, fields in cluster.events
+        if kind == "disk_is_older" and source == "n2"
+    ]
     assert cluster.run_until(lambda: everybody_up(cluster), 5)
-    row = cluster.node("n1").beliefs(cluster.now)
+    row = cluster.node("n1").liveness_view(cluster.now)
     assert row["n2"].generation == identity.generation
 
 
 def test_nodes_that_start_together_find_each_other_at_once(cluster):
-    """n1's link came up first, so n2 could not answer; when n2's comes up, n1 asks once more."""
+    """n1's link came up first, so n2 could not reply. n1 probes again when n2's link comes up."""
     cluster.tap = lambda sender, receiver, message: (
         not ((sender, receiver) == ("n2", "n1") and isinstance(message, PingAck))
     )
@@ -171,7 +183,7 @@ def test_nodes_that_start_together_find_each_other_at_once(cluster):
 
 
 def test_an_answer_without_news_leaves_the_judgement_of_a_silent_member_to_the_next_tick():
-    """Only a tick tells the node that it lost a peer; until then the peer counts as reachable."""
+    """Only a tick can mark a peer unreachable; until then the peer counts as reachable."""
     cluster = settled(3)
     membership = cluster.node("n1").parts.membership
     record = membership.gossip.get_member("n2")

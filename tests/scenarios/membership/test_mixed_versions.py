@@ -1,4 +1,4 @@
-"""In a rolling restart, nodes of kvctl 0.2.0 send what no node of this version does."""
+"""Tests for messages that only kvctl 0.2.0 nodes send, as during a rolling restart."""
 
 from kvctl_node.protocol.repair_messages import HandoffPut, MerkleKeys, MerkleKeysReply
 from tests.scenarios.repair.helpers import say, version, watch
@@ -7,10 +7,10 @@ from tests.scenarios.repair.helpers import say, version, watch
 def test_a_hint_that_a_leaver_hands_on_is_kept_for_its_target(cluster):
     deadline_ms = cluster.now.wall_ms + 1000
     say(cluster, "n1", "n2", HandoffPut(1, b"k", version(b"v"), b"", deadline_ms, target="n3"))
-    assert cluster.run_until(lambda: cluster.copies("k")["n3"] == version(b"v"), 2)
+    assert cluster.run_until(lambda: cluster.primary_records("k")["n3"] == version(b"v"), 2)
 
 
 def test_who_asks_for_many_partitions_at_once_is_told_to_ask_for_each(cluster):
-    answers, deadline_ms = watch(cluster, MerkleKeysReply), cluster.now.wall_ms + 1000
+    replies, deadline_ms = watch(cluster, MerkleKeysReply), cluster.now.wall_ms + 1000
     say(cluster, "n1", "n2", MerkleKeys(1, -1, 0, b"", None, (), deadline_ms, sparse=(3, 5)))
-    assert [one.unlisted for _, _, one in answers] == [(3, 5)]
+    assert [reply.unlisted for _, _, reply in replies] == [(3, 5)]

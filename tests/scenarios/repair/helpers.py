@@ -1,4 +1,4 @@
-"""Steps that scenarios share: commands, nodes away, disks damaged or wiped, messages lost."""
+"""Shared scenario steps: admin commands, outages, disk corruption and message loss."""
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, encode_object, put_version
@@ -9,10 +9,10 @@ BY_COMMAND_ONLY = RepairConfig(compare_interval_ms=0, keys_per_s=1_000_000)
 
 
 def ask(cluster, via, command, **arguments):
-    """The answer to an operator's command, whatever it is."""
+    """Send an admin command and return the reply, which may be a failure."""
     number = 5_000_000 + len(cluster.replies)
     cluster.send(via, ClientAdmin(number, command, arguments))
-    return cluster.answer(number)
+    return cluster.await_reply(number)
 
 
 def admin(cluster, via, command, **arguments):
@@ -22,7 +22,7 @@ def admin(cluster, via, command, **arguments):
 
 
 def finished_row(cluster, via, session, seconds=120.0):
-    """Wait for a comparison and return what it came to."""
+    """Wait for an anti-entropy exchange to finish and return its status row."""
 
     def row():
         return admin(cluster, via, "repair_status", sessions=[session])["pairs"][0]
@@ -45,12 +45,12 @@ def place_of(cluster, key):
 
 
 def outsider_of(cluster, key):
-    """A node that is no owner of the key."""
-    return next(name for name in cluster.hosts if name not in cluster.copies(key))
+    """Return a node that is not a replica of the key."""
+    return next(name for name in cluster.hosts if name not in cluster.primary_records(key))
 
 
 def store(cluster, name, key, content):
-    """Put an object on one node's disk, past the network."""
+    """Store an object directly on one node, bypassing the network."""
     cluster.node(name).parts.replica.apply(*place_of(cluster, key), content, b"")
 
 
@@ -60,23 +60,23 @@ def damage(cluster, name, *keys):
 
 
 def everywhere(cluster, key):
-    """Every disk's copy of a key, stand-ins included."""
+    """Return every node's record of the key, including those of fallback nodes."""
     return [host.storage.get(*place_of(cluster, key)) for host in cluster.hosts.values()]
 
 
 def events(cluster, kind):
-    """What all nodes told of this kind, in order."""
-    return [fields for _, what, fields in cluster.events if what == kind]
+    """Return the fields of all events of this kind, in order."""
+    return [fields for _, event_kind, fields in cluster.events if event_kind == kind]
 
 
 def hints(cluster):
-    """How many all running nodes keep."""
+    """Return the total number of hints on all running nodes."""
     return sum(cluster.node(name).parts.handoff.count for name in cluster.running())
 
 
 def agree_on(cluster, *keys):
-    """Whether all owners hold the same of each key."""
-    return all(len(set(cluster.copies(key).values())) == 1 for key in keys)
+    """Return True if all replicas have the same record of each key."""
+    return all(len(set(cluster.primary_records(key).values())) == 1 for key in keys)
 
 
 def version(value, actor="n1#1"):
@@ -87,17 +87,17 @@ def version(value, actor="n1#1"):
 
 
 def fill(cluster, count):
-    """The same keys on every owner's disk."""
+    """Store `count` identical keys directly on each of their replicas."""
     for number in range(count):
         key = b"key%06d" % number
-        for name in cluster.copies(key.decode()):
+        for name in cluster.primary_records(key.decode()):
             store(cluster, name, key, version(b"v%06d" % number * 10))
     for host in cluster.hosts.values():
         host.storage.commit()
 
 
 def wipe(cluster, name):
-    """An empty disk under the old name."""
+    """Restart the node with an empty disk."""
     cluster.kill(name)
     cluster.wipe(name)
     cluster.start(name)
@@ -109,13 +109,13 @@ def restart(cluster, name):
 
 
 def cut_off(cluster, *names):
-    """These nodes and the rest cannot reach each other, and have noticed it."""
+    """Partition these nodes from the rest and wait until both sides have detected it."""
     cluster.isolate(names)
     cluster.run_for(6)
 
 
 def put_back_an_earlier_life(cluster, name):
-    """A node is down, with the disk of three restarts ago. Only its peers know of these."""
+    """Stop the node and restore its disk from three restarts ago, which only its peers recall."""
     host = cluster.hosts[name]
     backup = host.storage.image()
     for _ in range(3):
@@ -127,24 +127,27 @@ def put_back_an_earlier_life(cluster, name):
 
 
 def say(cluster, sender, receiver, *messages):
-    """These messages arrive, as if the sender had just sent them."""
+    """Deliver the messages as if `sender` had sent them, then run for one second."""
     cluster.network.send(sender, receiver, cluster.node(sender).ring_epoch, list(messages), b"")
     cluster.run_for(1)
 
 
 def losing(receiver, *kinds):
-    """A tap that loses messages of these kinds to one node."""
+    """Return a tap that drops messages of these types to one node."""
     return lambda _, to, message: not (to == receiver and isinstance(message, kinds))
 
 
 def watch(cluster, *kinds):
-    """Every message of these kinds from now on: (sender, receiver, message). None is lost."""
+    """Return a list that collects (sender, receiver, message) for messages of these types.
+
+    This replaces the cluster's tap with one that drops nothing.
+    """
     seen = []
 
-    def note(sender, receiver, message):
+    def record(sender, receiver, message):
         if isinstance(message, kinds):
             seen.append((sender, receiver, message))
         return True
 
-    cluster.tap = note
+    cluster.tap = record
     return seen

@@ -1,4 +1,4 @@
-"""Anti-entropy on whole virtual clusters: what differs is found, moved, and nothing else is."""
+"""Tests that anti-entropy repair finds and transfers exactly the records that differ."""
 
 from dataclasses import replace
 from itertools import pairwise
@@ -37,17 +37,17 @@ from tests.scenarios.repair.helpers import (
     watch,
 )
 
-# ------------------------------------------------------------------ comparing
+# ------------------------------------------------------------------ manual exchanges
 
 
 def test_an_equal_pair_costs_one_hash():
     cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
     fill(cluster, 200)
-    asked = watch(cluster, MerkleQuery, MerkleReply, MerkleKeys, RepairKeys)
+    messages = watch(cluster, MerkleQuery, MerkleReply, MerkleKeys, RepairKeys)
     row = compare(cluster, "n1", "n2")
     assert row["state"] == "equal" and row["keys_differing"] == 0
-    assert [type(message) for _, _, message in asked] == [MerkleQuery, MerkleReply]
-    assert len(asked[0][2].hashes) == 16
+    assert [type(message) for _, _, message in messages] == [MerkleQuery, MerkleReply]
+    assert len(messages[0][2].hashes) == 16
     assert row["full_copy_bytes"] > 200 * 60 > 60 * row["bytes"]
 
 
@@ -57,8 +57,8 @@ def test_a_read_only_comparison_counts_and_changes_nothing():
 
     def roots():
         return [
-            admin(cluster, one, "merkle_roots")["roots"][other]
-            for one, other in (("n1", "n2"), ("n2", "n1"))
+            admin(cluster, node, "merkle_roots")["roots"][other]
+            for node, other in (("n1", "n2"), ("n2", "n1"))
         ]
 
     assert len(set(roots())) == 1 and None not in roots()
@@ -77,20 +77,20 @@ def test_a_read_only_comparison_counts_and_changes_nothing():
 
 
 def test_a_peer_is_left_alone_for_as_long_as_it_took_to_answer():
-    """Whoever answers late has much to do."""
+    """A slow response indicates a busy peer."""
     cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY, latency_s=(0.05, 0.05))
     fill(cluster, 50)
     store(cluster, "n2", b"extra", version(b"only here"))
-    asked_s = []
+    query_times_s = []
 
     def on_message(_sender, _receiver, message):
         if isinstance(message, MerkleQuery | MerkleKeys):
-            asked_s.append(cluster.time_s)
+            query_times_s.append(cluster.time_s)
         return True
 
     cluster.tap = on_message
     compare(cluster, "n1", "n2")
-    pauses_s = [after - before for before, after in pairwise(asked_s)]
+    pauses_s = [after - before for before, after in pairwise(query_times_s)]
     assert len(pauses_s) >= 3
     assert min(pauses_s) > 0.19
 
@@ -106,10 +106,12 @@ def test_one_differing_key_among_twenty_thousand_costs_a_few_kilobytes():
     assert row["bytes"] < 5_000
     assert row["full_copy_bytes"] > 1_000_000
     partition = cluster.ring.partition_of(b"key000007")
-    asked = {one.level: one.parents for _, _, one in seen if isinstance(one, MerkleQuery)}
-    assert asked[MerkleLevel.PARTITION] == (partition // 32,)
-    assert asked[MerkleLevel.LEAF] == (partition,)
-    moved = [one.copies for _, _, one in seen if isinstance(one, RepairKeys)]
+    parents = {
+        message.level: message.parents for _, _, message in seen if isinstance(message, MerkleQuery)
+    }
+    assert parents[MerkleLevel.PARTITION] == (partition // 32,)
+    assert parents[MerkleLevel.LEAF] == (partition,)
+    moved = [message.copies for _, _, message in seen if isinstance(message, RepairKeys)]
     assert [[key for key, _, _ in copies] for copies in moved] == [[b"key000007"]]
 
 
@@ -126,7 +128,7 @@ def test_one_differing_key_among_twenty_thousand_costs_a_few_kilobytes():
     ],
 )
 def test_what_only_one_side_has_is_moved_for_little_more_than_its_content(partitions, at_n1, at_n2):
-    """Whoever asks, what is in many partitions is not found out by hashes."""
+    """In either direction, differences in many ranges are found without a full tree descent."""
     cluster = SimulatedCluster(3, partitions=partitions, repair=BY_COMMAND_ONLY)
     for name, count in (("n1", at_n1), ("n2", at_n2)):
         for number in range(count):
@@ -147,22 +149,22 @@ def test_repair_moves_both_ways_at_once_and_keeps_siblings():
     row = repair(cluster, "n1", "n2")
     assert (row["state"], row["keys_repaired"]) == ("repaired", 3)
     for key in ("only1", "only2", "both"):
-        copies = cluster.primary_records(key)
-        assert copies["n1"] == copies["n2"] is not None
+        records = cluster.primary_records(key)
+        assert records["n1"] == records["n2"] is not None
     siblings = decode_object(cluster.primary_records("both")["n1"]).siblings
-    assert sorted(one.value for one in siblings) == [b"x", b"y"]
+    assert sorted(sibling.value for sibling in siblings) == [b"x", b"y"]
     assert compare(cluster, "n2", "n1")["state"] == "equal"
 
 
 def test_large_values_are_moved_in_several_bounded_messages_both_ways():
     cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
     partition_of = cluster.ring.partition_of
-    together = [key for key in (b"k%d" % n for n in range(2_000)) if partition_of(key) == 5][:12]
-    for number, key in enumerate(together):
+    same_range = [key for key in (b"k%d" % n for n in range(2_000)) if partition_of(key) == 5][:12]
+    for number, key in enumerate(same_range):
         store(cluster, "n1" if number < 6 else "n2", key, version(b"x" * 700_000))
     moved = watch(cluster, RepairKeys, RepairKeysReply)
     assert repair(cluster, "n1", "n2")["keys_repaired"] == 12
-    sizes = [sum(len(one[1]) for one in message.copies) for _, _, message in moved]
+    sizes = [sum(len(record[1]) for record in message.copies) for _, _, message in moved]
     assert sum(sizes) < 12 * 710_000, "every value moved once"
     assert max(sizes) < 1_500_000
     assert compare(cluster, "n1", "n2")["state"] == "equal"
@@ -209,14 +211,14 @@ def test_a_comparison_survives_lost_messages_and_ends_when_the_peer_dies():
 
 
 def test_damage_that_comes_to_light_while_keys_are_listed_is_told_at_the_end():
-    """Else the asker would count it as whole, though it never got the damaged key."""
+    """Otherwise the initiator would consider the range caught up without the corrupt key."""
     cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
     store(cluster, "n2", "k", version(b"v"))
     cluster.run_for(1)
     damage(cluster, "n2", "k")
-    answers = watch(cluster, MerkleReply)
+    replies = watch(cluster, MerkleReply)
     repair(cluster, "n1", "n2")
-    assert answers[-1][2].unproven == (cluster.ring.partition_of(b"k"),)
+    assert replies[-1][2].unproven == (cluster.ring.partition_of(b"k"),)
 
 
 @pytest.mark.parametrize(
@@ -230,11 +232,14 @@ def test_damage_that_comes_to_light_while_keys_are_listed_is_told_at_the_end():
 )
 def test_a_message_without_sense_is_refused_and_takes_no_other_along(cluster, nonsense):
     say(cluster, "n1", "n2", nonsense, RepairKeys(2, ((b"k", version(b"v"), b""),), 2**60))
-    assert [one["peer"] for one in events(cluster, "message_refused")] == ["n1"]
-    assert (cluster.copies("bad")["n2"], cluster.copies("k")["n2"]) == (None, version(b"v"))
+    assert [event["peer"] for event in events(cluster, "message_refused")] == ["n1"]
+    assert (cluster.primary_records("bad")["n2"], cluster.primary_records("k")["n2"]) == (
+        None,
+        version(b"v"),
+    )
 
 
-# ------------------------------------------------------------------ in the background
+# ------------------------------------------------------------------ background repair
 
 
 def test_a_background_round_repairs_what_hints_missed():
@@ -251,7 +256,7 @@ def test_a_background_round_ignores_keys_that_differ_only_because_writes_are_in_
     cluster = SimulatedCluster(3, repair=RepairConfig(compare_interval_ms=500))
     cluster.run_for(15)
     for number in range(5):
-        # The write is late at n3 by some seconds: it arrives as a hint of its coordinator.
+        # The write reaches n3 a few seconds late, as a hint from its coordinator.
         cluster.tap = losing("n3", ReplicaPut)
         assert isinstance(cluster.put("n1", f"k{number}", "v"), PutDone)
         moved = watch(cluster, RepairKeys)
@@ -259,7 +264,7 @@ def test_a_background_round_ignores_keys_that_differ_only_because_writes_are_in_
         assert agree_on(cluster, f"k{number}")
         assert moved == []
     rounds = events(cluster, "merkle_round")
-    assert [one for one in rounds if one["leaves_differing"]], "the difference was seen"
+    assert [event for event in rounds if event["leaves_differing"]], "the difference was seen"
 
 
 @pytest.mark.slow
@@ -276,7 +281,7 @@ def test_a_data_center_that_lacks_much_gets_all_of_it_in_one_round(monkeypatch):
     first: dict[str, str] = {}
     for sender, receiver, _ in moved:
         first.setdefault(sender, receiver)
-    assert [first[one] for one in ("n1", "n2", "n3")] == ["n4", "n5", "n6"]
+    assert [first[name] for name in ("n1", "n2", "n3")] == ["n4", "n5", "n6"]
 
 
 # ------------------------------------------------------------------ conflicts
@@ -299,7 +304,7 @@ def test_conflicts_from_before_they_were_counted_are_found_while_the_tree_is_bui
 
 
 def test_only_what_readers_see_as_a_conflict_is_counted(cluster):
-    """Two tombstones are a deleted key, and a write minted twice for its retry is one write."""
+    """Two tombstones read as a deleted key, and both dots of a retried write are one write."""
     for kind in (PutKind.OVERWRITE, PutKind.BLIND):
         cluster.put("n1", "deleted twice", None, kind=kind, w=3)
         cluster.put("n1", "in conflict", "v", kind=kind, w=3)
@@ -309,10 +314,12 @@ def test_only_what_readers_see_as_a_conflict_is_counted(cluster):
     cluster.heal()
 
     def siblings(key):
-        copies = filter(None, cluster.copies(key).values())
-        return [[one.actor[:2] for one in decode_object(copy).siblings] for copy in copies]
+        records = filter(None, cluster.primary_records(key).values())
+        return [
+            [version.actor[:2] for version in decode_object(record).siblings] for record in records
+        ]
 
     assert cluster.run_until(lambda: siblings("retried") == [["n1", "n2"]] * 3, 90)
-    assert [len(one) for one in siblings("deleted twice")] == [2] * 3
+    assert [len(version) for version in siblings("deleted twice")] == [2] * 3
     for name in cluster.hosts:
         assert cluster.node(name).parts.replica.conflicted == {b"in conflict"}

@@ -1,4 +1,4 @@
-"""What becomes of the hint for a whole data center, judged by the oracle of the simulation."""
+"""Tests for hints that target a data center, checked by the simulation oracle."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ KEY = "k"
 
 
 class JudgedCluster(SimulatedCluster, JudgedHosts):
-    """Two data centers with two copies in b, and a node there that owns nothing of the key."""
+    """Two data centers, where b has two replicas of the key and one node that is not a replica."""
 
     def __init__(self) -> None:
         super().__init__(dc="aaabbb", replicas={"a": 3, "b": 2})
         self.owners = [name for name in self.primary_records(KEY) if name > "n3"]
 
     def put_in_a(self) -> None:
-        """A write that b misses, as it is dark."""
+        """Write the key while data center b is partitioned away."""
         self.isolate({"n1", "n2", "n3"})
         self.run_for(10)
         assert isinstance(self.put("n1", KEY, "v", w=ConsistencyLevel.LOCAL), PutDone)
         assert self.targets() == ["@b"]
 
     def targets(self) -> list[str]:
-        """For whom somebody keeps a hint."""
+        """Return the targets of all committed hints."""
         return sorted(
             target for host in self.hosts.values() for target, _ in host.storage.hints.committed
         )
@@ -54,13 +54,13 @@ def test_it_becomes_one_for_each_owner_while_all_of_them_are_away() -> None:
 def test_an_owner_that_is_forgotten_meanwhile_is_noticed(
     away: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Also if another owner has what the hint held."""
+    """The oracle must notice even if another replica has received the write."""
     replace = HintedHandoff._replace_hint
 
-    def forget_one(self, place, missed_by: Sequence[str], now) -> None:
-        replace(self, place, missed_by[1:], now)
+    def omit_first(self, hint, missed_by: Sequence[str], now) -> None:
+        replace(self, hint, missed_by[1:], now)
 
-    monkeypatch.setattr(HintedHandoff, "_replace_hint", forget_one)
+    monkeypatch.setattr(HintedHandoff, "_replace_hint", omit_first)
     cluster = JudgedCluster()
     cluster.put_in_a()
     for name in cluster.owners[:away]:

@@ -1,7 +1,7 @@
-"""In whichever way a copy comes to a node, it is not taken late, nor onto a full disk.
+"""Tests that a node rejects expired incoming records, and all records when its disk is full.
 
-A late copy could bring back a key whose tombstone was forgotten meanwhile. And who does not take
-a copy must not say that it has it: the sender would drop its own.
+A late record could resurrect a key whose tombstone has been reaped. A node that rejects a record
+must not acknowledge it, because the sender would then drop its own copy.
 """
 
 import pytest
@@ -34,7 +34,7 @@ WAYS = {
     "stray": lambda until_ms: HomeCopies(1, ((b"k", compute_digest(COPY), COPY, b""),), until_ms),
     "repair": lambda until_ms: RepairKeys(1, ((b"k", COPY, b""),), until_ms),
 }
-"""The message that brings the copy, by its deadline."""
+"""For each delivery path, a function that builds the message from its deadline."""
 TAKEN = (
     ReplicaPutAck(1),
     HandoffAck(1),
@@ -44,18 +44,18 @@ TAKEN = (
 
 
 def offer(cluster, receiver, message):
-    """Whether the copy is on any disk afterwards, and whether the receiver has said so."""
-    answers = watch(cluster, *map(type, TAKEN))
+    """Send the message; return whether the record was stored and whether it was acknowledged."""
+    replies = watch(cluster, *map(type, TAKEN))
     say(cluster, next(name for name in cluster.hosts if name != receiver), receiver, message)
-    return any(everywhere(cluster, "k")), any(answer in TAKEN for _, _, answer in answers)
+    return any(everywhere(cluster, "k")), any(reply in TAKEN for _, _, reply in replies)
 
 
 @pytest.mark.parametrize("way", WAYS)
 def test_an_owner_takes_a_copy_only_in_time_and_with_room_for_it(way):
     cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
-    over_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
+    expired_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
     in_time_ms = cluster.now.wall_ms + 60_000
-    assert offer(cluster, "n1", WAYS[way](over_ms)) == (False, False)
+    assert offer(cluster, "n1", WAYS[way](expired_ms)) == (False, False)
     cluster.hosts["n1"].storage.full = True
     assert offer(cluster, "n1", WAYS[way](in_time_ms)) == (False, False)
     cluster.hosts["n1"].storage.full = False

@@ -1,4 +1,4 @@
-"""What was lost of a disk comes back: wiped, put back to an older state, damaged in places."""
+"""Tests for rebuilding a node after its disk is lost."""
 
 import pytest
 
@@ -19,7 +19,7 @@ from tests.scenarios.responses import failure_of, values
 
 @pytest.mark.parametrize("only_peers_remember", [False, True])
 def test_a_wiped_disk_is_rebuilt_from_its_co_owners(only_peers_remember):
-    """Also if the node is killed in the middle of it."""
+    """The rebuild also resumes after a restart."""
     cluster = SimulatedCluster(5)
     keys = [f"k{number}" for number in range(100)]
     for key in keys:
@@ -68,9 +68,9 @@ def test_a_missing_key_of_a_rebuilding_node_is_never_read_as_not_found(cluster, 
     cluster.tap = lambda _, __, message: not isinstance(message, MerkleQuery | MerkleReply)
     wipe(cluster, "n2")
     cluster.run_for(2)
-    answers = []
+    responses = []
     cluster.tap = lambda sender, receiver, message: (
-        answers.append((sender, message.state)) or True
+        responses.append((sender, message.state)) or True
         if isinstance(message, ReplicaGetReply)
         else not isinstance(message, MerkleQuery | MerkleReply)
     )
@@ -79,7 +79,7 @@ def test_a_missing_key_of_a_rebuilding_node_is_never_read_as_not_found(cluster, 
     absent = cluster.get(via, "nothing")
     assert isinstance(absent, GetDone) and absent.content == b""
     assert "n2" not in absent.replied
-    assert all(state != ReplicaState.ABSENT for sender, state in answers if sender == "n2")
+    assert all(state != ReplicaState.ABSENT for sender, state in responses if sender == "n2")
     cluster.kill("n3" if via != "n3" else "n1")
     cluster.run_for(5)
     reply = cluster.get(via, "nothing")
@@ -95,14 +95,14 @@ def test_a_read_that_nobody_can_vouch_for_names_the_way_out_and_it_works(cluster
     for name in ("n1", "n2"):
         wipe(cluster, name)
     cluster.run_for(30)
-    refused = cluster.get("n1", "nothing")
-    assert failure_of(refused) == FailureKind.UNAVAILABLE
-    assert "`kvctl start NODE`, or `kvctl wipe NODE`" in refused.hint
+    rejection = cluster.get("n1", "nothing")
+    assert failure_of(rejection) == FailureKind.UNAVAILABLE
+    assert "`kvctl start NODE`, or `kvctl wipe NODE`" in rejection.hint
     if disk_is_lost:
         cluster.wipe("n3")
     cluster.start("n3")
     nodes = [cluster.node(name) for name in cluster.hosts]
-    assert cluster.run_until(lambda: not any(one.parts.authority.rebuilding for one in nodes), 60)
+    assert cluster.run_until(lambda: not any(node.parts.authority.rebuilding for node in nodes), 60)
     assert isinstance(cluster.get("n1", "nothing"), GetDone)
 
 
@@ -112,7 +112,7 @@ def test_a_node_that_starts_for_the_first_time_does_not_rebuild(cluster):
 
 
 def test_a_blocking_read_does_not_go_back_after_a_disk_was_lost():
-    """W=3: any one co-owner knows what was acknowledged, but not all that was read."""
+    """With W=3, any one replica has every acknowledged write, but not every value that was read."""
     cluster = SimulatedCluster(3, r=2, w=3)
     assert isinstance(cluster.put("n1", "k", "old"), PutDone)
     cluster.cut.add(("n1", "n3"))

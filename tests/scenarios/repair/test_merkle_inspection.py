@@ -1,4 +1,4 @@
-"""Descending two nodes' Merkle trees by hand finds the key that differs, and only that one."""
+"""Tests that descending two nodes' Merkle trees finds exactly the key that differs."""
 
 import pytest
 
@@ -14,37 +14,37 @@ PAIR = ("n1", "n2")
 
 @pytest.fixture
 def cluster():
-    """Three nodes that hold the same, but for `cart:7`, which n2 lacks."""
-    made = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
-    made.run_for(5)
+    """Return three nodes with identical data, except that n2 lacks `cart:7`."""
+    simulated = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
+    simulated.run_for(5)
     for number in range(20):
         for name in ("n1", "n2", "n3"):
             if (name, number) != ("n2", 7):
-                store(made, name, b"cart:%d" % number, version(b"x"))
-    return made
+                store(simulated, name, b"cart:%d" % number, version(b"x"))
+    return simulated
 
 
 def level_of(cluster, place):
-    """What both nodes say of a place, as the dashboard asks it."""
-    one, other = place.pair
-    question = {"level": int(place.level), "parents": [place.parent]}
-    answers = [
-        admin(cluster, via, "merkle_hashes", peer=peer, **question)
-        for via, peer in ((one, other), (other, one))
+    """Query both nodes for a tree position, as the dashboard does, and compare its children."""
+    first, second = place.pair
+    query = {"level": int(place.level), "parents": [place.parent]}
+    responses = [
+        admin(cluster, via, "merkle_hashes", peer=peer, **query)
+        for via, peer in ((first, second), (second, first))
     ]
-    assert all(answer["ready"] for answer in answers)
-    return compare_children(list(map(MERKLE_HASHES.read_answer, answers)))
+    assert all(response["ready"] for response in responses)
+    return compare_children(list(map(MERKLE_HASHES.read_answer, responses)))
 
 
 def test_a_person_descends_along_what_differs_to_the_key(cluster):
-    place = TreePosition(PAIR)
-    while place.level is not TreeLevel.KEYS:
-        differing = [child for child in level_of(cluster, place) if not child.is_equal]
-        assert len(differing) == 1, place
-        place = place.descend(differing[0].number)
+    position = TreePosition(PAIR)
+    while position.level is not TreeLevel.KEYS:
+        differing = [child for child in level_of(cluster, position) if not child.is_equal]
+        assert len(differing) == 1, position
+        position = position.descend(differing[0].number)
     listings = [
         MERKLE_KEYS.read_answer(
-            admin(cluster, via, "merkle_keys", peer=peer, leaf=place.parent)
+            admin(cluster, via, "merkle_keys", peer=peer, leaf=position.parent)
         ).keys
         for via, peer in (PAIR, PAIR[::-1])
     ]

@@ -1,4 +1,4 @@
-"""A disk put back from a backup older than the reap grace: what was deleted and forgotten since."""
+"""Tests that restoring a backup older than the tombstone grace period resurrects no keys."""
 
 import dataclasses
 
@@ -46,14 +46,14 @@ def put_back(cluster: SimulatedCluster, images: dict[str, DiskImage]) -> None:
 
 
 def settle(cluster: SimulatedCluster) -> None:
-    """Until everybody runs, is reached by everybody, and counts in reads, and a little longer."""
+    """Wait until all nodes are connected and authoritative, then run for five more seconds."""
 
-    def is_whole(name: str) -> bool:
+    def is_healthy(name: str) -> bool:
         parts = cluster.node(name).parts
         is_reached = len(parts.membership.liveness.reachable) == len(cluster.hosts) - 1
         return is_reached and not parts.authority.rebuilding
 
-    assert cluster.run_until(lambda: all(map(is_whole, cluster.hosts)), 60)
+    assert cluster.run_until(lambda: all(map(is_healthy, cluster.hosts)), 60)
     cluster.run_for(5)
 
 
@@ -61,7 +61,7 @@ def settle(cluster: SimulatedCluster) -> None:
     ("old_disks", "since", "expected"),
     [
         (["n2"], None, []),
-        (["n1", "n2"], None, []),  # one disk that lived on can tell of it
+        (["n1", "n2"], None, []),  # One up-to-date disk is enough to detect it.
         (["n2"], "new", ["new"]),
         (["n1", "n2", "n3"], None, ["old"]),
     ],
@@ -69,7 +69,7 @@ def settle(cluster: SimulatedCluster) -> None:
 def test_a_value_deleted_and_forgotten_since_the_backup_does_not_come_back(
     old_disks: list[str], since: str | None, expected: list[str]
 ) -> None:
-    """...unless all disks are that old."""
+    """The value returns only if every disk is restored from the backup."""
     cluster = cluster_of(3)
     cluster.put("n1", "gone", "v", w=3)
     delete_and_reap(cluster, "gone")
@@ -94,16 +94,16 @@ def test_a_damaged_record_hides_at_most_one_that_lies_before_it():
         cluster.put("n1", key, "old", w=3)
     (image,) = images_of(cluster, "n2").values()
     delete_and_reap(cluster, *keys)
-    damaged = frozenset({Position(*place_of(cluster, keys[-1]))})
-    put_back(cluster, {"n2": dataclasses.replace(image, corrupt=damaged)})
+    corrupted = frozenset({Position(*place_of(cluster, keys[-1]))})
+    put_back(cluster, {"n2": dataclasses.replace(image, corrupt=corrupted)})
     settle(cluster)
-    dropped = [one["count"] for one in events(cluster, "forgotten_copies_dropped")]
+    dropped = [event["count"] for event in events(cluster, "forgotten_copies_dropped")]
     assert sum(dropped) == len(keys) - 2
     assert [key for key in keys[:-2] if any(everywhere(cluster, key))] == []
 
 
 def test_a_value_deleted_since_does_not_come_back_though_its_clock_was_shortened():
-    """Nothing but the key's clock covers the old value, and its entry there is gone."""
+    """Only the key's vector clock covered the old value, and that entry has been pruned."""
     cluster = cluster_of(3, limits=LimitsConfig(clock_entries=10))
     cluster.put("n1", "k", "old", w=3)
     cluster.put("n1", "kept", "v", w=3)
@@ -119,7 +119,10 @@ def test_a_value_deleted_since_does_not_come_back_though_its_clock_was_shortened
 
 
 def with_a_disk_that_only_peers_know_as_old() -> SimulatedCluster:
-    """The whole file system of n2 went back, and its mark with it. n2 has just been told."""
+    """Return a cluster in which n2 has just learned from its peers that its disk is stale.
+
+    The entire file system was rolled back, including the commit marker, so n2 cannot detect this.
+    """
     cluster = cluster_of(3)
     cluster.put("n1", "k", "old", w=3)
     put_back_an_earlier_life(cluster, "n2")
@@ -130,7 +133,7 @@ def with_a_disk_that_only_peers_know_as_old() -> SimulatedCluster:
 
 
 def test_a_node_that_is_killed_while_its_old_disk_is_screened_still_lacks_writes():
-    """Peers tell it once: it has another life by then."""
+    """Peers report the stale disk only once, because the node then has a new generation."""
     cluster = with_a_disk_that_only_peers_know_as_old()
     restart(cluster, "n2")
     assert cluster.node("n2").parts.authority.rebuilding
@@ -138,21 +141,21 @@ def test_a_node_that_is_killed_while_its_old_disk_is_screened_still_lacks_writes
 
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_a_disk_that_only_peers_know_as_old_votes_under_a_new_uuid(is_killed: bool) -> None:
-    """It has forgotten what it promised under the former one."""
+    """The disk has lost the Paxos promises that it made under its old UUID."""
     cluster = with_a_disk_that_only_peers_know_as_old()
-    chain = cluster.node("n1").parts.consensus.topology_log
-    former = chain.newest.by_name["n2"].uuid
+    log = cluster.node("n1").parts.consensus.topology_log
+    former = log.newest.by_name["n2"].uuid
     assert cluster.node("n2").parts.consensus.topology_log.may_be_stale
     if is_killed:
         restart(cluster, "n2")
-    assert cluster.run_until(lambda: former in chain.newest.removed, 60)
+    assert cluster.run_until(lambda: former in log.newest.removed, 60)
     settle(cluster)
     assert cluster.node("n2").parts.consensus.is_member
     assert values(cluster.get("n2", "k", r=3)) == ["old"]
 
 
 def test_a_backup_from_before_a_node_owned_anything_is_not_taken_for_whole():
-    """By the map on it nothing is lost: only the map of today tells."""
+    """By the backup's topology nothing is missing; only the current topology reveals the loss."""
     cluster = cluster_of(3)
     keys = [f"k{number}" for number in range(20)]
     for key in keys:
@@ -162,14 +165,16 @@ def test_a_backup_from_before_a_node_owned_anything_is_not_taken_for_whole():
     images = images_of(cluster, "n4")
     cluster.change_members("n1", add=[joiner])
     assert cluster.run_until(lambda: cluster.node("n4").ring_epoch == 4, 60)
-    owned = [key for key in keys if "n4" in cluster.copies(key)]
+    owned = [key for key in keys if "n4" in cluster.primary_records(key)]
     put_back(cluster, images)
     assert cluster.run_until(lambda: cluster.node("n4").ring_epoch == 4, 60)
     replica = cluster.node("n4").parts.replica
     assert owned
-    assert not any(replica.witness(*place_of(cluster, key)) == (None, True) for key in owned)
+    assert not any(
+        replica.read_for_quorum(*place_of(cluster, key)) == (None, True) for key in owned
+    )
     settle(cluster)
-    assert all(cluster.copies(key)["n4"] for key in owned)
+    assert all(cluster.primary_records(key)["n4"] for key in owned)
 
 
 def test_the_only_copy_of_a_write_survives_a_standstill_longer_than_the_grace():
@@ -182,7 +187,7 @@ def test_the_only_copy_of_a_write_survives_a_standstill_longer_than_the_grace():
     cluster.kill("n2")
     cluster.heal()
     cluster.run_for(3 * GRACE_S)
-    put_back(cluster, images)  # its directory was copied to another disk
+    put_back(cluster, images)  # As if the directory had been copied to another disk.
     settle(cluster)
     assert values(cluster.get("n1", "k", r=3)) == ["only here"]
 
@@ -190,13 +195,15 @@ def test_the_only_copy_of_a_write_survives_a_standstill_longer_than_the_grace():
 @pytest.mark.slow
 def test_a_hint_in_the_backup_brings_no_forgotten_value_home():
     cluster = cluster_of(5, mode="sloppy")
-    coordinator, _, away = cluster.copies("k")
-    cluster.kill(away)
+    coordinator, _, down = cluster.primary_records("k")
+    cluster.kill(down)
     cluster.run_for(6)
     cluster.put(coordinator, "k", "old")
-    holder = next(name for name, one in cluster.hosts.items() if b"k" in one.storage.hints.by_key())
+    holder = next(
+        name for name, host in cluster.hosts.items() if b"k" in host.storage.hints.by_key()
+    )
     images, hints = images_of(cluster, holder), cluster.hosts[holder].storage.hints
-    cluster.start(away)
+    cluster.start(down)
     assert cluster.run_until(lambda: b"k" not in hints.by_key(), 60)
     delete_and_reap(cluster, "k")
     put_back(cluster, images)
@@ -225,13 +232,13 @@ def test_an_old_disk_serves_nothing_before_somebody_could_tell():
     cluster.isolate({"n2"})
     put_back(cluster, images)
     cluster.run_for(10)
-    for answer in (cluster.get("n2", "k", r=1), cluster.put("n2", "k", "new", w=1)):
-        assert failure_of(answer) == FailureKind.UNAVAILABLE
-        assert "stale disk" in answer.message
+    for reply in (cluster.get("n2", "k", r=1), cluster.put("n2", "k", "new", w=1)):
+        assert failure_of(reply) == FailureKind.UNAVAILABLE
+        assert "stale disk" in reply.message
     cluster.heal()
     settle(cluster)
     assert everywhere(cluster, "k") == [None] * 3
-    assert [one["count"] for one in events(cluster, "forgotten_copies_dropped")] == [1]
+    assert [event["count"] for event in events(cluster, "forgotten_copies_dropped")] == [1]
 
 
 def test_an_answer_that_is_lost_is_asked_for_again():
@@ -243,24 +250,24 @@ def test_an_answer_that_is_lost_is_asked_for_again():
     delete_and_reap(cluster, *keys)
     lost = []
 
-    def losing_some(sender: str, receiver: str, message: object) -> bool:
+    def drop_first_of_each_kind(sender: str, receiver: str, message: object) -> bool:
         if isinstance(message, ScreenAnswer):
             kind = bool(message.forgotten)
             lost.append(kind)
             return lost.count(kind) > 1
         return True
 
-    cluster.tap = losing_some
+    cluster.tap = drop_first_of_each_kind
     put_back(cluster, images)
     settle(cluster)
-    assert {*lost} == {False, True}, "of who can tell, and of what was forgotten"
+    assert {*lost} == {False, True}, "responses both with and without reaped keys were dropped"
     assert not any(any(everywhere(cluster, key)) for key in keys)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("founders", [1, 2])
 def test_old_disks_of_all_voters_do_not_become_a_cluster_of_their_own(founders: int) -> None:
-    """They would find no later map among themselves, and then speak with nobody else."""
+    """Among themselves they would find no later topology, and would then ignore other nodes."""
     cluster = cluster_of(founders, r=founders, w=founders)
     cluster.put("n1", "k", "old")
     images = images_of(cluster, *cluster.hosts)

@@ -1,4 +1,4 @@
-"""A damaged table is given up, rebuilt from its co-owners, and never answered wrongly from."""
+"""Tests that a corrupt SSTable is discarded, rebuilt from other replicas and never misread."""
 
 from __future__ import annotations
 
@@ -13,7 +13,11 @@ from tests.scenarios.responses import failure_of, values
 
 
 def told(cluster, name, kind):
-    return [fields for who, what, fields in cluster.events if (who, what) == (name, kind)]
+    return [
+        fields
+        for source, event_kind, fields in cluster.events
+        if (source, event_kind) == (name, kind)
+    ]
 
 
 def written(cluster, count=60, w=3):
@@ -41,9 +45,11 @@ def test_damage_is_healed_without_being_read_and_without_a_wipe(cluster, killed_
     assert cluster.run_until(
         lambda: is_healed(cluster, "n2") and told(cluster, "n2", "rebuild_finished"), 60
     )
-    assert cluster.run_until(lambda: all(cluster.can_reach("n2", one) for one in ("n1", "n3")), 10)
-    damaged = {place_of(cluster, key)[0] for key in keys[:20]}
-    assert told(cluster, "n2", "table_given_up")[0]["partitions"] == len(damaged)
+    assert cluster.run_until(
+        lambda: all(cluster.can_reach("n2", peer) for peer in ("n1", "n3")), 10
+    )
+    corrupt_ranges = {place_of(cluster, key)[0] for key in keys[:20]}
+    assert told(cluster, "n2", "table_given_up")[0]["partitions"] == len(corrupt_ranges)
     for key in keys:
         assert agree_on(cluster, key)
         assert values(cluster.get("n2", key, r=3)) == ["v"]
@@ -68,14 +74,14 @@ def test_what_was_given_up_is_never_read_as_not_found_and_the_rest_goes_on(clust
 def test_with_too_few_co_owners_the_quarantine_is_kept_says_so_and_hides_no_other_key(cluster):
     keys = written(cluster, 300)
     partition, _ = place_of(cluster, keys[0])
-    neighbours = [key for key in keys[1:] if place_of(cluster, key)[0] == partition]
-    assert neighbours
+    neighbors = [key for key in keys[1:] if place_of(cluster, key)[0] == partition]
+    assert neighbors
     cluster.kill("n3")
     cluster.run_for(6)
     damage(cluster, "n2", keys[0])
     for _ in range(3):
         cluster.run_for(5)
-        for key in neighbours:
+        for key in neighbors:
             assert values(cluster.get("n2", key)) == ["v"], "R=2 of the two that are left"
     assert not told(cluster, "n2", "table_given_up")
     assert "n3" in told(cluster, "n2", "quarantine_kept")[0]["reason"]
@@ -85,7 +91,7 @@ def test_with_too_few_co_owners_the_quarantine_is_kept_says_so_and_hides_no_othe
 
 
 def test_damage_on_two_nodes_loses_nothing_that_either_could_still_read():
-    """W=2 of N=3: each key is on two disks at least, and no key is damaged on both."""
+    """With W=2 and N=3, each key is on at least two disks, and no key is corrupt on both."""
     cluster = SimulatedCluster(3, repair=RepairConfig(compare_interval_ms=0))
     cut_off(cluster, "n3")
     keys = written(cluster, w=2)
@@ -102,7 +108,7 @@ def test_damage_on_two_nodes_loses_nothing_that_either_could_still_read():
 
 
 def test_readings_that_damage_interrupts_again_and_again_do_not_keep_a_table_in_quarantine():
-    """Everything is read over and over, and each read that meets damage queues a partition."""
+    """The tree is rebuilt continuously, and each read that hits corruption requeues a range."""
     repair = RepairConfig(compare_interval_ms=1000, rebuild_interval_ms=50)
     cluster = SimulatedCluster(3, repair=repair)
     keys = written(cluster)
@@ -116,9 +122,9 @@ def test_readings_that_damage_interrupts_again_and_again_do_not_keep_a_table_in_
 def test_a_node_whose_keys_have_no_other_owners_gives_nothing_up():
     cluster = SimulatedCluster(3, n=1, r=1, w=1)
     keys = written(cluster, 30, w=1)
-    mine = [key for key in keys if list(cluster.primary_records(key)) == ["n2"]]
-    damage(cluster, "n2", *mine[:2])
+    own_keys = [key for key in keys if list(cluster.primary_records(key)) == ["n2"]]
+    damage(cluster, "n2", *own_keys[:2])
     cluster.run_for(20)
     assert told(cluster, "n2", "quarantine_kept")
-    assert isinstance(cluster.get("n1", mine[0]), Failed), "unreadable is not absent"
-    assert values(cluster.get("n1", mine[3])) == ["v"]
+    assert isinstance(cluster.get("n1", own_keys[0]), Failed), "unreadable is not absent"
+    assert values(cluster.get("n1", own_keys[3])) == ["v"]

@@ -1,4 +1,4 @@
-"""Forgetting tombstones: only when nobody holds anything older, and never so that a key revives."""
+"""Tests that tombstone GC waits until no node has an older version and never resurrects a key."""
 
 import pytest
 from msgspec.structs import replace
@@ -54,10 +54,10 @@ def test_a_tombstone_is_forgotten_everywhere_after_its_grace_and_not_before():
     cluster = cluster_of(5)
     delete(cluster, "k")
     cluster.run_for(GRACE_S - 1)
-    assert all(decode_object(copy).deleted for copy in cluster.copies("k").values())
+    assert all(decode_object(record).deleted for record in cluster.primary_records("k").values())
     assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
     assert values(cluster.get("n2", "k")) == []
-    assert sum(one["count"] for one in events(cluster, "tombstone_reaped")) == 3
+    assert sum(event["count"] for event in events(cluster, "tombstone_reaped")) == 3
 
 
 @pytest.mark.slow
@@ -67,13 +67,13 @@ def test_a_lost_step_ends_the_attempt_and_the_deleted_key_stays_deleted(kind):
     delete(cluster, "k")
     lost = []
 
-    def losing_one(sender, receiver, message):
+    def drop_first(sender, receiver, message):
         if isinstance(message, kind) and not lost:
             lost.append(message)
             return False
         return True
 
-    cluster.tap = losing_one
+    cluster.tap = drop_first
     assert cluster.run_until(lambda: bool(lost), 60)
     assert not reaped(cluster, "k")
     for _ in range(30):
@@ -85,12 +85,14 @@ def test_a_lost_step_ends_the_attempt_and_the_deleted_key_stays_deleted(kind):
 def test_a_key_created_again_after_the_reap_repeats_no_dot_and_survives_late_copies():
     cluster = cluster_of(3)
     cluster.put("n1", "k", "old", w=3)
-    old = decode_object(cluster.copies("k")["n1"])
+    old = decode_object(cluster.primary_records("k")["n1"])
     cluster.put("n1", "k", None, w=3)
     assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
     cluster.put("n1", "k", "new", w=3)
-    new = decode_object(cluster.copies("k")["n1"])
-    assert {one.dot for one in new.siblings}.isdisjoint({one.dot for one in old.siblings})
+    new = decode_object(cluster.primary_records("k")["n1"])
+    assert {sibling.dot for sibling in new.siblings}.isdisjoint(
+        {sibling.dot for sibling in old.siblings}
+    )
     store(cluster, "n3", "k", encode_object(old))
     cluster.run_for(2)
     assert "new" in values(cluster.get("n2", "k", r=3))
@@ -99,7 +101,7 @@ def test_a_key_created_again_after_the_reap_repeats_no_dot_and_survives_late_cop
 @pytest.mark.slow
 def test_a_second_copy_of_a_hint_or_a_repair_that_comes_after_the_reap_is_refused():
     cluster = cluster_of(5, mode="sloppy")
-    primaries = list(cluster.copies("k"))
+    primaries = list(cluster.primary_records("k"))
     cluster.kill(primaries[2])
     cluster.run_for(6)
     cluster.put(primaries[0], "k", "old")
@@ -119,7 +121,7 @@ def test_a_second_copy_of_a_hint_or_a_repair_that_comes_after_the_reap_is_refuse
 def test_a_copy_that_was_under_way_during_the_first_question_meets_the_tombstone():
     cluster = cluster_of(3)
     cluster.put("n1", "k", "old", w=3)
-    old = cluster.copies("k")["n1"]
+    old = cluster.primary_records("k")["n1"]
     cluster.put("n1", "k", None, w=3)
     late = []
 
@@ -142,18 +144,18 @@ def test_a_copy_that_was_under_way_during_the_first_question_meets_the_tombstone
 
 @pytest.mark.slow
 def test_nothing_is_forgotten_while_a_node_that_owns_nothing_of_it_has_an_old_copy():
-    """...or while it is away, and may have one."""
+    """The tombstone is also kept while that node is down, because it might have such a record."""
     cluster = cluster_of(5)
     delete(cluster, "k")
     outsider = outsider_of(cluster, "k")
     store(cluster, outsider, "k", version(b"old"))
     cluster.run_for(3 * GRACE_S)
-    assert None not in cluster.copies("k").values()
-    cluster.node(outsider).parts.replica.forget(*place_of(cluster, "k"))
+    assert None not in cluster.primary_records("k").values()
+    cluster.node(outsider).parts.replica.drop(*place_of(cluster, "k"))
     cluster.hosts[outsider].storage.commit()
     cluster.kill(outsider)
     cluster.run_for(3 * GRACE_S)
-    assert None not in cluster.copies("k").values()
+    assert None not in cluster.primary_records("k").values()
     cluster.start(outsider)
     assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
 
@@ -163,46 +165,48 @@ def test_a_hint_that_arrives_after_the_first_answer_is_met_by_the_second_questio
     delete(cluster, "k")
     ordered, moved = [], []
 
-    def hint_moves(sender, receiver, message):
+    def add_hint(sender, receiver, message):
         ordered.extend([message] if isinstance(message, ReapOrder) else [])
         if isinstance(message, ReapAnswer) and not moved:
             moved.append(sender)
             handoff = cluster.node(sender).parts.handoff
-            handoff.hold(True)
-            handoff.keep(["n1"], *place_of(cluster, "k"), cluster.now, counted=True)
+            handoff.set_paused(True)
+            handoff.store_hints(["n1"], *place_of(cluster, "k"), cluster.now, counted=True)
         return True
 
-    cluster.tap = hint_moves
+    cluster.tap = add_hint
     assert cluster.run_until(lambda: bool(moved), 60)
     cluster.run_for(30)
     assert ordered == []
-    cluster.node(moved[0]).parts.handoff.hold(False)
+    cluster.node(moved[0]).parts.handoff.set_paused(False)
     assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
 
 
 @pytest.mark.parametrize(
     ("objects", "clear"),
     [
-        (lambda parts, place: None, True),
-        (lambda parts, place: parts.filling.rebuild("something was lost"), False),
-        (lambda parts, place: parts.authority.mark_unverified(place[1]), False),
-        (lambda parts, place: parts.replica.apply(*place, version(b"v", "n9#1"), b""), False),
+        (lambda parts, position: None, True),
+        (lambda parts, position: parts.rebuild.rebuild("something was lost"), False),
+        (lambda parts, position: parts.authority.mark_unverified(position[1]), False),
+        (lambda parts, position: parts.replica.apply(*position, version(b"v", "n9#1"), b""), False),
         (
-            lambda parts, place: parts.handoff.keep(["n1"], *place, Instant(0.0, 1), counted=True),
+            lambda parts, position: parts.handoff.store_hints(
+                ["n1"], *position, Instant(0.0, 1), counted=True
+            ),
             False,
         ),
     ],
-    ids=["nothing", "may lack something", "doubts its copy", "holds more", "keeps a hint"],
+    ids=["no obstacle", "rebuilding", "unverified record", "newer record", "pending hint"],
 )
 def test_an_owner_clears_a_tombstone_unless_it(objects, clear):
     cluster = cluster_of(3)
     delete(cluster, "k")
-    parts, answers = cluster.node("n2").parts, watch(cluster, ReapAnswer)
-    question = ReapQuestion(1, ((b"k", digest_at(cluster, "n2", "k")),), cluster.now.wall_ms + 1000)
+    parts, responses = cluster.node("n2").parts, watch(cluster, ReapAnswer)
+    query = ReapQuestion(1, ((b"k", digest_at(cluster, "n2", "k")),), cluster.now.wall_ms + 1000)
     objects(parts, place_of(cluster, "k"))
-    parts.tombstone_gc.on_reap_question("n1", question, cluster.now)
+    parts.tombstone_gc.on_reap_question("n1", query, cluster.now)
     cluster.run_for(1)
-    assert [one.clear for _, _, one in answers] == [(clear,)]
+    assert [response.clear for _, _, response in responses] == [(clear,)]
 
 
 def test_an_order_drops_nothing_but_an_old_tombstone_that_is_still_the_same():
@@ -217,6 +221,6 @@ def test_an_order_drops_nothing_but_an_old_tombstone_that_is_still_the_same():
     cluster.put("n1", "young", None, w=3)
     keys += [(key.encode(), digest_at(cluster, "n2", key)) for key in ("alive", "young")]
     order = ReapOrder(1, tuple(keys), cluster.now.wall_ms + 1000)
-    answers = watch(cluster, ReapDone)
+    responses = watch(cluster, ReapDone)
     say(cluster, "n1", "n2", order)
-    assert [one.dropped for _, _, one in answers] == [(True, False, False, False)]
+    assert [response.dropped for _, _, response in responses] == [(True, False, False, False)]

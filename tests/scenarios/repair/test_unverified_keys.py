@@ -1,4 +1,4 @@
-"""What takes the place of a damaged record is not authoritative until its co-owners were asked."""
+"""Tests that a record that replaces a corrupt one is not authoritative until it is verified."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ def doubted(cluster, name):
 
 
 def one_damaged_one_stale_one_away():
-    """n1 and n2 acknowledged v2; n1's record is damaged, n2 is cut off, n3 has v1."""
+    """Return a cluster in which n1's record is corrupt, n2 is partitioned away and n3 is stale.
+
+    n1 and n2 acknowledged v2, and n3 has v1.
+    """
     cluster = SimulatedCluster(3)
     cluster.put("n2", "k", "v1", w=3)
     cut_off(cluster, "n3")
@@ -33,9 +36,9 @@ def one_damaged_one_stale_one_away():
 @pytest.mark.parametrize("via", ["n1", "n3"])
 def test_a_read_does_not_miss_what_a_damaged_replica_had_acknowledged(via):
     cluster = one_damaged_one_stale_one_away()
-    cluster.get(via, "k")  # its repair puts v1 where v2 was
+    cluster.get(via, "k")  # Read repair replaces the corrupt v2 with v1.
     cluster.run_for(2)
-    assert cluster.copies("k")["n1"] == cluster.copies("k")["n3"]
+    assert cluster.primary_records("k")["n1"] == cluster.primary_records("k")["n3"]
     assert b"k" in doubted(cluster, "n1")
     for reply in (cluster.get(via, "k"), cluster.scan("n3")):
         assert failure_of(reply) == FailureKind.UNAVAILABLE
@@ -48,8 +51,8 @@ def test_a_read_does_not_miss_what_a_damaged_replica_had_acknowledged(via):
 @pytest.mark.parametrize(
     ("via", "kind"),
     [
-        ("n1", FailureKind.UNAVAILABLE),  # it doubts its own copy, and asks before it stores
-        ("n3", FailureKind.INDETERMINATE),  # it learns of the doubt from the acknowledgement
+        ("n1", FailureKind.UNAVAILABLE),  # n1 knows it is unverified and reads first.
+        ("n3", FailureKind.INDETERMINATE),  # n3 learns it from the acknowledgment.
     ],
 )
 def test_an_overwriting_put_does_not_take_a_doubted_copy_for_all_there_is(via, kind):
@@ -76,7 +79,7 @@ def test_a_doubted_key_stays_so_over_a_restart_and_other_keys_are_not_concerned(
     cluster.heal()
     assert cluster.run_until(lambda: not doubted(cluster, "n1"), 30)
     assert sorted(values(cluster.get("n3", "k"))) == ["blind", "v2"]
-    assert [one["count"] for one in events(cluster, "copies_proven")] == [1]
+    assert [event["count"] for event in events(cluster, "copies_proven")] == [1]
 
 
 def test_a_comparison_that_was_under_way_when_the_copy_was_damaged_again_proves_nothing(cluster):
@@ -84,21 +87,23 @@ def test_a_comparison_that_was_under_way_when_the_copy_was_damaged_again_proves_
     cluster.run_for(20)
     damage(cluster, "n2", "k")
     cluster.put("n1", "k", "v2", w=3)
-    assert cluster.run_until(lambda: not doubted(cluster, "n2"), 3), "all co-owners are there"
+    assert cluster.run_until(lambda: not doubted(cluster, "n2"), 3), (
+        "all other replicas are reachable"
+    )
     damage(cluster, "n2", "k")
     cluster.put("n1", "k", "v3", w=3)
     again = []
 
-    def damage_again(sender, receiver, message):
+    def corrupt_again(sender, receiver, message):
         if receiver == "n2" and isinstance(message, MerkleReply) and message.reaped_through_ms == 0:
-            compared = cluster.node("n2").parts.filling._met
+            compared = cluster.node("n2").parts.rebuild._sources
             if len(compared) == 1 and not again:
                 again.append(sender)
                 damage(cluster, "n2", "k")
                 store(cluster, "n2", "k", version(b"older", "n9#1"))
         return True
 
-    cluster.tap = damage_again
+    cluster.tap = corrupt_again
     assert cluster.run_until(lambda: bool(again), 5)
     cluster.run_for(0.01)
     assert b"k" in doubted(cluster, "n2")
@@ -132,17 +137,17 @@ def test_two_damaged_replicas_do_not_prove_each_other():
 
 @pytest.mark.slow
 def test_a_node_with_too_many_damaged_records_rebuilds_itself(cluster):
-    """It has noted so before the put is answered that found the last of them."""
+    """The rebuild is persisted before the node replies to the put that exceeds the limit."""
     keys = [f"k{number}" for number in range(UNVERIFIED_KEYS_MAX + 1)]
     for key in keys:
         cluster.put("n1", key, "v1", w=3)
-    cut_off(cluster, "n3")  # with too few owners in reach, damage is not given up as a whole
+    cut_off(cluster, "n3")  # With too few reachable replicas, the corrupt table is not discarded.
     damage(cluster, "n1", *keys)
     for key in keys:
         assert isinstance(cluster.put("n1", key, "v2", kind=PutKind.BLIND, w=1), PutDone)
     restart(cluster, "n1")
     replica = cluster.node("n1").parts.replica
-    assert cluster.node("n1").parts.filling.loss == "too many of its records were damaged"
+    assert replica.authority.data_loss.description == "too many of its records were damaged"
     assert (
         replica.authority.rebuilding
         and len(replica.authority.unverified_keys) <= UNVERIFIED_KEYS_MAX
@@ -166,13 +171,15 @@ def test_a_hint_whose_note_was_damaged_brings_the_copy_that_took_its_place(clust
 
 
 def test_a_hint_whose_note_was_damaged_does_not_outlast_its_target(cluster):
-    """n3 leaves the row while n1 keeps a hint for it, whose note was in a damaged record."""
+    """n3 leaves the replica set while n1 has a hint for it whose metadata was corrupted."""
     cut_off(cluster, "n3")
     cluster.put("n1", "k", "v1")
     damage(cluster, "n1", "k")
     cluster.put("n1", "k", "v2")
     node = cluster.node("n1")
     assert len(node.parts.handoff.summary(cluster.now)) == 1
-    node.parts.ring.final = tuple(tuple({*row} - {"n3"}) for row in node.parts.ring.final)
+    node.parts.ring.final_replicas = tuple(
+        tuple({*row} - {"n3"}) for row in node.parts.ring.final_replicas
+    )
     node.parts.handoff.on_new_ring()
     assert cluster.run_until(lambda: not cluster.hosts["n1"].storage.hints.queues(), 20)

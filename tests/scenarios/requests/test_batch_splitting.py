@@ -1,4 +1,4 @@
-"""Requests that came together, until something sets one of them apart."""
+"""Tests for splitting a request from its batch when it needs individual handling."""
 
 from __future__ import annotations
 
@@ -49,20 +49,20 @@ from tests.scenarios.responses import failure_of, values
 
 @pytest.fixture
 def cluster(cluster: SimulatedCluster) -> SimulatedCluster:
-    """All replicas hold all keys."""
+    """Return a cluster in which all replicas have all keys."""
     ask(cluster, *puts(cluster, *KEYS))
     cluster.run_for(0.1)
     return cluster
 
 
 def say(cluster: SimulatedCluster, peer: str, *messages: PeerMessage) -> None:
-    """n1 hears this from a peer."""
+    """Deliver a frame from `peer` directly to n1."""
     node = cluster.node("n1")
     node.on_peer_frame(PeerFrame(peer, node.ring_epoch, list(messages)), cluster.now)
 
 
 def begin_gets(cluster: SimulatedCluster) -> list[ClientGet]:
-    """Nobody's answer to these reaches n1."""
+    """Start a batch of gets on n1 while all responses to n1 are dropped."""
     requests = gets(cluster, *KEYS)
     cluster.cut.update({("n2", "n1"), ("n3", "n1")})
     cluster.send("n1", *requests)
@@ -77,7 +77,7 @@ def test_what_one_replica_holds_besides_is_merged_and_mended_and_the_rest_is_ans
         write_behind_back(cluster, name, "k5", name.encode())
     tap = Tap(cluster)
     read = ask(cluster, *gets(cluster, *KEYS))
-    others = [values(one) for key, one in zip(KEYS, read, strict=True) if key != "k5"]
+    others = [values(reply) for key, reply in zip(KEYS, read, strict=True) if key != "k5"]
     assert others == [[f"v of {key}"] for key in KEYS if key != "k5"]
     assert len(values(read[5])) >= 2
     assert tap.kinds[ReplicaGetReply] == 2
@@ -93,7 +93,7 @@ def test_a_copy_that_differs_after_the_answer_is_mended_all_the_same(
     cluster.cut.add(("n3", "n1"))
     ask(cluster, *gets(cluster, *KEYS))
     cluster.heal()
-    # n3's answer was lost; give it again, as a slow link would.
+    # n3's response was lost. Deliver it late, as a slow link would.
     batch_id, theirs = batch_of(cluster), cluster.primary_records("k2")["n3"] or b""
     say(cluster, "n3", ReplicaSame(batch_id, [2]), ReplicaGetReply(batch_id, 1, theirs, b"", 2))
     cluster.run_for(0.5)
@@ -109,12 +109,12 @@ def test_an_answer_for_one_and_that_for_the_rest_may_come_in_any_order(
     write_behind_back(cluster, "n2", "k3", b"beside")
     requests = begin_gets(cluster)
     batch_id, theirs = batch_of(cluster), cluster.primary_records("k3")["n2"] or b""
-    told = ReplicaGetReply(batch_id, 1, theirs, b"", 3), ReplicaSame(batch_id, [3])
-    for message in told if reply_first else reversed(told):
+    responses = ReplicaGetReply(batch_id, 1, theirs, b"", 3), ReplicaSame(batch_id, [3])
+    for message in responses if reply_first else reversed(responses):
         say(cluster, "n2", message)
     replies = cluster.node("n1").outbox.to_clients
-    answered = {one.id: one for reply in replies.values() for one in reply}
-    assert answered.keys() == {one.id for one in requests}
+    answered = {item.id: item for reply in replies.values() for item in reply}
+    assert answered.keys() == {item.id for item in requests}
     assert values(answered[requests[3].id]) == ["v of k3", "beside"]
     assert in_flight(cluster) == 0
 
@@ -135,8 +135,8 @@ def test_when_replicas_are_lost_every_get_fails_by_itself(cluster: SimulatedClus
     assert in_flight(cluster) == len(KEYS)
     cluster.node("n1").check_invariants()
     cluster.kill("n3")
-    for one in requests:
-        assert failure_of(cluster.await_reply(one.id)) == FailureKind.UNAVAILABLE
+    for request in requests:
+        assert failure_of(cluster.await_reply(request.id)) == FailureKind.UNAVAILABLE
     assert in_flight(cluster) == 0
 
 
@@ -152,7 +152,7 @@ def test_requests_that_reach_nobody_fail_each_at_their_deadline(
 ) -> None:
     Tap(cluster).lost = {lost}
     failed = ask(cluster, *make(cluster, *KEYS))
-    assert [one.kind for one in failed if isinstance(one, Failed)] == [kind] * len(KEYS)
+    assert [reply.kind for reply in failed if isinstance(reply, Failed)] == [kind] * len(KEYS)
     cluster.run_for(3.0)
     assert in_flight(cluster) == 0
     assert not cluster.node("n1").parts.requests.in_flight.coordinated
@@ -162,8 +162,7 @@ def test_requests_that_reach_nobody_fail_each_at_their_deadline(
 def test_late_answers_to_the_first_round_count_nothing_in_the_second(
     cluster: SimulatedCluster, known_to_n3: bool
 ) -> None:
-    """Whoever was replaced begins a round of its own: what n3 says of the first proves nothing,
-    be it a report or a plain acknowledgement."""
+    """A replaced write starts a new round, in which n3's earlier report or ack must not count."""
     if known_to_n3:
         cluster.isolate(["n1"])
         cluster.put("n2", "k4", "beside")
@@ -171,13 +170,13 @@ def test_late_answers_to_the_first_round_count_nothing_in_the_second(
         cluster.run_for(0.05)
     else:
         write_behind_back(cluster, "n2", "k4", b"beside")
-    held: list[PeerMessage] = []
+    delayed: list[PeerMessage] = []
 
     def tap(sender: str, receiver: str, message: PeerMessage) -> bool:
         if (sender, receiver) == ("n3", "n1") and isinstance(
             message, ReplicaPutAck | ReplicaPutReport
         ):
-            held.append(message)
+            delayed.append(message)
             return False
         return not (sender == "n1" and isinstance(message, ReplicaPut) and not message.report)
 
@@ -185,14 +184,14 @@ def test_late_answers_to_the_first_round_count_nothing_in_the_second(
     requests = puts(cluster, *KEYS, value="new")
     cluster.send("n1", *requests)
     cluster.run_for(0.02)
-    assert held
-    say(cluster, "n3", *held)
+    assert delayed
+    say(cluster, "n3", *delayed)
     failed = cluster.await_reply(requests[4].id)
-    assert isinstance(failed, Failed), "no late answer counts"
+    assert isinstance(failed, Failed), "late responses must not count"
     assert failed.kind == FailureKind.INDETERMINATE
     cluster.tap = None
     hints = cluster.hosts["n1"].storage.hints
-    assert {one.target for one in hints.queues()} == {"n2", "n3"}
+    assert {queue.target for queue in hints.queues()} == {"n2", "n3"}
     assert cluster.run_until(lambda: not hints.queues(), 30.0)
     assert values(cluster.get("n2", "k4", r=3)) == ["new of k4"]
 
@@ -229,15 +228,17 @@ def test_who_has_more_time_is_answered_though_another_of_the_frame_has_less(
     assert isinstance(cluster.await_reply(long.id), GetDone)
     assert isinstance(cluster.await_reply(put_short.id), Failed)
     assert isinstance(cluster.await_reply(put_long.id), PutDone)
-    deadlines_ms = {type(one): one.deadline_ms for _, _, one in sent}
+    deadlines_ms = {type(message): message.deadline_ms for _, _, message in sent}
     assert deadlines_ms == {ReplicaGets: latest_ms, ReplicaPuts: latest_ms}
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
 def test_frames_over_links_that_lose_messages_leave_no_replica_behind(seed: int) -> None:
-    """Every put ends at every primary, by acknowledgement or by hint, and every request is answered
-    once; nothing else mends the replicas here."""
+    """Every put reaches every primary directly or by hint, and every request gets one reply.
+
+    No other repair mechanism runs in this test.
+    """
     rng = random.Random(seed)
     n, r, w = rng.choice([(1, 1, 1), (2, 1, 2), (3, 1, 1), (3, 1, 3), (3, 2, 2), (3, 3, 1)])
     nodes = max(2, n) + rng.choice([0, 0, 1])
@@ -256,32 +257,32 @@ def test_frames_over_links_that_lose_messages_leave_no_replica_behind(seed: int)
     cluster.tap = lambda _sender, _receiver, message: (
         type(message) not in DATA_PATH_MESSAGES or rng.random() >= loss
     )
-    asked: list[int] = []
+    request_ids: list[int] = []
     for _ in range(20):
         frame: list[ClientGet | ClientPut] = []
         for _ in range(rng.randint(1, 8)):
             key, timeout_s = rng.choice(KEYS), rng.choice([1.2, 5.0])
             kind = rng.choice([PutKind.OVERWRITE, PutKind.OVERWRITE, PutKind.BLIND])
-            put = cluster.put_request(key, f"v{len(asked)}", kind=kind, timeout_s=timeout_s)
-            asked.append(put.id)
+            put = cluster.put_request(key, f"v{len(request_ids)}", kind=kind, timeout_s=timeout_s)
+            request_ids.append(put.id)
             read = rng.random() < 0.4
             frame.append(ClientGet(put.id, put.key, put.deadline_ms) if read else put)
         cluster.send(rng.choice(list(cluster.hosts)), *frame)
         cluster.run_for(rng.choice([0.0, 0.0007, 0.002, 0.1]))
     cluster.run_for(6.0)
-    assert answered == Counter(asked)
+    assert answered == Counter(request_ids)
     for name in cluster.hosts:
         in_flight = cluster.node(name).parts.requests.in_flight
         assert not in_flight.coordinated
         assert in_flight.unanswered == 0
     cluster.tap = None
     stores = [host.storage for host in cluster.hosts.values()]
-    assert cluster.run_until(lambda: not any(one.hints.queues() for one in stores), 60.0)
+    assert cluster.run_until(lambda: not any(storage.hints.queues() for storage in stores), 60.0)
     assert agree_on(cluster, *KEYS)
 
 
 def test_of_several_batches_in_a_frame_the_right_put_leaves() -> None:
-    """What goes to different replicas comes in messages of its own, and is stored together."""
+    """Puts for different replica sets are sent in separate messages but stored together."""
     cluster = SimulatedCluster(5, partitions=32)
     ring = cluster.ring
     by_row: dict[frozenset[str], list[str]] = {}
@@ -294,6 +295,6 @@ def test_of_several_batches_in_a_frame_the_right_put_leaves() -> None:
     for row in by_row.values():
         write_behind_back(cluster, "n2", row[-1], b"unseen")
     done = ask(cluster, *puts(cluster, *keys))
-    assert all(isinstance(one, PutDone) for one in done)
+    assert all(isinstance(reply, PutDone) for reply in done)
     cluster.run_for(0.1)
     assert [values(cluster.get("n2", key)) for key in keys] == [[f"v of {key}"] for key in keys]

@@ -1,4 +1,4 @@
-"""Shortening a clock: never while a copy from before a delete may be left somewhere."""
+"""Tests that a vector clock is not pruned while a record from before a delete may exist."""
 
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.causality.dvvset import decode_object
@@ -11,7 +11,7 @@ CLOCK_ENTRIES = 10
 
 
 def cluster_of(nodes):
-    # A short retry window: what else is remembered of the old put must not decide.
+    # Use a short retry window so that the old put's idempotency record does not affect the result.
     return SimulatedCluster(
         nodes,
         mode="sloppy",
@@ -21,7 +21,7 @@ def cluster_of(nodes):
 
 
 def put_by_many_actors(cluster, key, count, primaries):
-    """Overwrite a key under ever new actors, all of which every primary learns of."""
+    """Overwrite a key `count` times on all primaries, each time under a new actor."""
     for number in range(count):
         via = primaries[number % len(primaries)]
         node = cluster.node(via)
@@ -31,25 +31,25 @@ def put_by_many_actors(cluster, key, count, primaries):
 
 
 def entries(cluster, key, node):
-    return len(decode_object(cluster.copies(key)[node]).context.vector)
+    return len(decode_object(cluster.primary_records(key)[node]).context.vector)
 
 
 def test_a_clock_is_not_shortened_while_a_hint_may_hold_what_only_it_covers():
     cluster = cluster_of(5)
-    primaries = list(cluster.copies("k"))
-    away = primaries[2]
-    cluster.kill(away)
+    primaries = list(cluster.primary_records("k"))
+    down = primaries[2]
+    cluster.kill(down)
     cluster.run_for(6)
     cluster.put(primaries[0], "k", "old")
     for name in cluster.running():
-        cluster.node(name).parts.handoff.hold(True)
-    cluster.start(away)
+        cluster.node(name).parts.handoff.set_paused(True)
+    cluster.start(down)
     cluster.run_for(6)
     cluster.put(primaries[0], "k", None, w=3)
     put_by_many_actors(cluster, "k", 2 * CLOCK_ENTRIES, primaries[:1])
     assert not events(cluster, "clock_truncated")
     for name in cluster.hosts:
-        cluster.node(name).parts.handoff.hold(False)
+        cluster.node(name).parts.handoff.set_paused(False)
     cluster.run_for(10)
     assert not any(b"k" in host.storage.hints.by_key() for host in cluster.hosts.values())
     for name in primaries:

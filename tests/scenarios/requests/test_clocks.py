@@ -1,4 +1,4 @@
-"""Wrong clocks: a node that is a day off, clocks that step, clients whose clock is wrong."""
+"""Tests for clock skew and clock steps on nodes and clients."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def put_by_the_clock_of(cluster, via):
         cluster.put_request(f"by {via}", "v", w=3), started_ms=own_ms, deadline_ms=own_ms + 5000
     )
     cluster.send(via, request)
-    return cluster.answer(request.id)
+    return cluster.await_reply(request.id)
 
 
 def corrections(cluster):

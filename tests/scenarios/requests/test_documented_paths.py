@@ -1,6 +1,6 @@
-"""The stories in `kvctl_node/__init__.py` are true: what they are of enters the files they number.
+"""Tests that the walkthroughs in `kvctl_node/__init__.py` list modules that actually run.
 
-What the runtime adds cannot be seen here, since the virtual cluster has none.
+Modules in `runtime/` are not checked, because the simulated cluster does not use them.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ OF_A_PUT, _, OF_A_DISK = re.split(r"\*\*An owner|\*\*A lost", STORY.split("**Wor
 
 
 def numbered(story: str) -> list[str]:
-    """The files that hand on what the story is of."""
+    """Return the modules of the walkthrough's numbered steps, in order."""
     steps = re.findall(r"^ {6}([ \d]\d) ([a-z_/]+) {2,}\S", story, re.MULTILINE)
     assert [int(number) for number, _ in steps] == list(range(1, len(steps) + 1))
     return [name for _, name in steps]
@@ -35,7 +35,7 @@ def numbered(story: str) -> list[str]:
 
 @contextmanager
 def entered() -> Iterator[set[str]]:
-    """The files of the node of which a function is called meanwhile, on this thread."""
+    """Collect the node modules whose functions this thread calls within the block."""
     files: set[str] = set()
 
     def on_call(frame: FrameType, event: str, _: object) -> None:
@@ -54,8 +54,8 @@ def entered() -> Iterator[set[str]]:
 
 def test_each_story_is_told_in_forty_lines() -> None:
     assert 10 < len(numbered(OF_A_PUT)) <= 20
-    for story in (OF_A_PUT.split("**One put**")[1], OF_A_DISK):
-        assert len(story.strip().splitlines()) <= 40
+    for walkthrough in (OF_A_PUT.split("**One put**")[1], OF_A_DISK):
+        assert len(walkthrough.strip().splitlines()) <= 40
 
 
 def test_a_put_enters_the_files_of_its_story(cluster: SimulatedCluster, tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""What nodes tell of a single key, from its first write to the hint that brings it home."""
+"""Tests for the events that nodes emit about a key, from its first write to hint delivery."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.scenarios.responses import failure_of
 
 
 def about(cluster: SimulatedCluster, key: str) -> list[NodeEvent]:
-    """The events that name the key."""
+    """Return the events that mention the key."""
     events = [NodeEvent(0, node, 1, 1, kind, fields) for node, kind, fields in cluster.events]
     return [event for event in events if mentions_key(event, key)]
 
@@ -26,12 +26,14 @@ def test_a_key_is_told_of_when_it_is_written_stored_hinted_and_brought_home() ->
     cluster.run_for(0.1)
     assert isinstance(cluster.put("n1", key, "v", w=3), PutDone)
     cluster.start("n3")
-    assert cluster.run_until(lambda: any(one[1] == "hint_delivered" for one in cluster.events), 30)
+    assert cluster.run_until(
+        lambda: any(entry[1] == "hint_delivered" for entry in cluster.events), 30
+    )
     kinds = {(event.node, event.kind) for event in about(cluster, key)}
-    [stand_in] = {node for node, kind in kinds if kind == "hint_stored"}
-    assert stand_in in ("n4", "n5")
+    [fallback] = {node for node, kind in kinds if kind == "hint_stored"}
+    assert fallback in ("n4", "n5")
     assert {("n1", "key_written"), ("n2", "copy_stored"), ("n3", "copy_stored")} < kinds
-    assert (stand_in, "hint_delivered") in kinds
+    assert (fallback, "hint_delivered") in kinds
 
 
 def test_two_blind_writes_are_told_so_that_it_is_clear_why_there_are_two() -> None:
@@ -50,7 +52,7 @@ def test_siblings_of_a_cut_are_told_by_who_could_not_reach_whom() -> None:
     cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n1", "n2", "n3")
     cluster.isolate(["n1", "n2"])
-    cluster.run_for(10)  # until both sides have noticed
+    cluster.run_for(10)  # Wait until both sides have detected the partition.
     cluster.put("n1", key, "here")
     cluster.put("n3", key, "there")
     _, second = trace_effects(extract_writes(about(cluster, key)))
@@ -76,7 +78,7 @@ def test_of_a_flood_only_a_few_writes_are_told() -> None:
     assert sum(outbox.sample_write_event(101.0) for _ in range(1000)) == 16
     assert sum(outbox.sample_write_event(200.0) for _ in range(1000)) == 64
     assert all(Outbox(write_events_per_s=0).sample_write_event(100.0) for _ in range(1000)), (
-        "unless all are wanted"
+        "a rate of 0 disables the limit"
     )
 
 
@@ -92,10 +94,10 @@ def test_a_refusal_names_the_owners_that_are_away() -> None:
     cluster.kill("n2")
     cluster.kill("n3")
     cluster.run_for(0.1)
-    refused = cluster.put("n1", "k", "v")
-    assert failure_of(refused) == FailureKind.UNAVAILABLE
-    assert "n2" in refused.message and "n3" in refused.message
-    assert "kvctl faults" in refused.hint
+    rejection = cluster.put("n1", "k", "v")
+    assert failure_of(rejection) == FailureKind.UNAVAILABLE
+    assert "n2" in rejection.message and "n3" in rejection.message
+    assert "kvctl faults" in rejection.hint
 
 
 def test_a_write_whose_fate_its_client_does_not_know_is_part_of_the_story() -> None:

@@ -1,4 +1,4 @@
-"""New keys are stored together, as they would be one by one."""
+"""Tests that storing new keys in bulk gives the same result as storing them individually."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ NAMES = ["n1", "n2", "n3"]
 
 @pytest.fixture
 def stored_together(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """How many keys each call of `put_new` got."""
+    """Return a list that collects the number of keys in each `put_new` call."""
     counts: list[int] = []
     put_new = MemoryStorageEngine.put_new
 
@@ -54,16 +54,16 @@ def stored_together(monkeypatch: pytest.MonkeyPatch) -> list[int]:
 
 
 def everything(cluster: SimulatedCluster) -> list[object]:
-    """All that the nodes hold of any key, and what they know about it."""
-    found: list[object] = []
+    """Return every node's records, Merkle hashes, totals and conflicted keys."""
+    state: list[object] = []
     for name in NAMES:
         parts, storage = cluster.node(name).parts, cluster.hosts[name].storage
         merkle = parts.replica.merkle
-        found += [storage.committed(*place) for place in storage.committed_positions()]
-        found += [merkle.partition_hash(one) for one in range(merkle.partitions)]
-        found += [merkle.key_count(), merkle.content_bytes(tuple(range(merkle.partitions)))]
-        found += [sorted(parts.replica.conflicted)]
-    return found
+        state += [storage.committed(*position) for position in storage.committed_positions()]
+        state += [merkle.partition_hash(partition) for partition in range(merkle.partitions)]
+        state += [merkle.key_count(), merkle.content_bytes(tuple(range(merkle.partitions)))]
+        state += [sorted(parts.replica.conflicted)]
+    return state
 
 
 @pytest.mark.parametrize("kind", [PutKind.BLIND, PutKind.OVERWRITE])
@@ -71,17 +71,17 @@ def test_new_keys_are_stored_together(
     cluster: SimulatedCluster, stored_together: list[int], kind: PutKind
 ) -> None:
     done = ask(cluster, *puts(cluster, *KEYS, kind=kind))
-    assert all(isinstance(one, PutDone) and one.siblings == 1 for one in done)
+    assert all(isinstance(reply, PutDone) and reply.siblings == 1 for reply in done)
     cluster.run_for(0.1)
     assert stored_together == [len(KEYS)] * 3
     assert agree_on(cluster, *KEYS)
 
 
 def remember_what_n1_does(cluster: SimulatedCluster, name: str, key: str) -> None:
-    """A node's copy has its own versions, and the requests of n1's."""
-    place, storage = place_of(cluster, key), cluster.hosts[name].storage
-    known = cluster.hosts["n1"].storage.get(*place)
-    storage.put(*place, msgspec.structs.replace(storage.get(*place), recent=known.recent))
+    """Replace the node's idempotency log for the key with n1's, keeping the node's versions."""
+    position, storage = place_of(cluster, key), cluster.hosts[name].storage
+    known = cluster.hosts["n1"].storage.get(*position)
+    storage.put(*position, msgspec.structs.replace(storage.get(*position), recent=known.recent))
     storage.commit()
 
 
@@ -94,7 +94,7 @@ def test_overwrites_of_a_frame_supersede_what_single_replicas_held(
     write_behind_back(cluster, "n3", KEYS[1], b"another")
     remember_what_n1_does(cluster, "n3", KEYS[1])
     done = ask(cluster, *puts(cluster, *KEYS, value="w"))
-    assert all(isinstance(one, PutDone) and one.siblings == 1 for one in done)
+    assert all(isinstance(reply, PutDone) and reply.siblings == 1 for reply in done)
     cluster.run_for(0.1)
     assert cluster.run_until(lambda: agree_on(cluster, *KEYS))
 
@@ -104,7 +104,7 @@ def test_only_those_that_are_new_are(cluster: SimulatedCluster, stored_together:
     cluster.run_for(0.1)
     stored_together.clear()
     done = ask(cluster, *puts(cluster, *KEYS, value="w", kind=PutKind.BLIND))
-    assert [one.siblings for one in done if isinstance(one, PutDone)] == [2] * 3 + [1] * 5
+    assert [reply.siblings for reply in done if isinstance(reply, PutDone)] == [2] * 3 + [1] * 5
     cluster.run_for(0.1)
     assert stored_together == [len(KEYS) - 3] * 3
 
@@ -125,19 +125,21 @@ def test_what_has_the_same_answer_shares_a_reply(
     sent.clear()
     done = ask(cluster, *old, *new)
     assert [type(message) for message in sent] == [PutDone] * 3 + [PutsDone]
-    assert [one.ids for one in sent if isinstance(one, PutsDone)] == [[one.id for one in new]]
-    # Each answer is as good as one of its own: its context covers its put, and no other.
-    for request, one in zip([*old, *new], done, strict=True):
-        assert isinstance(one, PutDone)
+    assert [reply.ids for reply in sent if isinstance(reply, PutsDone)] == [
+        [reply.id for reply in new]
+    ]
+    # A shared reply equals an individual one: its context covers only its own put.
+    for request, reply in zip([*old, *new], done, strict=True):
+        assert isinstance(reply, PutDone)
         key = request.key.decode()
-        context = token_of(cluster, key, one)
+        context = token_of(cluster, key, reply)
         last = cluster.put("n1", key, "x", kind=PutKind.CONTEXT, context=context)
-        assert isinstance(last, PutDone) and last.siblings == one.siblings
+        assert isinstance(last, PutDone) and last.siblings == reply.siblings
 
 
 def test_a_key_that_is_named_twice_gets_both_versions(cluster: SimulatedCluster) -> None:
     done = ask(cluster, *puts(cluster, "a", "b", "a", kind=PutKind.BLIND))
-    assert [one.siblings for one in done if isinstance(one, PutDone)] == [1, 1, 2]
+    assert [reply.siblings for reply in done if isinstance(reply, PutDone)] == [1, 1, 2]
     cluster.run_for(0.1)
     assert agree_on(cluster, "a")
 
@@ -154,7 +156,7 @@ def test_too_much_for_one_batch_becomes_several(
     cluster = SimulatedCluster(3)
     tap, keys = Tap(cluster), [f"k{number}" for number in range(count)]
     done = ask(cluster, *puts(cluster, *keys, value=value, kind=PutKind.BLIND))
-    assert all(isinstance(one, PutDone) for one in done)
+    assert all(isinstance(reply, PutDone) for reply in done)
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (batches * 2, 0)
     cluster.run_for(0.1)
     assert all(None not in cluster.primary_records(key).values() for key in keys)
@@ -173,8 +175,10 @@ def test_a_batch_with_new_keys_has_no_more_room_than_another(
 
 def test_a_full_disk_takes_none_of_them(cluster: SimulatedCluster) -> None:
     cluster.hosts["n1"].storage.full = True
-    refused = ask(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
-    assert all(isinstance(one, Failed) and one.kind == FailureKind.OVERLOADED for one in refused)
+    rejections = ask(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
+    assert all(
+        isinstance(reply, Failed) and reply.kind == FailureKind.OVERLOADED for reply in rejections
+    )
     cluster.run_for(0.1)
     assert all(set(cluster.primary_records(key).values()) == {None} for key in KEYS)
 
@@ -214,9 +218,11 @@ def test_siblings_that_come_to_a_replica_with_a_new_key_are_noticed(
 
 def test_a_new_key_overwrites_what_another_replica_had_of_it(cluster: SimulatedCluster) -> None:
     write_behind_back(cluster, "n2", KEYS[0], b"earlier")
-    cluster.tap = lambda _sender, receiver, _message: receiver != "n3"  # so n2 is needed
+    cluster.tap = lambda _sender, receiver, _message: (
+        receiver != "n3"
+    )  # Force the quorum to include n2.
     done = ask(cluster, *puts(cluster, *KEYS, kind=PutKind.OVERWRITE))
-    assert all(isinstance(one, PutDone) and one.siblings == 1 for one in done)
+    assert all(isinstance(reply, PutDone) and reply.siblings == 1 for reply in done)
     cluster.run_for(0.1)
     assert cluster.primary_records(KEYS[0])["n1"] == cluster.primary_records(KEYS[0])["n2"]
     assert values(cluster.get("n2", KEYS[0])) == [f"v of {KEYS[0]}"]
@@ -227,26 +233,26 @@ def test_one_that_cannot_be_stored_is_refused_and_the_others_are_not() -> None:
     for value in ("v", "w"):
         ask(cluster, *puts(cluster, KEYS[0], value=value, kind=PutKind.BLIND))
     done = ask(cluster, *puts(cluster, *KEYS, value="x", kind=PutKind.BLIND))
-    assert [type(one) for one in done] == [Failed] + [PutDone] * 7
+    assert [type(reply) for reply in done] == [Failed] + [PutDone] * 7
 
 
 def test_a_bad_memory_of_requests_is_dropped_with_its_message(cluster: SimulatedCluster) -> None:
     node = cluster.node("n1")
     content = version(b"v", "n2#1")
     good, bad = (b"good", content, b"", b"", 0), (b"bad", content, b"\xc1", b"", 0)
-    for held in (False, True):
+    for key_exists in (False, True):
         message = ReplicaPuts(7, [good, bad], cluster.now.wall_ms + 1000)
         node.outbox.clear()
         node.on_peer_frame(PeerFrame("n2", node.ring_epoch, [message]), cluster.now)
         assert node.outbox.to_peers.get("n2", []) == []
         partition = node.parts.ring.map.partition_of(b"bad")
         found = node.parts.replica.storage.get(partition, b"bad")
-        assert found is None if not held else found is not None and found.recent == b""
+        assert found is None if not key_exists else found is not None and found.recent == b""
         node.parts.replica.apply(partition, b"bad", content, b"")
 
 
 def test_a_clock_that_may_have_been_shortened_is_noted_of_new_keys_too() -> None:
-    """Who screens an old disk has to know of it (`forgotten`)."""
+    """The stale-disk scrub needs to know about pruned clocks."""
     cluster = SimulatedCluster(3, limits=LimitsConfig(clock_entries=10))
     replica = cluster.node("n1").parts.replica
     context = CausalContext(tuple((f"n{number}#1", 1, 7 + number) for number in range(10)))
@@ -274,17 +280,19 @@ def test_they_are_what_they_would_be_one_by_one(
 ) -> None:
     def run() -> tuple[list[list[ClientReply]], list[object]]:
         cluster = SimulatedCluster(3)
-        answers = []
+        replies = []
         for frame in frames:
             requests = [cluster.put_request(key, value, kind=kind) for key, kind, value in frame]
-            answers.append(ask(cluster, *requests))
+            replies.append(ask(cluster, *requests))
         cluster.run_for(0.5)
-        return answers, everything(cluster)
+        return replies, everything(cluster)
 
-    together = run()
+    bulk = run()
     with pytest.MonkeyPatch.context() as patch:
         for module in (put_batch, replica_service):
             assert module.may_be_held is bulk_insert.find_maybe_existing  # type: ignore[attr-defined]
-            patch.setattr(module, "may_be_held", lambda replica, placed: range(len(placed.keys)))
-        one_by_one = run()
-    assert together == one_by_one
+            patch.setattr(
+                module, "find_maybe_existing", lambda replica, placed: range(len(placed.keys))
+            )
+        individual = run()
+    assert bulk == individual

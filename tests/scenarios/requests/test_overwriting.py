@@ -1,4 +1,4 @@
-"""An overwriting put in one round, and in two where a replica held something else."""
+"""Tests for overwriting puts, which take a second round if a replica has other versions."""
 
 import random
 
@@ -21,9 +21,9 @@ from tests.scenarios.responses import failure_of
 
 
 def values(cluster: SimulatedCluster, key: str) -> set[bytes | None]:
-    """The values alive in any copy."""
+    """Return the values of all siblings on any primary replica."""
     contents = [content for content in cluster.primary_records(key).values() if content is not None]
-    return {one.value for content in contents for one in decode_object(content).siblings}
+    return {sibling.value for content in contents for sibling in decode_object(content).siblings}
 
 
 def test_replicas_that_agree_are_sent_one_message_each(cluster):
@@ -42,20 +42,20 @@ def test_a_replica_that_alone_remembers_a_request_goes_on_remembering_it(cluster
     cluster.put("n1", "k", "old", w=3)
     node, key = cluster.node("n2"), b"k"
     partition = node.parts.ring.map.partition_of(key)
-    copy = node.parts.replica.storage.get(partition, key)
-    assert copy is not None
-    alone = IdempotencyLog(0, ((1, 4711, 1, "n9", 1, 0, 0),))
-    node.parts.replica.apply(partition, key, copy.content, encode_idempotency_log(alone))
+    original = node.parts.replica.storage.get(partition, key)
+    assert original is not None
+    extra_log = IdempotencyLog(0, ((1, 4711, 1, "n9", 1, 0, 0),))
+    node.parts.replica.apply(partition, key, original.content, encode_idempotency_log(extra_log))
     assert isinstance(cluster.put("n1", "k", "new"), PutDone)
     cluster.run_for(1)
-    remembered = {}
+    logs = {}
     for name in cluster.hosts:
         record = cluster.node(name).parts.replica.storage.get(partition, key)
-        assert record is not None and record.digest != copy.digest
-        remembered[name] = decode_idempotency_log(record.recent)
-    assert remembered["n2"].find(4711, 1) == Dot("n9", 1)
-    assert remembered["n3"] == remembered["n1"]
-    assert set(remembered["n1"].applied) < set(remembered["n2"].applied)
+        assert record is not None and record.digest != original.digest
+        logs[name] = decode_idempotency_log(record.recent)
+    assert logs["n2"].find(4711, 1) == Dot("n9", 1)
+    assert logs["n3"] == logs["n1"]
+    assert set(logs["n1"].applied) < set(logs["n2"].applied)
 
 
 def test_a_coordinator_that_slept_through_a_write_supersedes_it_all_the_same(cluster):
@@ -76,7 +76,7 @@ def test_a_coordinator_that_slept_through_a_write_supersedes_it_all_the_same(clu
 def test_two_coordinators_that_overwrite_each_other_keep_both_values():
     cluster = SimulatedCluster(3, latency_s=(0.05, 0.05))
     cluster.put("n1", "k", "base", w=3)
-    cluster.kill("n3")  # so that each needs the other's word
+    cluster.kill("n3")  # Each coordinator then needs the other's response.
     first = cluster.put_request("k", "one", client=1)
     second = cluster.put_request("k", "two", client=2)
     cluster.send("n1", first)
@@ -97,7 +97,7 @@ def test_a_delete_between_the_rounds_of_an_overwrite_is_not_undone():
     cluster.heal()
     overwrite = cluster.put_request("k", "third", client=1)
     cluster.send("n3", overwrite)
-    cluster.run_for(0.06)  # the first round has arrived everywhere, the second has not begun
+    cluster.run_for(0.06)  # The first round has arrived; the second has not begun.
     assert values(cluster, "k") == {b"second", b"third"}
     delete = cluster.put_request("k", None, client=2)
     cluster.send("n1", delete)
@@ -108,8 +108,11 @@ def test_a_delete_between_the_rounds_of_an_overwrite_is_not_undone():
 
 
 def between_its_rounds(**options):
-    """A cluster, and an overwrite at n3, which had missed the value "older". It is stored at all
-    replicas, and their reports are on the way."""
+    """Return a cluster and an overwrite that is between its first and second round.
+
+    The coordinator n3 missed the value "older". All replicas have stored the overwrite, and their
+    reports are in flight.
+    """
     cluster = SimulatedCluster(3, latency_s=(0.05, 0.05))
     cluster.cut.update({("n1", "n3"), ("n2", "n3")})
     cluster.put("n1", "k", "older")
@@ -124,19 +127,23 @@ def between_its_rounds(**options):
 def test_an_overwrite_that_is_superseded_between_its_rounds_waits_for_its_successor(w):
     cluster, overwrite = between_its_rounds(w=w)
     cluster.send("n3", cluster.put_request("k", "successor", client=2))
-    assert isinstance(cluster.answer(overwrite.id), PutDone)
-    held = [decode_object(content).siblings for content in cluster.copies("k").values()]
-    assert [[one.value for one in siblings] for siblings in held].count([b"successor"]) >= w
+    assert isinstance(cluster.await_reply(overwrite.id), PutDone)
+    replica_siblings = [
+        decode_object(content).siblings for content in cluster.primary_records("k").values()
+    ]
+    assert [[sibling.value for sibling in siblings] for siblings in replica_siblings].count(
+        [b"successor"]
+    ) >= w
 
 
 def test_it_is_not_acknowledged_if_its_successor_leaves_the_older_value():
-    """To end that without a dot of its own could lose a write."""
+    """Superseding the older value without a new dot could lose a write."""
     cluster, overwrite = between_its_rounds()
     cluster.tap = lambda sender, receiver, message: (
         not (isinstance(message, ReplicaPut) and message.report)
     )
     cluster.send("n3", cluster.put_request("k", "successor", client=2))
-    reply = cluster.answer(overwrite.id)
+    reply = cluster.await_reply(overwrite.id)
     assert failure_of(reply) == FailureKind.INDETERMINATE
     assert "could not be replaced" in reply.message
     assert values(cluster, "k") == {b"older", b"successor"}
@@ -158,7 +165,7 @@ def test_a_retry_is_acknowledged_beside_a_younger_version(cluster):
 
 @pytest.mark.parametrize("attempt", [0, 1], ids=["in its second round", "as a retry"])
 def test_a_retry_is_acknowledged_if_the_put_has_superseded_what_a_read_quorum_held(attempt):
-    """What that quorum lacked may stay, however old it is."""
+    """A version that the read quorum lacked may remain, regardless of its age."""
     cluster = SimulatedCluster(3)
     cluster.isolate(["n3"])
     cluster.put("n3", "k", "hidden", kind=PutKind.BLIND, w=1)
@@ -180,12 +187,12 @@ def test_the_only_version_is_not_older_than_the_write_whatever_its_stamp():
 
 @pytest.mark.slow
 def test_no_overwrite_of_a_busy_key_fails_in_a_sound_cluster():
-    cluster, chance = SimulatedCluster(3), random.Random(1)
+    cluster, rng = SimulatedCluster(3), random.Random(1)
     sent = []
     for number in range(1, 301):
         sent.append(cluster.put_request("k", f"v{number}", client=number))
-        cluster.send(chance.choice(list(cluster.hosts)), sent[-1])
-        cluster.run_for(chance.expovariate(300))
+        cluster.send(rng.choice(list(cluster.hosts)), sent[-1])
+        cluster.run_for(rng.expovariate(300))
     assert all(isinstance(cluster.await_reply(request.id), PutDone) for request in sent)
 
 
@@ -200,7 +207,7 @@ def test_an_overwrite_that_waits_for_witnesses_does_not_complain_of_acknowledgem
     cluster = SimulatedCluster(3, w=1, r=3)
     cluster.put("n1", "k", "old", w=3)
     cluster.cut.update({("n1", "n2")})
-    cluster.put("n1", "k", "newer")  # n2 misses it, and will say so
+    cluster.put("n1", "k", "newer")  # n2 misses this write and will report that.
     cluster.heal()
     cluster.cut.update({("n3", "n1"), ("n3", "n2")})
     reply = cluster.put("n1", "k", "new")

@@ -1,4 +1,4 @@
-"""Puts and gets through the coordinators of a virtual cluster."""
+"""Tests for puts and gets through the coordinators of a simulated cluster."""
 
 import pytest
 
@@ -66,7 +66,7 @@ def test_a_key_deleted_twice_from_one_context_is_no_conflict(cluster):
     context = token_of(cluster, "k", cluster.put("n1", "k", "base"))
     for _ in range(2):
         done = cluster.put("n2", "k", None, kind=PutKind.CONTEXT, context=context)
-    assert len(decode_object(cluster.copies("k")["n2"]).siblings) == 2
+    assert len(decode_object(cluster.primary_records("k")["n2"]).siblings) == 2
     assert done.siblings == 1
 
 
@@ -78,9 +78,9 @@ def test_two_blind_puts_leave_two_siblings(cluster):
 
 def test_a_context_of_another_key_is_refused_and_nothing_is_stored(cluster):
     context = token_of(cluster, "one", cluster.put("n1", "one", "v"))
-    refused = cluster.put("n1", "two", "v", kind=PutKind.CONTEXT, context=context)
-    assert failure_of(refused) == FailureKind.WRONG_CONTEXT
-    assert set(cluster.copies("two").values()) == {None}
+    rejection = cluster.put("n1", "two", "v", kind=PutKind.CONTEXT, context=context)
+    assert failure_of(rejection) == FailureKind.WRONG_CONTEXT
+    assert set(cluster.primary_records("two").values()) == {None}
 
 
 def test_a_put_without_reachable_quorum_is_unavailable_and_leaves_no_trace(cluster):
@@ -92,20 +92,20 @@ def test_a_put_without_reachable_quorum_is_unavailable_and_leaves_no_trace(clust
     cluster.start("n2")
     cluster.start("n3")
     cluster.run_for(10)
-    assert set(cluster.copies("k").values()) == {None}
+    assert set(cluster.primary_records("k").values()) == {None}
 
 
 def test_a_put_that_loses_its_quorum_after_storing_is_indeterminate(cluster):
     cluster.isolate(["n1"])
     reply = cluster.put("n1", "k", "maybe", kind=PutKind.BLIND)
     assert failure_of(reply) == FailureKind.INDETERMINATE
-    assert cluster.copies("k")["n1"] is not None
+    assert cluster.primary_records("k")["n1"] is not None
 
 
 def test_a_retry_that_cannot_read_is_unavailable_because_nothing_was_stored(cluster):
     cluster.isolate(["n1"])
     assert failure_of(cluster.put("n1", "k", "never", attempt=1)) == FailureKind.UNAVAILABLE
-    assert set(cluster.copies("k").values()) == {None}
+    assert set(cluster.primary_records("k").values()) == {None}
 
 
 def test_an_overwriting_put_that_fewer_than_r_can_vouch_for_is_unavailable_in_strict_mode():
@@ -141,16 +141,16 @@ def test_a_request_is_forwarded_once_to_a_node_that_holds_the_key():
 
 def test_a_put_that_may_not_be_forwarded_is_coordinated_or_refused():
     cluster = SimulatedCluster(5)
-    refused = cluster.put(outsider_of(cluster, "k"), "k", "v", may_forward=False)
-    assert failure_of(refused) == FailureKind.NOT_OWNER
+    rejection = cluster.put(outsider_of(cluster, "k"), "k", "v", may_forward=False)
+    assert failure_of(rejection) == FailureKind.NOT_OWNER
     cluster.run_for(1)
     assert not any(cluster.primary_records("k").values())
-    owner = next(iter(cluster.primary_records("k")))
-    assert isinstance(cluster.put(owner, "k", "v", may_forward=False), PutDone)
+    replica = next(iter(cluster.primary_records("k")))
+    assert isinstance(cluster.put(replica, "k", "v", may_forward=False), PutDone)
 
 
 def test_a_forwarded_put_whose_target_is_silent_is_left_to_its_client():
-    """An answer that nobody knows the fate of the put would end it; silence lets it go on."""
+    """An indeterminate reply would end the request, whereas silence lets the client retry."""
     cluster = SimulatedCluster(5)
     outsider = outsider_of(cluster, "k")
     cluster.tap = lambda sender, receiver, message: not isinstance(message, Forward)
@@ -164,7 +164,7 @@ def test_a_forwarded_put_whose_target_is_silent_is_left_to_its_client():
 
 
 def test_a_forwarded_put_that_reaches_a_later_life_of_its_target_is_refused():
-    """It may be a second copy of a message that the earlier life has answered."""
+    """The message may duplicate one that the previous generation already handled."""
     cluster = SimulatedCluster(5)
     cluster.run_for(2)
     outsider = outsider_of(cluster, "k")
@@ -173,20 +173,20 @@ def test_a_forwarded_put_that_reaches_a_later_life_of_its_target_is_refused():
     [(_, target, forward)] = forwards
     restart(cluster, target)
     cluster.run_for(1)
-    answers = watch(cluster, ReplicaRefused, ForwardReply)
+    replies = watch(cluster, ReplicaRefused, ForwardReply)
     say(cluster, outsider, target, forward)
-    assert [type(one) for _, _, one in answers] == [ReplicaRefused]
+    assert [type(reply) for _, _, reply in replies] == [ReplicaRefused]
 
 
 @pytest.mark.parametrize("seed", range(3))
 def test_a_request_is_not_handed_to_an_owner_that_owes_an_answer(seed):
-    """It may be silent for longer than a request takes before it counts as unreachable."""
+    """A replica can be silent for longer than a request timeout before it is marked unreachable."""
     cluster = SimulatedCluster(5, seed=seed)
     paused, *others = cluster.primary_records("k")
     outsider = outsider_of(cluster, "k")
     cluster.pause(paused)
-    owed_s = cluster.node(outsider).parts.membership.liveness.awaiting_since_s
-    assert cluster.run_until(lambda: set(owed_s) == {paused})
+    awaiting = cluster.node(outsider).parts.membership.liveness.awaiting_since_s
+    assert cluster.run_until(lambda: set(awaiting) == {paused})
     assert cluster.can_reach(outsider, paused)
     for _ in range(5):
         done = cluster.put(outsider, "k", "v")
@@ -197,11 +197,11 @@ def test_a_read_mends_every_replica_that_differs(cluster):
     cluster.tap = losing("n3", ReplicaPut, HandoffPut)
     cluster.put("n1", "k", "v")
     cluster.run_for(5)
-    assert cluster.copies("k")["n3"] is None
+    assert cluster.primary_records("k")["n3"] is None
     cluster.tap = None
     assert values(cluster.get("n1", "k")) == ["v"]
     assert cluster.run_until(lambda: agree_on(cluster, "k"), 5)
-    assert None not in cluster.copies("k").values()
+    assert None not in cluster.primary_records("k").values()
 
 
 def test_a_tombstone_is_repaired_like_any_other_version(cluster):
@@ -213,21 +213,21 @@ def test_a_tombstone_is_repaired_like_any_other_version(cluster):
     cluster.tap = None
     assert values(cluster.get("n2", "k")) == []
     assert cluster.run_until(lambda: agree_on(cluster, "k"), 5)
-    assert decode_object(cluster.copies("k")["n3"]).deleted
+    assert decode_object(cluster.primary_records("k")["n3"]).deleted
 
 
 def test_a_blocking_read_answers_only_once_the_merge_is_at_a_quorum(cluster):
     cluster.tap = lambda sender, receiver, message: not isinstance(message, ReplicaPut)
     cluster.put("n1", "k", "v", kind=PutKind.BLIND, w=1)
-    held = []
+    dropped = []
     cluster.tap = lambda sender, receiver, message: (
-        held.append(message) or False if isinstance(message, ReplicaPut) else True
+        dropped.append(message) or False if isinstance(message, ReplicaPut) else True
     )
     reply = cluster.get("n1", "k", repair=RepairMode.BLOCKING)
-    assert failure_of(reply) == FailureKind.UNAVAILABLE and held
+    assert failure_of(reply) == FailureKind.UNAVAILABLE and dropped
     cluster.tap = None
     assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["v"]
-    assert sum(copy is not None for copy in cluster.copies("k").values()) >= 2
+    assert sum(record is not None for record in cluster.primary_records("k").values()) >= 2
 
 
 def test_a_blocking_read_counts_the_copy_of_its_coordinator_once_that_is_mended(cluster):
@@ -261,7 +261,7 @@ def test_a_replica_acknowledges_only_what_its_disk_has(cluster):
     for name in cluster.hosts:
         cluster.start(name)
     assert sorted(sender for sender, _, _ in acks) == ["n2", "n3"]
-    assert None not in cluster.copies("k").values()
+    assert None not in cluster.primary_records("k").values()
 
 
 def test_a_replica_whose_copy_is_damaged_is_no_evidence_of_absence(cluster):
@@ -271,14 +271,14 @@ def test_a_replica_whose_copy_is_damaged_is_no_evidence_of_absence(cluster):
     assert failure_of(cluster.get("n1", "k")) == FailureKind.UNAVAILABLE
     assert values(cluster.get("n3", "k", r=1)) == ["v"]
     cluster.run_for(1)
-    assert values(cluster.get("n1", "k", r=3)) == ["v"], "the read repaired the damaged copies"
+    assert values(cluster.get("n1", "k", r=3)) == ["v"], "read repair replaced the corrupt records"
 
 
 def test_a_put_over_a_damaged_copy_uses_a_new_actor(cluster):
     cluster.put("n1", "k", "v", w=3)
     damage(cluster, "n1", "k")
     assert isinstance(cluster.put("n1", "k", "w"), PutDone)
-    stored = decode_object(cluster.copies("k")["n1"])
+    stored = decode_object(cluster.primary_records("k")["n1"])
     assert [s.actor for s in stored.siblings] == ["n1#2"]
     replica = cluster.node("n1").parts.replica
     assert cluster.run_until(

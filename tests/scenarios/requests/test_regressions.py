@@ -1,4 +1,4 @@
-"""Cases that the simulation found, as short stories of their own."""
+"""Regression tests for bugs that the simulation found."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ def test_a_get_that_misses_its_quorum_still_mends_whoever_could_not_answer(clust
     damage(cluster, "n3", "k")
     assert failure_of(cluster.get("n1", "k", r=3)) == FailureKind.UNAVAILABLE
     cluster.run_for(1)
-    copies = cluster.copies("k")
-    assert copies["n3"] == copies["n1"] is not None
+    records = cluster.primary_records("k")
+    assert records["n3"] == records["n1"] is not None
 
 
 def test_a_blocking_get_with_r_one_answers_for_all_replicas_or_not_at_all():
@@ -39,7 +39,7 @@ def test_a_blocking_get_with_r_one_answers_for_all_replicas_or_not_at_all():
 
 
 def test_a_blocking_get_answers_with_what_it_repaired_and_not_with_what_came_meanwhile(cluster):
-    """Only n3 has that, so the next read of n1 and n2 would go back."""
+    """Only n3 has the late value, so returning it would make a read of n1 and n2 non-monotonic."""
     write_behind_back(cluster, "n1", "k", b"repaired")
     write_behind_back(cluster, "n3", "k", b"late")
     cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=0.1)
@@ -54,7 +54,7 @@ def test_a_network_that_repeats_messages_does_not_apply_a_forwarded_put_twice():
     assert isinstance(cluster.put(via, "k", "v", kind=PutKind.BLIND), PutDone)
     cluster.run_for(2)
     assert {
-        len(decode_object(copy).siblings) for copy in cluster.primary_records("k").values()
+        len(decode_object(record).siblings) for record in cluster.primary_records("k").values()
     } == {1}
 
 
@@ -64,24 +64,24 @@ def test_a_put_forwarded_to_an_earlier_life_of_a_node_is_refused_by_the_next():
     target = next(iter(cluster.primary_records("k")))
     restart(cluster, target)
     cluster.run_for(1)
-    refusals = watch(cluster, ReplicaRefused)
+    rejections = watch(cluster, ReplicaRefused)
     forward = Forward(77, cluster.put_request("k", "v"), target_generation=1)
     epoch = cluster.node(target).ring_epoch
     cluster.arrive(target, PeerFrame(sender, epoch, [forward]))
     cluster.run_for(1)
-    assert 77 in {one.id for _, _, one in refusals}
+    assert 77 in {rejection.id for _, _, rejection in rejections}
     assert set(cluster.primary_records("k").values()) == {None}
 
 
 def test_the_answer_to_a_retry_does_not_claim_to_have_seen_what_came_after_the_put(cluster):
     assert isinstance(cluster.put("n1", "k", "first", client=9, sequence=1), PutDone)
     later = cluster.put("n2", "k", "later", client=8)
-    answer = cluster.put("n3", "k", "first", client=9, sequence=1, attempt=1)
-    assert isinstance(answer, PutDone) and isinstance(later, PutDone)
-    newest = decode_object(cluster.copies("k")["n2"]).siblings[0]
+    retry = cluster.put("n3", "k", "first", client=9, sequence=1, attempt=1)
+    assert isinstance(retry, PutDone) and isinstance(later, PutDone)
+    newest = decode_object(cluster.primary_records("k")["n2"]).siblings[0]
     assert newest.value == b"later"
     assert decode_context(later.context).covers(*newest.dot)
-    assert not decode_context(answer.context).covers(*newest.dot)
+    assert not decode_context(retry.context).covers(*newest.dot)
 
 
 def test_a_copy_on_a_restored_disk_mints_under_a_new_actor(cluster):
@@ -97,7 +97,7 @@ def test_a_copy_on_a_restored_disk_mints_under_a_new_actor(cluster):
     cluster.put("n1", "k", "new", w=3, kind=PutKind.BLIND)
     done = cluster.get("n2", "k", r=2)
     assert sorted(values(done)) == ["lost with the disk", "new"]
-    dots = [one.dot for one in decode_object(done.content).siblings]
+    dots = [sibling.dot for sibling in decode_object(done.content).siblings]
     assert len({dot.actor for dot in dots}) == 2
 
 
@@ -105,14 +105,14 @@ def test_a_backup_of_the_present_generation_repeats_no_dot_and_counts_in_no_read
     cluster.put("n1", "k", "old", w=3)
     image = cluster.hosts["n1"].storage.image()
     cut_off(cluster, "n3")
-    cluster.put("n1", "k", "lost with the disk")  # n2 has it as well
+    cluster.put("n1", "k", "lost with the disk")  # n2 also stores this write.
     cluster.kill("n1")
     cluster.restore("n1", image)
     cluster.heal()
     cluster.isolate(["n2"])
     cluster.start("n1")
     cluster.run_for(8)
-    assert isinstance(cluster.get("n3", "k"), Failed), "n1 has forgotten what it acknowledged"
+    assert isinstance(cluster.get("n3", "k"), Failed), "n1 has lost a write that it acknowledged"
     cluster.put("n1", "k", "new", w=1, kind=PutKind.BLIND)
     cluster.heal()
     assert cluster.run_until(lambda: not cluster.node("n1").parts.authority.rebuilding, 60)

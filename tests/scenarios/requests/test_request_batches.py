@@ -1,4 +1,4 @@
-"""Requests of one frame share messages and a quorum."""
+"""Tests that requests in one frame share replica messages and a quorum."""
 
 from __future__ import annotations
 
@@ -30,26 +30,26 @@ def test_puts_and_gets_of_a_frame_travel_in_one_message_to_each_replica(
 ) -> None:
     tap = Tap(cluster)
     done = ask(cluster, *puts(cluster, *KEYS))
-    assert all(isinstance(one, PutDone) and one.siblings == 1 for one in done)
+    assert all(isinstance(reply, PutDone) and reply.siblings == 1 for reply in done)
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (2, 0)
     read = ask(cluster, *gets(cluster, *KEYS))
-    assert [values(one) for one in read] == [[f"v of {key}"] for key in KEYS]
+    assert [values(reply) for reply in read] == [[f"v of {key}"] for key in KEYS]
     assert (tap.kinds[ReplicaGets], tap.kinds[ReplicaGet]) == (2, 0)
-    assert all(isinstance(one, GetDone) and "n1" in one.replied for one in read)
+    assert all(isinstance(reply, GetDone) and "n1" in reply.replied for reply in read)
     cluster.run_for(0.1)
     assert agree_on(cluster, *KEYS)
     assert in_flight(cluster) == 0
 
 
 def test_a_mixed_frame_reads_what_its_own_puts_wrote_here(cluster: SimulatedCluster) -> None:
-    answers = ask(cluster, *puts(cluster, "a", "b"), *gets(cluster, "a", "b"))
-    assert [values(one) for one in answers[2:]] == [["v of a"], ["v of b"]]
+    replies = ask(cluster, *puts(cluster, "a", "b"), *gets(cluster, "a", "b"))
+    assert [values(reply) for reply in replies[2:]] == [["v of a"], ["v of b"]]
 
 
 def test_blind_puts_of_one_key_in_a_frame_are_siblings(cluster: SimulatedCluster) -> None:
     requests = puts(cluster, "k", "k", "k", kind=PutKind.BLIND)
     done = ask(cluster, *requests)
-    assert [one.siblings for one in done if isinstance(one, PutDone)] == [1, 2, 3]
+    assert [reply.siblings for reply in done if isinstance(reply, PutDone)] == [1, 2, 3]
     assert len(values(cluster.get("n2", "k"))) == 3
 
 
@@ -73,9 +73,9 @@ def test_an_overwrite_waits_for_r_witnesses_even_where_w_is_one() -> None:
 def test_a_retry_among_other_puts_is_looked_up_and_applied_once(cluster: SimulatedCluster) -> None:
     (first,) = puts(cluster, "k", kind=PutKind.BLIND)
     ask(cluster, first)
-    again = msgspec.structs.replace(first, id=first.id + 5000, attempt=1)
-    done = ask(cluster, *puts(cluster, "a"), again, *puts(cluster, "b"))
-    assert all(isinstance(one, PutDone) for one in done)
+    retry = msgspec.structs.replace(first, id=first.id + 5000, attempt=1)
+    done = ask(cluster, *puts(cluster, "a"), retry, *puts(cluster, "b"))
+    assert all(isinstance(reply, PutDone) for reply in done)
     assert values(cluster.get("n2", "k")) == ["v of k"]
     stored = decode_object(cluster.primary_records("k")["n1"] or b"")
     assert [counter for _, counter, _ in stored.context.vector] == [1]
@@ -88,9 +88,9 @@ def test_where_a_copy_is_doubted_no_get_of_the_frame_counts_it_as_evidence(
     cluster.run_for(0.1)
     cluster.cut.add(("n3", "n1"))
     cluster.node("n1").parts.authority.mark_unverified(b"a")
-    doubted, sound = ask(cluster, *gets(cluster, "a", "b"))
-    assert failure_of(doubted) == FailureKind.UNAVAILABLE
-    assert isinstance(sound, GetDone)
+    unverified, verified = ask(cluster, *gets(cluster, "a", "b"))
+    assert failure_of(unverified) == FailureKind.UNAVAILABLE
+    assert isinstance(verified, GetDone)
 
 
 def test_a_damaged_copy_is_no_evidence_for_a_get_of_a_frame(cluster: SimulatedCluster) -> None:
@@ -98,8 +98,8 @@ def test_a_damaged_copy_is_no_evidence_for_a_get_of_a_frame(cluster: SimulatedCl
     cluster.isolate(["n3"])
     damage(cluster, "n1", KEYS[0])
     damage(cluster, "n2", KEYS[1])
-    answers = ask(cluster, *gets(cluster, *KEYS[:3]))
-    assert [type(one) for one in answers] == [Failed, Failed, GetDone]
+    replies = ask(cluster, *gets(cluster, *KEYS[:3]))
+    assert [type(reply) for reply in replies] == [Failed, Failed, GetDone]
 
 
 def test_a_frame_of_overwrites_that_comes_twice_is_applied_once(cluster: SimulatedCluster) -> None:
@@ -136,8 +136,8 @@ def test_a_get_that_asks_for_something_special_goes_alone(
     tap = Tap(cluster)
     first, second, third = gets(cluster, *KEYS[:3])
     odd = msgspec.structs.replace(second, **special)
-    answers = ask(cluster, first, odd, third)
-    assert all(isinstance(one, GetDone) for one in answers)
+    replies = ask(cluster, first, odd, third)
+    assert all(isinstance(reply, GetDone) for reply in replies)
     assert tap.kinds[ReplicaGet] == 2
     assert tap.kinds[ReplicaGets] == 2
 
@@ -149,8 +149,8 @@ def test_bad_requests_of_a_frame_are_refused_and_the_others_done(cluster: Simula
         ClientPut(901, b"k", b"v", 7, good[0].deadline_ms, 1, 901, 0),
         ClientGet(902, b"x" * 2000, good[0].deadline_ms),
     ]
-    answers = ask(cluster, good[0], *bad, good[1])
-    assert [type(one) for one in answers] == [PutDone, Failed, Failed, Failed, PutDone]
+    replies = ask(cluster, good[0], *bad, good[1])
+    assert [type(reply) for reply in replies] == [PutDone, Failed, Failed, Failed, PutDone]
 
 
 def test_beyond_the_limit_of_requests_in_flight_each_is_weighed_alone(
@@ -163,8 +163,8 @@ def test_beyond_the_limit_of_requests_in_flight_each_is_weighed_alone(
     cluster.send("n1", *gets(cluster, *KEYS))
     cluster.run_for(0.01)
     assert in_flight(cluster) == 5
-    refused = [one for one in cluster.replies.values() if isinstance(one, Failed)]
-    assert [one.kind for one in refused] == [FailureKind.OVERLOADED] * 3
+    rejections = [reply for reply in cluster.replies.values() if isinstance(reply, Failed)]
+    assert [reply.kind for reply in rejections] == [FailureKind.OVERLOADED] * 3
 
 
 def test_batches_have_a_bounded_length_and_size(
@@ -179,7 +179,7 @@ def test_batches_have_a_bounded_length_and_size(
     monkeypatch.setattr(batch, "BATCH_MAX", 100)
     monkeypatch.setattr(batch, "BATCH_BYTES_MAX", 1)
     ask(cluster, *puts(cluster, *KEYS, value="new"))
-    assert tap.kinds[ReplicaPuts] == 2 * 3 + 2 * len(KEYS), "each is too large for any company"
+    assert tap.kinds[ReplicaPuts] == 2 * 3 + 2 * len(KEYS), "each put fills its own batch"
     ask(cluster, *gets(cluster, *KEYS))
     assert tap.kinds[ReplicaGets] == 2 * 3 + 2 * len(KEYS)
 
@@ -189,8 +189,8 @@ def test_a_batch_is_never_larger_than_a_frame_may_be() -> None:
     cluster = SimulatedCluster(3, limits=limits)
     batches = watch(cluster, ReplicaPuts)
     done = ask(cluster, *puts(cluster, *KEYS, value="x" * 3_000))
-    assert all(isinstance(one, PutDone) for one in done)
-    sizes = [sum(len(put[0]) + len(put[1]) for put in one.puts) for _, _, one in batches]
+    assert all(isinstance(message, PutDone) for message in done)
+    sizes = [sum(len(put[0]) + len(put[1]) for put in message.puts) for _, _, message in batches]
     assert len(sizes) == 2 * 4
     assert max(sizes) <= 8_000
 
@@ -200,7 +200,7 @@ def test_while_an_owner_is_away_requests_go_alone(cluster: SimulatedCluster) -> 
     cluster.run_for(0.1)
     tap = Tap(cluster)
     done = ask(cluster, *puts(cluster, *KEYS))
-    assert all(isinstance(one, PutDone) and one.degraded for one in done)
+    assert all(isinstance(reply, PutDone) and reply.degraded for reply in done)
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (0, len(KEYS))
 
 
@@ -210,8 +210,8 @@ def test_five_nodes_make_one_batch_for_each_set_of_owners() -> None:
     tap = Tap(cluster)
     parts = cluster.node("n1").parts
     done = ask(cluster, *puts(cluster, *keys))
-    assert all(isinstance(one, PutDone) for one in done)
+    assert all(isinstance(reply, PutDone) for reply in done)
     rows = [parts.ring.map.owners[parts.ring.map.partition_of(key.encode())] for key in keys]
     sets = {frozenset(row) for row in rows if "n1" in row}
     assert tap.kinds[ReplicaPuts] == 2 * len(sets)
-    assert all(values(one) for one in ask(cluster, *gets(cluster, *keys)))
+    assert all(values(reply) for reply in ask(cluster, *gets(cluster, *keys)))

@@ -1,4 +1,4 @@
-"""Keys out of a backup, put back through the coordinators of a virtual cluster."""
+"""Tests for restoring keys from a backup through the coordinators of a simulated cluster."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_a_restored_key_takes_the_place_of_what_was_seen_and_lives_on(cluster: S
     cluster.send("n3", retry)
     assert isinstance(cluster.await_reply(retry.id), PutDone)
     cluster.run_for(1)
-    assert values(cluster.get("n1", "k")) == ["green"], "a late retry brings nothing back"
+    assert values(cluster.get("n1", "k")) == ["green"], "a late retry must not resurrect the backup"
     for name in ("n1", "n2", "n3"):
         cluster.put(name, "k", name, kind=PutKind.BLIND)
     assert sorted(values(cluster.get("n1", "k", r=3))) == ["green", "n1", "n2", "n3"]
@@ -46,14 +46,14 @@ def test_a_restored_key_takes_the_place_of_what_was_seen_and_lives_on(cluster: S
 
 
 def test_a_restored_key_that_is_malformed_leaves_no_trace(cluster: SimulatedCluster):
-    unread = encode_token(
+    empty_token = encode_token(
         encode_context(EMPTY_CONTEXT), cluster_id=cluster.config.cluster_id, key=b"k"
     )
     too_large = b"x" * (cluster.config.limits.record_bytes_max + 1)
     for context, content, kind in (
         (b"", encode_backup_object(KEPT), FailureKind.WRONG_CONTEXT),
-        (unread, b"nonsense", FailureKind.INVALID),
-        (unread, too_large, FailureKind.TOO_LARGE),
+        (empty_token, b"nonsense", FailureKind.INVALID),
+        (empty_token, too_large, FailureKind.TOO_LARGE),
     ):
         request = restore_request(cluster, context, content)
         cluster.send("n1", request)

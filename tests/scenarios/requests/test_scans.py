@@ -1,4 +1,4 @@
-"""Scans through the coordinators of a virtual cluster: no page leaves a key out silently."""
+"""Tests that scans in a simulated cluster never silently omit a key."""
 
 import pytest
 
@@ -14,14 +14,14 @@ from tests.scenarios.responses import failure_of
 
 
 def scan_all(cluster, via, **options):
-    found, place = {}, (0, b"")
-    while place[0] >= 0:
-        page = expect_reply(cluster.scan(via, place, **options), ScanDone)
+    found, position = {}, (0, b"")
+    while position[0] >= 0:
+        page = expect_reply(cluster.scan(via, position, **options), ScanDone)
         for name, content in page.entries:
             assert name not in found
             found[name] = [s.value for s in decode_object(content).siblings]
-        assert (page.next_partition, page.next_key) > place or page.next_partition == -1
-        place = page.next_partition, page.next_key
+        assert (page.next_partition, page.next_key) > position or page.next_partition == -1
+        position = page.next_partition, page.next_key
     return found
 
 
@@ -58,12 +58,12 @@ def test_a_scan_for_conflicts_reads_no_other_keys(cluster, monkeypatch: pytest.M
         cluster.put("n1", key, "one", kind=PutKind.BLIND, w=3)
         cluster.put("n1", key, "two", kind=PutKind.BLIND, w=3)
     cluster.put("n1", "settled", "three", w=3)
-    cluster.run_for(2)  # the trees are built
+    cluster.run_for(2)  # Wait for the Merkle trees to be built.
 
-    def scanned(*_: object, **__: object) -> None:
+    def fail_scan(*_: object, **__: object) -> None:
         raise AssertionError("a scan for conflicts reads every record")
 
-    monkeypatch.setattr(MemoryStorageEngine, "scan", scanned)
+    monkeypatch.setattr(MemoryStorageEngine, "scan", fail_scan)
     page = cluster.scan("n2", conflicts_only=True)
     assert isinstance(page, ScanDone)
     assert {key for key, _ in page.entries} == {b"torn", b"rent"}
@@ -85,12 +85,12 @@ def test_a_local_scan_needs_a_majority_of_its_own_center_and_nobody_else():
 
 
 def test_a_page_under_way_when_owners_change_is_read_again():
-    stage = Stage()
-    cluster = stage.cluster
-    cluster.put(stage.c, KEY, "v")
-    stage.lose(ReplicaScanReply, to=[stage.c])
-    cluster.send(stage.c, ClientScan(9000, 0, b"", b"", 64, cluster.now.wall_ms + 5000))
+    move = Stage()
+    cluster = move.cluster
+    cluster.put(move.c, KEY, "v")
+    move.lose(ReplicaScanReply, to=[move.c])
+    cluster.send(move.c, ClientScan(9000, 0, b"", b"", 64, cluster.now.wall_ms + 5000))
     cluster.run_for(0.01)
-    stage.lose((), to=[])
-    stage.learn(stage.pending)
+    move.lose((), to=[])
+    move.learn(move.pending)
     assert KEY.encode() in dict(expect_reply(cluster.await_reply(9000), ScanDone).entries)

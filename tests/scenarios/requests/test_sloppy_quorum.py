@@ -1,4 +1,4 @@
-"""Sloppy quorums, stand-ins and hinted handoff in a virtual cluster."""
+"""Tests for sloppy quorums, fallback nodes and hinted handoff in a simulated cluster."""
 
 import pytest
 
@@ -18,13 +18,13 @@ def values_in(content):
 
 
 def key_owned_by(cluster, *owners, prefix="k"):
-    """A key whose first owners are exactly these, in any order."""
+    """Return a key whose primary replicas are exactly these nodes, in any order."""
     keys = (f"{prefix}{number}" for number in range(100_000))
-    return next(key for key in keys if set(cluster.copies(key)) == set(owners))
+    return next(key for key in keys if set(cluster.primary_records(key)) == set(owners))
 
 
 def without_n3(nodes, mode="sloppy", **options):
-    """A cluster whose other nodes have noticed that n3 was killed."""
+    """Return a cluster whose other nodes have detected that n3 was killed."""
     cluster = SimulatedCluster(nodes, mode=mode, **options)
     cluster.kill("n3")
     cluster.run_for(0.1)
@@ -44,13 +44,13 @@ def test_a_hint_is_delivered_when_its_target_returns_and_the_stand_in_forgets_it
     cluster = without_n3(5)
     key = key_owned_by(cluster, "n1", "n2", "n3")
     done = cluster.put("n1", key, "v", w=3)
-    (stand_in,) = done.hinted
+    (fallback,) = done.hinted
     assert hints(cluster) == 1
     cluster.start("n3")
     assert cluster.run_until(lambda: hints(cluster) == 0, 10)
-    assert values_in(cluster.copies(key)["n3"]) == ["v"]
+    assert values_in(cluster.primary_records(key)["n3"]) == ["v"]
     partition = cluster.ring.partition_of(key.encode())
-    storage = cluster.hosts[stand_in].storage
+    storage = cluster.hosts[fallback].storage
     assert cluster.run_until(lambda: storage.get(partition, key.encode()) is None, 10)
 
 
@@ -60,7 +60,7 @@ def test_strict_mode_keeps_hints_that_do_not_count():
     assert failure_of(cluster.put("n1", "k", "w", w=3)) == FailureKind.UNAVAILABLE
     cluster.start("n3")
     assert cluster.run_until(lambda: hints(cluster) == 0, 10)
-    assert values_in(cluster.copies("k")["n3"]) == ["v"]
+    assert values_in(cluster.primary_records("k")["n3"]) == ["v"]
 
 
 def test_both_sides_of_a_partition_accept_writes_and_every_replica_ends_with_both_siblings():
@@ -76,15 +76,15 @@ def test_both_sides_of_a_partition_accept_writes_and_every_replica_ends_with_bot
         assert left.degraded or right.degraded
     cluster.heal()
 
-    def settled():
+    def has_converged():
         return all(
-            copy is not None and values_in(copy) == ["left", "right"]
+            record is not None and values_in(record) == ["left", "right"]
             for number in range(20)
-            for copy in cluster.primary_records(f"k{number}").values()
+            for record in cluster.primary_records(f"k{number}").values()
         )
 
     assert cluster.run_until(lambda: hints(cluster) == 0, 30)
-    assert cluster.run_until(settled, 10)
+    assert cluster.run_until(has_converged, 10)
 
 
 def test_in_strict_mode_the_minority_refuses_and_its_values_are_never_read():
@@ -121,7 +121,7 @@ def test_all_hints_arrive_though_the_holder_or_the_target_dies_in_the_middle_of_
     cluster.start(name)
     assert cluster.run_until(lambda: hints(cluster) == 0, 60)
     for number in range(100):
-        assert values_in(cluster.copies(f"k{number}")["n3"]) == [f"v{number}"]
+        assert values_in(cluster.primary_records(f"k{number}")["n3"]) == [f"v{number}"]
 
 
 def test_a_hint_stays_until_its_very_content_is_acknowledged():
@@ -130,7 +130,7 @@ def test_a_hint_stays_until_its_very_content_is_acknowledged():
     cluster.tap = lambda sender, receiver, message: not isinstance(message, HandoffAck)
     cluster.start("n3")
     cluster.run_for(5)
-    assert values_in(cluster.copies("k")["n3"]) == ["old"] and hints(cluster) >= 1
+    assert values_in(cluster.primary_records("k")["n3"]) == ["old"] and hints(cluster) >= 1
     cluster.tap = lambda sender, receiver, message: not isinstance(message, HandoffPut)
     cluster.kill("n3")
     cluster.put("n1", "k", "new")
@@ -139,7 +139,7 @@ def test_a_hint_stays_until_its_very_content_is_acknowledged():
     assert hints(cluster) >= 1
     cluster.tap = None
     assert cluster.run_until(lambda: hints(cluster) == 0, 10)
-    assert values_in(cluster.copies("k")["n3"]) == ["new"]
+    assert values_in(cluster.primary_records("k")["n3"]) == ["new"]
 
 
 def test_hints_for_one_key_merge_into_one():
@@ -151,7 +151,9 @@ def test_hints_for_one_key_merge_into_one():
 
 def test_a_node_at_its_hint_limit_refuses_to_stand_in_and_counts_what_it_drops():
     cluster = without_n3(5, limits=LimitsConfig(hints_bytes_max=1))
-    first, second = (key_owned_by(cluster, "n1", "n2", "n3", prefix=one) for one in ("k", "other"))
+    first, second = (
+        key_owned_by(cluster, "n1", "n2", "n3", prefix=prefix) for prefix in ("k", "other")
+    )
     for key in (first, second):
         for _ in range(4):
             cluster.put("n1", key, "v", w=2, kind=PutKind.BLIND)
@@ -163,16 +165,16 @@ def test_a_node_at_its_hint_limit_refuses_to_stand_in_and_counts_what_it_drops()
 def test_held_hints_wait_until_they_are_released():
     cluster = without_n3(3)
     cluster.put("n1", "k", "v")
-    cluster.node("n1").parts.handoff.hold(True)
+    cluster.node("n1").parts.handoff.set_paused(True)
     cluster.start("n3")
     cluster.run_for(10)
     assert cluster.node("n1").parts.handoff.count == 1
-    cluster.node("n1").parts.handoff.hold(False)
+    cluster.node("n1").parts.handoff.set_paused(False)
     assert cluster.run_until(lambda: hints(cluster) == 0, 10)
 
 
 def test_a_node_brings_no_hints_home_while_its_disk_is_full():
-    """To note that they are gone takes room."""
+    """Recording a hint's deletion requires disk space."""
     cluster = without_n3(3)
     cluster.put("n1", "k", "v")
     cluster.hosts["n1"].storage.full = True
@@ -184,7 +186,7 @@ def test_a_node_brings_no_hints_home_while_its_disk_is_full():
 
 
 def test_a_hint_outlives_the_record_that_had_it():
-    """The copy that takes the place of a damaged one is brought to who missed the key."""
+    """The record that replaces the corrupt one is delivered to the hint's target."""
     cluster = without_n3(3)
     cluster.put("n1", "k", "v")
     damage(cluster, "n1", "k")
@@ -192,7 +194,7 @@ def test_a_hint_outlives_the_record_that_had_it():
     cluster.tap = lambda sender, _, message: sender == "n1" or not isinstance(message, HandoffPut)
     cluster.start("n3")
     assert cluster.run_until(lambda: cluster.node("n1").parts.handoff.count == 0, 20)
-    assert values_in(cluster.copies("k")["n3"]) == ["w"]
+    assert values_in(cluster.primary_records("k")["n3"]) == ["w"]
 
 
 def test_a_deleted_key_stays_deleted_when_a_node_that_slept_through_it_returns():
@@ -228,10 +230,10 @@ def test_a_refusal_names_every_owner_that_is_away_and_who_stands_in():
     cluster.run_for(8)
     for reply in (cluster.put("n4", key, "v"), cluster.get("n4", key)):
         assert failure_of(reply) == FailureKind.UNAVAILABLE
-        said, _, rest = reply.message.partition(" (unreachable: ")
-        away, _, rest = rest.partition("), ")
-        assert said.endswith(": 0 of 3 replicas and fallback node n4 reachable")
-        assert set(away.split(", ")) == {"n1", "n2", "n3"}
+        summary, _, rest = reply.message.partition(" (unreachable: ")
+        unreachable, _, rest = rest.partition("), ")
+        assert summary.endswith(": 0 of 3 replicas and fallback node n4 reachable")
+        assert set(unreachable.split(", ")) == {"n1", "n2", "n3"}
         assert rest.startswith(("W=2 required", "R=2 required"))
 
 
@@ -243,7 +245,7 @@ def test_a_refusal_names_every_owner_that_is_away_and_who_stands_in():
 def test_an_overwrite_supersedes_what_any_owner_in_reach_holds_whoever_coordinates_it(
     nodes, r, stopped, value
 ):
-    """R owners cannot say what it replaces; those who can are waited for all the same."""
+    """Fewer than R primaries are reachable, but the put still waits for all of those."""
     cluster = SimulatedCluster(nodes, mode="sloppy", r=r)
     key = key_owned_by(cluster, "n1", "n2", "n3")
     for via in sorted(cluster.hosts.keys() - stopped):
@@ -266,7 +268,7 @@ def test_an_owner_that_slept_waits_for_the_other_before_it_says_that_it_has_over
     assert isinstance(cluster.put("n2", key, "second", kind=PutKind.BLIND), PutDone)
     cluster.heal()
     cluster.kill("n3")
-    cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=0.1)  # the stand-in answers first
+    cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=0.1)  # The fallback responds first.
     done = cluster.put("n1", key, "third")
     assert isinstance(done, PutDone) and done.siblings == 1
     assert values(cluster.get("n2", key, r=2)) == ["third"]

@@ -1,4 +1,4 @@
-"""What a node refuses by itself, since not every client is ours; and that it does so at once."""
+"""Tests that a node validates requests itself, for third-party clients, and fails fast."""
 
 import pytest
 from msgspec.structs import replace
@@ -50,7 +50,7 @@ def test_a_request_that_is_not_sound_is_refused_with_its_reason(cluster, what, f
 
 @pytest.mark.parametrize(("what", "fields"), [("get", {}), ("put", {"attempt": 1})])
 def test_a_read_does_not_wait_for_its_deadline_when_its_replicas_die(what, fields):
-    """A retry reads, too, before it stores anything."""
+    """A retried put also reads before it stores anything."""
     cluster = SimulatedCluster(3)
     request = request_for(cluster, what, **fields)
     cluster.tap = lambda sender, receiver, message: False

@@ -1,4 +1,4 @@
-"""What a node tells of the operations it coordinates, to whom watches and while they watch."""
+"""Tests for the operations that a coordinator reports while a client is watching."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def watch_all(cluster):
 
 
 def told_of(cluster, *keys):
-    """The rows about these keys, of every node that answers, by key."""
+    """Return (node, row) by key for the operations that running nodes report on these keys."""
     rows = [(name, row) for name in cluster.running() for row in ask(cluster, name)["operations"]]
     return {row["key"]: (name, row) for name, row in rows if row["key"] in keys}
 
@@ -29,12 +29,12 @@ def test_the_node_that_coordinates_tells_who_was_asked_and_who_answered():
     watch_all(cluster)
     for key in ("a", "b", "c", "d"):
         assert isinstance(cluster.put("n1", key, "v"), PutDone)
-    told = told_of(cluster, "a", "b", "c", "d")
-    assert sorted(told) == ["a", "b", "c", "d"]
-    for key, (name, row) in told.items():
-        owners = cluster.node(name).parts.ring.map.owners_of(row["partition"])
-        assert name in owners, "a node that only hands a request on has nothing to tell"
-        assert sorted(row["asked"]) == sorted(owners)
+    reported = told_of(cluster, "a", "b", "c", "d")
+    assert sorted(reported) == ["a", "b", "c", "d"]
+    for key, (name, row) in reported.items():
+        replicas = cluster.node(name).parts.ring.map.owners_of(row["partition"])
+        assert name in replicas, "a node that only forwards reports nothing"
+        assert sorted(row["asked"]) == sorted(replicas)
         assert row["answered"][0] == name and len(row["answered"]) == 2
         assert (row["op"], row["outcome"], row["hinted"]) == ("put", "ok", {}), key
         assert 0 < row["took_ms"] < 20
@@ -70,11 +70,11 @@ def test_a_get_of_a_listing_is_no_operation_and_tells_when_the_versions_were_wri
         cluster.put("n1", "color", value, kind=PutKind.BLIND)
         cluster.run_for(60.0)
     watch_all(cluster)
-    told = cluster.get("n1", "color", lists=True)
-    assert isinstance(told, GetDone)
-    assert [at_ms for _, _, at_ms in told.explanation["written_ms"]] == written_ms
-    answer = ask(cluster, "n1")
-    assert (answer["operations"], answer["answered"]) == ([], 0)
+    reply = cluster.get("n1", "color", lists=True)
+    assert isinstance(reply, GetDone)
+    assert [at_ms for _, _, at_ms in reply.explanation["written_ms"]] == written_ms
+    result = ask(cluster, "n1")
+    assert (result["operations"], result["answered"]) == ([], 0)
 
 
 def test_a_stand_in_is_told_with_the_one_it_stands_for():
@@ -106,14 +106,14 @@ def test_a_failure_is_told_by_its_kind_and_with_the_owners_that_were_away():
 def test_nobody_watches_by_default_and_the_lease_runs_out_by_itself(cluster):
     node = cluster.node("n1")
     cluster.put("n1", "before", "v")
-    assert not node.observer.watched
-    assert ask(cluster, "n1")["operations"] == [], "what happened before was not kept"
+    assert not node.tracer.is_watched
+    assert ask(cluster, "n1")["operations"] == [], "earlier operations were not recorded"
     for _ in range(5):
         cluster.run_for(LEASE_S / 2)
         ask(cluster, "n1")
-        assert node.observer.watched, "each asking renews the lease"
+        assert node.tracer.is_watched, "each poll renews the lease"
     cluster.put("n1", "watched", "v")
-    assert cluster.run_until(lambda: not node.observer.watched, LEASE_S + 2)
+    assert cluster.run_until(lambda: not node.tracer.is_watched, LEASE_S + 2)
     cluster.put("n1", "after", "v")
     assert ask(cluster, "n1")["operations"] == []
 
@@ -134,7 +134,7 @@ def test_a_watcher_is_told_each_operation_once_over_leases_and_lives(cluster):
     ask(cluster, "n1", after=second["last"])
     cluster.put("n1", "c", "v")
     third = ask(cluster, "n1", after=second["last"])
-    assert [row["key"] for row in third["operations"]] == ["c"], "it counts from 1 again"
+    assert [row["key"] for row in third["operations"]] == ["c"], "numbering restarts at 1"
 
 
 def test_a_flood_is_sampled_and_what_went_wrong_is_not_crowded_out():
@@ -146,22 +146,22 @@ def test_a_flood_is_sampled_and_what_went_wrong_is_not_crowded_out():
     for request in requests:
         cluster.await_reply(request.id)
     cluster.put("n1", "refused", "v", kind=PutKind.CONTEXT, context=b"nonsense")
-    told = ask(cluster, "n1")
-    assert told["answered"] == len(requests) + 1
-    assert BURST_MAX <= len(told["operations"]) <= BURST_MAX + 8
-    outcomes = {row["key"]: row["outcome"] for row in told["operations"]}
+    result = ask(cluster, "n1")
+    assert result["answered"] == len(requests) + 1
+    assert BURST_MAX <= len(result["operations"]) <= BURST_MAX + 8
+    outcomes = {row["key"]: row["outcome"] for row in result["operations"]}
     assert outcomes["refused"] == "wrong context"
     cluster.run_for(2.0)
     ask(cluster, "n1")
     cluster.run_for(2.5)
     cluster.put("n1", "later", "v")
-    rows = ask(cluster, "n1", after=told["last"])["operations"]
-    assert [row["key"] for row in rows] == ["later"], "time makes room again"
+    rows = ask(cluster, "n1", after=result["last"])["operations"]
+    assert [row["key"] for row in rows] == ["later"], "the rate limit recovers over time"
 
 
 def test_a_number_that_is_none_is_refused(cluster):
     cluster.send("n1", ClientAdmin(1, "operations", {"after": "x"}))
-    reply = cluster.answer(1)
+    reply = cluster.await_reply(1)
     assert isinstance(reply, Failed) and "after" in reply.message
 
 

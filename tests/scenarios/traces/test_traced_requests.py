@@ -1,4 +1,4 @@
-"""One request as spans: who did what for whom, told by all nodes."""
+"""Tests for the spans that all nodes record for a traced request."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
 
 
 class TracedCluster(SimulatedCluster):
-    """Traces single requests, as `--trace` does."""
+    """A simulated cluster that traces individual requests, as `--trace` does."""
 
     def told(self) -> dict[str, TraceAnswer]:
-        """What each node answers; from then on it notes what is traced."""
+        """Return each node's recorded spans. Polling also starts or renews its tracing lease."""
         return {name: self.command(name, TRACE) for name in self.running()}
 
     def trace(self, via: str, request: ClientPut | ClientGet) -> Span:
-        """Send a request that is traced, and wait for its answer: the client's span."""
+        """Send a traced request, wait for its reply and return the client's span."""
         self.told()
         request = msgspec.structs.replace(request, id=TRACED + request.id)
         began_ns = int(self.time_s * 1e9)
@@ -54,25 +54,27 @@ class TracedCluster(SimulatedCluster):
         return self.trace(via, self.put_request(key, value, **options))  # type: ignore[arg-type]
 
     def spans(self, root: Span, *, silent: tuple[str, ...] = ()) -> list[Span]:
-        """The whole trace, once nobody has anything to add."""
+        """Wait until the trace is complete and return all of its spans."""
         for _ in range(500):
-            answers = self.told()
-            told = [
+            responses = self.told()
+            collected = [
                 span
-                for name, answer in answers.items()
+                for name, response in responses.items()
                 if name not in silent
-                for span in answer.spans
+                for span in response.spans
             ]
-            spans = assemble_trace(root, told)
+            spans = assemble_trace(root, collected)
             missing = {node for span in spans for node in span.attributes.get(SILENT_ATTRIBUTE, ())}  # type: ignore[union-attr]
-            if missing <= {*silent} and not any(answer.is_open for answer in answers.values()):
+            if missing <= {*silent} and not any(
+                response.is_open for response in responses.values()
+            ):
                 return spans
             self.run_for(0.01)
         raise AssertionError(f"the trace stays incomplete: {spans}")
 
 
 def tree(spans: list[Span], parent: str = "") -> list[str]:
-    """The spans as text: a line each, indented below their parents."""
+    """Render the spans one per line, indented below their parents."""
     lines = []
     for span in sorted(spans, key=lambda span: (span.name, span.process)):
         if span.parent == parent:
@@ -99,17 +101,17 @@ def test_a_put_has_spans_of_its_coordinator_of_each_replica_and_of_all_commits()
         "      n3 commit",
     ]
     (coordinated,) = named(spans, "coordinate put")
-    assert coordinated.ended_ns == root.ended_ns, "it ends with the answer"
+    assert coordinated.ended_ns == root.ended_ns, "the span ends with the reply"
     slower = max(span.began_ns for span in named(spans, "store copy"))
     assert slower > coordinated.began_ns
 
 
 def test_a_node_that_holds_nothing_of_the_key_forwards() -> None:
     cluster = TracedCluster(5)
-    stranger = outsider_of(cluster, "k")
-    spans = cluster.spans(cluster.trace_put(stranger, "k", "v"))
+    non_replica = outsider_of(cluster, "k")
+    spans = cluster.spans(cluster.trace_put(non_replica, "k", "v"))
     (forwarded,), (coordinated,) = named(spans, "forward put"), named(spans, "coordinate put")
-    assert (forwarded.process, coordinated.parent) == (stranger, forwarded.id)
+    assert (forwarded.process, coordinated.parent) == (non_replica, forwarded.id)
     assert forwarded.began_ns < coordinated.began_ns < coordinated.ended_ns < forwarded.ended_ns
     assert {span.process for span in named(spans, "commit")} == set(cluster.primary_records("k"))
 
@@ -171,7 +173,7 @@ def test_who_does_not_tell_is_named_and_has_no_span() -> None:
         not (sender == "n3" and isinstance(message, ReplicaPutAck))
     )
     root = cluster.trace_put("n1", "k", "v")
-    assert cluster.told()["n1"].is_open, "it still waits for n3"
+    assert cluster.told()["n1"].is_open, "n1 is still waiting for n3"
     spans = cluster.spans(root, silent=("n3",))
     assert named(spans, "coordinate put")[0].attributes[SILENT_ATTRIBUTE] == ["n3"]
     assert "n3" not in {span.process for span in spans}
@@ -189,40 +191,42 @@ def test_a_request_that_is_refused_ends_with_its_refusal() -> None:
 
 def test_a_hint_is_linked_to_the_write_that_left_it() -> None:
     cluster = TracedCluster(4, mode="sloppy")
-    coordinator, *_, away = cluster.primary_records("k")
-    cluster.kill(away)
-    assert cluster.run_until(lambda: not cluster.can_reach(coordinator, away))
+    coordinator, *_, down = cluster.primary_records("k")
+    cluster.kill(down)
+    assert cluster.run_until(lambda: not cluster.can_reach(coordinator, down))
     root = cluster.trace_put(coordinator, "k", "v")
-    (left,) = [span for span in cluster.spans(root) if "kvctl.hint_for" in span.attributes]
-    cluster.start(away)
-    while not (homes := named(cluster.spans(root), "bring hint home")):
+    (hinted,) = [span for span in cluster.spans(root) if "kvctl.hint_for" in span.attributes]
+    cluster.start(down)
+    while not (deliveries := named(cluster.spans(root), "bring hint home")):
         cluster.run_for(0.5)
-    assert [(home.process, home.links) for home in homes] == [(left.process, [left.id])]
+    assert [(delivery.process, delivery.links) for delivery in deliveries] == [
+        (hinted.process, [hinted.id])
+    ]
 
 
 def test_nothing_is_noted_unless_somebody_has_asked_a_moment_ago() -> None:
     cluster = TracedCluster(3)
-    observer = cluster.node("n1").tracer
+    tracer = cluster.node("n1").tracer
     request = msgspec.structs.replace(cluster.put_request("k", "v"), id=TRACED)
     cluster.send("n1", request)
     assert isinstance(cluster.await_reply(TRACED), PutDone)
-    assert not observer.active
-    assert [answer.spans for answer in cluster.told().values()] == [[], [], []]
+    assert not tracer.active
+    assert [response.spans for response in cluster.told().values()] == [[], [], []]
     cluster.run_for(LEASE_S - 1)
     cluster.told()
     cluster.run_for(LEASE_S - 1)
-    assert observer.active, "asking renews it"
+    assert tracer.active, "polling renews the lease"
     assert cluster.spans(cluster.trace_put("n1", "k", "v"))[1:]
     cluster.run_for(LEASE_S + 1)
-    assert not observer.active
-    assert [answer.spans for answer in cluster.told().values()] == [[], [], []]
+    assert not tracer.active
+    assert [response.spans for response in cluster.told().values()] == [[], [], []]
 
 
-# ---------------------------------------------------------------- a sample of all requests
+# ---------------------------------------------------------------- sampled tracing
 
 
 class SampledCluster(SimulatedCluster):
-    """All nodes write spans of one request in so many."""
+    """A simulated cluster whose nodes export spans for one in every `one_in` requests."""
 
     def __init__(self, *arguments: int, one_in: int = 1, **options: str) -> None:
         self.written: dict[str, list[Span]] = {}
@@ -237,10 +241,10 @@ class SampledCluster(SimulatedCluster):
             self.written.setdefault(trace_id, []).append(span)
 
     def traces(self) -> list[list[Span]]:
-        """The spans of each trace, after all turns have ended."""
+        """Let all requests finish and return the spans of each trace."""
         self.run_for(2)
         for spans in self.written.values():
-            assert len({span.id for span in spans}) == len(spans), "each is written once"
+            assert len({span.id for span in spans}) == len(spans), "each span is written once"
         return list(self.written.values())
 
 
@@ -279,17 +283,17 @@ def test_a_repair_is_no_second_request(blocking: bool) -> None:
 
 def test_a_hint_may_come_home_much_later() -> None:
     cluster = SampledCluster(4, mode="sloppy")
-    coordinator, *_, away = cluster.primary_records("k")
-    cluster.kill(away)
-    assert cluster.run_until(lambda: not cluster.can_reach(coordinator, away))
+    coordinator, *_, down = cluster.primary_records("k")
+    cluster.kill(down)
+    assert cluster.run_until(lambda: not cluster.can_reach(coordinator, down))
     cluster.put(coordinator, "k", "v")
     cluster.run_for(5)
-    cluster.start(away)
+    cluster.start(down)
     cluster.run_for(10)
     (trace,) = cluster.traces()
-    (home,) = named(trace, "bring hint home")
-    (left,) = [span for span in trace if home.links == [span.id]]
-    assert home.began_ns - left.ended_ns > 4e9
+    (delivery,) = named(trace, "bring hint home")
+    (hinted,) = [span for span in trace if delivery.links == [span.id]]
+    assert delivery.began_ns - hinted.ended_ns > 4e9
 
 
 def test_requests_that_share_messages_are_one_span() -> None:
@@ -305,10 +309,10 @@ def test_all_nodes_choose_the_same_requests() -> None:
         cluster.put(f"n{1 + number % 3}", f"k{number}", "v")
     traces = cluster.traces()
     assert 5 <= len(traces) <= 40
-    assert {len(trace) for trace in traces} == {6}, "whole ones only"
+    assert {len(trace) for trace in traces} == {6}, "every trace is complete"
 
 
-# ---------------------------------------------------------------- as text
+# ---------------------------------------------------------------- OTLP encoding
 
 
 def test_the_line_is_what_opentelemetry_reads() -> None:
@@ -320,19 +324,19 @@ def test_the_line_is_what_opentelemetry_reads() -> None:
     spans[-1].links = [spans[0].id]
     line = encode_trace(TRACE_ID, spans, {"service.namespace": "demo"}, epoch_ns=1000)
     assert b"\n" not in line
-    # Field by field: unknown names and wrong types are errors. Ids would be base64 there.
-    read = Parse(line, ExportTraceServiceRequest())
+    # The parser rejects unknown fields and wrong types. It would read the hex IDs as base64.
+    parsed = Parse(line, ExportTraceServiceRequest())
     assert [
         (attribute.key, attribute.value.string_value)
-        for attribute in read.resource_spans[1].resource.attributes
+        for attribute in parsed.resource_spans[1].resource.attributes
     ] == [("service.name", "n1"), ("service.namespace", "demo")]
-    (written,) = read.resource_spans[0].scope_spans[0].spans
+    (written,) = parsed.resource_spans[0].scope_spans[0].spans
     assert (written.kind, written.status.code, written.status.message) == (3, 2, "too bad")
     assert (written.start_time_unix_nano, written.end_time_unix_nano) == (
         1000 + root.began_ns,
         1000 + root.ended_ns,
     )
-    values = {one.key: one.value for one in written.attributes}
+    values = {item.key: item.value for item in written.attributes}
     assert (values["text"].string_value, values["count"].int_value) == ("é", 2**62)
     assert values["degraded"].WhichOneof("value") == "bool_value"
-    assert [one.string_value for one in values["acked"].array_value.values] == ["n1", "n2"]
+    assert [item.string_value for item in values["acked"].array_value.values] == ["n1", "n2"]
