@@ -1,18 +1,17 @@
-"""For all tests: ctrl-c reaches the processes they start, and no test measures time.
+"""Shared pytest configuration: signal handling, Hypothesis profiles and the `quick` marker.
 
-A shell starts background jobs with SIGINT ignored, and whatever such a job starts inherits that:
-nothing below it could be interrupted, which many tests do. Hypothesis fails an example that takes
-longer than its deadline, which says more about the machine than about the code.
+A shell starts background jobs with SIGINT ignored, and child processes inherit that setting. Many
+tests interrupt a subprocess, so the default handler is restored here.
 
-The tests start hundreds of processes. Where Python is told to keep no bytecode, each of them
-would compile the whole package anew, so they are not told that. Neither is pytest, which compiles
-the tests themselves.
+The tests start hundreds of processes. With `PYTHONDONTWRITEBYTECODE` set, every process would
+recompile the package and pytest would recompile the tests, so the variable is removed.
 
-Laws are tried on the same examples in every run. `--hypothesis-profile search` tries more, and new
-ones each time; what it finds becomes an `@example`.
+Hypothesis deadlines are disabled because they measure the host rather than the code. Property tests
+use the same examples in every run. `--hypothesis-profile search` tries more examples, chosen at
+random; add any failure that it finds as an `@example`.
 
-`pytest -m quick` is for every change: it looks only into the folders below, leaves out what is
-marked as slow, and tries each law on fewer examples.
+`pytest -m quick` is meant to run after every change. It collects only `QUICK_FOLDERS`, skips tests
+marked as slow, and tries fewer examples per property.
 """
 
 import gc
@@ -37,7 +36,7 @@ settings.register_profile("search", deadline=None, derandomize=False, max_exampl
 settings.register_profile("steady", deadline=None, derandomize=True, max_examples=50)
 settings.load_profile("steady")
 settings.register_profile("quick", settings(), max_examples=10, stateful_step_count=10)
-gc.disable()  # until all is collected
+gc.disable()  # re-enabled after collection
 
 QUICK = "quick"
 TESTS = Path(__file__).parent
@@ -45,7 +44,11 @@ QUICK_FOLDERS = tuple(TESTS / name for name in ("contracts", "scenarios", "unit"
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Files are handed out by folder, not by number of tests: few long ones must not come last."""
+    """Keep xdist's collection order, and load the quick Hypothesis profile if requested.
+
+    By default, xdist schedules the files with the most tests first, which would leave files with a
+    few long tests for last.
+    """
     config.option.loadscopereorder = False
     if config.option.markexpr == QUICK:
         settings.load_profile(QUICK)
@@ -53,26 +56,26 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection(session: pytest.Session) -> None:
-    """Each worker of a full run begins with other files, so that a new clone is compiled once."""
+    """Import a different share of the files in each worker, so a fresh clone is compiled once."""
     config = session.config
     worker = getattr(config, "workerinput", None)
     if worker is None or config.option.file_or_dir or config.option.markexpr:
         return
     first, step = int(worker["workerid"].removeprefix("gw")), worker["workercount"]
     for path in sorted(TESTS.rglob("test_*.py"))[first::step]:
-        with suppress(Exception, pytest.skip.Exception):  # told when the file is collected
+        with suppress(Exception, pytest.skip.Exception):  # reported when the file is collected
             importlib.import_module(".".join(path.relative_to(TESTS.parent).with_suffix("").parts))
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Import nothing of folders without quick tests, if only those are wanted."""
+    """Skip directories without quick tests when running with `-m quick`."""
     is_elsewhere = collection_path.parent == TESTS and collection_path not in QUICK_FOLDERS
     return True if config.option.markexpr == QUICK and is_elsewhere else None
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """What is not slow in these folders is quick."""
+    """Mark every test in `QUICK_FOLDERS` as quick unless it is marked as slow."""
     quick = tuple(f"{folder}{os.sep}" for folder in QUICK_FOLDERS)
     for item in items:
         if item.get_closest_marker("slow") is None and str(item.path).startswith(quick):
@@ -80,9 +83,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_collection_finish() -> None:
-    """What was imported and collected stays to the end: no garbage is looked for in it.
+    """Exclude imported and collected objects from garbage collection, and raise the thresholds.
 
-    And in the rest less often than Python would, which took a seventh of the time.
+    With Python's default thresholds, garbage collection takes a seventh of the run time.
     """
     gc.freeze()
     gc.set_threshold(20_000, 10, 10)
@@ -90,9 +93,10 @@ def pytest_collection_finish() -> None:
 
 
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
-    """Twice as many as there are cores: many tests wait for processes and do not compute.
+    """Use two workers per core, because many tests spend their time waiting for subprocesses.
 
-    Quick ones compute, and each worker needs four seconds to import and collect them.
+    Quick runs use one worker per core: they are CPU-bound, and each worker needs four seconds to
+    import and collect the tests.
     """
     cores = os.cpu_count() or 1
     return cores if config.option.markexpr == QUICK else 2 * cores
@@ -100,16 +104,16 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
 
 @pytest.fixture(scope="session", autouse=True)
 def frozen_to_the_end() -> Iterator[None]:
-    """A node that ends in this process would have all that was imported searched again."""
+    """Stop in-process nodes from calling `gc.unfreeze()`, which would undo the freeze above."""
     with mock.patch("gc.unfreeze"):
         yield
 
 
 @pytest.fixture(scope="module")
 def three_nodes() -> Iterator[kvctl.Cluster]:
-    """Real nodes for the tests of one file, which leave them up.
+    """A three-node cluster shared by the tests in one file, which must leave all nodes up.
 
-    Files share none: which ones ran before in the same process differs from run to run.
+    Files do not share a cluster because their order within a worker varies between runs.
     """
     with kvctl.Cluster(nodes=3) as cluster:
         yield cluster

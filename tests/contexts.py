@@ -1,4 +1,4 @@
-"""Comparing what two causal contexts have seen."""
+"""Comparison of causal contexts."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from kvctl_node.causality.causal_context import CausalContext
 
 
 def includes(context: CausalContext, other: CausalContext) -> bool:
-    """Whether everything that `other` has seen is seen by `context`, too. Stamps do not matter."""
+    """Return True if `context` covers every dot in `other`, ignoring timestamps."""
     return _dots(context.union(other)) == _dots(context)
 
 
 def _dots(context: CausalContext) -> tuple[list[tuple[str, int]], list[tuple[str, int]]]:
-    return [one[:2] for one in context.vector], [one[:2] for one in context.detached]
+    return [entry[:2] for entry in context.vector], [entry[:2] for entry in context.detached]

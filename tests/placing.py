@@ -1,4 +1,4 @@
-"""Rings of servers that a test chooses, and keys in partitions that it chooses."""
+"""Helpers that build rings from given nodes and place keys in given token ranges."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from kvctl_node.ring.partitioner import PlacedKeys, hash_of
 
 
 def first_ring(servers: Collection[RingNode], *, partitions: int, n: int) -> PartitionMap:
-    """The first ring of a cluster that names no data centers. Raises `ConfigError`."""
+    """Return the initial ring of a cluster without data centers, or raise `ConfigError`."""
     rows = claim_partitions(servers, {"": n}, partitions=partitions)
-    return PartitionMap(1, NO_PREVIOUS, tuple(sorted(one.name for one in servers)), rows)
+    return PartitionMap(1, NO_PREVIOUS, tuple(sorted(node.name for node in servers)), rows)
 
 
 def placed(places: Iterable[tuple[int, bytes]]) -> PlacedKeys:
-    """These (partition, key) pairs as columns, with the keys' hashes."""
+    """Convert (partition, key) pairs to columns, and add the key hashes."""
     rows = list(places)
     keys = [key for _, key in rows]
     return PlacedKeys(keys, list(map(hash_of, keys)), [partition for partition, _ in rows])

@@ -215,9 +215,9 @@ def _signature(name: str, function) -> Iterator[str]:
     """Yield one line per parameter: its position unless keyword-only, and `=` if optional."""
     parameters = inspect.signature(function).parameters.values()
     for position, parameter in enumerate(p for p in parameters if p.name not in ("self", "cls")):
-        place = "keyword" if parameter.kind is parameter.KEYWORD_ONLY else position
+        slot = "keyword" if parameter.kind is parameter.KEYWORD_ONLY else position
         optional = "" if parameter.default is parameter.empty else "="
-        yield f"python {name}({place}: {parameter.name}{optional})"
+        yield f"python {name}({slot}: {parameter.name}{optional})"
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""`Cluster().supervisor` still does what programs of earlier releases ask of it."""
+"""`Cluster().supervisor` stays compatible with programs written for earlier releases."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ def test_the_name_of_the_cluster_comes_first_and_nodes_are_a_list(
     earlier: Any, now: Any, tmp_path: Path
 ) -> None:
     cluster = Mock(Cluster, timeout_s=30.0)
-    method, given, options = earlier
-    getattr(Supervisor(tmp_path, {"shop": cluster}.__getitem__), method)(*given, **options)
+    method, args, options = earlier
+    getattr(Supervisor(tmp_path, {"shop": cluster}.__getitem__), method)(*args, **options)
     assert cluster.mock_calls == [now]
     assert cluster.timeout_s == options.get("timeout_s", 30.0)
 
@@ -52,11 +52,11 @@ def test_a_changed_setting_is_told_with_what_it_was(
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
     make_cluster()
     supervisor = Cluster(name="shop").supervisor
-    wanted = {"timing.suspect_after_ms": "6000", "autoscale.high": "70"}
-    told = supervisor.set_at_start("shop", wanted)
-    assert ("timing.suspect_after_ms", 6000) in [(one.name, one.after) for one in told]
-    assert all(one.before != one.after for one in told)
-    assert supervisor.set_at_start("shop", wanted) == ()
+    settings = {"timing.suspect_after_ms": "6000", "autoscale.high": "70"}
+    changes = supervisor.set_at_start("shop", settings)
+    assert ("timing.suspect_after_ms", 6000) in [(change.name, change.after) for change in changes]
+    assert all(change.before != change.after for change in changes)
+    assert supervisor.set_at_start("shop", settings) == ()
 
 
 def test_the_import_path_and_constructor_of_0_2_0_work(monkeypatch, tmp_path):

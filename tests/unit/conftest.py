@@ -1,4 +1,4 @@
-"""A cluster of scripted nodes for each test of a client."""
+"""A scripted cluster fixture for client tests."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.unit.client.scripted_node import ScriptedCluster
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[ScriptedCluster]:
-    """Three nodes that serve; stopped, with every client made of them, after the test."""
+    """Three scripted nodes. The nodes and their clients are stopped after the test."""
     scripted = ScriptedCluster(tmp_path)
     scripted.start()
     try:

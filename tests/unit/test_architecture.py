@@ -1,7 +1,7 @@
-"""Who may import what: the core stays pure, and imports go downward only.
+"""Import rules: the node's core performs no I/O, and layers import only downward.
 
-Read from the syntax trees, so an import counts wherever it stands, in a function too; only what is
-under `if TYPE_CHECKING:` does not run and does not count.
+Imports are read from the syntax trees, so imports inside functions count too. Imports under
+`if TYPE_CHECKING:` do not run, and count only in tests that say so.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.slow
 
 ROOT = Path(__file__).resolve().parents[2]
 SOURCE_ROOTS = (ROOT, ROOT / "node")
-"""Where the packages lie: `kvctl` at the top, `kvctl_node` in the folder `node`."""
+"""The source roots: `kvctl` is in the repository root and `kvctl_node` is in `node`."""
 PURE_MODULES = (
     *("__future__", "abc", "base64", "binascii", "bisect", "collections", "dataclasses", "difflib"),
     *("enum", "fractions", "functools", "hashlib", "heapq", "itertools", "math", "mmh3", "msgspec"),
@@ -41,14 +41,14 @@ PURE_FOR_KVCTL = (
     "kvctl_node.ports",
     "kvctl_node.protocol",
 )
-"""What kvctl may use of the node; beside it only what `OUTSIDE_FOR_KVCTL` names."""
+"""The pure node modules that kvctl may import. `IMPURE_FOR_KVCTL` lists the only others."""
 OUTSIDE_FOR_KVCTL = (
-    "kvctl_node.runtime.curve_keys",  # makes and loads keys
-    "kvctl_node.runtime.python_gc",  # collects garbage between turns, in any process
-    "kvctl_node.runtime.fd_limits",  # knows how many open files a node needs
-    "kvctl_node.runtime.transport.poller",  # waits for ZeroMQ sockets, in any process
-    "kvctl_node.storage.migrations",  # bring the disks of stopped nodes to the present data format
-    "kvctl_node.storage.offline_identity",  # reads what a stopped node's disk says of its past
+    "kvctl_node.runtime.curve_keys",  # creates and loads keys
+    "kvctl_node.runtime.python_gc",  # runs GC between turns, in any process
+    "kvctl_node.runtime.fd_limits",  # computes a node's open file limit
+    "kvctl_node.runtime.transport.poller",  # polls ZeroMQ sockets, in any process
+    "kvctl_node.storage.migrations",  # upgrades the data format of stopped nodes
+    "kvctl_node.storage.offline_identity",  # reads a stopped node's identity from disk
 )
 NODE_ROOMS = (
     "__main__",
@@ -69,24 +69,24 @@ NODE_ROOMS = (
     "errors",
     "_compat",
 )
-"""The rooms and single modules of the node, from the top down: each may import those below it."""
+"""The node's packages and modules from top to bottom. Each may import those below it."""
 
 
 def sources(package: str) -> list[Path]:
-    found = sorted(path for root in SOURCE_ROOTS for path in (root / package).rglob("*.py"))
-    assert found, f"no sources of {package}"
-    return found
+    paths = sorted(path for root in SOURCE_ROOTS for path in (root / package).rglob("*.py"))
+    assert paths, f"no sources of {package}"
+    return paths
 
 
 def module_parts(path: Path) -> tuple[str, ...]:
-    """("kvctl_node", "ring", "claim") for the file of that module."""
+    """Return the parts of a file's module name, such as `("kvctl_node", "ring", "claim")`."""
     [root] = [root for root in reversed(SOURCE_ROOTS) if path.is_relative_to(root)][:1]
     return path.relative_to(root).with_suffix("").parts
 
 
 @cache
 def tree_of(path: Path) -> ast.Module:
-    """A file as Python reads it; each is read once for all tests."""
+    """Parse a file once for all tests."""
     return ast.parse(path.read_bytes(), str(path))
 
 
@@ -97,7 +97,7 @@ def is_type_checking(test: ast.expr) -> bool:
 
 
 def statements(node: ast.AST, *, for_types: bool = False) -> Iterator[ast.AST]:
-    """All statements below that can run; `for_types`: and those that only a type checker sees."""
+    """Yield all nested statements. `for_types` includes those under `if TYPE_CHECKING:`."""
     children = ast.iter_child_nodes(node)
     if isinstance(node, ast.If) and is_type_checking(node.test) and not for_types:
         children = iter(node.orelse)
@@ -109,49 +109,49 @@ def statements(node: ast.AST, *, for_types: bool = False) -> Iterator[ast.AST]:
 
 @cache
 def imports_of(path: Path, *, for_types: bool = False) -> frozenset[str]:
-    """Every module a file may import when it runs, with the names taken from it appended."""
+    """Return the modules that a file imports, with `from` imports as `module.name`."""
     package = module_parts(path)
-    found: set[str] = set()
+    imported: set[str] = set()
     for node in statements(tree_of(path), for_types=for_types):
         if isinstance(node, ast.Import):
-            found.update(alias.name for alias in node.names)
+            imported.update(alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
             base = list(package[: -node.level]) if node.level else []
             module = ".".join([*base, *([node.module] if node.module else [])])
-            found.update(f"{module}.{alias.name}" for alias in node.names)
-    return frozenset(found)
+            imported.update(f"{module}.{alias.name}" for alias in node.names)
+    return frozenset(imported)
 
 
 def module_name(path: Path) -> str:
-    """The name by which a file is imported."""
+    """Return the dotted name under which a file is imported."""
     return ".".join(module_parts(path)).removesuffix(".__init__")
 
 
 def type_imports(package: str) -> dict[str, set[str]]:
-    """Module → the modules of the package that it imports, for types alone included."""
+    """Map each module in `package` to those it imports from it, including for types only."""
     known = {module_name(path): path for path in sources(package)}
     imported: dict[str, set[str]] = {}
     for name, path in known.items():
-        taken = imports_of(path, for_types=True)
-        modules = {one if one in known else one.rpartition(".")[0] for one in taken}
+        targets = imports_of(path, for_types=True)
+        modules = {target if target in known else target.rpartition(".")[0] for target in targets}
         imported[name] = modules & known.keys()
     return imported
 
 
 def in_circles(imported: dict[str, set[str]]) -> set[str]:
-    """The modules that import themselves, by way of others."""
-    found = set()
+    """Return the modules that import themselves, directly or indirectly."""
+    cyclic = set()
     for name, others in imported.items():
         reached: set[str] = set()
-        ahead = [*others]
-        while ahead:
-            module = ahead.pop()
+        pending = [*others]
+        while pending:
+            module = pending.pop()
             if module not in reached:
                 reached.add(module)
-                ahead += imported[module]
+                pending += imported[module]
         if name in reached:
-            found.add(name)
-    return found
+            cyclic.add(name)
+    return cyclic
 
 
 def is_within(module: str, package: str) -> bool:
@@ -159,7 +159,7 @@ def is_within(module: str, package: str) -> bool:
 
 
 def is_used_for_types_only(path: Path, module: str) -> bool:
-    """Whether every mention of `module` stands in an annotation."""
+    """Return True if `module` is referenced only in annotations."""
     tree = tree_of(path)
     mentions = {
         id(node) for node in ast.walk(tree) if isinstance(node, ast.Name) and node.id == module
@@ -172,12 +172,12 @@ def is_used_for_types_only(path: Path, module: str) -> bool:
             annotations = [node.annotation]
         for annotation in annotations:
             if annotation is not None:
-                mentions -= {id(one) for one in ast.walk(annotation)}
+                mentions -= {id(child) for child in ast.walk(annotation)}
     return not mentions
 
 
 def core_sources() -> list[Path]:
-    """The pure part of the node."""
+    """Return the source files of the node's I/O-free core."""
     outside = ("runtime", "storage", "_compat")
     return [
         path
@@ -188,14 +188,14 @@ def core_sources() -> list[Path]:
 
 
 def imports_into(paths: Sequence[Path], *packages: str, but: Sequence[str] = ()) -> list[str]:
-    """Which of these files import something of these packages, and what; `but` is allowed."""
+    """Describe each import of `packages` in `paths`, except for imports of `allowed`."""
     assert paths
     return [
         f"{path.relative_to(ROOT)} imports {module}"
         for path in paths
         for module in imports_of(path)
-        if any(is_within(module, one) for one in packages)
-        and not any(is_within(module, one) for one in but)
+        if any(is_within(module, package) for package in packages)
+        and not any(is_within(module, package) for package in but)
     ]
 
 
@@ -219,33 +219,33 @@ def test_the_core_imports_no_module_that_performs_io() -> None:
 
 
 def test_imports_in_the_node_run_downward_from_room_to_room() -> None:
-    broken = []
+    violations = []
     for path in sources("kvctl_node"):
-        room, *_ = module_parts(path)[1:]
-        if room == "__init__":
+        layer, *_ = module_parts(path)[1:]
+        if layer == "__init__":
             continue
         for module in imports_of(path):
             if is_within(module, "kvctl_node"):
                 other = module.split(".")[1]
-                if NODE_ROOMS.index(other) < NODE_ROOMS.index(room):
-                    broken.append(f"{path.relative_to(ROOT)} imports {module}")
-    assert broken == []
+                if NODE_ROOMS.index(other) < NODE_ROOMS.index(layer):
+                    violations.append(f"{path.relative_to(ROOT)} imports {module}")
+    assert violations == []
 
 
 @pytest.mark.parametrize("package", ["kvctl_node", "kvctl"])
 def test_no_modules_import_each_other_in_a_circle(package: str) -> None:
-    """Not for types alone either: who needs the other's type cannot be understood without it."""
+    """Type-only imports count, because they also make the modules depend on each other."""
     assert in_circles(type_imports(package)) == set()
 
 
 def test_no_rooms_of_kvctl_import_each_other_in_a_circle() -> None:
-    rooms: dict[str, set[str]] = {}
+    subpackages: dict[str, set[str]] = {}
     for name, others in type_imports("kvctl").items():
-        room = ".".join(name.split(".")[:2])
-        if room != "kvctl":  # what users import, from all of them
-            found = {".".join(other.split(".")[:2]) for other in others}
-            rooms.setdefault(room, set()).update(found - {room, "kvctl"})
-    assert in_circles(rooms) == set()
+        subpackage = ".".join(name.split(".")[:2])
+        if subpackage != "kvctl":  # the top level re-exports from every subpackage
+            imported = {".".join(other.split(".")[:2]) for other in others}
+            subpackages.setdefault(subpackage, set()).update(imported - {subpackage, "kvctl"})
+    assert in_circles(subpackages) == set()
 
 
 def test_storage_and_runtime_do_not_know_each_other() -> None:
@@ -268,7 +268,7 @@ def test_in_the_node_each_door_to_the_world_is_in_one_place(
     module: str, places: tuple[str, ...]
 ) -> None:
     importers = imports_into(sources("kvctl_node"), module)
-    assert [one for one in importers if not one.startswith(places)] == []
+    assert [importer for importer in importers if not importer.startswith(places)] == []
 
 
 def test_the_node_never_imports_kvctl() -> None:
@@ -276,30 +276,30 @@ def test_the_node_never_imports_kvctl() -> None:
 
 
 def test_kvctl_uses_of_the_node_only_what_is_pure() -> None:
-    """The lab runs nodes in its own process, and nobody else does."""
+    """The lab and the simulator are exempt because they run nodes in-process."""
     others = [path for path in sources("kvctl") if module_parts(path)[1] not in ("lab", "sim")]
     assert imports_into(others, "kvctl_node", but=(*PURE_FOR_KVCTL, *OUTSIDE_FOR_KVCTL)) == []
 
 
 def test_the_checkers_know_neither_clusters_nor_clients() -> None:
-    """They judge the history of any store; what runs workloads and faults stands beside them."""
-    reading = (
+    """The checkers work on any store's history. Workloads and faults are in other packages."""
+    parsers = (
         "kvctl.text.json_stream",
         "kvctl.text.problem_summary",
         "kvctl_node.config.parsing",
     )
-    allowed = ("kvctl.check", "kvctl.errors", "kvctl_node.errors", *reading)
+    allowed = ("kvctl.check", "kvctl.errors", "kvctl_node.errors", *parsers)
     assert imports_into(sources("kvctl/check"), "kvctl", "kvctl_node", but=allowed) == []
 
 
 def test_the_model_of_the_dashboard_knows_no_screen_and_reads_no_clock() -> None:
-    """Not for types either. Only the live feed touches the world; a diagram only writes times."""
+    """Type-only imports count. Only the live feed does I/O, and diagrams only format times."""
     allowed = {"live": "zmq", "process_lookup": "time", "space_time": "time"}
-    screens = {"textual", "rich", "typer", "kvctl.dashboard", "kvctl.cli"}
+    ui_modules = {"textual", "rich", "typer", "kvctl.dashboard", "kvctl.cli"}
     for path in sources("kvctl/analysis"):
-        unwanted = {*screens, "threading", "time", "zmq"} - {allowed.get(path.stem)}
+        unwanted = {*ui_modules, "threading", "time", "zmq"} - {allowed.get(path.stem)}
         for module in imports_of(path, for_types=True):
-            assert not any(is_within(module, one) for one in unwanted), (path, module)
+            assert not any(is_within(module, package) for package in unwanted), (path, module)
 
 
 def test_what_kvctl_uses_for_keys_stays_small() -> None:
@@ -312,7 +312,7 @@ def test_what_kvctl_uses_for_keys_stays_small() -> None:
     }
 
 
-# ------------------------------------------------------------------ the reader of imports itself
+# ------------------------------------------------------------------ import analysis helpers
 
 
 def test_circles_are_found_and_whatever_leads_there_or_away_is_not_in_them() -> None:
@@ -328,20 +328,23 @@ def test_imports_are_found_wherever_they_stand() -> None:
         "if TYPE_CHECKING:\n    import zmq\nelse:\n    import socket\n"
         "def f():\n    from os import path\n"
     )
-    found = {
+    imported = {
         alias.name
         for node in statements(tree)
         if isinstance(node, ast.Import)
         for alias in node.names
     }
-    assert found == {"time", "socket"}
-    assert any(isinstance(one, ast.ImportFrom) and one.module == "os" for one in statements(tree))
+    assert imported == {"time", "socket"}
+    assert any(
+        isinstance(statement, ast.ImportFrom) and statement.module == "os"
+        for statement in statements(tree)
+    )
 
 
 def test_the_story_of_a_put_names_files_that_exist() -> None:
     package = ROOT / "node" / "kvctl_node"
-    story = ast.get_docstring(tree_of(package / "__init__.py")) or ""
-    named = re.findall(r"\b[a-z_]+(?:/[a-z_]+)+\b", story)
+    walkthrough = ast.get_docstring(tree_of(package / "__init__.py")) or ""
+    named = re.findall(r"\b[a-z_]+(?:/[a-z_]+)+\b", walkthrough)
     assert len(set(named)) >= 15
     assert [name for name in named if not (package / f"{name}.py").exists()] == []
 

@@ -1,4 +1,4 @@
-"""Documents from outside: whatever their bytes are, their reader says so in its own words."""
+"""Readers of external documents reject any malformed input with a clear error."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ Reader = Callable[[Path, bytes], object]
 
 
 def in_a_file(name: str, read: Callable[[Path], object], before: bytes = b"") -> Reader:
-    """Reads bytes as the content of a file of that name."""
+    """Return a reader that writes its input to a file called `name` and calls `read` on it."""
 
     def read_bytes(directory: Path, content: bytes) -> object:
         path = directory / name
@@ -118,7 +118,7 @@ def test_a_malformed_advisory_file_is_ignored(
 
 
 def nested(before: bytes) -> bytes:
-    """An array of msgpack with one more element, nested too deeply to be skipped."""
+    """Append an element that is nested too deeply to skip to a MessagePack array."""
     return bytes([before[0] + 1]) + before[1:] + b"\x91" * 1_000_000 + b"\x90"
 
 

@@ -1,4 +1,4 @@
-"""Exit codes and the kinds of errors are an interface: each error has the documented ones."""
+"""Error kinds and exit codes are a public interface and must match the documented values."""
 
 from __future__ import annotations
 
@@ -47,11 +47,13 @@ NewerFormatError        newer_format    5
 
 
 def test_every_error_has_the_kind_and_the_exit_code_that_scripts_look_for() -> None:
-    there = {**vars(kvctl_node.errors), **vars(errors)}
-    found = {
-        name: (one.kind, str(exit_code_of(one.__new__(one)).value))
-        for name, one in there.items()
-        if isinstance(one, type) and issubclass(one, StoreError)
+    definitions = {**vars(kvctl_node.errors), **vars(errors)}
+    actual = {
+        name: (cls.kind, str(exit_code_of(cls.__new__(cls)).value))
+        for name, cls in definitions.items()
+        if isinstance(cls, type) and issubclass(cls, StoreError)
     }
-    assert found == {name: tuple(told) for name, *told in map(str.split, KINDS.split("\n")[1:-1])}
+    assert actual == {
+        name: tuple(expected) for name, *expected in map(str.split, KINDS.split("\n")[1:-1])
+    }
     assert (exit_code_of(KeyboardInterrupt()), exit_code_of(ValueError("x"))) == (130, 74)

@@ -1,4 +1,4 @@
-"""Where clusters live, which one a command means, and what makes one exist."""
+"""Locating the kvctl home, selecting a cluster, and reading cluster directories."""
 
 from __future__ import annotations
 
@@ -173,10 +173,10 @@ def test_the_layout_of_an_earlier_version_is_renewed_in_its_place(tmp_path: Path
     directory.version_path.unlink()
     directory.format_path.write_text("1\n")
     warnings: list[str] = []
-    held = LockedState(directory, CONFIG, Caller(warn=warnings.append))
-    held.save(msgspec.structs.replace(CONFIG, made_at=str(directory.current_origin())))
-    saved = held.config
-    held.save(saved)
+    state = LockedState(directory, CONFIG, Caller(warn=warnings.append))
+    state.save(msgspec.structs.replace(CONFIG, made_at=str(directory.current_origin())))
+    saved = state.config
+    state.save(saved)
     (warning,) = warnings
     assert f"releases before {VERSION} will no longer be able to open it" in warning
     assert directory.format_path.read_text() == f"{FORMAT_VERSION}\n"

@@ -1,4 +1,4 @@
-"""The reports from elsewhere: each is told, has its kind, and names a test that exists."""
+"""Every bug report from another project has a description, a kind and an existing test."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SOURCE = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]*/[A-Za-z0-9._-]+#[1-9][0-9]*\Z")
 
 
 class Report(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One report and the test for its kind."""
+    """A bug report from another project, and the test that covers the same kind of bug."""
 
     source: str
     kind: str
@@ -25,7 +25,7 @@ class Report(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class Reports(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """`tests/seen_elsewhere.toml`."""
+    """The contents of `tests/seen_elsewhere.toml`."""
 
     kinds: Mapping[str, str]
     report: tuple[Report, ...]
@@ -36,10 +36,10 @@ READ = msgspec.toml.decode((ROOT / "tests" / "seen_elsewhere.toml").read_bytes()
 
 @cache
 def collected_from(file: str) -> frozenset[str]:
-    """The names under which pytest collects the functions of a file."""
+    """Return the names of the test functions that pytest collects from `file`."""
     path = ROOT / file
-    is_looked_into = file.startswith("tests/") and path.name.startswith("test_")
-    assert is_looked_into, f"pytest does not look into {file}"
+    is_test_file = file.startswith("tests/") and path.name.startswith("test_")
+    assert is_test_file, f"pytest does not look into {file}"
     return frozenset(
         node.name
         for node in ast.parse(path.read_text()).body

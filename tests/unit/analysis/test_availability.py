@@ -1,4 +1,4 @@
-"""The outlook must say what the store's own slot rule leads to, partition by partition."""
+"""Predicted availability must match the coordinator's replica selection for every range."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ def rings(draw: st.DrawFn) -> PartitionMap:
     count = draw(st.integers(1, 7))
     capacities = draw(st.lists(st.sampled_from([0.5, 1, 1, 2, 4]), min_size=count, max_size=count))
     zones = draw(st.lists(st.sampled_from(["", "a", "b"]), min_size=count, max_size=count))
-    servers = [
-        RingNode(f"n{place}", capacity=float(capacity), zone=zone)
-        for place, (capacity, zone) in enumerate(zip(capacities, zones, strict=True))
+    nodes = [
+        RingNode(f"n{index}", capacity=float(capacity), zone=zone)
+        for index, (capacity, zone) in enumerate(zip(capacities, zones, strict=True))
     ]
-    return first_ring(servers, partitions=16, n=draw(st.integers(1, min(count, 4))))
+    return first_ring(nodes, partitions=16, n=draw(st.integers(1, min(count, 4))))
 
 
 @st.composite
@@ -53,23 +53,23 @@ def settings_of(draw: st.DrawFn, n: int) -> QuorumConfig:
 def by_the_rule(
     ring: PartitionMap, quorum: QuorumConfig, side: frozenset[str]
 ) -> list[tuple[RangeHealth, ReadAvailability]]:
-    """Fill the slots of every partition as a coordinator on that side would."""
+    """Compute each range's availability by assigning slots as a coordinator on `side` would."""
     unreachable = [name for name in ring.members if name not in side]
-    served = []
+    availability = []
     for partition in range(ring.partitions):
         slots = assign_slots(ring.preference_list(partition), unreachable)
         primaries = sum(slot.node == slot.primary for slot in slots)
         filled = sum(slot.node is not None for slot in slots)
         filled = primaries if quorum.mode == "strict" else filled
-        service = RangeHealth.FULL if primaries == quorum.n else RangeHealth.DEGRADED
+        health = RangeHealth.FULL if primaries == quorum.n else RangeHealth.DEGRADED
         reads = ReadAvailability.FALLBACK_KEYS if filled >= quorum.r else ReadAvailability.NONE
-        served.append(
+        availability.append(
             (
-                service if filled >= quorum.w else RangeHealth.BROKEN,
+                health if filled >= quorum.w else RangeHealth.BROKEN,
                 ReadAvailability.ALL if primaries >= quorum.r else reads,
             )
         )
-    return served
+    return availability
 
 
 @pytest.mark.slow
@@ -79,50 +79,55 @@ def test_the_outlook_is_what_the_slot_rule_gives_on_each_side_and_on_the_best_on
     ring: PartitionMap, data: st.DataObject
 ) -> None:
     quorum = data.draw(settings_of(ring.n))
-    living = sorted(data.draw(st.sets(st.sampled_from(ring.members))))
-    every_link = [(one, other) for one in living for other in living if one != other]
+    live_nodes = sorted(data.draw(st.sets(st.sampled_from(ring.members))))
+    every_link = [(item, other) for item in live_nodes for other in live_nodes if item != other]
     cut = frozenset(data.draw(st.sets(st.sampled_from(every_link))) if every_link else ())
-    outlook = cluster_outlook(ring, quorum, reachability(living, cut))
+    outlook = cluster_outlook(ring, quorum, reachability(live_nodes, cut))
     best = [(RangeHealth.BROKEN, ReadAvailability.NONE)] * ring.partitions
     for side in outlook.sides:
-        served = by_the_rule(ring, quorum, frozenset(side.nodes))
-        service, reads = Counter(one for one, _ in served), Counter(one for _, one in served)
-        told = (side.writes_full, side.writes_degraded, side.no_writes)
-        assert told == (
-            service[RangeHealth.FULL],
-            service[RangeHealth.DEGRADED],
-            service[RangeHealth.BROKEN],
+        availability = by_the_rule(ring, quorum, frozenset(side.nodes))
+        health, reads = (
+            Counter(item for item, _ in availability),
+            Counter(item for _, item in availability),
         )
-        told = (side.reads, side.reads_stand_ins, side.no_reads)
-        assert told == (
+        counts = (side.writes_full, side.writes_degraded, side.no_writes)
+        assert counts == (
+            health[RangeHealth.FULL],
+            health[RangeHealth.DEGRADED],
+            health[RangeHealth.BROKEN],
+        )
+        counts = (side.reads, side.reads_stand_ins, side.no_reads)
+        assert counts == (
             reads[ReadAvailability.ALL],
             reads[ReadAvailability.FALLBACK_KEYS],
             reads[ReadAvailability.NONE],
         )
-        best = [(max(a, c), max(b, d)) for (a, b), (c, d) in zip(best, served, strict=True)]
-    service, reads = Counter(one for one, _ in best), Counter(one for _, one in best)
+        best = [(max(a, c), max(b, d)) for (a, b), (c, d) in zip(best, availability, strict=True)]
+    health, reads = Counter(item for item, _ in best), Counter(item for _, item in best)
     assert (outlook.full, outlook.degraded) == (
-        service[RangeHealth.FULL],
-        service[RangeHealth.DEGRADED],
+        health[RangeHealth.FULL],
+        health[RangeHealth.DEGRADED],
     )
-    assert outlook.no_write == service[RangeHealth.BROKEN]
+    assert outlook.no_write == health[RangeHealth.BROKEN]
     assert outlook.no_read == ring.partitions - reads[ReadAvailability.ALL]
 
 
 def test_a_node_that_is_rebuilt_serves_only_what_it_has_back() -> None:
     ring, quorum, reach = ring_of(), QuorumConfig(), reachability(NAMES, frozenset())
-    own = {name: frozenset(ring.partitions_of(name)) for name in ("n1", "n2")}
-    lacking = frozenset(sorted(own["n1"])[1:])
-    both = own["n1"] & own["n2"]
+    owned = {name: frozenset(ring.partitions_of(name)) for name in ("n1", "n2")}
+    missing = frozenset(sorted(owned["n1"])[1:])
+    both = owned["n1"] & owned["n2"]
     for unproven, degraded, unreadable in (
-        ((("n1", lacking),), lacking, frozenset()),  # the two other owners answer
-        (tuple(own.items()), own["n1"] | own["n2"], both),  # one owner is no read quorum
+        ((("n1", missing),), missing, frozenset()),  # the other two replicas respond
+        (tuple(owned.items()), owned["n1"] | owned["n2"], both),  # one replica is below R
     ):
         outlook = cluster_outlook(ring, quorum, reach, unproven)
         assert (outlook.degraded, outlook.no_read) == (len(degraded), len(unreadable))
-        served = ring_availability(ring, quorum, (frozenset(NAMES),), unproven)
+        availability = ring_availability(ring, quorum, (frozenset(NAMES),), unproven)
         assert {
-            at for at, one in enumerate(served) if one.health is RangeHealth.BROKEN
+            partition
+            for partition, entry in enumerate(availability)
+            if entry.health is RangeHealth.BROKEN
         } == unreadable
 
 
@@ -176,8 +181,8 @@ def test_the_description_never_rounds_something_away() -> None:
 def test_what_a_data_center_can_do_by_itself_follows_from_the_level(
     level: str, writes: RangeHealth, reads: ReadAvailability, mode: str
 ) -> None:
-    """Its fourth node stands in for nobody in the other center."""
-    centers = {f"{dc}{number}": dc for dc in "ab" for number in range(4)}
-    quorum = with_data_centers(QuorumConfig(6, 4, 4, mode), centers, level)
-    owners, side = ("a0", "a1", "a2", "b0", "b1", "b2"), ("a0", "a1", "a2", "a3")
-    assert range_availability(side, owners, quorum) == (writes, reads)
+    """The fourth node does not act as a fallback for replicas in the other data center."""
+    dcs = {f"{dc}{number}": dc for dc in "ab" for number in range(4)}
+    quorum = with_data_centers(QuorumConfig(6, 4, 4, mode), dcs, level)
+    replicas, side = ("a0", "a1", "a2", "b0", "b1", "b2"), ("a0", "a1", "a2", "a3")
+    assert range_availability(side, replicas, quorum) == (writes, reads)

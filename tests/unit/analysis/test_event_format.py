@@ -1,4 +1,4 @@
-"""Events as sentences, and which of them tell of one thing."""
+"""Formatting events as sentences and grouping related events."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ def told(node: str, kind: str, at_s: float = 0.0, **fields: object) -> NodeEvent
     return NodeEvent(BEGAN_MS + round(at_s * 1000), node, 1, 1, kind, fields)
 
 
-def absence(*gone: str, at_s: float = 0.0) -> Iterator[NodeEvent]:
-    """What twelve nodes tell of some that were killed at once, in the order of real ones."""
-    others = [name for name in TWELVE if name not in gone]
+def absence(*killed: str, at_s: float = 0.0) -> Iterator[NodeEvent]:
+    """Yield the events of a twelve-node cluster, in realistic order, after nodes are killed."""
+    others = [name for name in TWELVE if name not in killed]
     for node in others:
-        for one in gone:
-            yield told(node, "peer_unreachable", at_s, peer=one, reason="connection closed")
-            yield told(node, "member_suspected", at_s, member=one, because="no direct contact")
-    for one in gone:
+        for victim in killed:
+            yield told(node, "peer_unreachable", at_s, peer=victim, reason="connection closed")
+            yield told(node, "member_suspected", at_s, member=victim, because="no direct contact")
+    for victim in killed:
         for node in others:
-            yield told(node, "member_down", at_s + 4, member=one)
+            yield told(node, "member_down", at_s + 4, member=victim)
 
 
 def sentences(*events: NodeEvent) -> list[str]:
@@ -39,8 +39,8 @@ def sentences(*events: NodeEvent) -> list[str]:
 @pytest.mark.slow
 def test_every_kind_has_words_that_use_only_what_nodes_tell() -> None:
     fields = recorded_events()
-    for kind, words in EVENT_KINDS.items():
-        used = {name for _, name, _, _ in Formatter().parse(words) if name} - {"generation"}
+    for kind, template in EVENT_KINDS.items():
+        used = {name for _, name, _, _ in Formatter().parse(template) if name} - {"generation"}
         assert used <= fields[kind] or "*" in fields[kind], kind
 
 
@@ -74,11 +74,11 @@ def test_events_that_tell_of_one_thing_share_a_sentence() -> None:
 
 
 def test_one_thing_is_told_in_the_singular() -> None:
-    for count, what in ((1, "1 key"), (2, "2 keys")):
+    for count, phrase in ((1, "1 key"), (2, "2 keys")):
         sentence = describe_events([told("n1", "keys_repaired", count=count, peer="n2")])
-        assert sentence == f"n1 repaired {what} with n2"
-    one = told("n1", "hint_delivered", target="1 keys", count=1, queued=1)
-    assert describe_events([one]) == "n1 delivered 1 hint to 1 keys (1 pending)"
+        assert sentence == f"n1 repaired {phrase} with n2"
+    delivery = told("n1", "hint_delivered", target="1 keys", count=1, queued=1)
+    assert describe_events([delivery]) == "n1 delivered 1 hint to 1 keys (1 pending)"
 
 
 @pytest.mark.parametrize(
@@ -113,8 +113,8 @@ def test_a_long_list_is_told_by_its_beginning() -> None:
 
 
 def briefly(*events: NodeEvent) -> list[str]:
-    """Their sentences without reasons and tellers."""
-    return [re.split(":|  ", one)[0] for one in sentences(*events)]
+    """Return the events' sentences without reasons or reporting nodes."""
+    return [re.split(":|  ", sentence)[0] for sentence in sentences(*events)]
 
 
 def test_two_kills_among_twelve_nodes_are_two_lines() -> None:
@@ -125,10 +125,10 @@ def test_two_kills_among_twelve_nodes_are_two_lines() -> None:
 
 
 def test_the_return_is_another_line_and_so_is_the_next_absence() -> None:
-    back = [told(node, "member_alive", 9, member="n3") for node in TWELVE if node != "n3"]
-    again = list(absence("n3", at_s=9.5))
-    told_by = briefly(*absence("n3"), *back, *again)
-    assert told_by == ["n3 is down", "n3 is up", "n3 is down"]
+    recovery = [told(node, "member_alive", 9, member="n3") for node in TWELVE if node != "n3"]
+    second_outage = list(absence("n3", at_s=9.5))
+    lines = briefly(*absence("n3"), *recovery, *second_outage)
+    assert lines == ["n3 is down", "n3 is up", "n3 is down"]
 
 
 def test_who_still_misses_a_node_while_others_hear_of_it_tells_of_the_old_absence() -> None:
@@ -148,5 +148,5 @@ def test_a_single_suspicion_is_told_by_who_has_it() -> None:
 
 def test_the_same_much_later_is_news() -> None:
     late_s = (GROUP_GAP_MAX_MS + 1) / 1000
-    one, other = told("n1", "map_learned", epoch=3), told("n2", "map_learned", late_s, epoch=3)
-    assert len(group_events([one, other])) == 2
+    first, second = told("n1", "map_learned", epoch=3), told("n2", "map_learned", late_s, epoch=3)
+    assert len(group_events([first, second])) == 2

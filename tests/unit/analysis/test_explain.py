@@ -1,4 +1,4 @@
-"""Answers about the cluster at hand."""
+"""Explanations of outages, quorums, siblings and repairs in the current cluster."""
 
 from __future__ import annotations
 
@@ -34,26 +34,26 @@ NOW_MS = BEGAN_MS + 32_000
 
 
 def why(view: ClusterView, name: str) -> str:
-    told = explain_outage(view, name, node_conditions(view)[name], NOW_MS)
-    assert told is not None
-    return " ".join((told.question, *told.sentences))
+    explanation = explain_outage(view, name, node_conditions(view)[name], NOW_MS)
+    assert explanation is not None
+    return " ".join((explanation.question, *explanation.sentences))
 
 
 def test_an_absence_is_explained_by_who_misses_the_node_since_when_and_what_became_of_it() -> None:
-    row = beliefs(n3="down", age_ms=31_500)
+    liveness = beliefs(n3="down", age_ms=31_500)
     view = view_after(
         *all_up(),
         event("n1", 1, "peer_unreachable", at_ms=BEGAN_MS + 2000, peer="n3", reason="gone quiet"),
         event("n2", 1, "member_down", at_ms=BEGAN_MS + 6000, member="n3"),
-        *(answered(name, NOW_MS, members=row) for name in NAMES if name != "n3"),
+        *(answered(name, NOW_MS, members=liveness) for name in NAMES if name != "n3"),
         silent("n3", NOW_MS),
     )
-    told = why(view, "n3")
-    assert told.startswith("Why is n3 down? n1,n2,n4,n5 lost contact with n3 at ")
-    assert "(30s ago): gone quiet." in told
-    assert "The last heartbeat from n3 was seen at" in told and "(31s ago)." in told
-    assert "The n3 process has exited." in told
-    assert "Fallback nodes accept its writes" in told
+    explanation = why(view, "n3")
+    assert explanation.startswith("Why is n3 down? n1,n2,n4,n5 lost contact with n3 at ")
+    assert "(30s ago): gone quiet." in explanation
+    assert "The last heartbeat from n3 was seen at" in explanation and "(31s ago)." in explanation
+    assert "The n3 process has exited." in explanation
+    assert "Fallback nodes accept its writes" in explanation
 
 
 @pytest.mark.parametrize(
@@ -83,16 +83,16 @@ def test_a_suspicion_names_the_fault_and_what_is_missing_for_down() -> None:
             for name in ("n1", "n3", "n4")
         ),
     )
-    told = why(view, "n2")
-    assert "n1,n3,n4 lost contact with n2 before the dashboard was opened." in told
-    assert "Fault f1 cuts links between n2 and n1. Type :heal f1 to remove it." in told
-    assert "marked down when two nodes have had no heartbeat" in told
+    explanation = why(view, "n2")
+    assert "n1,n3,n4 lost contact with n2 before the dashboard was opened." in explanation
+    assert "Fault f1 cuts links between n2 and n1. Type :heal f1 to remove it." in explanation
+    assert "marked down when two nodes have had no heartbeat" in explanation
 
 
 def test_a_paused_node_that_nobody_misses_yet() -> None:
-    told = why(view_after(*all_up(), silent("n2", NOW_MS, ProcessStatus.PAUSED)), "n2")
-    assert "The other nodes have not detected the failure yet." in told
-    assert "Press P to resume it." in told
+    explanation = why(view_after(*all_up(), silent("n2", NOW_MS, ProcessStatus.PAUSED)), "n2")
+    assert "The other nodes have not detected the failure yet." in explanation
+    assert "Press P to resume it." in explanation
 
 
 def test_nothing_is_to_be_explained_of_a_node_that_is_up() -> None:
@@ -112,24 +112,24 @@ def test_the_quorum_in_force_is_explained_with_its_own_numbers() -> None:
 
 def test_the_numbers_of_a_clock_are_explained_by_the_writes_they_count() -> None:
     versions = (SiblingVersion(("n1", 4), "a"), SiblingVersion(("n2", 2), "b"))
-    told = explain_siblings(KeyConflict("cart", (("n1", 4), ("n2", 2)), versions)).sentences
-    assert "cart is identified by its coordinator and a counter, such as n1:4." in told[1]
-    assert "up to n1:3 n2:1" in told[2]
-    assert "Write n1:4 had not seen n2:2." in told
+    sentences = explain_siblings(KeyConflict("cart", (("n1", 4), ("n2", 2)), versions)).sentences
+    assert "cart is identified by its coordinator and a counter, such as n1:4." in sentences[1]
+    assert "up to n1:3 n2:1" in sentences[2]
+    assert "Write n1:4 had not seen n2:2." in sentences
 
 
 def test_a_comparison_is_explained_by_the_way_to_a_key() -> None:
     ring = view_after(*all_up()).ring
     assert ring is not None
     pair, partition = ("n1", "n2"), ring.partition_of(b"cart")
-    way = merkle_path(pair, b"cart", ring)
-    assert way[0] == "root" and way[2] == f"range {partition}" and way[3].startswith("leaf ")
+    path = merkle_path(pair, b"cart", ring)
+    assert path[0] == "root" and path[2] == f"range {partition}" and path[3].startswith("leaf ")
     repair = event("n1", 3, "keys_repaired", peer="n2", count=5, keys=["cart"])
-    told = " ".join(explain_comparison(pair, ring, None, repair).sentences)
-    assert f"differed along {' > '.join(way)}" in told
-    assert "4 more keys were repaired at the same time." in told
-    place = TreePosition(pair, TreeLevel.KEYS, partition * 64)
-    seen = LevelDiff(place, keys=(KeyDiff("cart", ("a", None), ("n1:2", None)),))
-    told = " ".join(explain_comparison(pair, ring, seen, None).sentences)
-    assert "Key cart (root > " in told
-    assert "has vector clock n1:2 on n1 and is missing on n2." in told
+    explanation = " ".join(explain_comparison(pair, ring, None, repair).sentences)
+    assert f"differed along {' > '.join(path)}" in explanation
+    assert "4 more keys were repaired at the same time." in explanation
+    position = TreePosition(pair, TreeLevel.KEYS, partition * 64)
+    diff = LevelDiff(position, keys=(KeyDiff("cart", ("a", None), ("n1:2", None)),))
+    explanation = " ".join(explain_comparison(pair, ring, diff, None).sentences)
+    assert "Key cart (root > " in explanation
+    assert "has vector clock n1:2 on n1 and is missing on n2." in explanation

@@ -1,4 +1,4 @@
-"""Causes by trace clocks, and the log for ShiViz."""
+"""Deriving causes from trace clocks, and exporting ShiViz logs."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def told(node: str, seq: int, generation: int = 1, **others: int) -> NodeEvent:
 
 @st.composite
 def runs(draw: st.DrawFn) -> list[NodeEvent]:
-    """Events of three nodes that tell each other now and then what they know."""
+    """Generate the events of three nodes that occasionally merge each other's clocks."""
     clocks: dict[str, dict[str, int]] = {name: {} for name in ("n1", "n2", "n3")}
     events = []
     for _ in range(draw(st.integers(1, 25))):
@@ -61,13 +61,13 @@ def runs(draw: st.DrawFn) -> list[NodeEvent]:
 def test_what_a_node_has_newly_heard_of_led_to_its_event(
     events: list[NodeEvent], last_from: list[str]
 ) -> None:
-    found = find_causes(events)[event_key(events[-1])]
-    assert [f"{one.node}{one.seq}" for one in found] == last_from
+    causes = find_causes(events)[event_key(events[-1])]
+    assert [f"{cause.node}{cause.seq}" for cause in causes] == last_from
 
 
 def test_events_without_a_clock_have_no_causes_and_are_none() -> None:
-    silent = NodeEvent(BEGAN_MS, "n2", 1, 1, "kind", {}, {})
-    assert find_causes([silent, told("n1", 1, n2=1)]) == {("n1", 1, 1): []}
+    unclocked = NodeEvent(BEGAN_MS, "n2", 1, 1, "kind", {}, {})
+    assert find_causes([unclocked, told("n1", 1, n2=1)]) == {("n1", 1, 1): []}
 
 
 @given(runs())
@@ -75,20 +75,20 @@ def test_along_causes_and_columns_one_reaches_exactly_what_happened_before(
     events: list[NodeEvent],
 ) -> None:
     by_key = {event_key(event): event for event in events}
-    led = find_causes(events)
+    causes = find_causes(events)
     for event in events:
-        reached, waiting = set(), [event]
-        while waiting:
-            one = waiting.pop()
-            before = by_key.get((one.node, 1, one.seq - 1))
-            for earlier in [*led[event_key(one)], *([before] if before else [])]:
+        reached, pending = set(), [event]
+        while pending:
+            other = pending.pop()
+            previous = by_key.get((other.node, 1, other.seq - 1))
+            for earlier in [*causes[event_key(other)], *([previous] if previous else [])]:
                 if event_key(earlier) not in reached:
                     reached.add(event_key(earlier))
-                    waiting.append(earlier)
+                    pending.append(earlier)
         happened_before = {
-            event_key(one)
-            for one in events
-            if one is not event and own_count(one) <= event.clock.get(one.node, 0)
+            event_key(other)
+            for other in events
+            if other is not event and own_count(other) <= event.clock.get(other.node, 0)
         }
         assert reached == happened_before
 
@@ -97,17 +97,17 @@ def test_along_causes_and_columns_one_reaches_exactly_what_happened_before(
 def test_every_host_of_a_shiviz_log_counts_from_one_and_knows_only_what_is_in_it(
     events: list[NodeEvent], kept: int
 ) -> None:
-    part = events[-kept:]
+    tail = events[-kept:]
     counts: dict[str, int] = defaultdict(int)
-    log = shiviz_log(part, {event_key(event): "a=1" for event in part})
-    found = list(re.finditer(SHIVIZ_PATTERN.replace("(?<", "(?P<"), log))
-    assert len(found) == len(part)
+    log = shiviz_log(tail, {event_key(event): "a=1" for event in tail})
+    matches = list(re.finditer(SHIVIZ_PATTERN.replace("(?<", "(?P<"), log))
+    assert len(matches) == len(tail)
     clocks = []
-    for one in found:
-        clock = json.loads(one["clock"])
-        counts[one["host"]] += 1
-        assert clock[one["host"]] == counts[one["host"]]
-        assert one["event"] == "k a=1"
+    for entry in matches:
+        clock = json.loads(entry["clock"])
+        counts[entry["host"]] += 1
+        assert clock[entry["host"]] == counts[entry["host"]]
+        assert entry["event"] == "k a=1"
         clocks.append(clock)
     assert all(count <= counts[host] for clock in clocks for host, count in clock.items())
 
@@ -131,14 +131,14 @@ def test_no_event_stands_before_what_led_to_it(
     events: list[NodeEvent], random: Random, times: list[int]
 ) -> None:
     timed = [
-        replace(event, at_ms=BEGAN_MS + times[place % len(times)])
-        for place, event in enumerate(events)
+        replace(event, at_ms=BEGAN_MS + times[index % len(times)])
+        for index, event in enumerate(events)
     ]
     random.shuffle(timed)
     ordered = sort_causally(timed)
     assert sorted(map(event_key, ordered)) == sorted(map(event_key, events))
-    for place, event in enumerate(ordered):
-        for later in ordered[place + 1 :]:
+    for index, event in enumerate(ordered):
+        for later in ordered[index + 1 :]:
             assert event.clock.get(later.node, 0) < own_count(later)
 
 

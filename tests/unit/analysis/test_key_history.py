@@ -1,4 +1,4 @@
-"""The story of a key: order and siblings follow from what each write had seen, not from clocks."""
+"""Key history: order and siblings follow from causal contexts, not from wall-clock time."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from kvctl.analysis.key_history import (
 from kvctl_node.protocol.events import NodeEvent
 
 
-def written(node: str, at_ms: int, dot: int, **said: Any) -> NodeEvent:
-    fields = {"op": "put", "acked": ["n1", "n2"], "hinted": {}, **said}
+def written(node: str, at_ms: int, dot: int, **overrides: Any) -> NodeEvent:
+    fields = {"op": "put", "acked": ["n1", "n2"], "hinted": {}, **overrides}
     return NodeEvent(at_ms, node, 1, dot, "key_written", fields | {"dot": [node, dot]})
 
 
@@ -24,21 +24,27 @@ LAST = written("n1", 100, 2, version=[["n1", 2], ["n3", 1]], op="del")
 
 
 def test_a_write_comes_after_all_that_it_had_seen_whatever_the_clocks_say() -> None:
-    story = list(trace_effects(extract_writes([LAST, FIRST, BESIDE])))
-    assert [one.write.dot for one in story] == [("n3", 1), ("n1", 1), ("n1", 2)]
-    assert [[it.dot for it in one.siblings] for one in story] == [[], [("n3", 1)], []]
-    assert [set(one.replaced) for one in story] == [set(), set(), {("n1", 1), ("n3", 1)}]
+    effects = list(trace_effects(extract_writes([LAST, FIRST, BESIDE])))
+    assert [effect.write.dot for effect in effects] == [("n3", 1), ("n1", 1), ("n1", 2)]
+    assert [[sibling.dot for sibling in effect.siblings] for effect in effects] == [
+        [],
+        [("n3", 1)],
+        [],
+    ]
+    assert [set(effect.replaced) for effect in effects] == [set(), set(), {("n1", 1), ("n3", 1)}]
 
 
 def test_a_sentence_says_what_was_seen_what_was_not_and_who_keeps_it() -> None:
-    alone, beside, last = map(describe_write, trace_effects(extract_writes([FIRST, BESIDE, LAST])))
-    assert alone.splitlines() == [
+    first, concurrent, last = map(
+        describe_write, trace_effects(extract_writes([FIRST, BESIDE, LAST]))
+    )
+    assert first.splitlines() == [
         "n3 coordinated write n3:1.",
         "Write n3:1 had not seen any earlier version.",
         "n1 and n2 acknowledged the write.",
         "n4 acted as a fallback node for n1 and stored a hint.",
     ]
-    assert "Write n1:1 had not seen n3:1, so both are kept as siblings." in beside
+    assert "Write n1:1 had not seen n3:1, so both are kept as siblings." in concurrent
     assert last.startswith("n1 coordinated delete n1:2.\nDelete n1:2 replaced n3:1 and n1:1")
 
 
@@ -61,9 +67,13 @@ def test_a_blind_put_has_not_seen_the_one_before_it_at_the_same_node() -> None:
 def test_a_blind_put_stands_where_it_was_made_though_it_has_seen_fewer_writes() -> None:
     second = written("n1", 1000, 2, version=[["n1", 2]])
     blind = written("n3", 1001, 1, version=[["n3", 1]])
-    story = list(trace_effects(extract_writes([blind, second, FIRST])))
-    assert [one.write.dot for one in story] == [("n1", 1), ("n1", 2), ("n3", 1)]
-    assert [[it.dot for it in one.siblings] for one in story] == [[], [], [("n1", 2)]]
+    effects = list(trace_effects(extract_writes([blind, second, FIRST])))
+    assert [effect.write.dot for effect in effects] == [("n1", 1), ("n1", 2), ("n3", 1)]
+    assert [[sibling.dot for sibling in effect.siblings] for effect in effects] == [
+        [],
+        [],
+        [("n1", 2)],
+    ]
 
 
 def test_writes_that_are_not_told_of_are_not_made_up() -> None:
@@ -72,6 +82,6 @@ def test_writes_that_are_not_told_of_are_not_made_up() -> None:
 
 
 def test_what_became_of_the_copies_is_told_in_between() -> None:
-    home = NodeEvent(1, "n4", 1, 1, "hint_delivered", {"target": "n1", "count": 1, "queued": 0})
-    assert describe_replication_event(home) == "n4 delivered 1 hint to n1 (0 pending)."
+    delivery = NodeEvent(1, "n4", 1, 1, "hint_delivered", {"target": "n1", "count": 1, "queued": 0})
+    assert describe_replication_event(delivery) == "n4 delivered 1 hint to n1 (0 pending)."
     assert describe_replication_event(FIRST) == ""

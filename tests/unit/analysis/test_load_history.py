@@ -1,4 +1,4 @@
-"""What the nodes had to do, from what they count and from a sample of operations."""
+"""Load history, derived from node counters and sampled operations."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ from tests.unit.analysis.model.scripted_cluster import (
     view_after,
 )
 
-AT_MS = BEGAN_MS + 1000  # when all nodes answered first
+AT_MS = BEGAN_MS + 1000  # time of every node's first response
 
 
 def worked(after_ms: int, count: int, *took_ms: float, outcome: str = "ok") -> NodeResponse:
-    """n1 has answered so many operations since it started, these among them."""
-    told: list[dict[str, Any]] = [
-        {"at_ms": AT_MS, "op": "put", "key": "k", "took_ms": one, "outcome": outcome}
-        for one in took_ms
+    """Return a response from n1 with `count` total operations and the given sampled latencies."""
+    operations: list[dict[str, Any]] = [
+        {"at_ms": AT_MS, "op": "put", "key": "k", "took_ms": latency_ms, "outcome": outcome}
+        for latency_ms in took_ms
     ]
-    return replace(answered("n1", AT_MS + after_ms, operations=told), answered=count)
+    return replace(answered("n1", AT_MS + after_ms, operations=operations), answered=count)
 
 
 def load_of(view: ClusterView) -> list[tuple[float, int]]:
-    return [(one.operations_per_s, one.failed) for one in view.nodes["n1"].load]
+    return [(sample.operations_per_s, sample.failed) for sample in view.nodes["n1"].load]
 
 
 def test_the_rate_is_what_a_node_counted_more_than_before() -> None:
@@ -45,19 +45,28 @@ def test_the_count_of_a_restarted_node_begins_anew() -> None:
 
 
 def test_what_was_done_while_a_node_was_silent_is_not_counted_as_one_burst() -> None:
-    told = [worked(1000, 500), silent("n1", AT_MS + 2000), worked(60_000, 900), worked(61_000, 910)]
-    assert load_of(view_after(*all_up(), *told)) == [(500.0, 0), (10.0, 0)]
+    observations = [
+        worked(1000, 500),
+        silent("n1", AT_MS + 2000),
+        worked(60_000, 900),
+        worked(61_000, 910),
+    ]
+    assert load_of(view_after(*all_up(), *observations)) == [(500.0, 0), (10.0, 0)]
 
 
 def test_a_silent_node_disturbs_the_history_of_the_others() -> None:
     view = view_after(*all_up(), worked(1000, 1), silent("n2", AT_MS + 1500), worked(2000, 2))
-    assert [one.is_disturbed for one in view.nodes["n1"].load] == [False, True]
+    assert [sample.is_disturbed for sample in view.nodes["n1"].load] == [False, True]
 
 
 def test_steps_join_nodes_and_leave_gaps_where_nobody_answered() -> None:
-    one = [LoadSample(2000, 10.0, (1.0,)), LoadSample(3000, 20.0, (9.0,)), LoadSample(6000, 7.0)]
-    other = [LoadSample(2500, 5.0, (2.0,), 0, True), LoadSample(8000, 99.0)]
-    steps = bucket_load([one, other], 8000, 4)
+    first_node = [
+        LoadSample(2000, 10.0, (1.0,)),
+        LoadSample(3000, 20.0, (9.0,)),
+        LoadSample(6000, 7.0),
+    ]
+    second_node = [LoadSample(2500, 5.0, (2.0,), 0, True), LoadSample(8000, 99.0)]
+    steps = bucket_load([first_node, second_node], 8000, 4)
     assert [step.rate is None for step in steps] == [True, False, True, False]
     assert steps[1] == (20.0, 9.0, True), "the mean of a node, the sum of all"
     assert steps[3].rate == 7.0, "the step that is not over is left out"

@@ -1,4 +1,4 @@
-"""Going down and up in the tree of a pair, and putting two nodes' answers together."""
+"""Navigating the Merkle tree of a replica pair and comparing the two nodes' responses."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ PAIR = ("n1", "n2")
 
 
 def answer(*children: int, hashes: str = "") -> HashesAnswer:
-    digits = "".join((one * 32) for one in hashes)
+    digits = "".join((digit * 32) for digit in hashes)
     return HashesAnswer(ready=True, children=children, hashes=digits)
 
 
 def test_the_way_down_and_up_again_passes_the_same_places() -> None:
-    places = [TreePosition(PAIR)]
+    positions = [TreePosition(PAIR)]
     for child in (0, 3, 3 * GROUP_PARTITIONS + 4, (3 * GROUP_PARTITIONS + 4) * 64 + 17):
-        below = places[-1].descend(child)
+        below = positions[-1].descend(child)
         assert below is not None
-        places.append(below)
-    assert places[-1].level is TreeLevel.KEYS
-    assert places[-1].descend(0) is None
-    assert places[-1].path == ["root", "group 96-127", "range 100", "leaf 17"]
-    for above, below in zip(places[-2::-1], places[:0:-1], strict=True):
+        positions.append(below)
+    assert positions[-1].level is TreeLevel.KEYS
+    assert positions[-1].descend(0) is None
+    assert positions[-1].path == ["root", "group 96-127", "range 100", "leaf 17"]
+    for above, below in zip(positions[-2::-1], positions[:0:-1], strict=True):
         assert below.ascend() == above
-    assert places[0].ascend() is None
+    assert positions[0].ascend() is None
 
 
 def test_levels_are_those_of_the_nodes() -> None:
@@ -36,22 +36,26 @@ def test_levels_are_those_of_the_nodes() -> None:
 
 def test_children_are_equal_where_their_hashes_are() -> None:
     children = compare_children([answer(5, 6, hashes="ab"), answer(5, 6, hashes="ac")])
-    assert [(one.number, one.is_equal) for one in children] == [(5, True), (6, False)]
+    assert [(child.number, child.is_equal) for child in children] == [(5, True), (6, False)]
 
 
 def test_children_only_one_node_knows_are_left_out() -> None:
     children = compare_children([answer(5, 6, hashes="ab"), answer(6, hashes="b")])
-    assert [(one.number, one.is_equal) for one in children] == [(6, True)]
+    assert [(child.number, child.is_equal) for child in children] == [(6, True)]
 
 
 def test_keys_that_differ_come_first_with_both_clocks() -> None:
-    def said(key: bytes, digest: str, *clock: tuple[str, int]) -> KeyRow:
+    def key_row(key: bytes, digest: str, *clock: tuple[str, int]) -> KeyRow:
         return KeyRow(key=key, digest=digest, clock=clock, dots=clock)
 
-    first = [said(b"a", "1", ("n1", 1)), said(b"b", "2", ("n1", 1), ("n2", 1)), said(b"\xff", "3")]
-    second = [said(b"a", "1", ("n1", 1)), said(b"b", "9", ("n1", 1))]
-    seen = compare_keys([first, second])
-    assert [(one.key, one.clocks) for one in seen] == [
+    first = [
+        key_row(b"a", "1", ("n1", 1)),
+        key_row(b"b", "2", ("n1", 1), ("n2", 1)),
+        key_row(b"\xff", "3"),
+    ]
+    second = [key_row(b"a", "1", ("n1", 1)), key_row(b"b", "9", ("n1", 1))]
+    diffs = compare_keys([first, second])
+    assert [(diff.key, diff.clocks) for diff in diffs] == [
         ("\\xff", ("", None)),
         ("b", ("n1:1 n2:1 (n1:1, n2:1)", "n1:1")),
         ("a", ("n1:1", "n1:1")),

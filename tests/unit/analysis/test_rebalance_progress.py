@@ -1,4 +1,4 @@
-"""What the dashboard tells of partitions that move."""
+"""Rebalance progress as shown in the dashboard."""
 
 from __future__ import annotations
 
@@ -26,29 +26,37 @@ from tests.unit.analysis.model.scripted_cluster import (
 NOW_MS = BEGAN_MS + 2000
 
 
-def telling(node: str, **said: Any) -> NodeResponse:
-    usual: dict[str, Any] = {"epoch": 2, "phase": "pending", "pending": True, "uuid": "", "keys": 0}
+def telling(node: str, **overrides: Any) -> NodeResponse:
+    defaults: dict[str, Any] = {
+        "epoch": 2,
+        "phase": "pending",
+        "pending": True,
+        "uuid": "",
+        "keys": 0,
+    }
     members = dict.fromkeys(NAMES, "")
-    changes = ChangesAnswer(members=members, **{**usual, **said})
+    changes = ChangesAnswer(members=members, **{**defaults, **overrides})
     return replace(answered(node, NOW_MS), changes=changes)
 
 
 def test_what_moves_is_told_until_the_change_is_through() -> None:
     old = {"owned": 40, "keys": 400}
-    gainer = telling("n5", gained=30, gaining=2, lacking=(7, 9), since_ms=2000)
-    view = view_after(*all_up(), telling("n1", **old), gainer)
+    joining_node = telling("n5", gained=30, gaining=2, lacking=(7, 9), since_ms=2000)
+    view = view_after(*all_up(), telling("n1", **old), joining_node)
     moves = estimate_rebalance(view)
     assert moves is not None
     assert moves.partitions == {7, 9}
     assert moves.keys_left == 20
 
-    scene = RenderContext(view, now_ms=NOW_MS, kind=FeedKind.LIVE)
-    assert "moving 20 keys, 1s left" in header_text(scene, 160).plain
-    assert "moving 1s" in header_text(scene, 80).plain
-    for arrived, words in ((19, "moving 1 key, 1s left"), (20, "moving 2 ranges")):
-        told = telling("n5", gained=30, gaining=2, lacking=(7, 9), arrived=arrived, since_ms=2000)
-        later = dataclasses.replace(scene, view=reduce(view, replace(told, at_ms=NOW_MS + 1)))
-        assert words in header_text(later, 160).plain
+    context = RenderContext(view, now_ms=NOW_MS, kind=FeedKind.LIVE)
+    assert "moving 20 keys, 1s left" in header_text(context, 160).plain
+    assert "moving 1s" in header_text(context, 80).plain
+    for arrived, expected in ((19, "moving 1 key, 1s left"), (20, "moving 2 ranges")):
+        response = telling(
+            "n5", gained=30, gaining=2, lacking=(7, 9), arrived=arrived, since_ms=2000
+        )
+        later = dataclasses.replace(context, view=reduce(view, replace(response, at_ms=NOW_MS + 1)))
+        assert expected in header_text(later, 160).plain
 
     assert reduce(view, silent("n5", NOW_MS + 1)).changes.keys() == {"n1"}
     for name in ("n1", "n5"):

@@ -1,4 +1,4 @@
-"""The clocks of siblings: common past, and what breaks dominance."""
+"""Sibling vector clocks: their common past, and the entries that make them concurrent."""
 
 from __future__ import annotations
 
@@ -38,28 +38,28 @@ def test_no_version_is_in_the_common_past_and_each_breaks_the_dominance_of_the_o
     one: KeyConflict,
 ) -> None:
     past = common_past(one)
-    for place, version in enumerate(one.versions):
+    for index, version in enumerate(one.versions):
         node, count = version.dot
         assert past[node] < count
-        breaking = [entry for entry in sibling_clock(one, place) if entry.breaks_dominance]
+        breaking = [entry for entry in sibling_clock(one, index) if entry.breaks_dominance]
         assert [(entry.node, entry.own) for entry in breaking] == [version.dot]
         for other in range(len(one.versions)):
-            if other != place:
-                seen = {entry.node: entry for entry in sibling_clock(one, other)}[node]
-                assert draw_clock_bar(seen, 9, SIGNS)[count - 1] == "."
+            if other != index:
+                other_entry = {entry.node: entry for entry in sibling_clock(one, other)}[node]
+                assert draw_clock_bar(other_entry, 9, SIGNS)[count - 1] == "."
 
 
 def test_two_versions_of_one_node_leave_a_gap_in_the_clock_of_the_second() -> None:
-    one = conflict({"n1": 4}, ("n1", 3), ("n1", 4))
-    assert [draw_clock_bar(sibling_clock(one, place)[0], 8, SIGNS) for place in (0, 1)] == [
+    siblings = conflict({"n1": 4}, ("n1", 3), ("n1", 4))
+    assert [draw_clock_bar(sibling_clock(siblings, index)[0], 8, SIGNS) for index in (0, 1)] == [
         "##@.",
         "##.@",
     ]
 
 
 def test_of_a_long_history_only_the_end_is_drawn() -> None:
-    one = conflict({"n1": 500, "n2": 1}, ("n1", 500), ("n2", 1))
-    assert draw_clock_bar(sibling_clock(one, 0)[0], 6, SIGNS) == "<####@"
+    siblings = conflict({"n1": 500, "n2": 1}, ("n1", 500), ("n2", 1))
+    assert draw_clock_bar(sibling_clock(siblings, 0)[0], 6, SIGNS) == "<####@"
 
 
 def test_joining_keeps_every_line_as_often_as_one_version_has_it() -> None:
@@ -95,8 +95,8 @@ def test_joining_what_is_in_a_value_already_leaves_it_as_it_is(
 
 
 def test_an_older_scan_does_not_replace_a_newer_one() -> None:
-    one = conflict({"n1": 1, "n2": 1}, ("n1", 1), ("n2", 1))
-    newer, older = ConflictScan(BEGAN_MS + 9, (one,)), ConflictScan(BEGAN_MS + 5, ())
+    siblings = conflict({"n1": 1, "n2": 1}, ("n1", 1), ("n2", 1))
+    newer, older = ConflictScan(BEGAN_MS + 9, (siblings,)), ConflictScan(BEGAN_MS + 5, ())
     view = view_after(*all_up(), newer)
     assert view.siblings is newer
     assert view_after(*all_up(), newer, older).siblings is newer
@@ -115,11 +115,13 @@ def test_an_older_scan_does_not_replace_a_newer_one() -> None:
 def test_what_values_do_not_have_in_common_is_found(
     values: list[str | None], different: list[list[str]]
 ) -> None:
-    versions = tuple(SiblingVersion(("n1", at), value) for at, value in enumerate(values, 1))
+    versions = tuple(
+        SiblingVersion(("n1", counter), value) for counter, value in enumerate(values, 1)
+    )
     shared = find_shared_parts(KeyConflict("k", (), versions))
-    found = [
+    differences = [
         [line[slice(*shared.difference(line))] for line in value.split("\n")]
         for value in values
         if value is not None
     ]
-    assert found == different
+    assert differences == different

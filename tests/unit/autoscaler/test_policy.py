@@ -1,4 +1,4 @@
-"""The law of autoscaling, over hours of virtual time."""
+"""The autoscaling policy, exercised over hours of simulated time."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ from kvctl_node.errors import ConfigError
 
 CONFIG = AutoscaleConfig(min=3, max=5, ops_per_s=1000)
 MOVE_S = 30.0
-"""How long a change takes here."""
+"""Duration of a simulated rebalance."""
 
 
 class World:
-    """Servers of capacity 1 that share a load, and a law that is obeyed."""
+    """Nodes of capacity 1 that share a load and follow the policy's decisions."""
 
     def __init__(self, load: Callable[[float], float], *, seed: int = 0, noise: float = 0.1):
         self.law = AutoscalePolicy(CONFIG)
@@ -46,10 +46,10 @@ class World:
     def sample(self, *obstacles: str) -> Sample:
         share = self._load(self.now_s) / len(self.names)
         share *= 1 + self._rng.uniform(-self._noise, self._noise)
-        servers = tuple(NodeLoad(name, 1.0, ops_per_s=1000 * share) for name in self.names)
+        nodes = tuple(NodeLoad(name, 1.0, ops_per_s=1000 * share) for name in self.names)
         added = [name for name in self.names if name > "n3"]
-        is_moving = self.now_s < self._moves_until_s
-        return Sample(self.now_s, servers, added[-1] if added else "", is_moving, obstacles)
+        is_rebalancing = self.now_s < self._moves_until_s
+        return Sample(self.now_s, nodes, added[-1] if added else "", is_rebalancing, obstacles)
 
     def run(self, seconds: float, *obstacles: str) -> None:
         ends_s = self.now_s + seconds
@@ -67,7 +67,7 @@ class World:
             self.now_s += 5.0
 
     def taken_back(self) -> int:
-        """How many changes were undone by the next one within ten minutes."""
+        """Count the changes that the next change reversed within ten minutes."""
         pairs = pairwise(zip(self.changes, self.changed_s, strict=True))
         return sum(
             before != after and after_s - before_s <= 600
@@ -84,14 +84,14 @@ def sawtooth(period_s: float) -> Callable[[float], float]:
 
 
 def slow_noise(correlation_s: float) -> Callable[[float], float]:
-    """Random, with a mean of 2.2 servers' work; what it forgets in `correlation_s` is 1 - 1/e."""
+    """Return a random load with a mean of 2.2 nodes and the given correlation time."""
     rng = random.Random(correlation_s)
-    kept = math.exp(-5 / correlation_s)
+    decay = math.exp(-5 / correlation_s)
     state = 0.0
 
     def load(_: float) -> float:
         nonlocal state
-        state = kept * state + math.sqrt(1 - kept**2) * rng.gauss(0, 0.6)
+        state = decay * state + math.sqrt(1 - decay**2) * rng.gauss(0, 0.6)
         return 2.2 * max(0.0, 1 + state)
 
     return load
@@ -101,23 +101,23 @@ def test_a_ramp_drives_three_servers_to_five_and_back() -> None:
     def ramp(at_s: float) -> float:
         return 1.5 + 2.7 * max(0.0, 1 - abs(at_s - 3600) / 3000)
 
-    world = World(ramp, seed=7)
-    world.run(9000)
-    assert world.changes == [(OUT, 4), (OUT, 5), (IN, 4), (IN, 3)]
+    simulation = World(ramp, seed=7)
+    simulation.run(9000)
+    assert simulation.changes == [(OUT, 4), (OUT, 5), (IN, 4), (IN, 3)]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("step", range(50))
 def test_a_constant_load_never_goes_both_ways(step: int) -> None:
-    world = World(lambda _: 0.1 * (step + 1), seed=step)
-    world.run(7200)
-    assert len({action for action, _ in world.changes}) <= 1
+    simulation = World(lambda _: 0.1 * (step + 1), seed=step)
+    simulation.run(7200)
+    assert len({action for action, _ in simulation.changes}) <= 1
 
 
 def test_a_swing_faster_than_the_cooldown_changes_at_most_one_thing() -> None:
-    world = World(lambda at_s: 3.0 if int(at_s / (COOLDOWN_S / 2)) % 2 else 0.6)
-    world.run(7200)
-    assert len(world.changes) <= 1
+    simulation = World(lambda at_s: 3.0 if int(at_s / (COOLDOWN_S / 2)) % 2 else 0.6)
+    simulation.run(7200)
+    assert len(simulation.changes) <= 1
 
 
 @pytest.mark.slow
@@ -135,21 +135,21 @@ def test_a_swing_faster_than_the_cooldown_changes_at_most_one_thing() -> None:
 def test_a_load_that_swings_for_hours_soon_changes_nothing(
     load: Callable[[float], float],
 ) -> None:
-    world = World(load)
-    world.run(8 * 3600)
-    assert world.taken_back() <= 3
-    assert len(world.changes) <= 12
+    simulation = World(load)
+    simulation.run(8 * 3600)
+    assert simulation.taken_back() <= 3
+    assert len(simulation.changes) <= 12
 
 
 def test_a_removal_that_stood_makes_the_next_one_quick_again() -> None:
-    restless, rare = square_wave(720), square_wave(9000, 0.2)
-    world = World(lambda at_s: (restless if at_s < 9000 else rare)(at_s))
-    world.run(11200)
-    assert "added soon after the last removal" in world.decisions[-1].blocked[0]
-    world.run(24800)
+    frequent, rare = square_wave(720), square_wave(9000, 0.2)
+    simulation = World(lambda at_s: (frequent if at_s < 9000 else rare)(at_s))
+    simulation.run(11200)
+    assert "added soon after the last removal" in simulation.decisions[-1].blocked[0]
+    simulation.run(24800)
     removed_s = [
         at_s
-        for (action, _), at_s in zip(world.changes, world.changed_s, strict=True)
+        for (action, _), at_s in zip(simulation.changes, simulation.changed_s, strict=True)
         if action == IN and at_s > 9000
     ]
     quiet_since_s = [10800, removed_s[0], 19800, removed_s[2], 28800, removed_s[4]]
@@ -158,33 +158,33 @@ def test_a_removal_that_stood_makes_the_next_one_quick_again() -> None:
 
 
 def test_clients_that_wait_for_a_slow_cluster_are_no_reason_to_remove_a_server() -> None:
-    world = World(lambda at_s: 1.2 if at_s < 1800 else 2.9)
-    world.names.append("n4")
+    simulation = World(lambda at_s: 1.2 if at_s < 1800 else 2.9)
+    simulation.names.append("n4")
     for _ in range(6):
-        world.run(285, "the machine is busy")
-        world.run(15)
-    world.run(1800)
-    assert world.changes == []
+        simulation.run(285, "the machine is busy")
+        simulation.run(15)
+    simulation.run(1800)
+    assert simulation.changes == []
 
 
 def test_a_gap_between_samples_is_no_load() -> None:
-    world = World(lambda _: 3.0)
-    world.run(55)
-    world.now_s += 60
-    world.run(55)
-    assert world.changes == []
-    world.run(20)
-    assert world.changes == [(OUT, 4)]
+    simulation = World(lambda _: 3.0)
+    simulation.run(55)
+    simulation.now_s += 60
+    simulation.run(55)
+    assert simulation.changes == []
+    simulation.run(20)
+    assert simulation.changes == [(OUT, 4)]
 
 
 def test_an_obstacle_holds_a_wish_back_and_is_told_with_it() -> None:
-    world = World(lambda _: 3.0)
-    world.run(300, "n2 is down")
-    assert world.changes == []
-    assert world.decisions[-1].blocked == ("n2 is down",)
-    assert "above 80%" in world.decisions[-1].why
-    world.run(5)
-    assert world.changes == [(OUT, 4)]
+    simulation = World(lambda _: 3.0)
+    simulation.run(300, "n2 is down")
+    assert simulation.changes == []
+    assert simulation.decisions[-1].blocked == ("n2 is down",)
+    assert "above 80%" in simulation.decisions[-1].why
+    simulation.run(5)
+    assert simulation.changes == [(OUT, 4)]
 
 
 def test_the_bounds_hold_and_only_what_was_added_goes() -> None:
@@ -200,21 +200,21 @@ def test_the_bounds_hold_and_only_what_was_added_goes() -> None:
 
 
 def test_a_server_goes_after_five_quiet_minutes_and_not_before() -> None:
-    world = World(lambda _: 0.4)
-    world.names.append("n4")
-    world.run(295)
-    assert world.changes == []
-    world.run(30)
-    assert world.changes == [(IN, 3)]
+    simulation = World(lambda _: 0.4)
+    simulation.names.append("n4")
+    simulation.run(295)
+    assert simulation.changes == []
+    simulation.run(30)
+    assert simulation.changes == [(IN, 3)]
 
 
 def test_a_large_server_stays_if_the_others_could_not_do_its_work() -> None:
-    law = AutoscalePolicy(CONFIG)
+    policy = AutoscalePolicy(CONFIG)
     sizes = {"n1": 1.0, "n2": 1.0, "n3": 1.0, "n4": 5.0}
-    servers = tuple(NodeLoad(name, size, 350 * size) for name, size in sizes.items())
-    looks = [law.decide(Sample(5.0 * number, servers, "n4")) for number in range(100)]
-    assert {one.action for one in looks} == {STAY}
-    assert looks[-1].blocked == ("removing n4 would raise the load too much (to 93%)",)
+    nodes = tuple(NodeLoad(name, size, 350 * size) for name, size in sizes.items())
+    decisions = [policy.decide(Sample(5.0 * number, nodes, "n4")) for number in range(100)]
+    assert {decision.action for decision in decisions} == {STAY}
+    assert decisions[-1].blocked == ("removing n4 would raise the load too much (to 93%)",)
 
 
 def test_the_scarcest_thing_decides_and_large_servers_count_more() -> None:

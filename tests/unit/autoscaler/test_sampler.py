@@ -1,4 +1,4 @@
-"""What a look at the cluster tells the law of autoscaling."""
+"""Converting cluster status into samples for the autoscaling policy."""
 
 from __future__ import annotations
 
@@ -21,17 +21,19 @@ from tests.unit.cluster.membership.test_progress import NAMES, answer
 
 @pytest.fixture(autouse=True)
 def processors(monkeypatch: pytest.MonkeyPatch) -> dict[str, float]:
-    """What the machine's processors do, in per cent."""
+    """The host's CPU times, in percent."""
     times = {"idle": 90.0, "nice": 0.0}
     monkeypatch.setattr(module.psutil, "cpu_times_percent", lambda: SimpleNamespace(**times))
     return times
 
 
-def status(requests: int, cpu_s: float, **of_n2: Any) -> ClusterStatus:
-    """Three nodes that did as much each; `of_n2` holds of n2."""
+def status(requests: int, cpu_s: float, **n2_overrides: Any) -> ClusterStatus:
+    """Return the status of three equally loaded nodes, with field overrides for n2."""
     transport = TransportSnapshot(clients=TrafficSnapshot(messages_in=requests))
-    usual = {"hints": 0, "snapshot": NodeSnapshot(nonce="a", cpu_s=cpu_s, transport=transport)}
-    nodes = [node_status(name, **usual | (of_n2 if name == "n2" else {})) for name in NAMES]
+    defaults = {"hints": 0, "snapshot": NodeSnapshot(nonce="a", cpu_s=cpu_s, transport=transport)}
+    nodes = [
+        node_status(name, **defaults | (n2_overrides if name == "n2" else {})) for name in NAMES
+    ]
     return ClusterStatus(cluster="shop", quorum=QuorumConfig(), epoch=4, nodes=tuple(nodes))
 
 
@@ -42,7 +44,7 @@ def test_counters_become_rates() -> None:
     sampler = Sampler()
     assert sampler.take(status(1000, 5.0), QUIET, (), 100.0).nodes == ()
     second = sampler.take(status(3000, 6.0), QUIET, ("n9", "n3"), 110.0)
-    assert {(one.ops_per_s, one.cpu) for one in second.nodes} == {(200.0, 0.1)}
+    assert {(node.ops_per_s, node.cpu) for node in second.nodes} == {(200.0, 0.1)}
     assert (second.removable, second.rebalancing, second.obstacles) == ("n3", False, ())
 
 
@@ -73,17 +75,17 @@ def test_a_machine_that_is_busy_with_low_priority_is_free(processors: dict[str, 
 
 
 def test_a_change_under_way_is_said_and_who_joins_is_no_server_yet() -> None:
-    few = {"n1": "a", "n2": "b"}
-    changes = {"n1": answer("n1", members=few, pending=True, uuid="a")}
+    members = {"n1": "a", "n2": "b"}
+    changes = {"n1": answer("n1", members=members, pending=True, uuid="a")}
     sampler = Sampler()
     sampler.take(status(0, 0.0), changes, (), 1.0)
     sample = sampler.take(status(0, 0.0), changes, (), 6.0)
     assert sample.rebalancing
-    assert [one.name for one in sample.nodes] == ["n1", "n2"]
+    assert [node.name for node in sample.nodes] == ["n1", "n2"]
 
 
 def test_a_server_is_added_where_most_is_to_do() -> None:
-    nodes = tuple(NodeSpec(f"n{at}", dc=center) for at, center in enumerate("aab", start=1))
+    nodes = tuple(NodeSpec(f"n{number}", dc=dc) for number, dc in enumerate("aab", start=1))
     config = ClusterConfig(nodes, QuorumConfig(3, 2, 2), replicas={"a": 2, "b": 1})
     loads = [NodeLoad("n1", 1.0, 900), NodeLoad("n2", 1.0, 100), NodeLoad("n3", 1.0, 600)]
     assert busiest_dc(config, loads) == "b"

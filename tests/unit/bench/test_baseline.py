@@ -1,4 +1,4 @@
-"""The yardstick measures something when the nodes are quiet, and leaves no process behind."""
+"""The baseline is measured while the nodes are idle and leaves no process running."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Percentiles from buckets, against percentiles from all the samples."""
+"""Histogram percentiles, compared with exact percentiles of the raw samples."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ SAMPLES = st.lists(st.floats(min_value=LATENCY_S_MIN, max_value=1e6), min_size=1
 def test_a_percentile_of_all_clients_is_within_one_percent_of_the_exact_one(
     one: list[float], other: list[float], percent: float
 ) -> None:
-    found = LatencyHistogram()
+    merged = LatencyHistogram()
     for samples in (one, other):
         histogram = LatencyHistogram()
         for sample in samples:
             histogram.record(sample)
-        found.update(dict(histogram))
+        merged.update(dict(histogram))
     samples = sorted(one + other)
     exact = samples[math.ceil(len(samples) * percent / 100) - 1]
-    assert found.percentile_s(percent) == pytest.approx(exact, rel=0.01)
+    assert merged.percentile_s(percent) == pytest.approx(exact, rel=0.01)
 
 
 def test_no_time_at_all_is_little_and_without_samples_there_is_no_percentile() -> None:

@@ -1,4 +1,4 @@
-"""The workload of a benchmark: it notices every wrong answer, and only those."""
+"""The benchmark workload detects every incorrect response, with no false positives."""
 
 from __future__ import annotations
 
@@ -20,29 +20,29 @@ REQUESTS = 300
 
 
 def preloaded(cluster: ScriptedCluster, **changes: object) -> WorkloadClient:
-    """A workload with `SMALL` changed. Its time is over after so many requests."""
+    """Return a preloaded workload whose clock expires after `REQUESTS` requests."""
     options = msgspec.structs.replace(SMALL, **changes)
-    moments = chain(repeat(time.monotonic(), REQUESTS), repeat(math.inf))
-    workload = WorkloadClient(cluster.client(), options, 1, clock=moments.__next__)
+    times = chain(repeat(time.monotonic(), REQUESTS), repeat(math.inf))
+    workload = WorkloadClient(cluster.client(), options, 1, clock=times.__next__)
     workload.preload()
     return workload
 
 
 Alter = Callable[[dict[bytes, bytes], bytes, bytes], bytes]
-"""What a get answers in place of the stored content, given what it answered before, by key."""
+"""A function of (earlier responses by key, key, stored content) that returns what a get sees."""
 
 
 def answer_gets(cluster: ScriptedCluster, alter: Alter) -> None:
-    """Let all nodes answer gets so."""
-    answered: dict[bytes, bytes] = {}
+    """Make every node pass its get responses through `alter`."""
+    earlier: dict[bytes, bytes] = {}
 
-    def answer(node: ScriptedNode, request: ClientGet | ClientPut) -> ClientReply:
+    def respond(node: ScriptedNode, request: ClientGet | ClientPut) -> ClientReply:
         reply = node.answer(request)
         if not isinstance(reply, GetDone):
             return reply
-        return msgspec.structs.replace(reply, content=alter(answered, request.key, reply.content))
+        return msgspec.structs.replace(reply, content=alter(earlier, request.key, reply.content))
 
-    cluster.script(answer)
+    cluster.script(respond)
 
 
 @pytest.mark.parametrize("workload", ["put", "get", "mixed"])
@@ -105,7 +105,7 @@ def test_no_key_has_two_requests_in_flight(cluster: ScriptedCluster) -> None:
     frames = cluster.frames_of(ClientGet | ClientPut)
     assert any(len(frame) > 1 for frame in frames)
     for frame in frames:
-        assert len({one.key for one in frame}) == len(frame)
+        assert len({request.key for request in frame}) == len(frame)
 
 
 @pytest.mark.parametrize(

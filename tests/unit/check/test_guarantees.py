@@ -1,4 +1,4 @@
-"""Each checker: correct histories hold, and one wrong operation is found and named."""
+"""Every checker accepts correct histories and identifies a single violating operation."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ WORKLOADS = sorted(MODELS)
 
 def result_of(history: History, guarantee: Guarantee, workload: str = "register") -> Result:
     verdict = check(history, workload, promised=[guarantee])
-    [finding] = [one for one in verdict.findings if one.guarantee is guarantee]
+    [finding] = [candidate for candidate in verdict.findings if candidate.guarantee is guarantee]
     return finding.result
 
 
 def settled(seed: int, workload: str) -> History:
-    """A right history that ends with a final read of its only key."""
-    copy = OneCopy(random.Random(seed), workload)
-    history = copy.run(30)
+    """Return a correct single-key history that ends with a final read."""
+    store = OneCopy(random.Random(seed), workload)
+    history = store.run(30)
     assume(history.count(Outcome.OK) > 5)
     history = followed_by(history, "last invoke read - final", "last ok read - final")
-    return with_value(history, -1, copy.final_value())
+    return with_value(history, -1, store.final_value())
 
 
 @pytest.mark.slow
@@ -44,13 +44,13 @@ def test_one_copy_breaks_no_promise(workload: str, seed: int) -> None:
 @given(seed=st.integers(0, 1 << 32))
 def test_a_last_read_of_what_an_acknowledged_write_replaced_is_a_loss(seed: int) -> None:
     history = settled(seed, "register")
-    writes = [one for one in history.operations if one.f == "write" and one.outcome == "ok"]
-    older = [one for one in writes if any(one.precedes(other) for other in writes)]
+    writes = [op for op in history.operations if op.f == "write" and op.outcome == "ok"]
+    older = [op for op in writes if any(op.precedes(other) for other in writes)]
     assume(older)
     wrong = with_value(history, -1, random.Random(seed).choice(older).value)
-    found = check(wrong, "register", promised=list(Guarantee)).violations
-    broken = {Guarantee.DURABILITY, Guarantee.RECENCY, Guarantee.LINEARIZABILITY}
-    assert broken <= {violation.guarantee for violation in found}
+    violations = check(wrong, "register", promised=list(Guarantee)).violations
+    expected = {Guarantee.DURABILITY, Guarantee.RECENCY, Guarantee.LINEARIZABILITY}
+    assert expected <= {violation.guarantee for violation in violations}
 
 
 @pytest.mark.slow
@@ -59,20 +59,20 @@ def test_a_last_read_of_what_an_acknowledged_write_replaced_is_a_loss(seed: int)
 @given(seed=st.integers(0, 1 << 32))
 def test_a_last_read_without_one_acknowledged_addition_is_a_loss(workload: str, seed: int) -> None:
     history = settled(seed, workload)
-    removed = {one.value for one in history.operations if one.f == "remove"}
+    removed = {op.value for op in history.operations if op.f == "remove"}
     added = [
-        one.value
-        for one in history.operations
-        if one.f in ("add", "append") and one.outcome == "ok" and one.value not in removed
+        op.value
+        for op in history.operations
+        if op.f in ("add", "append") and op.outcome == "ok" and op.value not in removed
     ]
     assume(added)
-    left = history.lines[-1].value
+    final_value = history.lines[-1].value
     if workload == "counter":
         least = sum(added)
         wrong = with_value(history, -1, least - 1)
     else:
         lost = random.Random(seed).choice(added)
-        wrong = with_value(history, -1, tuple(x for x in left if x != lost))
+        wrong = with_value(history, -1, tuple(x for x in final_value if x != lost))
     assert result_of(wrong, Guarantee.DURABILITY, workload) is Result.INVALID
 
 
@@ -115,15 +115,15 @@ def test_one_read_keeps_a_promise_and_another_breaks_it(
 @pytest.mark.parametrize(
     ("guarantee", "story"),
     [
-        # What is missing was superseded through others, or by who had seen that it was deleted.
+        # The missing value was superseded transitively, or by a write that had seen its delete.
         (
             Guarantee.DURABILITY,
             "0 write a | 0 info write b saw=a | 2 write c saw=b | 1 read c final",
         ),
         (Guarantee.DURABILITY, "0 write a | 0 delete - | 2 write c saw=- | 1 read c final"),
-        # A delete without an answer may not have been stored.
+        # An indeterminate delete may not have been applied.
         (Guarantee.DELETES, "0 write a | 0 info delete - saw=a | 1 read a final"),
-        # Only one's own writes count, and one's own reads.
+        # Session guarantees cover only a process's own reads and writes.
         (Guarantee.READ_YOUR_WRITES, "0 write a | 1 read -"),
         (Guarantee.MONOTONIC_READS, "0 write a | 1 read a | 1 read a | 2 read -"),
     ],

@@ -1,4 +1,4 @@
-"""Reading and writing histories: every line that makes no sense is told, and Jepsen's are read."""
+"""Reading and writing histories, including Jepsen's, and reporting invalid lines."""
 
 from __future__ import annotations
 
@@ -37,11 +37,11 @@ def test_a_history_survives_the_way_through_a_file(
 
 def test_an_operation_has_both_its_ends_and_one_without_an_end_may_come_at_any_time() -> None:
     history = told("0 invoke write a", "1 invoke read -", "1 ok read a", "2 invoke write b")
-    write, read, unended = history.operations
+    write, read, incomplete = history.operations
     assert (write.outcome, write.completed) == (Outcome.INFO, None)
     assert (read.value, read.invoked, read.completed) == ("a", 1, 2)
     assert not write.precedes(read)
-    assert read.precedes(unended)
+    assert read.precedes(incomplete)
 
 
 @pytest.mark.parametrize(
@@ -73,14 +73,14 @@ def test_a_line_that_makes_no_sense_is_told_in_a_sentence(content: str, problem:
 
 
 def test_a_file_whose_writer_was_killed_is_a_history_up_to_there() -> None:
-    whole = (line() + line(1, type="ok")).encode()
-    for end in range(len(line()) + 1, len(whole) - 2):
-        assert len(History.parse(whole[:end]).lines) == 1
-    assert len(History.parse(whole[:-1]).lines) == 2
+    complete = (line() + line(1, type="ok")).encode()
+    for end in range(len(line()) + 1, len(complete) - 2):
+        assert len(History.parse(complete[:end]).lines) == 1
+    assert len(History.parse(complete[:-1]).lines) == 2
     with pytest.raises(HistoryError, match=r"^line 1: invalid JSON"):
-        History.parse(b"?\n" + whole[:-5])
+        History.parse(b"?\n" + complete[:-5])
     with pytest.raises(HistoryError, match=r"^line 2: invalid JSON"):
-        History.parse(whole[:-5] + b"\n")
+        History.parse(complete[:-5] + b"\n")
 
 
 FRAME = """
@@ -89,7 +89,7 @@ FRAME = """
 {"index": 1.0, "process": 0.0, "type": "ok", "f": "write", "key": 7, "value": 3.0, "time": "2000",
  "final": NaN}
 """
-"""As data frames write it: one type for each column, and null or NaN where there is nothing."""
+"""Lines exported from a data frame: one type per column, and null or NaN for missing values."""
 BARE = """
 {"process": 0, "type": "invoke", "f": "write", "key": "7", "value": 3}
 {"process": 0, "type": "ok", "f": "write", "key": "7", "value": 3}
@@ -193,8 +193,8 @@ def test_values_are_equal_where_they_are_in_clojure(
     {{:process 0, :type :invoke, :f :read}} {{:process 0, :type :ok, :f :read, :value {read}}}"""
     history = History.parse(text)
     assert check(history, "register").result is result
-    kept = History.parse(history.to_json_lines())
-    assert check(kept, "register").result is result
+    round_tripped = History.parse(history.to_json_lines())
+    assert check(round_tripped, "register").result is result
 
 
 def test_jepsens_clients_may_look_at_the_clock_before_others_that_come_first() -> None:
@@ -205,16 +205,18 @@ def test_jepsens_clients_may_look_at_the_clock_before_others_that_come_first() -
 
 
 def test_lines_made_in_python_may_have_plain_strings_for_their_types() -> None:
-    ends: list[Any] = ["invoke", "ok"]
+    types: list[Any] = ["invoke", "ok"]
     lines = [
-        HistoryLine(index=at, process=0, type=end, f="write", key=None, value=1, time=at)
-        for at, end in enumerate(ends)
+        HistoryLine(
+            index=index, process=0, type=line_type, f="write", key=None, value=1, time=index
+        )
+        for index, line_type in enumerate(types)
     ]
     [operation] = History(lines).operations
     assert operation.outcome is Outcome.OK
-    odd: Any = "done"
+    invalid_type: Any = "done"
     with pytest.raises(HistoryError, match=r"line 2: type must be .*found 'done'"):
-        History([lines[0], msgspec.structs.replace(lines[1], type=odd)])
+        History([lines[0], msgspec.structs.replace(lines[1], type=invalid_type)])
 
 
 TWO_KEYS = """
@@ -239,8 +241,8 @@ TWO_KEYS = """
 def test_each_key_of_a_transaction_is_judged(end: str, read: str, result: Result) -> None:
     history = History.parse(TWO_KEYS % (end, read))
     assert check(history, "append", promised=["linearizability", "refusals"]).result is result
-    again = History.parse("\n".join(lines_to_edn(history.lines)))
-    assert [str(one) for one in again.operations] == [str(one) for one in history.operations]
+    round_tripped = History.parse("\n".join(lines_to_edn(history.lines)))
+    assert [str(op) for op in round_tripped.operations] == [str(op) for op in history.operations]
 
 
 def test_a_transaction_may_lack_what_elle_does_not_need() -> None:
@@ -280,8 +282,8 @@ def test_each_key_has_a_history_of_its_own_for_the_checkers_that_know_no_keys(
     )
     RunDirectory(tmp_path).write_edn(history)
     written = sorted((tmp_path / "independent").glob("*/history.edn"))
-    assert [one.parent.name for one in written] == ["%2E%2E%2Fb", "a"]
-    begun, fault, ended = written[1].read_text().splitlines()
-    assert begun.startswith("{:index 0, :type :invoke, :process 0, :f :add, :value 1,")
+    assert [path.parent.name for path in written] == ["%2E%2E%2Fb", "a"]
+    invocation, fault, completion = written[1].read_text().splitlines()
+    assert invocation.startswith("{:index 0, :type :invoke, :process 0, :f :add, :value 1,")
     assert ":process :nemesis" in fault
-    assert ended.startswith("{:index 2, :type :ok,")
+    assert completion.startswith("{:index 2, :type :ok,")

@@ -74,7 +74,7 @@ def test_keys_are_found_in_fields_pairs_and_transactions(
     numbered = [{**entry, "index": index, "time": index} for index, entry in enumerate(entries)]
     for written in (entries, numbered):
         operations = History.parse(text_of(written, encode)).operations
-        assert [(found.f, found.key, found.value) for found in operations] == expected
+        assert [(op.f, op.key, op.value) for op in operations] == expected
 
 
 def test_optional_fields_are_read(encode: Encoder) -> None:

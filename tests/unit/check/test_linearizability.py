@@ -1,4 +1,4 @@
-"""The search for an order: against one that tries them all, and on histories known to be wrong."""
+"""The linearizability search, compared with brute force and run on known-bad histories."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ def fits(history: History, workload: str = "register") -> bool:
 
 
 def fits_in_some_order(model: Model, state: object, left: tuple[Operation, ...]) -> bool:
-    """The definition: try every operation that could come next, and every unknown one never."""
-    if all(one.outcome is Outcome.INFO for one in left):
+    """Try every possible next operation. Indeterminate operations may never take effect."""
+    if all(op.outcome is Outcome.INFO for op in left):
         return True
-    for place, operation in enumerate(left):
+    for index, operation in enumerate(left):
         if any(other.precedes(operation) for other in left):
             continue
         after = model.step(state, operation)
-        rest = left[:place] + left[place + 1 :]
+        rest = left[:index] + left[index + 1 :]
         if after is not IMPOSSIBLE and fits_in_some_order(model, after, rest):
             return True
     return False
@@ -50,48 +50,48 @@ def random_history(
     changes: Sequence[str] = ("write", "delete"),
     answers: Sequence[str] = "abc-",
 ) -> History:
-    """Up to six operations of three clients on a few values, right or wrong by chance."""
+    """Return six operations by three clients on a few values, with random read results."""
     lines: list[str] = []
     values = rng.sample("abcdef", 6)
-    under_way: dict[int, tuple[str, str]] = {}
+    in_flight: dict[int, tuple[str, str]] = {}
     names = count(3)
     processes = [0, 1, 2]
-    begun = 0
-    while begun < 6 or under_way:
-        place = rng.randrange(3)
-        process = processes[place]
-        if process in under_way:
-            f, value = under_way.pop(process)
+    invoked = 0
+    while invoked < 6 or in_flight:
+        client = rng.randrange(3)
+        process = processes[client]
+        if process in in_flight:
+            f, value = in_flight.pop(process)
             kind = rng.choices(["ok", "info", "fail"], [8, 1, 1])[0]
             value = rng.choice(answers) if f == "read" else value
             lines.append(f"{process} {kind} {f} {value}")
             if kind == "info":
-                processes[place] = next(names)
-        elif begun < 6:
-            begun += 1
+                processes[client] = next(names)
+        elif invoked < 6:
+            invoked += 1
             f = rng.choice(["read", "read", changes[0], changes[0 if each_value_once else -1]])
             value = values.pop() if each_value_once else rng.choice("abc")
             if f == "cas":
                 value = f"[{rng.choice('abc')};{value}]"
-            under_way[process] = (f, "-" if f in ("read", "delete") else value)
-            lines.append(f"{process} invoke {f} {under_way[process][1]}")
+            in_flight[process] = (f, "-" if f in ("read", "delete") else value)
+            lines.append(f"{process} invoke {f} {in_flight[process][1]}")
     return told(*lines)
 
 
 def agreed_answers(workload: str, histories: Iterable[History]) -> dict[bool, int]:
-    """How many have an order and how many have none, if the search agrees with the definition."""
+    """Assert that the search agrees with brute force, and count the histories by result."""
     model = MODELS[workload]
-    answers = {True: 0, False: 0}
+    counts = {True: 0, False: 0}
     for history in histories:
-        known = tuple(
-            one
-            for one in history.operations
-            if one.outcome is Outcome.OK or (one.outcome is Outcome.INFO and one.f != "read")
+        relevant = tuple(
+            op
+            for op in history.operations
+            if op.outcome is Outcome.OK or (op.outcome is Outcome.INFO and op.f != "read")
         )
-        expected = fits_in_some_order(model, model.initial, known)
+        expected = fits_in_some_order(model, model.initial, relevant)
         assert fits(history, workload) == expected, history.to_json_lines().decode()
-        answers[expected] += 1
-    return answers
+        counts[expected] += 1
+    return counts
 
 
 @pytest.mark.slow
@@ -99,7 +99,7 @@ def agreed_answers(workload: str, histories: Iterable[History]) -> dict[bool, in
 def test_the_answer_agrees_with_trying_every_order_on_two_thousand_histories(
     each_value_once: bool,
 ) -> None:
-    """If each value was written once there is no search: see `check_zones`."""
+    """Histories with unique values bypass the search; see `check_zones`."""
     rng = random.Random(16)
     histories = (random_history(rng, each_value_once=each_value_once) for _ in range(2000))
     assert min(agreed_answers("register", histories).values()) > 200
@@ -118,10 +118,10 @@ def test_the_answer_agrees_where_values_are_compared_and_swapped() -> None:
     [("set", ["add"]), ("cart", ["add", "remove"]), ("append", ["append"])],
 )
 def test_the_answer_agrees_for_values_with_many_parts(workload: str, changes: list[str]) -> None:
-    """They are searched in another notation than the model's."""
+    """The search represents collections differently from the reference model."""
     rng = random.Random(16)
-    answers = ["[]", "[a]", "[b]", "[a;b]", "[b;a]"]
-    histories = (random_history(rng, changes=changes, answers=answers) for _ in range(500))
+    read_values = ["[]", "[a]", "[b]", "[a;b]", "[b;a]"]
+    histories = (random_history(rng, changes=changes, answers=read_values) for _ in range(500))
     assert min(agreed_answers(workload, histories).values()) > 30
 
 
@@ -139,23 +139,23 @@ def test_one_read_of_what_was_never_there_has_no_order(workload: str, seed: int)
 
 
 def test_a_stale_read_is_refuted_by_three_operations_out_of_hundreds() -> None:
-    right = OneCopy(random.Random(1), "register").run(200, unknown=0.02)
+    correct = OneCopy(random.Random(1), "register").run(200, unknown=0.02)
     stale = one_by_one("x write old | x write new | y read old")
-    verdict = check(followed_by(right, *stale), "register", promised=["linearizability"])
+    verdict = check(followed_by(correct, *stale), "register", promised=["linearizability"])
     assert verdict.result is Result.INVALID
-    shown = [(one.f, one.value) for one in verdict.violations[0].operations]
-    assert shown == [("write", "old"), ("write", "new"), ("read", "old")]
+    witness = [(op.f, op.value) for op in verdict.violations[0].operations]
+    assert witness == [("write", "old"), ("write", "new"), ("read", "old")]
 
 
 @pytest.mark.parametrize(
     ("story", "has_order"),
     [
-        # A write without an answer may appear late, but not come and go.
+        # An indeterminate write may take effect late, but cannot disappear again.
         ("0 info write a | 1 read - | 1 read a", True),
         ("0 info write a | 1 read - | 1 read a | 1 read -", False),
-        # A swap shows that it has taken effect, as a read does.
+        # Like a read, a successful compare-and-swap proves that the write took effect.
         ("0 info write a | 1 cas [a;b] | 1 read b", True),
-        # One copy has no siblings.
+        # A linearizable register never has siblings.
         ("0 write a | 1 write b | 0 read a,b", False),
     ],
 )
@@ -182,23 +182,23 @@ def test_ten_thousand_operations_on_a_hundred_keys_are_judged_within_the_budget(
 
 @pytest.mark.slow
 def test_a_set_of_thousands_of_elements_takes_few_and_small_states() -> None:
-    """Jepsen's usual one: everything is added to one key, and read in the end."""
+    """This is Jepsen's usual set workload: add everything to one key, then read it."""
     elements = [f"v{number}" for number in range(5000)]
-    added = [f"0 {kind} add {one}" for one in elements for kind in ("invoke", "ok")]
+    added = [f"0 {kind} add {item}" for item in elements for kind in ("invoke", "ok")]
     read = ["1 invoke read -", f"1 ok read [{';'.join(elements)}]"]
     history = told(*added, *read * 10)
     assert check(history, "set", states_max=2 * 5000).result is Result.VALID
     model = MODELS["set"].specialize(history.operations)
     state = model.initial
-    for one in history.operations:
-        state = model.step(state, one)
+    for item in history.operations:
+        state = model.step(state, item)
     assert getsizeof(state) < 1000
 
 
 def test_a_register_that_twenty_clients_share_takes_no_search(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """If nothing is deleted. A search would go through two to the twenty states, and more."""
+    """This holds only without deletes. A search would visit more than 2**20 states."""
     monkeypatch.setitem(CHANGES, "register", ("write",))
     history = OneCopy(random.Random(5), "register", clients=20, keys=1).run(4000)
     assert is_linearizable(MODELS["register"], history.operations, SearchBudget(0))

@@ -1,4 +1,4 @@
-"""Transactions over several keys, in Elle's form: whether they fit into one order."""
+"""Serializability of multi-key transactions in Elle's format."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ APART = """
 
 @pytest.mark.parametrize(("seen", "result"), [("nil", Result.VALID), ("[1]", Result.INVALID)])
 def test_transactions_that_see_each_other_have_no_order(seen: str, result: Result) -> None:
-    """Each key by itself has one: x says that the first came first, and y that the second did."""
+    """Each key is linearizable, but x and y order the two transactions differently."""
     history = History.parse(APART % seen)
     assert check(history, "append", promised=["linearizability"]).result is Result.VALID
     verdict = check(history, "append")
@@ -51,11 +51,13 @@ def test_what_nobody_has_read_came_after_all_reads(end: str, result: Result) -> 
 
 
 def one_after_another(*transactions: str) -> History:
-    """Each as `ok [:append :x 1] [:r :y []]`: how it ended, and its steps."""
+    """Build a history from strings such as `ok [:append :x 1] [:r :y []]` (outcome, then steps)."""
     entries = [
         f"{{:process {process}, :type :{kind}, :f :txn, :value [{steps}]}}"
-        for process, (end, _, steps) in enumerate(one.partition(" ") for one in transactions)
-        for kind in ("invoke", end)
+        for process, (outcome, _, steps) in enumerate(
+            transaction.partition(" ") for transaction in transactions
+        )
+        for kind in ("invoke", outcome)
     ]
     return History.parse("\n".join(entries))
 
@@ -92,11 +94,11 @@ def test_without_lists_of_distinct_elements_no_order_is_known(workload: str, ste
 
 
 Transaction = list[list[Any]]
-"""Its steps: [`append`, key, element] or [`r`, key, the elements that were read]."""
+"""A list of steps, each [`append`, key, element] or [`r`, key, elements read]."""
 
 
 def interleaved(rng: random.Random) -> list[Transaction]:
-    """A few transactions on two lists, whose steps a single copy has taken in turns."""
+    """Return a few transactions on two lists, executed with their steps randomly interleaved."""
     transactions = [
         [[rng.choice(["append", "r"]), rng.randrange(2), 10 * number + step] for step in range(3)]
         for number in range(rng.randint(2, 4))
@@ -114,7 +116,7 @@ def interleaved(rng: random.Random) -> list[Transaction]:
 
 
 def fit_one_by_one(transactions: Iterable[Transaction]) -> bool:
-    """Whether every read is right if they run in this order."""
+    """Return True if every read is correct when the transactions run in the given order."""
     lists: dict[int, list[int]] = {0: [], 1: []}
     for f, key, value in chain.from_iterable(transactions):
         if f == "append":
@@ -125,7 +127,7 @@ def fit_one_by_one(transactions: Iterable[Transaction]) -> bool:
 
 
 def history_of(transactions: list[Transaction]) -> History:
-    """All begin before the first one ends."""
+    """Return a history in which all transactions begin before the first one completes."""
     entries = [
         {
             Keyword("type"): Keyword(kind),
@@ -140,10 +142,10 @@ def history_of(transactions: list[Transaction]) -> History:
 
 @pytest.mark.slow
 def test_the_verdict_agrees_with_trying_every_order() -> None:
-    rng, answers = random.Random(16), []
+    rng, results = random.Random(16), []
     for _ in range(300):
         transactions = interleaved(rng)
-        answers.append(any(map(fit_one_by_one, permutations(transactions))))
+        results.append(any(map(fit_one_by_one, permutations(transactions))))
         verdict = check(history_of(transactions), "append")
-        assert (not verdict.violations) == answers[-1], transactions
-    assert 50 < sum(answers) < 250
+        assert (not verdict.violations) == results[-1], transactions
+    assert 50 < sum(results) < 250

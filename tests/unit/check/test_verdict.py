@@ -1,4 +1,4 @@
-"""A verdict is valid only if something was shown; why it is what it is, it says."""
+"""A verdict is valid only if the history tests the guarantees, and always gives a reason."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ GOOD = one_by_one("0 write a | 1 read a")
 
 
 def with_fault(hits: int) -> History:
-    """A good history, and a partition that hit so many messages."""
+    """Return a correct history with a network partition that affected `hits` messages."""
     history = told(*GOOD, "nemesis info partition -", "nemesis info partition -")
     *lines, begin, end = history.lines
     fault = {"id": 1, "what": "n1"}
@@ -69,7 +69,7 @@ def test_what_is_not_promised_is_told_and_does_not_count() -> None:
     verdict = check(stale, "register", promised=["refusals"])
     assert verdict.result is Result.VALID
     assert verdict.violations == ()
-    recency = next(one for one in verdict.to_json()["guarantees"] if one["name"] == "recency")
+    recency = next(entry for entry in verdict.to_json()["guarantees"] if entry["name"] == "recency")
     assert (recency["promised"], recency["result"]) == (False, "invalid")
     assert "read a after the write of b by process 0" in recency["example"]
 
@@ -114,13 +114,13 @@ def test_operations_of_another_workload_are_refused_and_not_judged(
 
 
 def test_without_a_promise_all_counts_that_the_history_can_show() -> None:
-    """Jepsen's histories have no last reads, and often write one value many times."""
+    """Jepsen histories have no final reads and often write the same value many times."""
     verdict = check(told(*GOOD), "register")
     assert verdict.result is Result.VALID
     assert {"linearizability", "recency"} <= verdict.promised
     assert "durability" not in verdict.promised
-    again = check(told(*GOOD, *GOOD), "register")
-    assert again.why == "All required guarantees held: linearizability."
+    repeated = check(told(*GOOD, *GOOD), "register")
+    assert repeated.why == "All required guarantees held: linearizability."
 
 
 @pytest.mark.parametrize(("workload", "write"), [("register", "write"), ("counter", "add")])

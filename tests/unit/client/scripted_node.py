@@ -1,7 +1,7 @@
-"""A node that does what a test tells it to, on a real socket: CURVE, ROUTER, the real codec.
+"""Scriptable fake nodes that use real sockets (CURVE, ROUTER) and the real codec.
 
-All scripted nodes of a test share one store, so together they answer like a cluster would. A test
-replaces `on_request` to refuse, to stay silent, or to close the connection instead.
+All scripted nodes in a test share one store, so together they respond like a cluster. A test
+replaces `on_request` to reject requests, ignore them, or close the connection.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ DEADLINE_S = 60.0
 
 
 def wait_until(condition: Callable[[], bool], what: str) -> None:
-    """Poll a condition of another thread until it holds."""
+    """Poll until another thread makes `condition` true."""
     deadline = time.monotonic() + DEADLINE_S
     while not condition():
         assert time.monotonic() < deadline, f"waited in vain until {what}"
@@ -76,15 +76,15 @@ def wait_until(condition: Callable[[], bool], what: str) -> None:
 
 
 class Silence(Exception):
-    """Raised by a script: do not answer this request."""
+    """Raised by a script to leave the request without a response."""
 
 
 class Hangup(Exception):
-    """Raised by a script: close the connection instead of answering."""
+    """Raised by a script to close the connection instead of responding."""
 
 
 class SharedStore:
-    """What all scripted nodes of a test store: applies every request identity once."""
+    """The data shared by all scripted nodes in a test. Each request ID is applied only once."""
 
     def __init__(self) -> None:
         self.objects: dict[bytes, StoredObject] = {}
@@ -94,7 +94,7 @@ class SharedStore:
         self.centers: dict[str, str] = {}
 
     def answer(self, node: str, request: ClientRequest) -> ClientReply:
-        """The answer of a healthy cluster."""
+        """Return the response of a healthy cluster."""
         if isinstance(request, ClientPut):
             return self.put(node, request)
         if isinstance(request, ClientGet):
@@ -113,7 +113,7 @@ class SharedStore:
         return QuorumSet(request.id)
 
     def put(self, node: str, request: ClientPut) -> PutDone:
-        """Apply a put, unless its request id was applied before."""
+        """Apply a put, unless its request ID was already applied."""
         identity = (request.client, request.sequence)
         context = self.applied.get(identity)
         if context is None:
@@ -133,7 +133,7 @@ class SharedStore:
         return PutDone(request.id, context, siblings, node, (node,))
 
     def page(self, request: ClientScan) -> ScanDone:
-        """Pages in (partition, key) order; one empty page at the start of every scan."""
+        """Return the next page in (partition, key) order. Every scan starts with an empty page."""
         if (request.partition, request.key) == (0, b""):
             return ScanDone(request.id, (), 0, b"\x00")
         order = sorted((self.ring.partition_of(key), key) for key in self.objects)
@@ -152,7 +152,7 @@ class SharedStore:
 
 
 class ScriptedNode:
-    """One node; its thread runs from `start` to `stop`."""
+    """A fake node, served by a thread that runs from `start` to `stop`."""
 
     def __init__(self, name: str, store: SharedStore, keys_dir: Path) -> None:
         self.name = name
@@ -160,27 +160,27 @@ class ScriptedNode:
         self.frames: list[list[ClientRequest]] = []
         """Every frame received, in order."""
         self.frames_done = 0
-        """How many frames have been received and their answers sent."""
+        """Number of frames received and responded to."""
         self.on_request: Callable[[ClientRequest], ClientReply] = self.answer
         self.pack: Callable[[list[ClientReply]], list[ReplyMessage]] = list
-        """The replies of a frame as they are sent."""
+        """Hook that converts a frame's replies to the messages that are sent."""
         self.port = 0
         self._key = load_key(key_path(keys_dir, name))
         self._stopping = threading.Event()
         self._thread: threading.Thread | None = None
 
     def answer(self, request: ClientRequest) -> ClientReply:
-        """What a healthy node says."""
+        """Return the response of a healthy node."""
         return self.store.answer(self.name, request)
 
     @property
     def requests(self) -> list[ClientRequest]:
-        """Every request received, in order, without the client's questions for the map."""
+        """Every request received, in order, except for topology queries."""
         flat = [request for frame in list(self.frames) for request in frame]
         return [request for request in flat if not isinstance(request, ClientDescribe)]
 
     def start(self, secret: str | None = None) -> None:
-        """Bind (the same port as before, if there was one) and serve."""
+        """Bind and start serving, reusing the previous port after a restart."""
         self._stopping.clear()
         bound = threading.Event()
         self._thread = threading.Thread(
@@ -191,7 +191,7 @@ class ScriptedNode:
         self.store.endpoints[self.name] = f"tcp://127.0.0.1:{self.port}"
 
     def stop(self) -> None:
-        """Close the socket and end the thread; as abrupt for clients as a kill."""
+        """Close the socket and stop the thread. To clients, this looks like a killed node."""
         if self._thread is not None:
             self._stopping.set()
             self._thread.join(DEADLINE_S)
@@ -220,7 +220,7 @@ class ScriptedNode:
             context.term()
 
     def _bind(self, socket: zmq.Socket[bytes]) -> None:
-        """Bind; a port is not free again at the very moment its socket is closed."""
+        """Bind with retries, because closing a socket does not release its port immediately."""
         deadline = time.monotonic() + DEADLINE_S
         while True:
             try:
@@ -246,7 +246,7 @@ class ScriptedNode:
         self.frames_done += 1
 
     def script(self, answer: Callable[[ClientPut | ClientGet], ClientReply]) -> None:
-        """From now on let this answer every put and every get."""
+        """Route all subsequent puts and gets to `handler`."""
 
         def on_request(request: ClientRequest) -> ClientReply:
             is_scripted = isinstance(request, ClientPut | ClientGet)
@@ -255,21 +255,21 @@ class ScriptedNode:
         self.on_request = on_request
 
     def refuse(self, kind: int, message: str = "refused.", hint: str = "try later.") -> None:
-        """From now on answer every put and get with this failure."""
+        """Reject all subsequent puts and gets with the given failure."""
         self.script(lambda request: Failed(request.id, kind, message, hint))
 
     def fall_silent(self, *, applying: bool = False) -> None:
-        """From now on answer no put and no get, whether or not it applies them."""
+        """Stop responding to puts and gets, but still apply them if `applying` is set."""
 
-        def say_nothing(request: ClientRequest) -> ClientReply:
+        def drop_response(request: ClientRequest) -> ClientReply:
             if applying:
                 self.answer(request)
             raise Silence
 
-        self.script(say_nothing)
+        self.script(drop_response)
 
     def hang_up(self, *, applying: bool = False) -> None:
-        """At the next put or get close the connection; afterwards serve as before."""
+        """Close the connection on the next put or get, then resume normal service."""
 
         def close(request: ClientRequest) -> ClientReply:
             self.on_request = self.answer
@@ -281,7 +281,7 @@ class ScriptedNode:
 
 
 class ClientParts(NamedTuple):
-    """The loop and the builder of one client."""
+    """A client's request loop and request builder."""
 
     loop: RequestLoop
     builder: RequestBuilder
@@ -289,14 +289,14 @@ class ClientParts(NamedTuple):
     def batch(
         self, in_flight: int = 256, on_done: Callable[[Pending], None] | None = None
     ) -> Batch:
-        """As `Client.batch` makes it."""
+        """Create a batch in the same way as `Client.batch`."""
         self.loop.refresher.start()
         self.loop.refresher.wait_for_topology()
         return Batch(self.loop, self.builder, in_flight, on_done=on_done)
 
 
 class ScriptedCluster:
-    """Three scripted nodes with one store, and clients of them."""
+    """Three scripted nodes that share a store, and their clients."""
 
     def __init__(self, directory: Path) -> None:
         self.keys_dir = directory / "keys"
@@ -306,35 +306,32 @@ class ScriptedCluster:
         self._clients: list[Client | RequestLoop] = []
 
     def start(self) -> None:
-        """Start all nodes."""
         for node in self.nodes.values():
             node.start()
 
     def script(self, answer: Callable[[ScriptedNode, ClientPut | ClientGet], ClientReply]) -> None:
-        """From now on let this answer every put and every get, whichever node it came to."""
+        """Route all subsequent puts and gets on every node to `handler`."""
         for node in self.nodes.values():
             node.script(partial(answer, node))
 
     def refuse(self, kind: int, message: str = "refused.", hint: str = "try later.") -> None:
-        """From now on all nodes answer every put and get with this failure."""
+        """Make every node reject all subsequent puts and gets with the given failure."""
         self.script(lambda _, request: Failed(request.id, kind, message, hint))
 
     def fall_silent(self) -> None:
-        """From now on no node answers a put or a get."""
+        """Make every node stop responding to puts and gets."""
         for node in self.nodes.values():
             node.fall_silent()
 
     def kill(self, *names: str) -> None:
-        """Stop these nodes."""
         for name in names:
             self.nodes[name].stop()
 
     def config(self, *, clock_skew_ms: int = 0, dc: str = "") -> ClusterConfig:
-        """What a client has to know of the cluster; `dc`: the data center of each node, a letter
-        each."""
+        """Return the client configuration. `dc` gives each node's data center as one letter."""
         specs = tuple(
-            NodeSpec(name, client_port=node.port or 1, dc=dc[at : at + 1])
-            for at, (name, node) in enumerate(self.nodes.items())
+            NodeSpec(name, client_port=node.port or 1, dc=dc[index : index + 1])
+            for index, (name, node) in enumerate(self.nodes.items())
         )
         return ClusterConfig(
             specs,
@@ -347,34 +344,34 @@ class ScriptedCluster:
         )
 
     def client(self, timeout_s: float = 5.0, *, clock_skew_ms: int = 0, dc: str = "") -> Client:
-        """A new client of all nodes, closed by `stop`."""
+        """Return a new client, which `stop` closes."""
         config = self.config(clock_skew_ms=clock_skew_ms, dc=dc)
         client = Client(config, self.keys_dir, timeout_s=timeout_s)
         self._clients.append(client)
         return client
 
     def parts(self, timeout_s: float = 5.0) -> ClientParts:
-        """What a client is made of, for tests that look at its requests; closed by `stop`."""
+        """Return a client's components, for tests that inspect requests. `stop` closes the loop."""
         loop = RequestLoop(self.config(), NodeSockets(self.keys_dir))
         self._clients.append(loop)
         return ClientParts(loop, RequestBuilder(self.config(), loop, timeout_s))
 
     def owners_of(self, key: bytes) -> list[ScriptedNode]:
-        """The nodes that own a key, primary first."""
+        """Return the key's replicas in preference-list order."""
         ring = self.store.ring
         return [self.nodes[name] for name in ring.owners_of(ring.partition_of(key))]
 
     def received(self, kind: type[_Request]) -> list[_Request]:
-        """The requests of a kind that came to any node."""
-        return [one for frame in self.frames_of(kind) for one in frame]
+        """Return the requests of type `kind` that any node received."""
+        return [request for frame in self.frames_of(kind) for request in frame]
 
     def frames_of(self, kind: type[_Request]) -> list[list[_Request]]:
-        """The same, frame by frame."""
+        """Return the received requests of type `kind`, grouped by frame."""
         frames = [frame for node in self.nodes.values() for frame in node.frames]
-        return [[one for one in frame if isinstance(one, kind)] for frame in frames]
+        return [[request for request in frame if isinstance(request, kind)] for frame in frames]
 
     def stop(self) -> None:
-        """Close the clients, stop the nodes."""
+        """Close the clients and stop the nodes."""
         for client in self._clients:
             client.close()
         self.kill(*NAMES)

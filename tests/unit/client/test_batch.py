@@ -37,11 +37,11 @@ def test_everything_submitted_is_carried_out_when_the_block_is_left(
         reads = [batch.get(f"k{number}") for number in range(250)]
         batch.get_all((f"k{number}" for number in range(250, 501)), r=3)
         assert [read.result().value for read in reads] == [b"%d" % n for n in range(250)]
-    read = {one.key: one.result().value for one in done}
+    read = {item.key: item.result().value for item in done}
     assert read == {b"k%d" % n: b"%d" % n for n in range(500)} | {b"k500": None}
     for kind in (ClientPut, ClientGet):
-        wanted = [getattr(one, "w", getattr(one, "r", None)) for one in cluster.received(kind)]
-        assert (wanted.count(0), wanted.count(3)) == (250, 250 + (kind is ClientGet))
+        quorums = [getattr(item, "w", getattr(item, "r", None)) for item in cluster.received(kind)]
+        assert (quorums.count(0), quorums.count(3)) == (250, 250 + (kind is ClientGet))
 
 
 def test_a_wrong_one_of_many_is_refused_and_those_before_it_are_carried_out(
@@ -57,7 +57,7 @@ def test_a_wrong_one_of_many_is_refused_and_those_before_it_are_carried_out(
     with pytest.raises(InvalidRequestError, match="repair must be"):
         batch.get_all(["a"], repair="never")
     batch.wait()
-    assert sorted(one.key for one in cluster.received(ClientPut)) == [b"a", b"b"]
+    assert sorted(put.key for put in cluster.received(ClientPut)) == [b"a", b"b"]
     assert not cluster.received(ClientGet)
 
 
@@ -66,7 +66,7 @@ def test_a_buffer_is_stored_as_it_was_when_it_was_put(cluster: ScriptedCluster) 
     with cluster.client().batch() as batch:
         batch.put("k", buffer)  # type: ignore[arg-type]
         buffer[:] = b"new"
-    assert [one.value for one in cluster.received(ClientPut)] == [b"old"]
+    assert [put.value for put in cluster.received(ClientPut)] == [b"old"]
 
 
 @pytest.mark.parametrize("ordered", [False, True])
@@ -116,13 +116,13 @@ def test_puts_with_one_reply_each_get_it(cluster: ScriptedCluster) -> None:
     shared: list[int] = []
 
     def pack(replies: list[ClientReply]) -> list[ReplyMessage]:
-        """All that are puts in one message, as of new keys written by one coordinator."""
+        """Combine all put replies into one message, as a coordinator does for new keys."""
         done = [reply for reply in replies if isinstance(reply, PutDone)]
         if len(done) < 2:
             return list(replies)
         shared.append(len(done))
         others = [reply for reply in replies if not isinstance(reply, PutDone)]
-        return [PutsDone([one.id for one in done], done[0]), *others]
+        return [PutsDone([item.id for item in done], done[0]), *others]
 
     for node in cluster.nodes.values():
         node.pack = pack
@@ -134,9 +134,9 @@ def test_puts_with_one_reply_each_get_it(cluster: ScriptedCluster) -> None:
     for pending in pendings:
         result = pending.result()
         assert (result.key, result.siblings) == (pending.key, 1)
-        # The context is bound to the key it is asked of, not to that of another reply.
+        # Each context must be bound to its own key, not to the key of the shared reply.
         assert client.put(pending.key, "next", context=result.context).siblings == 1
-    assert [one.in_flight for one in parts.loop.router.connections.values()] == [0] * 3
+    assert [item.in_flight for item in parts.loop.router.connections.values()] == [0] * 3
 
 
 def test_never_more_than_in_flight_are_outstanding_whoever_submits(
@@ -199,17 +199,17 @@ def test_an_ordered_batch_never_has_two_requests_of_a_key_in_flight(
 
 def test_a_callback_is_called_once_for_each_and_may_submit(cluster: ScriptedCluster) -> None:
     client = cluster.client()
-    left = 50
+    remaining = 50
     finished: list[bytes] = []
 
-    def again(pending: Pending) -> None:
-        nonlocal left
+    def submit_next(pending: Pending) -> None:
+        nonlocal remaining
         finished.append(pending.key)
-        if left:
-            left -= 1
-            batch.put(f"next{left}", b"v")
+        if remaining:
+            remaining -= 1
+            batch.put(f"next{remaining}", b"v")
 
-    with client.batch(in_flight=4, on_done=again) as batch:
+    with client.batch(in_flight=4, on_done=submit_next) as batch:
         for number in range(4):
             batch.put(f"first{number}", b"v")
     assert len(finished) == len(set(finished)) == 54
@@ -218,12 +218,12 @@ def test_a_callback_is_called_once_for_each_and_may_submit(cluster: ScriptedClus
 def test_a_request_that_nobody_may_wait_for_is_not_sent(cluster: ScriptedCluster) -> None:
     client = cluster.client()
     other = client.batch()
-    refused: list[str] = []
+    errors: list[str] = []
 
     def put(*_: object) -> None:
         with pytest.raises(InvalidRequestError) as caught:
             client.put("late", b"v")
-        refused.append(caught.value.message)
+        errors.append(caught.value.message)
         with pytest.raises(InvalidRequestError, match=re.escape(caught.value.message)):
             other.get("key").wait()
 
@@ -235,7 +235,7 @@ def test_a_request_that_nobody_may_wait_for_is_not_sent(cluster: ScriptedCluster
     with client.batch() as batch:
         batch.put("a", b"v", on_done=put)
         batch.put("b", b"v", on_done=put_in_another_thread)
-    assert sorted(refused) == [
+    assert sorted(errors) == [
         "a callback cannot wait for another request",
         "another thread is using this client",
     ]
@@ -297,9 +297,9 @@ def test_a_batch_has_the_number_that_it_is_given_or_that_of_its_cluster(
     assert (client.batch(7).room, client.batch().room) == (7, 256)
     monkeypatch.setattr(batch_module, "IN_FLIGHT_PER_NODE", 100)
     assert client.batch().room == 300
-    for impossible in (0, 65_537):
+    for invalid in (0, 65_537):
         with pytest.raises(InvalidRequestError, match="in_flight must be between"):
-            client.batch(impossible)
+            client.batch(invalid)
 
 
 def test_a_put_that_joins_a_failed_one_is_not_sent_and_the_next_of_the_key_is(
@@ -311,7 +311,7 @@ def test_a_put_that_joins_a_failed_one_is_not_sent_and_the_next_of_the_key_is(
         first = batch.put("k", b"first")
         joined = [batch.put("k", b"joins", joins=True), batch.delete("k", joins=True)]
         other = batch.put("k", b"other")
-    assert all(one.error is first.error for one in joined)
+    assert all(pending.error is first.error for pending in joined)
     assert isinstance(other.error, InvalidRequestError)
     assert batch.failed == 4
     assert {put.value for put in cluster.received(ClientPut)} == {b"first", b"other"}

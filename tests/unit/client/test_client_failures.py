@@ -1,4 +1,4 @@
-"""What a client may conclude when nodes refuse, hang up, fall silent or are not there."""
+"""Client behavior when nodes reject requests, disconnect, stop responding or are down."""
 
 from __future__ import annotations
 
@@ -31,23 +31,23 @@ from tests.unit.client.scripted_node import (
 
 @pytest.fixture
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """No node is passed over because it takes long to connect: what is noticed was said."""
+    """Disable the connect timeout, so that failover happens only on an explicit error."""
     for module in (routing, request_loop):
-        monkeypatch.setattr(module, "CONNECT_PATIENCE_S", 3600.0)
+        monkeypatch.setattr(module, "CONNECT_TIMEOUT_S", 3600.0)
 
 
 def first_asked(cluster: ScriptedCluster, what: str, *, applying: bool) -> None:
-    """Whichever node gets the first put hangs up or falls silent; the others are healthy."""
+    """Make the node that receives the first put disconnect or stop responding."""
     done = threading.Event()
 
-    def answer(node: ScriptedNode, request: ClientRequest) -> ClientReply:
+    def respond(node: ScriptedNode, request: ClientRequest) -> ClientReply:
         if isinstance(request, ClientPut) and not done.is_set():
             done.set()
             (node.hang_up if what == "hang up" else node.fall_silent)(applying=applying)
             return node.on_request(request)
         return node.answer(request)
 
-    cluster.script(answer)
+    cluster.script(respond)
 
 
 # ---------------------------------------------------------------- connections
@@ -86,7 +86,7 @@ def test_a_node_with_other_keys_is_noticed_at_once(cluster: ScriptedCluster) -> 
 
 @contextmanager
 def never_speaking(cluster: ScriptedCluster, *names: str) -> Iterator[None]:
-    """In the place of these nodes, something accepts connections and does nothing else."""
+    """Replace the named nodes with sockets that accept connections but never send anything."""
     cluster.kill(*names)
     with ExitStack() as listeners:
         for name in names:
@@ -99,9 +99,9 @@ def test_nodes_that_accept_but_never_speak_are_passed_over(
     cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in (routing, request_loop):
-        monkeypatch.setattr(module, "CONNECT_PATIENCE_S", 0.03)
+        monkeypatch.setattr(module, "CONNECT_TIMEOUT_S", 0.03)
     with never_speaking(cluster, "n1", "n2"):
-        for _ in range(6):  # each begins with a random node
+        for _ in range(6):  # each client starts with a random node
             assert cluster.client().put("k", b"v").coordinator == "n3"
 
 
@@ -109,8 +109,8 @@ def test_nodes_that_accept_but_never_speak_are_passed_over(
 def test_a_put_that_was_never_sent_is_unreachable_and_not_indeterminate(
     cluster: ScriptedCluster,
 ) -> None:
-    told = "did not complete the handshake"
-    with never_speaking(cluster, *NAMES), pytest.raises(ClusterUnreachableError, match=told):
+    message = "did not complete the handshake"
+    with never_speaking(cluster, *NAMES), pytest.raises(ClusterUnreachableError, match=message):
         cluster.client().put("k", b"v", timeout_s=0.4)
 
 
@@ -140,13 +140,13 @@ def test_a_lost_put_is_retried_under_its_identity_and_applied_once(
     assert (first.client, first.sequence) == (second.client, second.sequence)
     assert first.started_ms == second.started_ms
     assert len(cluster.store.applied) == 1
-    assert [one.value for one in client.get("k").siblings] == [b"v"]
+    assert [sibling.value for sibling in client.get("k").siblings] == [b"v"]
 
 
 def test_an_attempt_expires_on_the_wire_before_the_next_one_begins(
     cluster: ScriptedCluster,
 ) -> None:
-    """Else a node that was paused would apply it after its retry, over later writes."""
+    """Otherwise a paused node could apply the attempt late and overwrite newer writes."""
     loop, builder = cluster.parts()
     pending = builder.put("k", b"v", builder.put_options())
     skew_s = cluster.config().timing.clock_skew_ms / 1000
@@ -156,8 +156,8 @@ def test_an_attempt_expires_on_the_wire_before_the_next_one_begins(
         return pending.request.deadline_ms / 1000 - loop.clock.ahead_s
 
     assert expires_at() + skew_s <= pending.attempt_ends
-    held_up_s = 3.0  # since the loop read the clock
-    pending.begin_attempt(pending.started_at - held_up_s, loop.clock, skew_s=skew_s)
+    delay_s = 3.0  # time since the loop last read the clock
+    pending.begin_attempt(pending.started_at - delay_s, loop.clock, skew_s=skew_s)
     assert expires_at() + skew_s <= pending.attempt_ends
 
 
@@ -169,22 +169,22 @@ def test_an_attempt_expires_on_the_wire_before_the_next_one_begins(
 def test_an_overwrite_that_a_dead_node_may_have_forwarded_expires_before_its_retry(
     cluster: ScriptedCluster, is_owner: bool, blind: bool, timeout_s: float, waits: bool
 ) -> None:
-    """Else it could replace what was written after the retry was acknowledged."""
-    last_heard: list[ClientPut] = []
+    """Otherwise the first attempt could replace a write made after the retry was acknowledged."""
+    lost_puts: list[ClientPut] = []
 
-    def answer(node: ScriptedNode, request: ClientRequest) -> ClientReply:
+    def respond(node: ScriptedNode, request: ClientRequest) -> ClientReply:
         if not isinstance(request, ClientPut) or request.attempt:
             return node.answer(request)
         if not (is_owner or request.may_forward):
             return Failed(request.id, FailureKind.NOT_OWNER, "not here.")
-        last_heard.append(request)
+        lost_puts.append(request)
         node.hang_up(applying=False)
         return node.on_request(request)
 
-    cluster.script(answer)
+    cluster.script(respond)
     cluster.client(timeout_s=timeout_s).put("k", b"v", blind=blind)
-    (unanswered,) = last_heard
-    assert (unanswered.deadline_ms <= time.time() * 1000) == waits
+    (lost_put,) = lost_puts
+    assert (lost_put.deadline_ms <= time.time() * 1000) == waits
 
 
 @pytest.mark.parametrize(
@@ -195,7 +195,7 @@ def test_a_put_that_is_refused_while_it_is_queued_again_is_sent_once_or_not_at_a
 ) -> None:
     loop, builder = cluster.parts()
     pending = builder.put("k", b"v", builder.put_options(via="n1"))
-    loop.submit(pending)  # as if an earlier refusal had queued it again
+    loop.submit(pending)  # as if an earlier rejection had requeued the put
     connection = loop.router.connections["n1"]
     loop._on_reply(connection, pending.request.id, Failed(pending.request.id, refusal, ""), 0.0)
     assert connection.unsent == [pending] * goes_on
@@ -206,15 +206,15 @@ def test_a_put_that_is_refused_while_it_is_queued_again_is_sent_once_or_not_at_a
 def test_a_late_success_is_not_taken_for_that_of_a_retry_at_the_same_node(
     cluster: ScriptedCluster,
 ) -> None:
-    def answer(node: ScriptedNode, request: ClientPut) -> ClientReply:
+    def respond(node: ScriptedNode, request: ClientPut) -> ClientReply:
         if request.attempt:
             raise Silence
         wait_until(lambda: time.time() * 1000 > request.deadline_ms + 200, "it was sent again")
         return node.answer(request)
 
-    cluster.script(answer)
+    cluster.script(respond)
     cluster.client(timeout_s=4.0).put("k", b"v", via="n1")
-    assert all(one.deadline_ms <= time.time() * 1000 for one in cluster.received(ClientPut))
+    assert all(put.deadline_ms <= time.time() * 1000 for put in cluster.received(ClientPut))
 
 
 @pytest.mark.slow
@@ -284,13 +284,13 @@ def test_a_refusal_after_a_lost_attempt_leaves_the_put_indeterminate(
 ) -> None:
     lost = threading.Event()
 
-    def answer(node: ScriptedNode, request: ClientRequest) -> ClientReply:
+    def respond(node: ScriptedNode, request: ClientRequest) -> ClientReply:
         if lost.is_set():
             return Failed(request.id, FailureKind.UNAVAILABLE, "too few replicas.")
         lost.set()
         raise Silence
 
-    cluster.script(answer)
+    cluster.script(respond)
     with pytest.raises(IndeterminateError, match="too few replicas"):
         cluster.client(timeout_s=1.0).put("k", b"v")
 
@@ -301,36 +301,38 @@ def test_of_a_node_that_is_late_only_a_success_counts_and_only_once_the_retry_is
     cluster: ScriptedCluster, is_late_answer_good: bool
 ) -> None:
     retried = threading.Event()
-    asked: list[ScriptedNode] = []
+    contacted: list[ScriptedNode] = []
 
-    def answer(node: ScriptedNode, request: ClientRequest) -> ClientReply:
-        asked.append(node)
-        if len(asked) == 1:
+    def respond(node: ScriptedNode, request: ClientRequest) -> ClientReply:
+        contacted.append(node)
+        if len(contacted) == 1:
             assert retried.wait(DEADLINE_S)
             if is_late_answer_good:
                 return node.answer(request)
             return Failed(request.id, FailureKind.INDETERMINATE, "stored by 1 of 2.")
-        late = asked[0].frames_done
+        frames_before = contacted[0].frames_done
         retried.set()
         if is_late_answer_good:
             raise Silence
-        wait_until(lambda: asked[0].frames_done > late, "the late failure was sent")
+        wait_until(lambda: contacted[0].frames_done > frames_before, "the late failure was sent")
         return node.answer(request)
 
-    cluster.script(answer)
+    cluster.script(respond)
     put = cluster.client(timeout_s=1.0).put("k", b"v")
-    first, second = asked
+    first, second = contacted
     assert put.coordinator == (first if is_late_answer_good else second).name
     assert first is not second
-    if is_late_answer_good:  # an unanswered retry could replace what is written next
-        assert all(one.deadline_ms <= time.time() * 1000 for one in cluster.received(ClientPut))
+    if is_late_answer_good:  # a retry still in flight could overwrite the next write
+        assert all(
+            attempt.deadline_ms <= time.time() * 1000 for attempt in cluster.received(ClientPut)
+        )
 
 
 @pytest.mark.parametrize(("level", "repeated_by"), [("local", {"n1"}), ("each", {"n2", "n3"})])
 def test_a_local_put_without_an_answer_is_repeated_in_its_own_data_center_only(
     cluster: ScriptedCluster, level: str, repeated_by: set[str]
 ) -> None:
-    """The others cannot tell whether it was applied, nor what has superseded it."""
+    """Other data centers cannot know whether the put was applied or has been superseded."""
     cluster.nodes["n1"].hang_up(applying=True)
     client = cluster.client(timeout_s=2.0, dc="abb")
     assert client.put("k", b"v", level=level).coordinator in repeated_by
@@ -345,10 +347,10 @@ def test_a_local_put_that_was_refused_may_go_to_another_data_center(
 
 
 def test_a_refusal_is_told_as_the_own_data_center_sees_it(cluster: ScriptedCluster) -> None:
-    """From the other side of a cut, the missing ones are those who are near here."""
+    """A remote coordinator across a network partition would report the local nodes as missing."""
     cluster.nodes["n1"].refuse(FailureKind.UNAVAILABLE, "not n2, n3.")
-    for far in ("n2", "n3"):
-        cluster.nodes[far].refuse(FailureKind.UNAVAILABLE, "not n1.")
+    for remote in ("n2", "n3"):
+        cluster.nodes[remote].refuse(FailureKind.UNAVAILABLE, "not n1.")
     with pytest.raises(UnavailableError, match="not n2, n3"):
         cluster.client(dc="abb").put("k", b"v")
     assert len(cluster.received(ClientPut)) == 3

@@ -1,4 +1,4 @@
-"""What a client does when nodes refuse, when it is to ask exactly one, and in long use."""
+"""Client handling of rejections, of `via`, and of node failures over a long lifetime."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from tests.unit.client.scripted_node import (
     wait_until,
 )
 
-# ---------------------------------------------------------------- refusals
+# ---------------------------------------------------------------- rejections
 
 
 @pytest.mark.parametrize("kind", [FailureKind.UNAVAILABLE, FailureKind.OVERLOADED])
@@ -90,7 +90,7 @@ def test_a_command_in_a_nodes_hint_is_about_the_key_as_a_shell_reads_it(
     assert raised.value.hint == "kvctl resolve 'it'\"'\"'s' shows them."
 
 
-# ---------------------------------------------------------------- exactly this node
+# ---------------------------------------------------------------- explicit coordinator
 
 
 def test_via_asks_exactly_this_node(cluster: ScriptedCluster) -> None:
@@ -116,18 +116,18 @@ def test_via_a_node_that_did_not_answer_asks_the_same_node_again(
 ) -> None:
     node = cluster.nodes["n2"]
 
-    def answer(request: ClientRequest) -> ClientReply:
+    def respond(request: ClientRequest) -> ClientReply:
         node.on_request = node.answer
         node.answer(request)
         raise Hangup if what == "hang up" else Silence
 
-    node.script(answer)
+    node.script(respond)
     assert cluster.client(timeout_s=1.0).put("k", b"v", via="n2").coordinator == "n2"
     assert [put.attempt for put in cluster.received(ClientPut)] == [0, 1]
     assert len(cluster.store.applied) == 1
 
 
-# ---------------------------------------------------------------- long use
+# ---------------------------------------------------------------- long-lived clients
 
 
 @pytest.mark.slow
@@ -169,7 +169,7 @@ def test_a_silent_node_is_avoided_until_it_answers_again(cluster: ScriptedCluste
     assert all(coordinator(b"meanwhile") != primary.name for _ in range(20))
     gate.set()
     wait_until(lambda: coordinator() == primary.name, "the client is back at the primary")
-    values = [one.value for one in primary.requests if isinstance(one, ClientPut)]
+    values = [put.value for put in primary.requests if isinstance(put, ClientPut)]
     assert set(values) == {b"v"}, "the silent node was asked again"
 
 

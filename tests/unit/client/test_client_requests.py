@@ -140,10 +140,10 @@ def test_a_scan_pages_through_everything_under_a_prefix(cluster: ScriptedCluster
             batch.put(f"a{number}", str(number))
         batch.put("b", b"other")
     client.delete("a7")
-    seen = {entry.text: entry.value for entry in client.scan("a")}
-    assert seen == {f"a{n}": str(n).encode() for n in range(1200) if n != 7}
+    scanned = {entry.text: entry.value for entry in client.scan("a")}
+    assert scanned == {f"a{n}": str(n).encode() for n in range(1200) if n != 7}
     assert len(list(client.scan("a", limit=10))) == 10
-    assert len(list(client.scan("a", limit=10**30))) == len(seen)
+    assert len(list(client.scan("a", limit=10**30))) == len(scanned)
     assert list(client.scan("a", limit=0)) == []
     assert all(entry.found and not entry.siblings for entry in client.scan(keys_only=1))
 

@@ -1,6 +1,6 @@
-"""A client that nobody closes, or that a fork took along: it never keeps a process from going on.
+"""A client that is left open or inherited through a fork never blocks its process.
 
-What goes wrong here hangs for ever, so every program runs in a process of its own.
+Failures here are hangs, so each program runs in a subprocess with a timeout.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from kvctl_node.protocol.client_messages import ClientPut
 from tests.unit.client.scripted_node import ScriptedCluster
 
 TIMEOUT_S = 30.0
-"""Each program takes a fraction of a second, or for ever."""
+"""Each program either finishes in a fraction of a second or hangs."""
 
 PRELUDE = """
 import gc, os, sys, threading
@@ -40,13 +40,13 @@ def open_sockets():
 
 
 def run(cluster: ScriptedCluster, program: str) -> str:
-    """The output of a program that can make clients of the cluster; it has to end by itself."""
+    """Run `program` against the cluster, assert that it exits cleanly, and return its output."""
     (cluster.keys_dir / "config.json").write_bytes(encode_config(cluster.config()))
     python = (sys.executable, "-W", "ignore::DeprecationWarning")
     command = [*python, "-c", PRELUDE + program, str(cluster.keys_dir)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
-    assert (done.returncode, done.stderr) == (0, "")
-    return done.stdout
+    result = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    assert (result.returncode, result.stderr) == (0, "")
+    return result.stdout
 
 
 @pytest.mark.slow
@@ -116,8 +116,8 @@ print(status, *(client.get(f"child{child}").value.decode() for child in range(2)
         *("v", "b'child0'", "v", "b'child1'"),
         *("0", "mine", "mine"),
     ]
-    # The parent and its children went on with the same numbers.
-    sequences = [one.sequence for one in cluster.received(ClientPut)]
+    # The parent and its children continued from the same sequence number.
+    sequences = [put.sequence for put in cluster.received(ClientPut)]
     assert len(set(sequences)) < len(sequences)
 
 
@@ -148,7 +148,7 @@ print(*(request.error for request in requests))
 
 @pytest.mark.slow
 def test_sockets_are_closed_wherever_a_ctrl_c_came(cluster: ScriptedCluster) -> None:
-    """They are closed on the way out, while the traceback still holds what was half made."""
+    """Cleanup runs while the traceback still references partially constructed sockets."""
     program = """
 import itertools, zmq
 from kvctl.client.sockets import NodeSockets

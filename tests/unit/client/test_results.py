@@ -1,4 +1,4 @@
-"""Results as people and scripts see them."""
+"""Get and put results, as Python objects and as JSON."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ from tests.contexts import includes
 
 
 def a_get(stored: StoredObject) -> GetResult:
-    asked = {"coordinator": "n1", "replied": ("n1", "n3"), "degraded": True}
-    return GetResult(b"k", encode_object(stored), cluster_id="c1", **asked)
+    metadata = {"coordinator": "n1", "replied": ("n1", "n3"), "degraded": True}
+    return GetResult(b"k", encode_object(stored), cluster_id="c1", **metadata)
 
 
 def stored_with(*siblings: Sibling) -> StoredObject:
-    """An object whose context covers its siblings."""
+    """Return an object whose causal context covers its siblings."""
     context = EMPTY_CONTEXT
     for sibling in siblings:
         context = context.with_dot(sibling.actor, sibling.counter, 1)
@@ -48,8 +48,8 @@ def test_a_get_prints_exactly_the_documented_fields() -> None:
         {"value": "/w==", "enc": "base64", "version": clock, "dot": ["n2", 1], "deleted": False},
         {"value": None, "enc": "utf-8", "version": clock, "dot": ["n3", 1], "deleted": True},
     ]
-    asked = {"coordinator": "n1", "replied": ["n1", "n3"], "degraded": True}
-    assert document == {"key": "k", "found": True, **asked}
+    metadata = {"coordinator": "n1", "replied": ["n1", "n3"], "degraded": True}
+    assert document == {"key": "k", "found": True, **metadata}
 
 
 def test_a_get_that_found_nothing_prints_the_same_object_and_its_explanation() -> None:
@@ -82,7 +82,7 @@ def test_a_put_prints_exactly_the_documented_fields() -> None:
     [
         ([(7, 3), (7, 3)], 1),  # a retry of the first
         ([(7, 3), (7, 4), (8, 3)], 3),
-        ([(0, 0), (0, 0)], 2),  # without a request they are never taken for one
+        ([(0, 0), (0, 0)], 2),  # siblings without a request ID are never merged
     ],
 )
 def test_siblings_of_one_retried_request_show_as_one(
@@ -115,7 +115,10 @@ def test_all_tombstones_read_as_not_found_with_a_context_that_covers_them() -> N
 def test_a_tombstone_beside_a_value_is_a_conflict_and_shows_as_deleted() -> None:
     result = a_get(stored_with(Sibling("n1#1", 1, b"v"), Sibling("n2#1", 1, None)))
     assert result.found
-    assert [(one.value, one.deleted) for one in result.siblings] == [(b"v", False), (None, True)]
+    assert [(sibling.value, sibling.deleted) for sibling in result.siblings] == [
+        (b"v", False),
+        (None, True),
+    ]
     with pytest.raises(ConflictError):
         _ = result.value
 
@@ -123,8 +126,8 @@ def test_a_tombstone_beside_a_value_is_a_conflict_and_shows_as_deleted() -> None
 def test_every_dot_shown_names_another_version_across_epochs_of_a_node() -> None:
     first, _ = put_version(EMPTY_OBJECT, b"a", actor="n1#1", seen=EMPTY_CONTEXT, stamp_ms=1)
     both, _ = put_version(first, b"b", actor="n1#4", seen=EMPTY_CONTEXT, stamp_ms=2)
-    shown = {(one.value, one.dot) for one in a_get(both).siblings}
-    assert shown == {(b"a", ("n1", 1)), (b"b", ("n1", 2))}
+    versions = {(sibling.value, sibling.dot) for sibling in a_get(both).siblings}
+    assert versions == {(b"a", ("n1", 1)), (b"b", ("n1", 2))}
 
 
 @pytest.mark.parametrize("text", ["", "\x00\x01"])

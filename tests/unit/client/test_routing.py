@@ -1,4 +1,4 @@
-"""Which node is asked, and how many requests share a frame, by what is known of each connection."""
+"""Coordinator selection and request coalescing, based on the state of each connection."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ FEW, CROWD = CONGESTION_MIN_REQUESTS - 1, CONGESTION_MIN_REQUESTS
 
 @pytest.fixture
 def router() -> Router:
-    """It knows the ring, and has a connection to each node."""
+    """A router that knows the ring and has a ready connection to every node."""
     router = Router(ClusterConfig(tuple(map(NodeSpec, NAMES)), cluster_id="c1"), None, Random(1))
     for name in NAMES:
         router.connections[name] = Connection(name, "", Mock())
@@ -58,7 +58,7 @@ def a_put(kind: PutKind) -> Pending:
         ((CONGESTION_FACTOR * 40 - 1, 40, 40), "n1"),  # not much more than elsewhere
         ((FEW, 0, 1), "n1"),
         ((CROWD, 0, 1), "n2"),
-        ((CROWD + 1, CROWD, None), "n1"),  # n3 answers nobody, and is no example
+        ((CROWD + 1, CROWD, None), "n1"),  # n3 is unresponsive, so it is not compared
     ],
 )
 def test_a_put_leaves_a_crowded_node_for_the_least_busy_unless_it_overwrites(
@@ -74,30 +74,30 @@ def test_a_put_leaves_a_crowded_node_for_the_least_busy_unless_it_overwrites(
 def test_gets_go_by_a_crowd_whosever_turn_it_is_and_what_is_not_sent_counts_as_well(
     router: Router,
 ) -> None:
-    crowded, *others = router.connections.values()
-    crowded.in_flight, crowded.unsent = FEW, [a_put(PutKind.BLIND)]
+    congested, *others = router.connections.values()
+    congested.in_flight, congested.unsent = FEW, [a_put(PutKind.BLIND)]
     router.update_congestion()
     get = PendingGet(Mock(), ClientGet(1, KEY, 0), KEY, 0.0, 1.0, 1.0)
     assert {router.choose_fast(get, rotation) for rotation in range(9)} <= {*others}
 
 
 def test_a_node_that_answers_nothing_does_not_hold_up_the_rest(cluster: ScriptedCluster) -> None:
-    node, free = cluster.nodes["n1"], threading.Event()
+    node, released = cluster.nodes["n1"], threading.Event()
     done: list[Pending] = []
 
-    def answer(request: ClientRequest) -> ClientReply:
-        assert free.wait(DEADLINE_S)
+    def respond(request: ClientRequest) -> ClientReply:
+        assert released.wait(DEADLINE_S)
         return node.answer(request)
 
     def on_done(pending: Pending) -> None:
         done.append(pending)
         if len(done) == 2000:
-            free.set()
+            released.set()
 
     client = cluster.client(timeout_s=2 * DEADLINE_S)
     for name in NAMES:
-        client.status(name)  # connects to it
-    node.script(answer)
+        client.status(name)  # opens the connection
+    node.script(respond)
     with client.batch(256, on_done=on_done) as batch:
         batch.put_all(((f"k{number}", b"v") for number in range(3000)), blind=True)
     assert len(done) == 3000
@@ -130,20 +130,23 @@ def test_requests_that_nobody_answers_are_not_waited_for(cluster: ScriptedCluste
             batch.put(f"k{number}", b"v")
     assert batch.failed == 200
     client.loop.catch_up()
-    in_flight = len(client.loop._in_flight)  # a question whether a silent node is back
+    in_flight = len(client.loop._in_flight)  # at most one health probe
     assert in_flight <= 1
-    assert sum(one.in_flight for one in client.loop.router.connections.values()) == in_flight
+    assert (
+        sum(connection.in_flight for connection in client.loop.router.connections.values())
+        == in_flight
+    )
 
 
 @pytest.mark.parametrize("dc", ["bab", "bba"])
 def test_a_client_learns_in_which_center_a_node_has_joined(
     cluster: ScriptedCluster, dc: str
 ) -> None:
-    """It was made when there was only n1, which is far from it."""
+    """The client's configuration lists only n1, which is in a remote data center."""
     config = cluster.config(dc=dc)
     cluster.store.centers = config.centers
-    near = NAMES[dc.index("a")]
+    local_node = NAMES[dc.index("a")]
     with Client(replace(config, nodes=config.nodes[:1]), cluster.keys_dir, dc="a") as client:
         for name in NAMES:
             client.get("k", via=name)
-        assert {client.get(f"k{number}").coordinator for number in range(9)} == {near}
+        assert {client.get(f"k{number}").coordinator for number in range(9)} == {local_node}

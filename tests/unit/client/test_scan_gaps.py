@@ -20,7 +20,7 @@ def scan(read_page: PageReader) -> tuple[list[bytes], ScanGaps]:
 
 
 def test_a_partial_scan_moves_to_the_larger_side() -> None:
-    def read_page(place: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
+    def read_page(cursor: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
         if not partial:
             raise UnavailableError("no quorum")
         return MINORITY if via is None else MAJORITY
@@ -30,7 +30,7 @@ def test_a_partial_scan_moves_to_the_larger_side() -> None:
 
 
 def test_a_partial_scan_stays_with_the_survivors_if_the_other_nodes_are_down() -> None:
-    def read_page(place: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
+    def read_page(cursor: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
         if not partial:
             raise UnavailableError("no quorum")
         if via is not None:
@@ -42,7 +42,7 @@ def test_a_partial_scan_stays_with_the_survivors_if_the_other_nodes_are_down() -
 
 
 def test_nodes_without_partial_scans_are_read_with_r_1() -> None:
-    def read_page(place: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
+    def read_page(cursor: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
         if r != 1:
             raise UnavailableError("no quorum")
         return Page([(b"key", b"")], None)

@@ -1,4 +1,4 @@
-"""Which links a partition, an isolation and a description mean."""
+"""The links affected by a network partition, an isolation or a link expression."""
 
 from __future__ import annotations
 
@@ -21,13 +21,15 @@ def test_one_group_alone_is_cut_off_from_all_others() -> None:
 @given(st.lists(st.sampled_from([0, 1, 2, 3]), min_size=5, max_size=5))
 def test_two_nodes_are_cut_exactly_if_they_are_in_different_groups(sides: list[int]) -> None:
     side_of = dict(zip(NAMES, sides, strict=True))
-    groups = [[name for name in NAMES if side_of[name] == one] for one in (1, 2, 3)]
+    groups = [[name for name in NAMES if side_of[name] == side] for side in (1, 2, 3)]
     assume(sum(map(bool, groups)) >= 2)
     links, bridges = partition_links(NAMES, groups)
-    for one in NAMES:
-        for other in NAMES:
-            apart = 0 not in (side_of[one], side_of[other]) and side_of[one] != side_of[other]
-            assert ((one, other) in links) == apart
+    for source in NAMES:
+        for target in NAMES:
+            apart = (
+                0 not in (side_of[source], side_of[target]) and side_of[source] != side_of[target]
+            )
+            assert ((source, target) in links) == apart
     assert bridges == tuple(name for name in NAMES if side_of[name] == 0)
 
 
@@ -35,9 +37,9 @@ def test_two_nodes_are_cut_exactly_if_they_are_in_different_groups(sides: list[i
     "groups", [[["n1"], ["n1"]], [["n1"], ["n9"]], [list(NAMES)], [[]], []], ids=str
 )
 def test_a_partition_without_two_sides_of_known_nodes_is_refused(groups: list[list[str]]) -> None:
-    with pytest.raises(InvalidRequestError) as refused:
+    with pytest.raises(InvalidRequestError) as caught:
         partition_links(NAMES, groups)
-    assert refused.value.hint
+    assert caught.value.hint
 
 
 def test_an_isolated_node_loses_the_direction_asked_for() -> None:
@@ -70,9 +72,9 @@ def test_links_are_described_by_arrows(text: str, links: set[tuple[str, str]]) -
 
 @pytest.mark.parametrize("text", ["n1", "n1>", ">n2", "n1>n1", "n1<n2", "n1>n9", "*>*x", "", "<>"])
 def test_anything_else_is_no_link(text: str) -> None:
-    with pytest.raises(InvalidRequestError) as refused:
+    with pytest.raises(InvalidRequestError) as caught:
         parse_links(NAMES, [text])
-    assert refused.value.hint
+    assert caught.value.hint
 
 
 def test_several_descriptions_name_each_link_once() -> None:

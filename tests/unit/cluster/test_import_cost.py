@@ -1,4 +1,4 @@
-"""What a quick command or a test suite that only installed kvctl must not pay for."""
+"""Importing kvctl modules loads no heavy dependencies, and every public name resolves."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ NODE = ("zmq", "msgspec", "kvctl_node.config", "kvctl_node.errors")
 
 def modules_after(statement: str) -> set[str]:
     code = f"import sys; {statement}; print(*sys.modules)"
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", code], check=True, capture_output=True, text=True, timeout=30
     )
-    return set(done.stdout.split())
+    return set(result.stdout.split())
 
 
 @pytest.mark.slow
@@ -52,9 +52,13 @@ def test_every_public_name_of_the_package_can_be_loaded() -> None:
 def test_every_error_that_the_help_of_a_public_name_speaks_of_can_be_caught() -> None:
     named = set()
     for name in kvctl.__all__:
-        one = getattr(kvctl, name)
-        members = [getattr(one, each) for each in dir(one) if each[0] != "_" or each == "__init__"]
-        for text in (one.__doc__, *(each.__doc__ for each in members if callable(each))):
+        value = getattr(kvctl, name)
+        members = [
+            getattr(value, member)
+            for member in dir(value)
+            if member[0] != "_" or member == "__init__"
+        ]
+        for text in (value.__doc__, *(member.__doc__ for member in members if callable(member))):
             named |= set(re.findall(r"`([A-Z]\w+Error)`", text or ""))
     assert "UnavailableError" in named
     assert {

@@ -1,6 +1,6 @@
-"""Which nodes are meant: by a list of names, and by a fault that lasts while servers join.
+"""Node selectors: lists of names, and data center faults that extend to joining nodes.
 
-No node runs here: each finds its faults in its directory when it starts.
+No nodes run here. The tests read the fault file that each node loads at startup.
 """
 
 from __future__ import annotations
@@ -46,18 +46,18 @@ def network(directory: ClusterDirectory) -> Network:
 
 
 def join(directory: ClusterDirectory, network: Network) -> None:
-    """A server is added to data center b."""
+    """Add a node to data center b."""
     nodes = (*CONFIG.nodes, NodeSpec(LATER, dc="b"))
     directory.save(msgspec.structs.replace(CONFIG, nodes=nodes))
     network.extend_faults([LATER])
 
 
 def links_at(directory: ClusterDirectory, node: str) -> Links:
-    """The links that a node would find cut or slow when it starts."""
+    """Return the links that `node` would treat as cut or slow at startup."""
     path = directory.node(node) / FAULTS_FILE
     faults = decode_faults(path.read_bytes()) if path.exists() else ()
-    assert len({one.id for one in faults}) == len(faults)
-    return {link for one in faults for link in one.links}
+    assert len({fault.id for fault in faults}) == len(faults)
+    return {link for fault in faults for link in fault.links}
 
 
 def both_ways(one: str, other: str) -> Links:
@@ -104,9 +104,9 @@ def test_a_fault_whose_one_side_has_left_holds_nobody_up(
     directory: ClusterDirectory, network: Network
 ) -> None:
     network.partition([["@c"], ["@b"]])
-    left = tuple(one for one in CONFIG.nodes if one.dc != "c")
+    remaining = tuple(node for node in CONFIG.nodes if node.dc != "c")
     smaller = {"quorum": QuorumConfig(2, 2, 2), "replicas": {"a": 1, "b": 1}}
-    directory.save(msgspec.structs.replace(CONFIG, nodes=left, **smaller))
+    directory.save(msgspec.structs.replace(CONFIG, nodes=remaining, **smaller))
     network.extend_faults(["n2"])
     assert links_at(directory, "n2") == both_ways("n3", "n2")
 
@@ -128,8 +128,8 @@ def test_wherever_nodes_are_named_commas_part_them(
     assert network.isolate(["n1,n2"]).fault.links == network.isolate(["n1", "n2"]).fault.links
     slow = network.link(["n1>n2,n3>n1"], FaultOptions(delay_ms=5))
     assert slow.fault.links == (("n1", "n2"), ("n3", "n1"))
-    held = LockedState(directory, CONFIG)
-    assert (held.select_nodes(["n1,n2"]), held.select_nodes([])) == (("n1", "n2"), CONFIG.names)
+    state = LockedState(directory, CONFIG)
+    assert (state.select_nodes(["n1,n2"]), state.select_nodes([])) == (("n1", "n2"), CONFIG.names)
     assert decommission_request(CONFIG, ["n2,n3"]).leaving == ("n2", "n3")
     with pytest.raises(InvalidRequestError, match="empty name"):
         network.partition(["n1,", "n2"])

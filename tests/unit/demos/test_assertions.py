@@ -1,4 +1,4 @@
-"""One check: it holds, refutes, or cannot be decided."""
+"""Evaluating one scenario check as passed, failed or inconclusive."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.demos.assertions import Check, Verdict, evaluate_check
+from kvctl.demos.assertions import Check, evaluate_check
 from kvctl.demos.variables import Variables
+from kvctl.schemas.demos import Verdict
 from kvctl_node.errors import ConfigError
 
 DOCUMENT: dict[str, Any] = {

@@ -1,4 +1,4 @@
-"""A play that is told on the dashboard: its pages, its commands, and a reader who leaves."""
+"""Narrating a scenario in the dashboard: paging, commands, and quitting early."""
 
 from __future__ import annotations
 
@@ -18,12 +18,11 @@ from kvctl.dashboard.widgets.narration_pane import (
     Narration,
     NarrationPane,
 )
-from kvctl.demos.assertions import CheckResult, Verdict
 from kvctl.demos.dashboard_reporter import DashboardReporter, run_with_app
 from kvctl.demos.executor import run_in_subprocess
-from kvctl.demos.runner import Result
 from kvctl.demos.scenario import parse_scenario
 from kvctl.errors import ClusterUnreachableError
+from kvctl.schemas.demos import CheckResult, Result, Verdict
 from tests.dashboard.dashboard_pilot import DEADLINE_S, Dashboard, busy_cluster, run_dashboard
 
 SCENARIO = parse_scenario(
@@ -44,28 +43,28 @@ def told(story: Narration) -> list[str]:
 
 @pytest.mark.slow
 def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> None:
-    story = Narration()
-    teller = DashboardReporter(story, SCENARIO)
+    narration = Narration()
+    reporter = DashboardReporter(narration, SCENARIO)
 
     def play() -> None:
-        teller.on_step(1, 3, "A cart\nis filled.\n\nIt is bread.")
-        teller.on_command("kvctl put cart bread", 0)
-        teller.on_output(["1", "2", "3", "cart\tbread", "5"])
-        teller.on_step(2, 3, "")
-        teller.on_command("kvctl conflicts", 0)
-        teller.on_notes(["output omitted"])
-        teller.on_result(CheckResult(2, "one version", Verdict.HOLDS))
-        teller.on_step(3, 3, "Now the end.")
-        teller.show_verdict(
+        reporter.on_step(1, 3, "A cart\nis filled.\n\nIt is bread.")
+        reporter.on_command("kvctl put cart bread", 0)
+        reporter.on_output(["1", "2", "3", "cart\tbread", "5"])
+        reporter.on_step(2, 3, "")
+        reporter.on_command("kvctl conflicts", 0)
+        reporter.on_notes(["output omitted"])
+        reporter.on_result(CheckResult(2, "one version", Verdict.HOLDS))
+        reporter.on_step(3, 3, "Now the end.")
+        reporter.show_verdict(
             Result("two", Verdict.HOLDS, "1 check passed", 3, [], 1.0), "Both are\nkept."
         )
 
     async def scenario(dashboard: Dashboard) -> None:
-        with ThreadPoolExecutor(1) as pool, ExitStack() as leaving:
+        with ThreadPoolExecutor(1) as pool, ExitStack() as cleanup:
             playing = pool.submit(play)
-            leaving.callback(story.close)  # or a failure here would wait for the play for ever
+            cleanup.callback(narration.close)  # otherwise a failure here would hang the test
             await dashboard.until(lambda: CONTINUE_HINT in dashboard.text)
-            assert told(story) == [
+            assert told(narration) == [
                 "A cart is filled.",
                 "It is bread.",
                 "$ kvctl put cart bread",
@@ -80,46 +79,46 @@ def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> N
             assert dashboard.app.page.NAME == "conflicts", "it shows what the command is about"
             await dashboard.press("n")
             await dashboard.until(lambda: "Now the end." in dashboard.text)
-            await dashboard.until(lambda: story.hint == CONTINUE_HINT)
+            await dashboard.until(lambda: narration.hint == CONTINUE_HINT)
             await dashboard.pilot.click("#story")
             playing.result(10)
-            assert told(story) == ["1 check passed", "Both are kept."]
+            assert told(narration) == ["1 check passed", "Both are kept."]
 
-    run_dashboard(scenario, *busy_cluster(), story=story)
+    run_dashboard(scenario, *busy_cluster(), story=narration)
 
 
 @pytest.mark.slow
 def test_a_reader_who_leaves_interrupts_the_play_and_the_command_that_runs() -> None:
-    story = Narration()
-    story.close()
+    narration = Narration()
+    narration.close()
     with pytest.raises(KeyboardInterrupt):
-        story.next_step("2")
-    assert story.hint == RUNNING_HINT
+        narration.next_step("2")
+    assert narration.hint == RUNNING_HINT
 
-    looks = iter((False, True))
-    sleeps = (sys.executable, "-c", "import time; time.sleep(60)")
+    is_closed = iter((False, True))
+    sleep_program = (sys.executable, "-c", "import time; time.sleep(60)")
     with pytest.raises(KeyboardInterrupt):
-        run_in_subprocess("demo", lambda: next(looks), [], b"", program=sleeps)
+        run_in_subprocess("demo", lambda: next(is_closed), [], b"", program=sleep_program)
 
 
 def test_a_command_in_a_process_of_its_own_leaves_what_it_printed() -> None:
-    repeats = (sys.executable, "-c", "print(input()); raise SystemExit(3)")
-    done = run_in_subprocess("demo", lambda: False, [], b"bread\n", program=repeats)
-    assert done == (3, b"bread\n", "")
+    echo_program = (sys.executable, "-c", "print(input()); raise SystemExit(3)")
+    result = run_in_subprocess("demo", lambda: False, [], b"bread\n", program=echo_program)
+    assert result == (3, b"bread\n", "")
 
 
 def test_a_play_that_fails_before_the_dashboard_is_up_ends_it_and_is_told() -> None:
-    class OnlyTheStory(App[None]):
+    class NarrationOnlyApp(App[None]):
         def compose(self) -> ComposeResult:
-            yield NarrationPane(story)
+            yield NarrationPane(narration)
 
         def run(self, **options: Any) -> None:
-            while not story.has_failed:
-                story.pause(0.01)
+            while not narration.has_failed:
+                narration.pause(0.01)
             running = self.run_async(headless=True)
             asyncio.run(asyncio.wait_for(running, DEADLINE_S))
 
     runner = Mock(play=Mock(side_effect=ClusterUnreachableError("no node answers.")))
-    story = Narration()
+    narration = Narration()
     with pytest.raises(ClusterUnreachableError, match="no node answers"):
-        run_with_app(OnlyTheStory(), runner, story, DashboardReporter(story, SCENARIO))
+        run_with_app(NarrationOnlyApp(), runner, narration, DashboardReporter(narration, SCENARIO))

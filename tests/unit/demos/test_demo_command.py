@@ -1,4 +1,4 @@
-"""`kvctl demo` and `kvctl run` on the command line, and how a play is told."""
+"""The `kvctl demo` and `kvctl run` commands, and their console transcript."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ import pytest
 
 from kvctl.cli.app import main
 from kvctl.demos import play
-from kvctl.demos.assertions import CheckResult, Verdict
 from kvctl.demos.console_reporter import ConsoleReporter
 from kvctl.demos.executor import CommandResult, run_in_process
 from kvctl.demos.fixture import ClusterFixture, existing_fixture, temporary_home
 from kvctl.demos.rendering import build_transcript
-from kvctl.demos.runner import Result, ScenarioRunner
+from kvctl.demos.runner import ScenarioRunner
 from kvctl.demos.scenario import Scenario, parse_scenario
 from kvctl.errors import ClusterNotFoundError, ContradictionError
+from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output, OutputFormat
 from kvctl.text.escaping import escape_unprintable, shell_join
 
@@ -57,8 +57,8 @@ def test_show_prints_the_file_as_it_is(capfdbinary: pytest.CaptureFixture[bytes]
 def test_a_mistake_on_the_command_line_is_told(
     capfdbinary: pytest.CaptureFixture[bytes], line: str, code: int
 ) -> None:
-    ended, out, err = run(capfdbinary, *line.split())
-    assert (ended, out) == (code, "")
+    exit_code, out, err = run(capfdbinary, *line.split())
+    assert (exit_code, out) == (code, "")
     assert err.startswith("error: ")
 
 
@@ -72,10 +72,10 @@ def test_a_scenario_that_destroys_something_is_not_played_on_a_standing_cluster(
 
     config = parse_scenario(text.format("", 3, "sloppy"), source="s").cluster.to_config()
     monkeypatch.setattr("kvctl.demos.fixture.open_cluster", lambda name: (Directory, config))
-    fits = parse_scenario(text.format("keys=['k']", 3, "sloppy"), source="s")
-    stage = existing_fixture(fits, "mine")
-    assert stage.needs_cleanup
-    assert stage.keys["k"].startswith("k-")
+    compatible = parse_scenario(text.format("keys=['k']", 3, "sloppy"), source="s")
+    fixture = existing_fixture(compatible, "mine")
+    assert fixture.needs_cleanup
+    assert fixture.keys["k"].startswith("k-")
     for head, nodes, mode in (
         ("own_cluster_only=true", 3, "sloppy"),
         ("", 4, "sloppy"),
@@ -85,7 +85,7 @@ def test_a_scenario_that_destroys_something_is_not_played_on_a_standing_cluster(
             existing_fixture(parse_scenario(text.format(head, nodes, mode), source="s"), "mine")
 
 
-# ------------------------------------------------------------------ commands inside this process
+# ------------------------------------------------------------------ in-process commands
 
 
 def test_a_command_inside_this_process_leaves_the_streams_as_they_were() -> None:
@@ -136,9 +136,9 @@ def test_a_play_that_fails_says_so_in_its_exit_code_and_tidies_up_what_lives_on(
     tmp_path: Path,
 ) -> None:
     execute = Mock(side_effect=[answer, CommandResult(0, b"", "")])
-    stage = Mock(return_value=ClusterFixture("mine", {}, [], needs_cleanup=True))
+    fixture = Mock(return_value=ClusterFixture("mine", {}, [], needs_cleanup=True))
     monkeypatch.setattr(play, "run_in_process", execute)
-    monkeypatch.setattr(play, "existing_fixture", stage)
+    monkeypatch.setattr(play, "existing_fixture", fixture)
     file = tmp_path / "mine.toml"
     step = f"[[step]]\nrun='kvctl put a b -o json'\n{checks}"
     file.write_text(f"title='t'\n{step}\n[[finally]]\nrun='kvctl heal'\n")
@@ -163,12 +163,12 @@ def test_the_home_of_a_play_is_set_back_even_after_a_failure(
 
 
 def narrated(
-    capfdbinary: pytest.CaptureFixture[bytes], steps: str, *answers: CommandResult
+    capfdbinary: pytest.CaptureFixture[bytes], steps: str, *results: CommandResult
 ) -> list[str]:
-    """Run the steps against scripted answers and return the nonblank lines of the transcript."""
+    """Run the steps against scripted results and return the nonblank lines of the transcript."""
     scenario = parse_scenario(f"title = 't'\n{steps}", source="s")
-    narrator = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=False)
-    runner = ScenarioRunner(scenario, Mock(side_effect=answers), narrator, keys={})
+    reporter = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=False)
+    runner = ScenarioRunner(scenario, Mock(side_effect=results), reporter, keys={})
     runner.run()
     runner.clean_up()
     return [line[7:] for line in capfdbinary.readouterr().out.decode().splitlines() if line]
@@ -187,8 +187,8 @@ def test_the_transcript_shows_values_instead_of_variables(
     run = "kvctl kill $node"
     """
     read = json.dumps({"context": "A" * 60, "coordinator": "n1"})
-    answers = CommandResult(0, read.encode(), ""), CommandResult(0, b"", "")
-    assert narrated(capfdbinary, steps, *answers, CommandResult(2, b"", "")) == [
+    results = CommandResult(0, read.encode(), ""), CommandResult(0, b"", "")
+    assert narrated(capfdbinary, steps, *results, CommandResult(2, b"", "")) == [
         "$ kvctl get k -o json",
         read,
         f"$ kvctl put k 'two words' --context {'A' * 60}",
@@ -211,8 +211,8 @@ def test_everything_that_a_command_did_not_print_is_a_comment(
     [[finally]]
     run = "kvctl heal"
     """
-    answers = CommandResult(0, b'{"acked":1}', "a warning\n"), CommandResult(0, b"healed\n", "")
-    lines = narrated(capfdbinary, steps, *answers)
+    results = CommandResult(0, b'{"acked":1}', "a warning\n"), CommandResult(0, b"healed\n", "")
+    lines = narrated(capfdbinary, steps, *results)
     assert [line for line in lines if not line.startswith("# ")] == [
         "$ kvctl load - -o json  # retried for up to 5s",
         "a warning",
@@ -249,9 +249,9 @@ def test_a_long_output_is_shown_in_part_and_an_error_as_a_sentence() -> None:
         ["24 more lines of output omitted"],
     )
     error = '{"error":{"code":3,"kind":"u","message":"no quorum","hint":""}}'
-    refused, arguments = CommandResult(3, b"", f"{error}\n"), ["put", "a", "b", "-o", "json"]
-    assert build_transcript(refused, arguments, None) == ([error], [])
-    assert build_transcript(refused, arguments, ["acked"]) == ([], ["error on stderr: no quorum"])
+    rejected, arguments = CommandResult(3, b"", f"{error}\n"), ["put", "a", "b", "-o", "json"]
+    assert build_transcript(rejected, arguments, None) == ([error], [])
+    assert build_transcript(rejected, arguments, ["acked"]) == ([], ["error on stderr: no quorum"])
 
 
 def test_results_in_the_lab_are_shown_as_commentary(
@@ -264,16 +264,16 @@ def test_results_in_the_lab_are_shown_as_commentary(
     assert "$ kvctl get k\n       # simulated result:\n       #   milk\n" in out
 
 
-# ------------------------------------------------------------------ telling
+# ------------------------------------------------------------------ console reporter
 
 
 def test_by_step_the_narrator_waits_for_enter_until_the_input_ends(
     capfdbinary: pytest.CaptureFixture[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sys, "stdin", io.StringIO("\n"))
-    narrator = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=True)
+    reporter = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=True)
     for number in range(1, 6):
-        narrator.on_step(number, 5, f"words {number}")
+        reporter.on_step(number, 5, f"words {number}")
     out, err = capfdbinary.readouterr()
     assert err.decode().count("Press Enter to continue") == 2, (
         "once answered, once at the end of the input"
@@ -286,8 +286,8 @@ def test_by_step_the_narrator_waits_for_enter_until_the_input_ends(
 def test_a_refuted_claim_is_told_with_what_was_found(
     capfdbinary: pytest.CaptureFixture[bytes],
 ) -> None:
-    narrator = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=False)
-    narrator.on_result(CheckResult(1, "it is so", Verdict.NO, ["a"], "expected 1"))
+    reporter = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=False)
+    reporter.on_result(CheckResult(1, "it is so", Verdict.NO, ["a"], "expected 1"))
     out, _ = capfdbinary.readouterr()
     assert [line.strip() for line in out.decode().splitlines()] == [
         "# check failed: it is so",
@@ -298,27 +298,29 @@ def test_a_refuted_claim_is_told_with_what_was_found(
 def test_nothing_that_a_play_tells_drives_the_terminal(
     capfdbinary: pytest.CaptureFixture[bytes],
 ) -> None:
-    told = []
+    texts = []
 
-    def evil() -> str:
-        told.append(f"\x1b[2J\u202e\x9b<{len(told)}>")
-        return told[-1]
+    def unsafe_text() -> str:
+        texts.append(f"\x1b[2J\u202e\x9b<{len(texts)}>")
+        return texts[-1]
 
-    narrator = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=False)
-    scenario = Scenario(title=evil(), question=evil(), steps=[])
-    narrator.print_intro(scenario, [evil()])
-    narrator.on_step(1, 1, evil())
-    narrator.on_output(
-        build_transcript(CommandResult(0, evil().encode(), evil()), ["get"], None).output
+    reporter = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=False)
+    scenario = Scenario(title=unsafe_text(), question=unsafe_text(), steps=[])
+    reporter.print_intro(scenario, [unsafe_text()])
+    reporter.on_step(1, 1, unsafe_text())
+    reporter.on_output(
+        build_transcript(
+            CommandResult(0, unsafe_text().encode(), unsafe_text()), ["get"], None
+        ).output
     )
-    narrator.on_notes([evil()])
-    narrator.on_result(CheckResult(1, evil(), Verdict.NO, [evil()], evil()))
-    narrator.print_verdict(
-        Result("", Verdict.HOLDS, evil(), 1, [], 0.1), evil(), [], interactive=False
+    reporter.on_notes([unsafe_text()])
+    reporter.on_result(CheckResult(1, unsafe_text(), Verdict.NO, [unsafe_text()], unsafe_text()))
+    reporter.print_verdict(
+        Result("", Verdict.HOLDS, unsafe_text(), 1, [], 0.1), unsafe_text(), [], interactive=False
     )
-    narrator.on_command(shell_join("kvctl", "put", "\x1b[2J"), 0.0)
+    reporter.on_command(shell_join("kvctl", "put", "\x1b[2J"), 0.0)
     out, _ = capfdbinary.readouterr()
     assert out.decode().replace("\n", "").isprintable()
-    for words in told:
-        assert escape_unprintable(words).encode() in out
+    for text in texts:
+        assert escape_unprintable(text).encode() in out
     assert rb"$ kvctl put $'\033[2J" in out

@@ -1,19 +1,20 @@
-"""The demos hold without processes, too: the same commands, the same claims."""
+"""The demos also pass on a simulated cluster, with the same commands and assertions."""
 
 from __future__ import annotations
 
 import pytest
 from msgspec.structs import replace
 
-from kvctl.demos.assertions import Verdict
+from kvctl.demos.executor import run_on_engine
 from kvctl.demos.lab_backend import create_lab_run, create_lab_runner
 from kvctl.demos.library import load_bundled_scenario, scenario_names
 from kvctl.demos.runner import ScenarioReporter
-from kvctl.demos.scenario import ScenarioCluster
-from kvctl.lab.cli_emulator.commands import CliEmulator
+from kvctl.demos.scenario import ScenarioCluster, Step
+from kvctl.lab.engine.cluster import LabEngine
 from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.settings import parse_settings
-from kvctl_node.errors import ConfigError
+from kvctl.schemas.demos import Verdict
+from kvctl_node.errors import ConfigError, InvalidRequestError
 
 PLAYED = [
     pytest.param(name, marks=[pytest.mark.slow] * (name == "grow")) for name in scenario_names()
@@ -36,16 +37,37 @@ def test_a_demo_holds_in_the_lab(name: str) -> None:
         (("isolate @a", "link n1>@b --drop"), ""),
         (("start n9",), "unknown node 'n9'"),
         (("kill @a", "put cart milk --dc a"), "n1 is down"),
-        (("put cart milk", "resolve cart"), "requires --value"),
+        (("put cart a", "put cart b --blind", "resolve cart --pick x:1"), "has no version 'x:1'"),
+        (("pause n1", "resume n1", "restart n2", "put cart milk", "scan", "dump"), ""),
+        (("link n1>n2 --delay 5ms",), "the lab does not support delaying messages"),
+        (("link n1>n2 --loss 5%",), "the lab does not support partial message loss"),
+        (("logs",), "cannot use `kvctl logs`: the lab does not support node logs"),
     ],
 )
 def test_commands_that_no_demo_has_are_taken_or_refused(
     lines: tuple[str, ...], refusal: str
 ) -> None:
-    shell = CliEmulator(Run(parse_settings(["dc=aabb"])))
-    *before, last = (shell(line.split()).stderr for line in lines)
-    assert not any(before)
-    assert refusal in last and bool(last) == bool(refusal)
+    engine = LabEngine(Run(parse_settings(["dc=aabb"])))
+    *before, last = (run_on_engine(engine, line.split(), b"") for line in lines)
+    assert [result.stderr for result in before if result.code] == []
+    assert refusal in last.stderr and bool(last.code) == bool(refusal), last.stderr
+
+
+def test_a_load_takes_one_step_if_its_records_are_numbered() -> None:
+    run = Run(parse_settings(["nodes=3"]))
+    engine = LabEngine(run)
+    numbered = b"".join(b'{"key": "k%d", "value": "v"}\n' % number for number in (1, 2, 3))
+    assert run_on_engine(engine, ["load"], numbered).code == 0
+    assert len(run.history) == 1
+    assert run_on_engine(engine, ["load"], b"key,value\na,1\nb,2\n").code == 0
+    assert run_on_engine(engine, ["get", "k2", "b"], b"").stdout == b"k2\tv\nb\t2\n"
+
+
+@pytest.mark.parametrize("line", ["ls", "why k", "kill n1 --for 1s", "dump --target redis://x"])
+def test_a_scenario_is_rejected_before_it_starts_if_the_lab_cannot_run_a_step(line: str) -> None:
+    scenario = replace(load_bundled_scenario("quorums"), steps=[Step(run=f"kvctl {line}")])
+    with pytest.raises(InvalidRequestError, match="the lab does not support"):
+        create_lab_runner(create_lab_run(scenario), scenario, ScenarioReporter())
 
 
 def test_a_data_center_with_a_long_name_is_refused() -> None:

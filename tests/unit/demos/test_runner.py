@@ -1,4 +1,4 @@
-"""How a play comes to its verdict, with scripted commands and a scripted clock."""
+"""How the scenario runner reaches its verdict, with scripted commands and a fake clock."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from kvctl.demos.assertions import Verdict
 from kvctl.demos.executor import CommandResult
-from kvctl.demos.runner import Result, ScenarioReporter, ScenarioRunner
+from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import parse_scenario
+from kvctl.schemas.demos import Result, Verdict
 
 READ = """
 title = "t"
@@ -29,7 +29,7 @@ ONE: dict[str, Any] = {"siblings": [{"value": "a"}]}
 
 
 class ScriptedExecutor:
-    """Answers each command with what is next in its script; the last answer is repeated."""
+    """An executor that returns each command's scripted results in order, repeating the last."""
 
     def __init__(self, **scripts: list[CommandResult]) -> None:
         self._scripts = scripts
@@ -44,7 +44,7 @@ class ScriptedExecutor:
 
 
 class FakeClock:
-    """Time passes only in pauses."""
+    """A clock that advances only when `pause` is called."""
 
     def __init__(self) -> None:
         self.now_s = 100.0
@@ -100,7 +100,7 @@ def play(text: str, **scripts: list[CommandResult]) -> Result:
             Verdict.UNDECIDED,
             "check inconclusive in step 1: the fault hit; expected at least 1, got 0",
         ),
-        # Nothing was read.
+        # The read failed, so there is nothing to check.
         (HIT, refused(3, "unavailable"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
         (HIT, refused(5, "unreachable"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
         (HIT, refused(124, "timeout"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
@@ -161,7 +161,7 @@ EXIT = "title='t'\n[[step]]\nrun='kvctl {} cart -o json'\nexit = {}"
         ("put", 3, 5, Verdict.UNDECIDED),
         ("get", 3, 0, Verdict.NO),
         ("get", 6, 0, Verdict.NO),
-        ("get", 6, 3, Verdict.UNDECIDED),  # it read nothing
+        ("get", 6, 3, Verdict.UNDECIDED),  # the read failed
     ],
 )
 def test_an_exit_code_that_is_claimed_is_a_check(

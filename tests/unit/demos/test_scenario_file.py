@@ -1,4 +1,4 @@
-"""Scenario files: what is read from them, and what is said about mistakes in them."""
+"""Parsing scenario files and reporting errors in them."""
 
 from __future__ import annotations
 
@@ -199,7 +199,7 @@ def test_a_shipped_scenario_that_injects_faults_demands_that_they_hit(name: str)
     scenario = load_bundled_scenario(name)
     commands = {step.arguments[0] for step in scenario.steps if step.run}
     if commands & {"partition", "isolate", "link"}:
-        required = [one.value for step in scenario.steps for one in step.require]
+        required = [check.value for step in scenario.steps for check in step.require]
         assert "sum(faults[*].hits)" in required
 
 
@@ -212,11 +212,11 @@ def test_an_unknown_demo_is_refused_with_the_nearest_name() -> None:
 def test_an_unknown_option_is_refused_before_anything_is_played(tmp_path: Path) -> None:
     path = tmp_path / "mine.toml"
     path.write_text('title = "t"\n[[step]]\nrun = "kvctl node add --plam"\n')
-    with pytest.raises(ScenarioError) as refused:
+    with pytest.raises(ScenarioError) as caught:
         load_scenario(path)
-    assert refused.value.message.startswith(f"{path}, step 1 (line 2): ")
-    assert "--plam" in refused.value.message
-    assert "did you mean" in refused.value.hint and "--plan" in refused.value.hint
+    assert caught.value.message.startswith(f"{path}, step 1 (line 2): ")
+    assert "--plam" in caught.value.message
+    assert "did you mean" in caught.value.hint and "--plan" in caught.value.hint
 
 
 @pytest.mark.slow

@@ -1,4 +1,4 @@
-"""The little language that picks values out of a command's JSON."""
+"""The selector language that extracts values from a command's JSON output."""
 
 from __future__ import annotations
 

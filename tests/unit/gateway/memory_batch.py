@@ -1,4 +1,4 @@
-"""A gateway over a dictionary: requests are answered when the test says so, in any order."""
+"""An in-memory gateway whose requests complete when, and in the order that, a test chooses."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ IN_FLIGHT = 3
 
 
 class MemoryBatch:
-    """Requests are under way until `settle`; few at a time, so that others have to wait."""
+    """A fake batch with a small in-flight limit. Requests stay in flight until `complete`."""
 
     def __init__(self) -> None:
         self.objects: dict[bytes, StoredObject] = {}
@@ -69,19 +69,19 @@ class MemoryBatch:
         self.put(key, None, **options)
 
     def scan(self, place: tuple[int, bytes], prefix: bytes, *, limit: int, on_done: OnDone) -> None:
-        found = sorted(
+        matches = sorted(
             (partition_of(key, CONFIG.partitions), key)
             for key, content in self.objects.items()
             if key.startswith(prefix) and content.siblings[0].value is not None
         )
-        ahead = [one for one in found if one > place]
+        ahead = [position for position in matches if position > place]
         page = ahead[:limit]
         following = page[-1] if len(ahead) > limit else None
-        answer = Page([(key, b"") for _, key in page], following)
-        on_done(SimpleNamespace(result=lambda: answer))
+        result = Page([(key, b"") for _, key in page], following)
+        on_done(SimpleNamespace(result=lambda: result))
 
     def settle(self, index: int = 0) -> None:
-        """Carry out and answer one of the requests under way."""
+        """Execute one in-flight request and invoke its callback."""
         kind, key, value, on_done = self.under_way.pop(index % len(self.under_way))
         error = self.failures.get(key)
         if kind == "put":
@@ -91,12 +91,12 @@ class MemoryBatch:
         else:
             self.gets += 1
         content = encode_object(self.objects.get(key, EMPTY_OBJECT))
-        found = GetResult(key, content, cluster_id=CLUSTER_ID)
-        on_done(SimpleNamespace(key=key, error=error, result=lambda: found))
+        result = GetResult(key, content, cluster_id=CLUSTER_ID)
+        on_done(SimpleNamespace(key=key, error=error, result=lambda: result))
 
 
 class MemoryGateway:
-    """Commands in, bytes out."""
+    """A gateway without sockets that takes commands and returns the response bytes."""
 
     def __init__(self, password: bytes = b"") -> None:
         self.batch = MemoryBatch()
@@ -110,9 +110,9 @@ class MemoryGateway:
         self.store.sessions[number] = session
         return session
 
-    def say(self, session: RedisSession, *words: bytes) -> None:
-        """Begin a command."""
-        dispatch(self.store, session, list(words))
+    def say(self, session: RedisSession, *args: bytes) -> None:
+        """Dispatch a command without waiting for its response."""
+        dispatch(self.store, session, list(args))
         self.store.scheduler.submit()
 
     def settle_all(self) -> None:
@@ -121,15 +121,15 @@ class MemoryGateway:
             self.store.scheduler.submit()
 
     def answers(self, session: RedisSession) -> bytes:
-        """All that the connection is sent."""
+        """Return and clear the session's buffered output."""
         session.buffer_replies()
         data = bytes(session.unsent)
         session.unsent.clear()
         return data
 
     def ask(self, session: RedisSession, line: str | bytes) -> bytes:
-        """One command, and its whole answer."""
-        words = line.encode() if isinstance(line, str) else line
-        self.say(session, *words.split())
+        """Run one command to completion and return its response."""
+        encoded = line.encode() if isinstance(line, str) else line
+        self.say(session, *encoded.split())
         self.settle_all()
         return self.answers(session)

@@ -1,4 +1,4 @@
-"""Commands answer what Redis answers, or say why they cannot."""
+"""Gateway commands respond as Redis does, or explain why they are unsupported."""
 
 from __future__ import annotations
 
@@ -43,27 +43,27 @@ steps = st.lists(st.tuples(st.integers(0, 2), commands) | st.integers(0, 99), ma
 
 
 def redis(data: dict[bytes, bytes], command: tuple[bytes, ...]) -> bytes:
-    """What Redis would answer."""
-    name, *words = command
+    """Apply `command` to `data` and return the response that Redis would send."""
+    name, *args = command
     if name in {b"SET", b"MSET"}:
-        data.update(zip(words[::2], words[1::2], strict=True))
+        data.update(zip(args[::2], args[1::2], strict=True))
         return b"+OK\r\n"
     if name == b"DEL":
-        return encode(len([data.pop(key) for key in set(words) if key in data]), 2)
+        return encode(len([data.pop(key) for key in set(args) if key in data]), 2)
     if name == b"EXISTS":
-        return encode(sum(key in data for key in words), 2)
+        return encode(sum(key in data for key in args), 2)
     if name == b"MGET":
-        return encode([data.get(key) for key in words], 2)
+        return encode([data.get(key) for key in args], 2)
     if name == b"STRLEN":
-        return encode(len(data.get(words[0], b"")), 2)
-    return encode(data.get(words[0]) if name == b"GET" else words[0], 2)
+        return encode(len(data.get(args[0], b"")), 2)
+    return encode(data.get(args[0]) if name == b"GET" else args[0], 2)
 
 
 @given(steps)
 def test_whoever_asks_gets_what_redis_would_have_answered(
     steps: list[tuple[int, tuple[bytes, ...]] | int],
 ) -> None:
-    """Three connections at once; a number lets one request under way be answered."""
+    """Three connections run concurrently. An integer step completes one in-flight request."""
     gateway = MemoryGateway()
     sessions = [gateway.session() for _ in range(3)]
     expected, received = [b"", b"", b""], [b"", b"", b""]
@@ -98,14 +98,14 @@ def test_nothing_is_chosen_among_siblings(gateway: MemoryGateway) -> None:
     session = gateway.session()
     gateway.batch.objects[b"k"] = stored(b"red", b"blue")
     for line in ("GET k", "MGET a k", "STRLEN k", "GETRANGE k 0 1"):
-        answer = gateway.ask(session, line)
-        assert answer.startswith(b"-CONFLICT k has 2 siblings; list them with KV.SIBLINGS"), line
+        response = gateway.ask(session, line)
+        assert response.startswith(b"-CONFLICT k has 2 siblings; list them with KV.SIBLINGS"), line
     assert gateway.ask(session, "EXISTS k") == b":1\r\n"
     assert gateway.ask(session, "TYPE k") == b"+string\r\n"
     assert gateway.ask(session, "TTL k") == b":-1\r\n"
-    shown = gateway.ask(session, "KV.SIBLINGS k")
-    assert b"red" in shown
-    assert b"blue" in shown
+    siblings = gateway.ask(session, "KV.SIBLINGS k")
+    assert b"red" in siblings
+    assert b"blue" in siblings
     token = gateway.ask(session, "KV.CONTEXT k").split(b"\r\n")[2]
     assert gateway.ask(session, b"KV.RESOLVE k purple " + token) == b"+OK\r\n"
     assert gateway.batch.contexts == [token.decode()], "and nothing else was written"
@@ -141,18 +141,18 @@ def test_an_operation_has_the_time_that_those_before_it_have_left(
     monkeypatch.setattr(key_scheduler, "monotonic", lambda: now_s)
     gateway.store.scheduler.submit()
     session = gateway.session()
-    for words in ((b"GET", b"k"), (b"SET", b"k", b"v"), (b"GET", b"k"), (b"GET", b"other")):
-        gateway.say(session, *words)
+    for args in ((b"GET", b"k"), (b"SET", b"k", b"v"), (b"GET", b"k"), (b"GET", b"other")):
+        gateway.say(session, *args)
     for passed_s in (1.0, 1.5):
         now_s += passed_s
         gateway.batch.settle()
         gateway.store.scheduler.submit()
-    # The last one was sent at once; the one before it has no time left, and is not sent.
+    # The last operation was sent immediately. The third timed out in the queue and is not sent.
     assert gateway.batch.timeouts == [None, None, pytest.approx(OPERATION_TIMEOUT_S - 1.0)]
     gateway.settle_all()
-    answers = gateway.answers(session).splitlines()
-    assert (answers[:2], answers[3:]) == ([b"$-1", b"+OK"], [b"$-1"])
-    assert answers[2].startswith(b"-UNAVAILABLE the request timed out in the queue")
+    responses = gateway.answers(session).splitlines()
+    assert (responses[:2], responses[3:]) == ([b"$-1", b"+OK"], [b"$-1"])
+    assert responses[2].startswith(b"-UNAVAILABLE the request timed out in the queue")
 
 
 def test_an_operation_that_finds_no_room_is_answered_in_time_too(
@@ -176,17 +176,17 @@ def test_a_transaction_that_is_refused_writes_nothing(gateway: MemoryGateway) ->
     for command in (("MULTI",), ("SET", "a", "1"), ("NONSENSE",), ("EXEC",), ("GET", "a")):
         gateway.say(session, *(word.encode() for word in command))
     gateway.settle_all()
-    answers = gateway.answers(session).splitlines()
-    assert answers[1].startswith(b"-ERR SET was not executed")
-    assert answers[3].startswith(b"-ERR EXEC is not supported")
-    assert answers[4:] == [b"$-1"]
+    responses = gateway.answers(session).splitlines()
+    assert responses[1].startswith(b"-ERR SET was not executed")
+    assert responses[3].startswith(b"-ERR EXEC is not supported")
+    assert responses[4:] == [b"$-1"]
 
 
 def test_a_client_that_hears_of_the_refusal_of_its_transaction_goes_on_without_one(
     gateway: MemoryGateway, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     session = gateway.session()
-    assert gateway.ask(session, "MULTI") == b""  # more may be on its way
+    assert gateway.ask(session, "MULTI") == b""  # the rest of a pipeline may follow
     session.parser = RespParser()
     assert list(session.parser.read(b"*3\r\n$3\r\nSET\r\n")) == []
     monkeypatch.setattr("kvctl.gateway.session.MULTI_IDLE_S", 0.0)
@@ -206,7 +206,7 @@ def test_a_transaction_that_waits_for_room_is_not_taken_for_a_lone_multi(
     session = gateway.session()
     session.commands = iter([[b"PING"]])
     assert gateway.ask(session, "MULTI") == b""
-    session.commands = None  # more may wait in the socket
+    session.commands = None  # more commands may be waiting in the socket
     assert gateway.answers(session) == b""
     assert b"-ERR SET was not executed" in gateway.ask(session, "SET a 1")
 
@@ -228,8 +228,8 @@ def test_what_a_leaderless_store_cannot_promise_is_refused_with_the_reason(
     session = gateway.session()
     assert UNSUPPORTED.keys().isdisjoint(COMMANDS)
     for name in UNSUPPORTED:
-        answer = gateway.ask(session, name.lower() + b" k 1")
-        assert answer.startswith(b"-ERR " + name + b" is not supported: "), name
+        response = gateway.ask(session, name.lower() + b" k 1")
+        assert response.startswith(b"-ERR " + name + b" is not supported: "), name
 
 
 @pytest.mark.parametrize(
@@ -289,12 +289,12 @@ def test_a_connection_is_described_as_clients_expect_it(gateway: MemoryGateway) 
     session = gateway.session()
     gateway.ask(session, "CLIENT SETNAME me")
     for line in ("CLIENT INFO", "CLIENT LIST ID 1"):
-        answer = gateway.ask(session, line).decode().split("\r\n")[1]
-        fields = dict(field.split("=") for field in answer.split())
+        response = gateway.ask(session, line).decode().split("\r\n")[1]
+        fields = dict(field.split("=") for field in response.split())
         assert (fields["id"], fields["name"], fields["resp"], fields["multi"]) == (
             *("1", "me", "2", "-1"),
         )
-        # redis-py 6 makes numbers of these, and fails where one is missing.
+        # redis-py 6 parses these fields as integers and fails if any is missing.
         numbers = "id age idle db sub psub ssub multi qbuf qbuf-free obl argv-mem oll omem tot-mem"
         assert all(fields[name].lstrip("-").isdigit() for name in numbers.split())
 
@@ -332,21 +332,21 @@ def test_getrange_counts_from_both_ends(gateway: MemoryGateway, ends: str, part:
 def test_a_scan_returns_every_key_once(numbers: set[int], count: int) -> None:
     gateway = MemoryGateway()
     session = gateway.session()
-    wanted = {b"user:%d" % number for number in numbers}
-    gateway.batch.objects = {key: stored(b"v") for key in (*wanted, b"other")}
-    found: list[bytes] = []
+    expected = {b"user:%d" % number for number in numbers}
+    gateway.batch.objects = {key: stored(b"v") for key in (*expected, b"other")}
+    scanned: list[bytes] = []
     cursor = b"0"
-    with patch.object(scan_commands, "_PAGE_KEYS_MIN", 1):  # less than some partitions hold
+    with patch.object(scan_commands, "_PAGE_KEYS_MIN", 1):  # smaller than some ranges
         while True:
-            answer = gateway.ask(session, b"SCAN %b MATCH user:* COUNT %d" % (cursor, count))
-            before, (_, _, cursor, _, *rest) = int(cursor), answer.split(b"\r\n")
-            found += rest[1::2]
+            response = gateway.ask(session, b"SCAN %b MATCH user:* COUNT %d" % (cursor, count))
+            before, (_, _, cursor, _, *rest) = int(cursor), response.split(b"\r\n")
+            scanned += rest[1::2]
             if cursor == b"0":
                 break
             assert int(cursor) > before
-    assert sorted(found) == sorted(wanted)
-    assert gateway.ask(session, "DBSIZE") == b":%d\r\n" % (len(wanted) + 1)
-    assert gateway.ask(session, "KEYS user:*").count(b"user:") == len(wanted)
+    assert sorted(scanned) == sorted(expected)
+    assert gateway.ask(session, "DBSIZE") == b":%d\r\n" % (len(expected) + 1)
+    assert gateway.ask(session, "KEYS user:*").count(b"user:") == len(expected)
 
 
 @pytest.mark.parametrize(
@@ -364,9 +364,9 @@ def test_a_scan_returns_every_key_once(numbers: set[int], count: int) -> None:
         (rb"[\]x]", b"]", b"\\"),
         (rb"[\^x]", b"^", b"\\"),
         (b"[c-a]", b"b", b"d"),
-        (b"[b-]", b"^", b"-"),  # the range goes to the bracket
+        (b"[b-]", b"^", b"-"),  # the bracket is the end of the range
         (b"[^]", b"a", b"ab"),
-        (b"[]a", b"", b"a"),  # one of none
+        (b"[]a", b"", b"a"),  # an empty class matches nothing
         (b"[ab", b"b", b"c"),
         (b"a[", b"", b"a["),
         (b"?" * 2, "é".encode(), b"e"),

@@ -1,4 +1,4 @@
-"""Commands come out of the stream as they went in, however it is cut; anything else is refused."""
+"""The RESP parser handles any split of the stream and rejects malformed frames."""
 
 from __future__ import annotations
 
@@ -47,9 +47,9 @@ def test_commands_arrive_whole_however_the_stream_is_cut(
 @example([b"*-1\r\n"])
 @example([b"*1\r\n$1_0\r\n0123456789\r\n"])
 def test_anything_else_is_refused_or_waited_for(parts: list[bytes]) -> None:
-    """No other exception, no endless loop, and cutting differently changes nothing."""
+    """Only `FrameError` is raised, parsing terminates, and the split does not matter."""
     outcomes = []
-    for cut in (parts, [b"".join(parts)], [bytes((one,)) for one in b"".join(parts)]):
+    for cut in (parts, [b"".join(parts)], [bytes((byte,)) for byte in b"".join(parts)]):
         try:
             outcomes.append(read_all([part for part in cut if part]))
         except FrameError:

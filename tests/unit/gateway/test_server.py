@@ -1,4 +1,4 @@
-"""The loop of the gateway, over real sockets."""
+"""The gateway's event loop, over real sockets."""
 
 from __future__ import annotations
 
@@ -39,14 +39,16 @@ def test_it_never_waits_while_something_of_a_pipeline_is_left(
         sessions = gateway.store.sessions
         with socket.create_connection(listener.getsockname()) as client:
             client.sendall(command * count)
-            answers = bytearray()
-            while len(answers) < len(answer) * count:
+            responses = bytearray()
+            while len(responses) < len(answer) * count:
                 server.run_once()
-                assert all(len(one.unsent) <= 3 * UNSENT_BYTES_MAX for one in sessions.values())
+                assert all(
+                    len(session.unsent) <= 3 * UNSENT_BYTES_MAX for session in sessions.values()
+                )
                 while select.select([client], [], [], 0)[0]:
-                    answers += client.recv(1 << 16)
+                    responses += client.recv(1 << 16)
         server.close()
-    assert answers == answer * count
+    assert responses == answer * count
     assert waits == 0
 
 
@@ -59,6 +61,6 @@ def test_a_listing_shows_the_writes_before_it_in_a_pipeline_and_none_behind_it()
             client.sendall(b"SET a 1\nDBSIZE\nSET b 1\nKEYS b\nDEL a b\nSCAN 0\nQUIT\n")
             while not gateway.store.connections_accepted or gateway.store.sessions:
                 server.run_once()
-            with client.makefile("rb") as answers:
-                assert answers.read().split() == b"+OK :1 +OK *1 $1 b :2 *2 $1 0 *0 +OK".split()
+            with client.makefile("rb") as responses:
+                assert responses.read().split() == b"+OK :1 +OK *1 $1 b :2 *2 $1 0 *0 +OK".split()
         server.close()

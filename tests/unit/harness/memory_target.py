@@ -1,4 +1,4 @@
-"""A store in memory to run trials on, which can be told to break its promises."""
+"""An in-memory target for trials, which can be configured to violate its guarantees."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from kvctl_node.errors import IndeterminateError, UnavailableError
 
 
 class MemoryTarget(Target):
-    """One copy; with `keeps_siblings`, writes over an old reading stand beside each other."""
+    """A single-copy store. With `keeps_siblings`, writes with a stale context become siblings."""
 
     nodes = ("a", "b")
     fault_kinds = frozenset({FaultKind.KILL})
 
     def __init__(self, *, keeps_siblings: bool = False, loses_every: int = 0) -> None:
-        """`loses_every`: so many writes are acknowledged, and the next one is forgotten."""
+        """If `loses_every` is N, acknowledge but discard every Nth write."""
         self.keeps_siblings = keeps_siblings
         self.guarantees = frozenset(Guarantee)
         self.lock = threading.Lock()
         self.versions: dict[str, dict[int, bytes | None]] = {}
-        """By key: number of the write → value."""
+        """The values of each key, by write number."""
         self.writes = 0
         self.loses_every = loses_every
         self.is_down = False
@@ -43,7 +43,7 @@ class MemoryTarget(Target):
 
 
 class MemoryStore(Store):
-    """A client of it. While the target is down, every second write is applied all the same."""
+    """A `MemoryTarget` client. While the target is down, every second write still applies."""
 
     def __init__(self, target: MemoryTarget) -> None:
         self._target = target
@@ -52,22 +52,26 @@ class MemoryStore(Store):
         with self._target.lock:
             if self._target.is_down:
                 raise UnavailableError("it is down.")
-            there = dict(self._target.versions.get(key, {}))
-        live = any(value is not None for value in there.values())
-        return ReadResult(tuple(there.values()) if live else (), frozenset(there))
+            versions = dict(self._target.versions.get(key, {}))
+        live = any(value is not None for value in versions.values())
+        return ReadResult(tuple(versions.values()) if live else (), frozenset(versions))
 
     def write(self, key: str, value: bytes | None, *, over: ReadResult | None = None) -> None:
         target = self._target
         with target.lock:
-            there = target.versions.setdefault(key, {})
+            versions = target.versions.setdefault(key, {})
             target.writes += 1
             if target.is_down and target.writes % 2:
                 raise IndeterminateError("no answer.")
-            ended = set(there) if over is None else over.context or frozenset()
-            if not target.keeps_siblings and over is not None and ended != set(there):
+            superseded = set(versions) if over is None else over.context or frozenset()
+            if not target.keeps_siblings and over is not None and superseded != set(versions):
                 raise ChangedError("somebody was quicker.")
             if not target.loses_every or target.writes % target.loses_every:
-                kept = {number: one for number, one in there.items() if number not in ended}
+                kept = {
+                    number: sibling
+                    for number, sibling in versions.items()
+                    if number not in superseded
+                }
                 target.versions[key] = {**kept, target.writes: value}
             if target.is_down:
                 raise IndeterminateError("no answer.")

@@ -1,4 +1,4 @@
-"""Whole runs on a store in memory: every workload, right and wrong, with faults and without."""
+"""Complete trials on an in-memory store: every workload, with and without bugs and faults."""
 
 from __future__ import annotations
 
@@ -43,10 +43,10 @@ def load(
     on_look: Callable[[TrialProgress], None] = lambda _: None,
     **options: Any,
 ) -> None:
-    """A trial that ends after so many operations, unless it is given its `seconds`."""
-    usual = {"workload": "register", "seconds": 600, "clients": 3, "keys": 2, "rate_hz": 2000.0}
+    """Run a trial for `OPERATIONS` operations, or for `seconds` if that option is given."""
+    defaults = {"workload": "register", "seconds": 600, "clients": 3, "keys": 2, "rate_hz": 2000.0}
     lines_max = math.inf if "seconds" in options else 2 * OPERATIONS
-    plan = Plan(seed=7, **usual | options)
+    plan = Plan(seed=7, **defaults | options)
     Trial(plan, target, recorder).run(on_look, lambda: len(recorder.lines) >= lines_max)
 
 
@@ -89,32 +89,32 @@ def test_a_run_in_which_no_client_got_its_turn_is_unknown() -> None:
 def test_each_client_can_have_a_key_of_its_own() -> None:
     history, _ = tried(MemoryTarget(), "register", own_keys=True)
     users = [
-        {one.process for one in operations if not one.final}
+        {item.process for item in operations if not item.final}
         for operations in history.by_key.values()
     ]
-    assert all(len(one) == 1 for one in users) and len(set.union(*users)) == 3
+    assert all(len(item) == 1 for item in users) and len(set.union(*users)) == 3
 
 
 def test_unknown_writes_end_their_process_and_count_as_both() -> None:
     recorder = HistoryRecorder()
 
-    def until_ended(kind: str, *deeds: str) -> None:
-        def has_come() -> bool:
-            return {*deeds} <= {one.f for one in list(recorder.lines) if one.type == kind}
+    def wait_for_outcomes(kind: str, *functions: str) -> None:
+        def are_recorded() -> bool:
+            return {*functions} <= {line.f for line in list(recorder.lines) if line.type == kind}
 
-        wait_until(has_come, f"{deeds} end with {kind}")
+        wait_until(are_recorded, f"{functions} end with {kind}")
 
-    class DownUntilFelt(MemoryTarget):
+    class DownUntilClientsFail(MemoryTarget):
         def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
-            until_ended("ok", "write", "read")
+            wait_for_outcomes("ok", "write", "read")
             self.is_down = True
             yield 0
-            until_ended("fail", "read")
-            until_ended("info", "write")
+            wait_for_outcomes("fail", "read")
+            wait_for_outcomes("info", "write")
             self.is_down = False
             yield 1
 
-    load(DownUntilFelt(), recorder, seconds=0.1, faults=(FaultKind.KILL,))
+    load(DownUntilClientsFail(), recorder, seconds=0.1, faults=(FaultKind.KILL,))
     history = History(recorder.lines)
     verdict = check(history, "register", promised=["durability", "refusals", "linearizability"])
     assert verdict.result is Result.VALID, verdict.why
@@ -125,19 +125,19 @@ def test_unknown_writes_end_their_process_and_count_as_both() -> None:
 def test_the_watch_counts_violations_while_the_run_goes_on() -> None:
     target = MemoryTarget(loses_every=5)
     recorder = HistoryRecorder()
-    watch = ViolationMonitor(recorder, "register", target.guarantees)
-    seen: list[int] = []
+    monitor = ViolationMonitor(recorder, "register", target.guarantees)
+    counts: list[int] = []
     phases: list[str] = []
 
-    def on_look(moment: TrialProgress) -> None:
-        phases.append(moment.phase)
-        seen.append(watch.poll())
+    def on_progress(progress: TrialProgress) -> None:
+        phases.append(progress.phase)
+        counts.append(monitor.poll())
 
-    load(target, recorder, on_look)
+    load(target, recorder, on_progress)
     assert phases[0] == "running"
     assert phases[-2:] == ["converging", "final reads"]
-    assert seen == sorted(seen)
-    assert seen[-1] > 0
+    assert counts == sorted(counts)
+    assert counts[-1] > 0
 
 
 @pytest.mark.slow
@@ -217,7 +217,7 @@ def test_every_kind_of_fault_gets_its_turn_within_the_run(seed: int) -> None:
 
 
 class SlowToMend(MemoryTarget):
-    """Mending takes longer than it is until the next fault."""
+    """A target whose faults take longer to heal than the interval between faults."""
 
     nodes = NODES
     fault_kinds = frozenset(FaultKind)

@@ -1,4 +1,4 @@
-"""The report: one file that says the verdict first, shows every violation, and needs no other."""
+"""The report is a self-contained file that shows the verdict first, then every violation."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ pytestmark = pytest.mark.slow  # matplotlib takes a second to load
 
 @pytest.fixture(scope="module")
 def history() -> History:
-    right = OneCopy(random.Random(3), "register").run(60)
-    return followed_by(right, *one_by_one("x write <old> | x write new | y read <old>"))
+    correct = OneCopy(random.Random(3), "register").run(60)
+    return followed_by(correct, *one_by_one("x write <old> | x write new | y read <old>"))
 
 
 def test_the_page_shows_the_verdict_and_each_violation_and_needs_nothing_from_outside(
@@ -56,19 +56,19 @@ def test_the_page_explains_a_violation_that_does_not_affect_the_verdict() -> Non
 
 
 def test_a_picture_shows_which_servers_stored_a_write_and_which_were_read() -> None:
-    """Texts of an SVG can be found; where the messages go needs an eye."""
-    asked = {1: ("n4", ("n4", "n5")), 3: ("n1", ("n1", "n2"))}
+    """Only the SVG's labels are checked. The arrows need visual inspection."""
+    routes = {1: ("n4", ("n4", "n5")), 3: ("n1", ("n1", "n2"))}
     stale = told(*one_by_one("0 write a | 1 read -"))
     lines = [
-        msgspec.structs.replace(line, node=asked[line.index][0], replicas=asked[line.index][1])
-        if line.index in asked
+        msgspec.structs.replace(line, node=routes[line.index][0], replicas=routes[line.index][1])
+        if line.index in routes
         else line
         for line in stale.lines
     ]
-    for history, shown in ((History(lines), ["n1", "n2", "n4", "n5"]), (stale, [])):
+    for history, expected in ((History(lines), ["n1", "n2", "n4", "n5"]), (stale, [])):
         verdict = check(history, "register", promised=["recency"])
-        picture = draw_violation(history, verdict.violations[0])
-        assert re.findall(r">(n\d)<", picture) == shown
+        svg = draw_violation(history, verdict.violations[0])
+        assert re.findall(r">(n\d)<", svg) == expected
 
 
 @pytest.mark.filterwarnings("error")
@@ -80,8 +80,8 @@ def test_a_picture_shows_a_value_as_it_is(value: str) -> None:
 
 def test_a_picture_begins_at_the_violation_and_not_at_all_that_was_read() -> None:
     lines = [f"0 {kind} add e{number}" for number in range(9) for kind in ("invoke", "ok")]
-    shown = ";".join(f"e{number}" for number in range(8))
-    history = told(*lines, "1 invoke read -", f"1 ok read [{shown}]")
+    elements = ";".join(f"e{number}" for number in range(8))
+    history = told(*lines, "1 invoke read -", f"1 ok read [{elements}]")
     verdict = check(history, "set", promised=["recency"])
     assert "starting 0.000 s into the run" in draw_violation(history, verdict.violations[0])
     late = History(
@@ -96,8 +96,8 @@ def test_a_store_that_refused_for_hours_does_not_make_the_page_grow(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(plots, "DOTS_MAX", 100)
-    refused = ("0 invoke write a", "0 fail write a")
-    sizes = [len(plot_run(told(*refused * number))) for number in (100, 1_000)]
+    rejected = ("0 invoke write a", "0 fail write a")
+    sizes = [len(plot_run(told(*rejected * number))) for number in (100, 1_000)]
     assert sizes[1] < 2 * sizes[0]
 
 

@@ -1,4 +1,4 @@
-"""Claims about a run: what makes them true, and what is said when they are not."""
+"""Lab assertions: when they hold, and the reason given either way."""
 
 from __future__ import annotations
 
@@ -62,13 +62,13 @@ def finding(script: str, claim: str) -> tuple[bool, str]:
 def test_a_claim_says_why_it_holds_or_what_is_missing(
     script: str, claim: str, holds: bool, why: str
 ) -> None:
-    found = finding(script, claim)
-    assert found[0] is holds
-    assert why in found[1]
+    result = finding(script, claim)
+    assert result[0] is holds
+    assert why in result[1]
 
 
 def test_a_write_that_is_lost_stays_lost() -> None:
-    """The claim does not come too early: no reader ever finds the value again."""
+    """The assertion must not hold prematurely, so no later read may find the value."""
     run = parse_script(LOSE_THE_ONLY_DISK + "settle 10s\nexpect lost(cart)").run_to_end()
     run.take("settle 1m")
     for node in ("n1", "n2", "n3"):
@@ -77,12 +77,12 @@ def test_a_write_that_is_lost_stays_lost() -> None:
 
 
 def test_a_delete_that_two_nodes_forgot_does_not_keep_the_value_from_coming_back() -> None:
-    begun = "put cart apples\nsettle\ncrash n3\ndel cart --via n1\nsettle\n"
-    forgotten = "forget n1 cart\nforget n2 cart\n"
-    compared = "restart n3\nrepair n1 n3\nsettle 10s\nrepair n2 n3\nsettle 10s\n"
-    assert finding(begun + compared, "back(cart)")[0] is False
-    back = finding(begun + forgotten + compared, "back(cart)")
-    assert back == (True, "apples reappeared after the delete was acknowledged")
+    setup = "put cart apples\nsettle\ncrash n3\ndel cart --via n1\nsettle\n"
+    reap = "forget n1 cart\nforget n2 cart\n"
+    repair = "restart n3\nrepair n1 n3\nsettle 10s\nrepair n2 n3\nsettle 10s\n"
+    assert finding(setup + repair, "back(cart)")[0] is False
+    resurrected = finding(setup + reap + repair, "back(cart)")
+    assert resurrected == (True, "apples reappeared after the delete was acknowledged")
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""The shipped runs show what they say, and can be drawn."""
+"""The bundled lab examples demonstrate their topics and render as diagrams."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ SHOWN = {
     "suspicion": "n2 received newer heartbeats for n1; n2 marked n3 down",
     "truncation": "n1 stored cart = v8 (6 vector clock entries)",
 }
-"""What some step of each has to say."""
+"""For each example, text that the summary of some step must contain."""
 
 
 @cache
 def played(name: str) -> Run:
-    """Once for all tests here."""
+    """Run an example to its end. The result is shared by all tests in this file."""
     return parse_script(example_text(name), name).run_to_end()
 
 
@@ -37,8 +37,8 @@ def test_each_part_of_the_store_has_its_run() -> None:
 
 @pytest.mark.parametrize("name", EXAMPLES)
 def test_a_run_shows_its_part_of_the_store(name: str) -> None:
-    said = [taken.summary for taken in played(name).history]
-    assert any(SHOWN[name] in one for one in said), said
+    summaries = [step.summary for step in played(name).history]
+    assert any(SHOWN[name] in summary for summary in summaries), summaries
     assert example_summary(name).endswith(".")
 
 

@@ -1,4 +1,4 @@
-"""Each puzzle can be solved by its own file, and is not solved before its last steps."""
+"""Every puzzle is solved by its reference solution, and only at the last step."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from kvctl_node.errors import StoreError
 PUZZLES = all_puzzles()
 
 
-@pytest.mark.parametrize("puzzle", PUZZLES, ids=lambda one: one.name)
+@pytest.mark.parametrize("puzzle", PUZZLES, ids=lambda puzzle: puzzle.name)
 def test_a_puzzle_is_solved_by_its_own_steps(puzzle: Puzzle) -> None:
     attempt = Attempt(puzzle)
     steps = [line for line in puzzle.solution if not line.startswith("#")]
@@ -30,14 +30,14 @@ def test_a_puzzle_is_solved_by_its_own_steps(puzzle: Puzzle) -> None:
 
 
 def test_puzzles_are_numbered_and_have_what_a_newcomer_needs() -> None:
-    assert [one.number for one in PUZZLES] == list(range(1, len(PUZZLES) + 1))
-    for one in PUZZLES:
-        assert one.task.endswith(".")
-        assert len(one.hints) >= 2
-        assert any(line.startswith("# ") for line in one.solution)
+    assert [puzzle.number for puzzle in PUZZLES] == list(range(1, len(PUZZLES) + 1))
+    for puzzle in PUZZLES:
+        assert puzzle.task.endswith(".")
+        assert len(puzzle.hints) >= 2
+        assert any(line.startswith("# ") for line in puzzle.solution)
 
 
-@pytest.mark.parametrize("puzzle", PUZZLES, ids=lambda one: one.name)
+@pytest.mark.parametrize("puzzle", PUZZLES, ids=lambda puzzle: puzzle.name)
 def test_a_puzzle_has_a_lesson_that_its_task_does_not_reveal(puzzle: Puzzle) -> None:
     assert all(line[0].isupper() and line.endswith(".") for line in puzzle.lesson)
     assert puzzle.phenomenon not in puzzle.task
@@ -71,7 +71,7 @@ def test_an_attempt_keeps_to_the_rules_of_its_puzzle(name: str, line: str, messa
     with pytest.raises(StoreError) as caught:
         attempt.take(line)
     assert caught.value.message == message
-    attempt.take("put cart set")  # as a value it is just a word
+    attempt.take("put cart set")  # "set" is allowed as a value
     assert attempt.run.lines == ["put cart set"]
 
 
@@ -82,8 +82,8 @@ def test_a_saved_run_may_name_the_cluster_of_its_puzzle() -> None:
 
 
 def test_progress_keeps_hints_and_the_shortest_solution(tmp_path: Path) -> None:
-    told = [PuzzleProgress(tmp_path).next_hint(find_puzzle("sloppy")) for _ in range(3)]
-    assert [one[:11] for one in told] == ["hint 1 of 2", "hint 2 of 2", "hint 1 of 2"]
+    hints = [PuzzleProgress(tmp_path).next_hint(find_puzzle("sloppy")) for _ in range(3)]
+    assert [hint[:11] for hint in hints] == ["hint 1 of 2", "hint 2 of 2", "hint 1 of 2"]
     PuzzleProgress(tmp_path).record_solution("sloppy", ["a", "b"])
     PuzzleProgress(tmp_path).record_solution("sloppy", ["a", "b", "c"])
     past = PuzzleProgress(tmp_path).get("sloppy")

@@ -1,4 +1,4 @@
-"""A run that is led by hand: what each step says, and that the same steps are the same run."""
+"""Step-by-step lab runs: what each step reports, and that runs are deterministic."""
 
 from __future__ import annotations
 
@@ -86,11 +86,11 @@ def test_steps_that_were_taken_back_can_be_taken_again(text: str, prepared: int)
     run = parse_script(text).run_to_end()
     for _ in range(prepared):
         run.prepare_undo()
-    before = everything_of(run)
+    before = dump_run(run)
     run.undo(len(run.lines) // 2)
     while run.redo():
         pass
-    assert everything_of(run) == before
+    assert dump_run(run) == before
 
 
 @pytest.mark.slow
@@ -149,8 +149,10 @@ def test_a_client_counts_what_fails_while_it_measures() -> None:
 
 def test_the_name_of_a_message_chooses_it_among_those_that_are_alike() -> None:
     keys = ("cart", "7", "cart", "n1>n2", "put", "'a b'", "7")
-    air = Run(None, [f"put {key} v --via n1" for key in keys]).cluster.in_flight
-    assert [air.select(shlex.split(name))[0] for name, _ in air.with_selectors()] == air.flights
+    in_flight = Run(None, [f"put {key} v --via n1" for key in keys]).cluster.in_flight
+    assert [
+        in_flight.select(shlex.split(name))[0] for name, _ in in_flight.with_selectors()
+    ] == in_flight.flights
 
 
 def test_answers_of_all_data_centers_add_up() -> None:
@@ -171,14 +173,14 @@ def test_a_run_is_the_text_that_it_was_read_from() -> None:
 def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> None:
     run = parse_script(CRASH).run_to_end()
     run.undo(2)
-    again = parse_script(run.text).run_to_marker()
-    assert (again.lines, again.redo_stack) == (run.lines, run.redo_stack)
+    reloaded = parse_script(run.text).run_to_marker()
+    assert (reloaded.lines, reloaded.redo_stack) == (run.lines, run.redo_stack)
 
 
 @pytest.mark.parametrize(
     ("steps", "last"),
     [
-        # Who asks again is not served twice.
+        # A retried request is applied only once.
         (
             ("put cart a --blind --via n1", "retry --via n2", "settle", "get cart", "settle"),
             "replied to the client: a (read from",
@@ -214,7 +216,7 @@ def test_what_clients_and_disks_do_is_a_step(steps: tuple[str, ...], last: str) 
 
 
 def test_what_other_clients_write_does_not_hide_a_retry() -> None:
-    """Nodes remember the last few requests of each client."""
+    """Nodes keep idempotency records for the last few requests of each client."""
     run = Run(None, ["pause n1", "put cart a --as ann --via n1"])
     for name in ("ben", "cid", "dan"):
         run.take(f"put cart {name} --as {name} --via n2")
@@ -224,18 +226,18 @@ def test_what_other_clients_write_does_not_hide_a_retry() -> None:
 
 
 def test_a_retry_waits_until_what_a_dead_node_passed_on_cannot_replace_a_later_write() -> None:
-    told = said(
+    summaries = said(
         *("put cart old --via n4", "crash n4", "retry --via n1", "drop all n1>"),
         *("put cart new --via n2 --as ben", "deliver all n2>n3", "deliver n4>n3"),
         settings="nodes=4 r=1 w=1",
     )
-    assert "stored cart = old" not in told[-1]
-    assert told[2].startswith("the client waited for any write forwarded by n4 to expire")
+    assert "stored cart = old" not in summaries[-1]
+    assert summaries[2].startswith("the client waited for any write forwarded by n4 to expire")
 
 
 def test_steps_back_that_were_prepared_repeat_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Run(None, ["where cart"] * 50)
-    while run.prepare_undo():  # as the dashboard does while nothing happens
+    while run.prepare_undo():  # the dashboard does this while idle
         pass
     repeated: list[str] = []
     monkeypatch.setattr("kvctl.lab.steps.session._apply", lambda _, line: repeated.append(line))
@@ -336,10 +338,10 @@ def test_a_step_that_a_slow_node_refuses_does_not_keep_it_busy() -> None:
 @pytest.mark.slow
 def test_the_same_file_gives_the_same_run_whatever_the_hash_seed() -> None:
     code = (
-        "import sys, msgspec; from tests.unit.lab.test_steps import CRASH, everything;"
-        "sys.stdout.write(everything(CRASH + 'time 9s\\nrestart n2\\ntime 3s\\nsettle'))"
+        "import sys, msgspec; from tests.unit.lab.test_steps import CRASH, dump_script_run;"
+        "sys.stdout.write(dump_script_run(CRASH + 'time 9s\\nrestart n2\\ntime 3s\\nsettle'))"
     )
-    told = {
+    outputs = {
         subprocess.run(
             [sys.executable, "-c", code],
             env={**os.environ, "PYTHONHASHSEED": seed},
@@ -348,12 +350,12 @@ def test_the_same_file_gives_the_same_run_whatever_the_hash_seed() -> None:
         ).stdout
         for seed in ("1", "2")
     }
-    assert len(told) == 1
+    assert len(outputs) == 1
 
 
-def everything(text: str) -> str:
-    return everything_of(parse_script(text).run_to_end())
+def dump_script_run(text: str) -> str:
+    return dump_run(parse_script(text).run_to_end())
 
 
-def everything_of(run: Run) -> str:
+def dump_run(run: Run) -> str:
     return f"{run_document(run)}{draw(run)}{run.cluster.node_events}"

@@ -1,4 +1,4 @@
-"""A run as the dashboard's pages show it."""
+"""The dashboard's view of a lab run."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ def test_the_log_has_what_the_nodes_tell_and_goes_back_with_the_run() -> None:
     before = lookups.new_log_lines()
     run.take("crash n3")
     run.take("time 9s")
-    told = lookups.new_log_lines()
-    assert any(line.node == "n1" and "marked n3 down" in line.text for line in told)
-    assert all(line.text.startswith(line.at) for line in told)
+    lines = lookups.new_log_lines()
+    assert any(line.node == "n1" and "marked n3 down" in line.text for line in lines)
+    assert all(line.text.startswith(line.at) for line in lines)
     run.undo(2)
     lookups.reset_log()
     assert lookups.new_log_lines() == before
@@ -36,4 +36,4 @@ def test_the_load_is_what_clients_asked_in_each_second_of_the_run() -> None:
 def test_a_request_that_fails_counts_at_the_node_that_was_asked() -> None:
     run = Run(None, ["put cart a --via n2 --timeout 1s", "time 2s"])
     nodes = build_view(run).nodes
-    assert [sum(one.failed for one in nodes[name].load) for name in ("n1", "n2")] == [0, 1]
+    assert [sum(sample.failed for sample in nodes[name].load) for name in ("n1", "n2")] == [0, 1]

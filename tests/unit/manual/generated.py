@@ -1,8 +1,8 @@
-"""The tables of the manual that only the code can know: codes, fields, kinds, metrics, limits.
+"""Manual sections generated from the code: exit codes, fields, event kinds, metrics and limits.
 
-They stand in the pages, between two comments that name them, so that a page is whole wherever it
-is read. `python -m tests.cluster.examples` writes them anew. The sentences about the fields of a
-Struct are those that stand below them in the code.
+Each section is stored in its page, between `<!-- generated: NAME -->` and `<!-- end -->`, so that
+the page is complete wherever it is read. `python -m tests.cluster.examples` regenerates them. Field
+descriptions come from the attribute docstrings of each Struct.
 """
 
 from __future__ import annotations
@@ -59,14 +59,14 @@ _PLACE = re.compile(r"^(<!-- generated: ([\w ]+) -->\n).*?^(<!-- end -->)$", re.
 
 
 def with_tables(page: str) -> str:
-    """The page, with its tables as the code has them now."""
+    """Return `page` with its generated sections brought up to date."""
     return _PLACE.sub(
-        lambda place: f"{place[1]}\n{SECTIONS[place[2]]().strip()}\n\n{place[3]}", page
+        lambda section: f"{section[1]}\n{SECTIONS[section[2]]().strip()}\n\n{section[3]}", page
     )
 
 
 def about(struct: type) -> str:
-    """What the Struct is, in one paragraph."""
+    """Return the Struct's docstring as one paragraph."""
     return " ".join((inspect.getdoc(struct) or "").split())
 
 
@@ -76,15 +76,15 @@ def _table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 
 def _members(enum: type[IntEnum]) -> list[tuple[str, str]]:
-    """Number and meaning of each member: the sentence below it, or else its name."""
-    found: list[tuple[str, str]] = []
+    """Return each member's number and docstring, or its name if it has no docstring."""
+    members: list[tuple[str, str]] = []
     for node in class_definition(enum).body:
         if isinstance(node, ast.Assign) and isinstance(node.targets[0], ast.Name):
             name = node.targets[0].id
-            found.append((str(int(enum[name])), name.lower().replace("_", " ")))
-        elif isinstance(node, ast.Expr) and found and isinstance(node.value, ast.Constant):
-            found[-1] = (found[-1][0], " ".join(str(node.value.value).split()))
-    return found
+            members.append((str(int(enum[name])), name.lower().replace("_", " ")))
+        elif isinstance(node, ast.Expr) and members and isinstance(node.value, ast.Constant):
+            members[-1] = (members[-1][0], " ".join(str(node.value.value).split()))
+    return members
 
 
 _JSON_TYPES: dict[type, str] = {
@@ -145,13 +145,15 @@ def _fields(struct: type, names: dict[type, str] | None) -> str:
 
 
 def _plain(kind: str) -> str:
-    """A type without what only Python needs, and without the sign that divides cells."""
+    """Remove `UnsetType` from an annotation, and replace `|`, which would end the table cell."""
     return kind.replace(" | UnsetType", "").replace("UnsetType | ", "").replace(" | ", " or ")
 
 
 def _structs(titled: Iterable[tuple[str, type]], names: dict[type, str] | None = None) -> str:
-    """What each is, and its fields, under a title."""
-    parts = (f"{title}\n\n{about(each)}\n\n{_fields(each, names)}\n" for title, each in titled)
+    """Render each Struct's description and field table under its title."""
+    parts = (
+        f"{title}\n\n{about(struct)}\n\n{_fields(struct, names)}\n" for title, struct in titled
+    )
     return "\n".join(parts)
 
 
@@ -187,21 +189,29 @@ def scenario_fields() -> str:
 
 def _messages(union: Any) -> str:
     return _structs(
-        ((f"### {each.__struct_config__.tag} {each.__name__}", each) for each in get_args(union)),
+        (
+            (f"### {message.__struct_config__.tag} {message.__name__}", message)
+            for message in get_args(union)
+        ),
         _MESSAGEPACK_TYPES,
     )
 
 
 def metrics() -> str:
-    rows = [(f"`{name}`", kind, about) for name, (kind, about) in CLUSTER_METRICS.items()]
-    rows += [(f"`{one.name}`", one.kind, one.help) for one in NODE_METRICS]
+    rows = [
+        (f"`{name}`", kind, description) for name, (kind, description) in CLUSTER_METRICS.items()
+    ]
+    rows += [(f"`{metric.name}`", metric.kind, metric.help) for metric in NODE_METRICS]
     return _table(("Metric", "Type", "Description"), rows)
 
 
 def redis() -> str:
-    """Commands that the gateway carries out, and those that it refuses."""
+    """List the supported and unsupported gateway commands."""
     known = ", ".join(f"`{name.decode()}`" for name in sorted(REDIS_COMMANDS))
-    rows = [(", ".join(f"`{one}`" for one in names.split()), why) for names, why in REASONS]
+    rows = [
+        (", ".join(f"`{command}`" for command in names.split()), reason)
+        for names, reason in REASONS
+    ]
     return f"Supported commands: {known}.\n\n{_table(('Unsupported commands', 'Reason'), rows)}"
 
 
@@ -236,23 +246,23 @@ _PROMISES = {
     "one_side_writes": "only one side of a network partition accepts writes",
     "no_silent_choice": "concurrent writes are kept as siblings (no last-write-wins)",
 }
-"""Names in the JSON that say too little in a table."""
+"""Table labels for guarantees whose JSON names are not self-explanatory."""
 
 
 def guarantees() -> str:
-    """What usual settings promise, as `kvctl config explain` says it in sentences."""
-    usual = (
+    """Tabulate the guarantees of common quorum settings, from `kvctl config explain`."""
+    quorums = (
         QuorumConfig(),
         QuorumConfig(mode="strict"),
         QuorumConfig(r=1, w=1),
         QuorumConfig(r=1, w=3, mode="strict"),
     )
-    promised = [explain(quorum).guarantees for quorum in usual]
-    head = ["Guarantee", *(f"R={one.r} W={one.w} {one.mode}" for one in usual)]
+    promised = [explain(quorum).guarantees for quorum in quorums]
+    head = ["Guarantee", *(f"R={item.r} W={item.w} {item.mode}" for item in quorums)]
     rows = [
         [
             _PROMISES.get(names[0].name, names[0].name.replace("_", " ")),
-            *("yes" if one.holds else "no" for one in names),
+            *("yes" if item.holds else "no" for item in names),
         ]
         for names in zip(*promised, strict=True)
     ]
@@ -260,35 +270,38 @@ def guarantees() -> str:
 
 
 def levels() -> str:
-    """What `kvctl config explain` says of the levels, for two data centers."""
+    """Describe the consistency levels for two data centers, from `kvctl config explain`."""
     config, _ = new_config("default", UpOptions(dc={"a": 3, "b": 3}))
     return "\n".join(
-        f"* {one.level}: {one.waits_for} {one.sees} {one.dark}" for one in explain_levels(config)
+        f"* {level.level}: {level.waits_for} {level.sees} {level.dark}"
+        for level in explain_levels(config)
     )
 
 
 def _named(first: str, second: str, rows: Iterable[tuple[str, str]]) -> str:
-    """Two columns; the first has names."""
-    return _table((first, second), [(f"`{name}`", about) for name, about in rows])
+    """Render a two-column table whose first column contains code names."""
+    return _table((first, second), [(f"`{name}`", description) for name, description in rows])
 
 
 SECTIONS: dict[str, Callable[[], str]] = {
     "commands": lambda: _named(
-        "Command", "Description", ((f"kvctl {one}", it.summary) for one, it in COMMANDS.items())
+        "Command",
+        "Description",
+        ((f"kvctl {item}", value.summary) for item, value in COMMANDS.items()),
     ),
     "lab steps": lambda: _named(
         "Step",
         "Description",
-        ((one.usage.replace("|", " or "), one.summary) for one in STEPS.values()),
+        ((item.usage.replace("|", " or "), item.summary) for item in STEPS.values()),
     ),
     "lab examples": lambda: _table(
-        ("Example", "What it shows"), [(f"`{one}`", example_summary(one)) for one in EXAMPLES]
+        ("Example", "What it shows"), [(f"`{item}`", example_summary(item)) for item in EXAMPLES]
     ),
     "lab claims": lambda: _named(
-        "Measure", "What it counts", ((one.usage, one.summary) for one in METRICS.values())
+        "Measure", "What it counts", ((item.usage, item.summary) for item in METRICS.values())
     ),
     "workloads": lambda: _named(
-        "Workload", "Description", ((name, one.description) for name, one in WORKLOADS.items())
+        "Workload", "Description", ((name, item.description) for name, item in WORKLOADS.items())
     ),
     "checked guarantees": lambda: _named("Guarantee", "Definition", GUARANTEES.items()),
     "pages": pages,
@@ -298,7 +311,7 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "events": lambda: _named(
         "Kind",
         "Message",
-        ((kind, re.sub(r"{(\w+)}", r"`\1`", it)) for kind, it in EVENT_KINDS.items()),
+        ((kind, re.sub(r"{(\w+)}", r"`\1`", value)) for kind, value in EVENT_KINDS.items()),
     ),
     "metrics": metrics,
     "redis": redis,
@@ -310,4 +323,4 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "guarantees": guarantees,
     "levels": levels,
 }
-"""The name in the comment → what stands below it."""
+"""The generator of each section, by the name in its comment."""

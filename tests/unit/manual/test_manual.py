@@ -1,4 +1,4 @@
-"""The manual says what the code says: all of it, and nothing that is not there."""
+"""The manual covers everything in the code and mentions nothing that does not exist."""
 
 from __future__ import annotations
 
@@ -26,21 +26,21 @@ PAGES = [ROOT / "README.md", *sorted((ROOT / "kvctl/manual/topics").glob("*.md")
 
 @pytest.mark.parametrize("path", PAGES, ids=lambda path: path.stem)
 def test_the_tables_of_a_page_are_those_of_the_code(path: Path) -> None:
-    """`python -m tests.cluster.examples` writes them anew."""
+    """Run `python -m tests.cluster.examples` to regenerate them."""
     page = path.read_text(encoding="utf-8")
     assert page == with_tables(page)
 
 
 @pytest.mark.parametrize("name", topics())
 def test_no_emphasis_is_broken_over_lines(name: str) -> None:
-    """A man page is made line by line."""
+    """Man pages are converted line by line."""
     broken = [line for line in topic_text(name).splitlines() if line.count("`") % 2]
     assert [line for line in broken if not line.startswith("```")] == []
 
 
 def test_each_table_from_the_code_stands_in_a_page() -> None:
-    whole = "\n".join(path.read_text(encoding="utf-8") for path in PAGES)
-    assert [name for name in SECTIONS if f"<!-- generated: {name} -->" not in whole] == []
+    all_text = "\n".join(path.read_text(encoding="utf-8") for path in PAGES)
+    assert [name for name in SECTIONS if f"<!-- generated: {name} -->" not in all_text] == []
 
 
 def test_pages_are_shown_without_their_comments() -> None:
@@ -93,7 +93,7 @@ def test_every_glossary_entry_is_reachable_and_names_a_page() -> None:
 
 
 def test_every_key_of_the_dashboard_is_told() -> None:
-    """The other lists of the manual are made from the code."""
+    """The manual's other lists are generated from the code."""
     text = topic_text("dashboard")
     assert [key.name for key in GLOBAL_KEYS if f"`{key.name}`" not in text] == []
 
@@ -146,7 +146,9 @@ def test_contributors_are_led_to_files_that_are_there() -> None:
 
 def test_the_github_actions_example_passes_only_declared_inputs() -> None:
     page = topic_text("install")
-    [(place, given)] = re.findall(r"uses: OWNER/kvctl/(\S+)@main\n +with: \{(.+)\}", page)
-    action = (ROOT / place / "action.yml").read_text(encoding="utf-8")
+    [(action_path, arguments)] = re.findall(r"uses: OWNER/kvctl/(\S+)@main\n +with: \{(.+)\}", page)
+    action = (ROOT / action_path / "action.yml").read_text(encoding="utf-8")
     inputs = action[action.index("\ninputs:") : action.index("\nruns:")]
-    assert [name for name in re.findall(r"(\w+):", given) if f"\n  {name}:\n" not in inputs] == []
+    assert [
+        name for name in re.findall(r"(\w+):", arguments) if f"\n  {name}:\n" not in inputs
+    ] == []

@@ -1,4 +1,4 @@
-"""What needs no server of Cassandra: its levels, its login, and what a failed request means."""
+"""The Cassandra adapter without a server: consistency levels, credentials and failures."""
 
 from __future__ import annotations
 
@@ -85,8 +85,8 @@ def test_every_replica_of_a_key_is_asked_so_that_an_old_one_shows() -> None:
     policy = routing_policy("dc1")
     policy.populate(Mock(metadata=metadata), replicas)
     request = SimpleNamespace(keyspace="kvctl", routing_key=b"k")
-    asked = {next(policy.make_query_plan(query=request)) for _ in range(100)}
-    assert asked == set(replicas)
+    coordinators = {next(policy.make_query_plan(query=request)) for _ in range(100)}
+    assert coordinators == set(replicas)
 
 
 def test_concurrent_query_plans_each_visit_every_replica_before_other_nodes() -> None:
@@ -119,13 +119,13 @@ def test_requests_reach_two_more_nodes_before_the_client_timeout(
 
 
 def test_a_request_with_several_responses_is_answered_once() -> None:
-    session, answers = Mock(), Mock()
-    CassandraStore(session, Mock(), {}, HostClock()).submit(StoreRequest("k", b"v"), answers)
+    session, on_done = Mock(), Mock()
+    CassandraStore(session, Mock(), {}, HostClock()).submit(StoreRequest("k", b"v"), on_done)
     on_result, on_error = session.execute_async.return_value.add_callbacks.call_args.args
     on_result(None)
     on_result(None)
     on_error(OperationTimedOut())
-    answers.assert_called_once_with(ReadResult(()))
+    on_done.assert_called_once_with(ReadResult(()))
 
 
 def test_a_driver_without_an_event_loop_is_reported_with_a_remedy() -> None:
@@ -136,10 +136,10 @@ def test_a_driver_without_an_event_loop_is_reported_with_a_remedy() -> None:
         "try: target_at('cassandra://unused.invalid')\n"
         "except InvalidRequestError as error: print(error.hint)"
     )
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program], capture_output=True, text=True, check=False
     )
-    assert "pip install pyasyncore" in done.stdout, done.stderr
+    assert "pip install pyasyncore" in result.stdout, result.stderr
 
 
 # ------------------------------------------------------------ replica comparison
@@ -225,7 +225,7 @@ URL = parse_url("cassandra://a")
 
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The directory where `cqlsh` has its files."""
+    """The `cqlsh` configuration directory."""
     monkeypatch.setenv("HOME", str(tmp_path))
     for name in ("CASSANDRA_USERNAME", "CASSANDRA_PASSWORD", "SSL_CERTFILE", "SSL_VALIDATE"):
         monkeypatch.delenv(name, raising=False)

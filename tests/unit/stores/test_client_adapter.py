@@ -1,4 +1,4 @@
-"""Another store behind the methods of kvctl's client."""
+"""The adapter that gives an external store the interface of kvctl's client."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
 
 
 class CountedTarget(MemoryTarget):
-    """Knows which connections are open. Each waits until all are in use, so that all are needed."""
+    """A target that tracks connections. Opening blocks until `in_flight` of them are in use."""
 
     def __init__(self, in_flight: int) -> None:
         super().__init__()
@@ -37,9 +37,9 @@ def test_the_next_batch_uses_the_connections_of_the_last_one() -> None:
         for _ in range(2):
             with client.batch(3) as batch:
                 written = [batch.put(f"k{number}", b"v") for number in range(20)]
-            for one in written:
-                one.answered()
-        found = {result.text for result in client.scan("k1")}
-        assert found == {"k1", *(f"k{number}" for number in range(10, 20))}
+            for pending in written:
+                pending.wait_for_reply()
+        scanned = {result.text for result in client.scan("k1")}
+        assert scanned == {"k1", *(f"k{number}" for number in range(10, 20))}
         assert (len(target.opened), target.closed) == (3, [])
     assert sorted(map(id, target.closed)) == sorted(map(id, target.opened))

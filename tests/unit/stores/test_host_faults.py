@@ -1,4 +1,4 @@
-"""Bad disks and wrong clocks beneath a real storage engine: they hit, and damage is noticed."""
+"""Disk and clock faults take effect on a real storage engine, and corruption is detected."""
 
 from __future__ import annotations
 
@@ -30,24 +30,24 @@ DIES_WHILE_IT_WRITES = """
 import sys
 from pathlib import Path
 from kvctl_node.protocol.host_fault import AFTER_A_COMMIT, MachineFault
-from tests.unit.stores.test_host_faults import machine_at, write
-machine, engine = machine_at(Path(sys.argv[1]))
+from tests.unit.stores.test_host_faults import open_host, write
+host, engine = open_host(Path(sys.argv[1]))
 write(engine, 50)
-machine.on_command(MachineFault(dies_at=AFTER_A_COMMIT), None)
+host.on_command(MachineFault(dies_at=AFTER_A_COMMIT), None)
 write(engine, 1)
 """
 
 
-def machine_at(home: Path) -> tuple[HostFaults, SqliteStorageEngine]:
-    machine = HostFaults(SystemClock(), partial(free_disk_bytes, home), tuple(CrashPoint))
+def open_host(home: Path) -> tuple[HostFaults, SqliteStorageEngine]:
+    host = HostFaults(SystemClock(), partial(free_disk_bytes, home), tuple(CrashPoint))
     engine = SqliteStorageEngine.open(
         home,
         StorageConfig(),
         partitions=8,
-        free_bytes=machine.free_bytes,
+        free_bytes=host.free_bytes,
     )
-    machine.storage = engine
-    return machine, engine
+    host.storage = engine
+    return host, engine
 
 
 def write(engine: SqliteStorageEngine, turns: int) -> None:
@@ -61,12 +61,14 @@ def write(engine: SqliteStorageEngine, turns: int) -> None:
 def test_a_node_that_died_at_a_commit_doubts_its_disk_only_if_it_was_damaged(
     damage: Callable[[Path, int], int] | None, tmp_path: Path
 ) -> None:
-    done = subprocess.run([sys.executable, "-c", DIES_WHILE_IT_WRITES, str(tmp_path)], check=False)
-    assert done.returncode == -signal.SIGKILL
+    result = subprocess.run(
+        [sys.executable, "-c", DIES_WHILE_IT_WRITES, str(tmp_path)], check=False
+    )
+    assert result.returncode == -signal.SIGKILL
     if damage is not None:
         assert damage(tmp_path, 3) == 1
     try:
-        _, engine = machine_at(tmp_path)
+        _, engine = open_host(tmp_path)
     except CorruptRecordError:
         assert damage is not None
     else:
@@ -75,29 +77,29 @@ def test_a_node_that_died_at_a_commit_doubts_its_disk_only_if_it_was_damaged(
 
 
 def test_a_slow_and_a_full_disk_are_hit_until_they_are_mended(tmp_path: Path) -> None:
-    machine, engine = machine_at(tmp_path)
+    host, engine = open_host(tmp_path)
     now = Instant(0.0, 0)
-    machine.on_command(MachineFault(commit_delay_ms=1), now)
+    host.on_command(MachineFault(commit_delay_ms=1), now)
     write(engine, 5)
     assert engine.accepts_writes()
-    assert machine.on_command(MachineFault(disk_full=True), now).hits == 5
-    assert machine.free_bytes() == 0
-    assert machine.on_command(MachineFault(), now).hits == 1
-    assert machine.free_bytes() > 0
+    assert host.on_command(MachineFault(disk_full=True), now).hits == 5
+    assert host.free_bytes() == 0
+    assert host.on_command(MachineFault(), now).hits == 1
+    assert host.free_bytes() > 0
     write(engine, 1)
-    assert machine.on_command(MachineFault(), now).hits == 0
+    assert host.on_command(MachineFault(), now).hits == 0
     engine.close()
 
 
 def test_a_wrong_clock_is_wrong_by_what_was_asked_and_only_on_the_wall(tmp_path: Path) -> None:
     clock = SystemClock()
-    machine = HostFaults(clock, partial(free_disk_bytes, tmp_path), tuple(CrashPoint))
+    host = HostFaults(clock, partial(free_disk_bytes, tmp_path), tuple(CrashPoint))
     before = clock.now()
-    machine.on_command(MachineFault(clock_offset_ms=-10_000_000), before)
-    wrong = clock.now()
-    assert wrong.wall_ms < before.wall_ms - 9_000_000
-    assert wrong.monotonic_s >= before.monotonic_s
-    machine.on_command(MachineFault(), before)
+    host.on_command(MachineFault(clock_offset_ms=-10_000_000), before)
+    skewed = clock.now()
+    assert skewed.wall_ms < before.wall_ms - 9_000_000
+    assert skewed.monotonic_s >= before.monotonic_s
+    host.on_command(MachineFault(), before)
     assert clock.now().wall_ms >= before.wall_ms
 
 
@@ -111,22 +113,22 @@ def test_a_wrong_clock_is_wrong_by_what_was_asked_and_only_on_the_wall(tmp_path:
 )
 def test_a_fault_that_makes_no_sense_is_refused(fault: MachineFault, tmp_path: Path) -> None:
     with pytest.raises(InvalidRequestError):
-        machine_at(tmp_path)[0].on_command(fault, Instant(0.0, 0))
+        open_host(tmp_path)[0].on_command(fault, Instant(0.0, 0))
 
 
 @pytest.mark.parametrize(("runs", "hits"), [(True, 12), (False, 0)])
 def test_a_fault_is_taken_back_from_a_node_that_answers_late(
     runs: bool, hits: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    answers = iter([0, None, 12])
+    responses = iter([0, None, 12])
 
-    def answer(*_: object) -> int:
-        hits = next(answers)
+    def respond(*_: object) -> int:
+        hits = next(responses)
         if hits is None:
             raise ClusterUnreachableError("n1 does not answer.")
         return hits
 
-    monkeypatch.setattr(native_faults, "_set_host_fault", answer)
+    monkeypatch.setattr(native_faults, "_set_host_fault", respond)
     cluster = Mock(running_pids=lambda: {"n1": 1} if runs else {})
     slow = PlannedFault(
         0, FaultKind.DISK, 0.0, 1.0, ("n1",), delay_ms=400, disk_fault=DiskFault.SLOW
@@ -138,19 +140,21 @@ def test_a_fault_is_taken_back_from_a_node_that_answers_late(
 def test_a_node_comes_back_on_its_damaged_disk_or_on_a_new_one_and_nobody_waits_until_it_serves(
     opens: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Those who vouch for its copies may be down, and are started after it. It is damaged although
-    it died before it could answer."""
+    """The replicas that must verify the node's records may be down and start later.
+
+    The disk is corrupted even though the node died before it could respond.
+    """
     (tmp_path / f"{DATABASE_FILE}-wal").write_bytes(bytes(100))
     died = Mock(side_effect=ClusterUnreachableError("n1 does not answer."))
     monkeypatch.setattr(native_faults, "_set_host_fault", died)
     cluster = Mock()
     cluster.directory.node = lambda _: tmp_path
-    found = cluster.status().node()
-    found.pid = None
+    status = cluster.status().node()
+    status.pid = None
 
     def start(name: str, *, wait: bool) -> None:
         assert not wait
-        found.pid = 1 if opens else None
+        status.pid = 1 if opens else None
 
     cluster.start = start
     bit = PlannedFault(0, FaultKind.DISK, 0.0, 1.0, ("n1",), disk_fault=DiskFault.BIT)
@@ -169,14 +173,16 @@ def test_every_harm_comes_and_data_is_damaged_on_one_disk_only() -> None:
     nodes = ("n1", "n2", "n3", "n4", "n5")
     for seed in range(100):
         faults = generate_schedule(seed, (FaultKind.DISK, FaultKind.KILL), nodes, 300.0)
-        harms = [DiskFault(fault.disk_fault) for fault in faults if fault.kind is FaultKind.DISK]
-        assert set(harms) == set(DiskFault)
+        disk_faults = [
+            DiskFault(fault.disk_fault) for fault in faults if fault.kind is FaultKind.DISK
+        ]
+        assert set(disk_faults) == set(DiskFault)
         assert (
             len(
                 {
-                    one.nodes
-                    for one in faults
-                    if one.disk_fault and DiskFault(one.disk_fault).corrupts_data
+                    planned.nodes
+                    for planned in faults
+                    if planned.disk_fault and DiskFault(planned.disk_fault).corrupts_data
                 }
             )
             == 1

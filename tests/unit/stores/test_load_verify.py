@@ -1,4 +1,4 @@
-"""After a load into another store, what differs there is named."""
+"""Verifying a load into an external store by reading the keys back."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
 
 
 def test_keys_that_are_missing_or_have_another_value_are_told_from_those_as_sent() -> None:
-    sent = LoadVerifier()
+    verifier = LoadVerifier()
     client = cast(Client, StoreClient(MemoryTarget()))
     with client, client.batch() as batch:
         for number in range(INSERT_BATCH_SIZE + 5):
             key = b"k%d" % number
-            sent.record(key, b"an older line of the same key")
-            sent.record(key, b"")
+            verifier.record(key, b"an older line of the same key")
+            verifier.record(key, b"")
             batch.put(key, b"")
-        sent.record(b"deleted", None)
-        sent.record(b"k1", b"never stored")
-        sent.record(b"missing", b"v")
-        sent.record(b"refused", b"v")
-        sent.discard(b"refused")
+        verifier.record(b"deleted", None)
+        verifier.record(b"k1", b"never stored")
+        verifier.record(b"missing", b"v")
+        verifier.record(b"refused", b"v")
+        verifier.discard(b"refused")
     with client:
-        sent.verify(client, in_flight=4)
-    assert sent.matched == INSERT_BATCH_SIZE + 5
-    assert sent.mismatched_keys == ["k1", "missing"]
-    assert (sent.mismatched, sent.unreadable) == (2, 0)
+        verifier.verify(client, in_flight=4)
+    assert verifier.matched == INSERT_BATCH_SIZE + 5
+    assert verifier.mismatched_keys == ["k1", "missing"]
+    assert (verifier.mismatched, verifier.unreadable) == (2, 0)
 
 
 @pytest.mark.parametrize(
@@ -46,18 +46,18 @@ def test_keys_that_are_missing_or_have_another_value_are_told_from_those_as_sent
 def test_a_store_that_dies_is_not_asked_for_every_other_record(
     dies_at: int, code: int, told: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    asked: list[str] = []
+    requests: list[str] = []
 
-    def ask(store: MemoryStore, key: str, value: bytes | None = None) -> None:
-        asked.append(key)
-        if len(asked) > dies_at:
+    def handle(store: MemoryStore, key: str, value: bytes | None = None) -> None:
+        requests.append(key)
+        if len(requests) > dies_at:
             raise UnavailableError("connection refused.")
 
-    monkeypatch.setattr(MemoryStore, "write", ask)
-    monkeypatch.setattr(MemoryStore, "read", ask)
+    monkeypatch.setattr(MemoryStore, "write", handle)
+    monkeypatch.setattr(MemoryStore, "read", handle)
     monkeypatch.setattr(client_adapter, "open_target", lambda *_: MemoryTarget())
     records = b"".join(b'{"key":"k%d","value":"v"}\n' % number for number in range(1000))
-    done = Command(monkeypatch)("load", "--target", "redis://", "--in-flight", "1", stdin=records)
-    assert (done.code, told in done.stderr) == (code, True)
-    assert ("read back" in done.stderr) == (dies_at == 1000)
-    assert len(asked) < dies_at + 20
+    result = Command(monkeypatch)("load", "--target", "redis://", "--in-flight", "1", stdin=records)
+    assert (result.code, told in result.stderr) == (code, True)
+    assert ("read back" in result.stderr) == (dies_at == 1000)
+    assert len(requests) < dies_at + 20

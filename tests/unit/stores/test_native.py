@@ -1,4 +1,4 @@
-"""What a check of somebody's own cluster demands of it, and what it leaves alone."""
+"""What a check requires of an existing kvctl cluster, and what it leaves unchanged."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ def test_a_node_that_somebody_stopped_is_not_started_and_leaves_the_run_undecide
     nodes = (NodeSpec("n1"), NodeSpec("n2"))
     directory.save(ClusterConfig(nodes, quorum=QuorumConfig(2, 1, 1), cluster_id="1" * 32))
     cluster = Cluster(name="shop", home=tmp_path)
-    with pytest.raises(UndecidedError, match="n1, n2 are stopped") as refused:
+    with pytest.raises(UndecidedError, match="n1, n2 are stopped") as caught:
         KvctlTarget(cluster).wait_for_convergence(timeout_s=1.0)
-    assert "kvctl start n1 n2" in (refused.value.hint or "")
+    assert "kvctl start n1 n2" in (caught.value.hint or "")
     assert cluster.running_pids() == {}
 
 

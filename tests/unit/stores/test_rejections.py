@@ -1,4 +1,4 @@
-"""Which failures of other stores say that nothing was stored."""
+"""Which errors from external stores guarantee that a write was not applied."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ NOBODY = failures.ConnectionError("Error 111 connecting to 127.0.0.1:1. Connecti
 
 
 def hidden(*causes: Exception) -> failures.RedisClusterException:
-    """What the client for clusters raises when it finds no server after these, the first last."""
-    for one, earlier in itertools.pairwise(causes):
-        one.__context__ = earlier
+    """Return the Redis Cluster client's error after failing with `causes`, newest first."""
+    for cause, earlier in itertools.pairwise(causes):
+        cause.__context__ = earlier
     error = failures.RedisClusterException("Redis Cluster cannot be connected.")
     error.__cause__ = causes[0]
     return error

@@ -1,4 +1,4 @@
-"""What the URL of another store says, and that nobody reads a password."""
+"""Parsing external store URLs without exposing their passwords."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ HERE = ("127.0.0.1:1",)
         ("redis://127.0.0.1:1", StoreUrl("redis", HERE), "redis://127.0.0.1:1"),
         ("redis://127.0.0.1:1/0", StoreUrl("redis", HERE, database="0"), "redis://127.0.0.1:1/0"),
         (
-            "redis://default:a%2Fb%40c@127.0.0.1:1/12",  # as `kvctl exec` hands it out
+            "redis://default:a%2Fb%40c@127.0.0.1:1/12",  # the form that `kvctl exec` provides
             StoreUrl("redis", HERE, "default", "a/b@c", "12"),
             "redis://default@127.0.0.1:1/12",
         ),
@@ -85,6 +85,6 @@ def test_a_plan_is_kept_without_the_password(tmp_path: Path) -> None:
     plan = Plan(workload="set", seed=1, target="redis://:secret@a:1/0")
     directory = RunDirectory(tmp_path)
     directory.create(plan)
-    [kept] = tmp_path.iterdir()
-    assert json.loads(kept.read_text())["target"] == "redis://a:1/0"
+    [saved] = tmp_path.iterdir()
+    assert json.loads(saved.read_text())["target"] == "redis://a:1/0"
     assert "--target redis://a:1/0 " in plan.command

@@ -1,4 +1,4 @@
-"""Whatever is stored, showing it drives no terminal, and a shown command means what it says."""
+"""Displayed data cannot control the terminal, and displayed commands are quoted correctly."""
 
 from __future__ import annotations
 
@@ -51,8 +51,8 @@ def test_a_shell_reads_back_the_very_words(words: list[str]) -> None:
     assert BASH is not None
     line = shell_join(BASH, "-c", 'printf "%s\\0" "$@"', "bash", *words)
     assert line.isprintable()
-    done = subprocess.run([BASH, "-c", line], capture_output=True, check=True)
-    assert done.stdout.split(b"\0")[: len(words)] == ([os.fsencode(word) for word in words] or [])
+    result = subprocess.run([BASH, "-c", line], capture_output=True, check=True)
+    assert result.stdout.split(b"\0")[: len(words)] == ([os.fsencode(word) for word in words] or [])
 
 
 @pytest.mark.parametrize(
@@ -68,9 +68,9 @@ def test_a_word_is_quoted_only_where_a_shell_would_read_something_else(
 @given(st.text(st.characters(exclude_categories=["Cs"])))
 def test_json_is_shown_as_another_spelling_of_the_same_document(text: str) -> None:
     document = msgspec.json.encode({"key": text}).decode()
-    shown = escape_unprintable_json(document)
-    assert shown.isprintable()
-    assert json.loads(shown) == {"key": text}
+    escaped = escape_unprintable_json(document)
+    assert escaped.isprintable()
+    assert json.loads(escaped) == {"key": text}
 
 
 def test_a_layout_of_our_own_is_kept() -> None:

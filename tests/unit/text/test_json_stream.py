@@ -1,4 +1,4 @@
-"""Objects are found in a stream however they are laid out, and damage stays where it is."""
+"""Splitting a JSON stream into objects in any layout, and recovering from malformed ones."""
 
 from __future__ import annotations
 
@@ -16,15 +16,15 @@ MAX = 1000
 
 
 def found(text: str | bytes, bytes_max: int = MAX) -> list[tuple[int, object]]:
-    """The objects with the lines where they begin; what is none as it is written."""
+    """Return (starting line, object) pairs. Malformed objects are returned as raw text."""
     data = text.encode() if isinstance(text, str) else text
-    told: list[tuple[int, object]] = []
-    for line, one in split_json_stream(io.BytesIO(data), bytes_max=bytes_max):
+    objects: list[tuple[int, object]] = []
+    for line, raw in split_json_stream(io.BytesIO(data), bytes_max=bytes_max):
         try:
-            told.append((line, None if one is None else json.loads(one)))
+            objects.append((line, None if raw is None else json.loads(raw)))
         except ValueError:
-            told.append((line, (one or b"").decode(errors="replace").strip()))
-    return told
+            objects.append((line, (raw or b"").decode(errors="replace").strip()))
+    return objects
 
 
 A, B, C = {"k": "a"}, {"k": "b", "more": [{"k": 1}]}, {"k": "c"}
@@ -93,8 +93,8 @@ def test_whatever_json_writes_is_read_back(
     objects: list[dict[str, object]], indent: int | None, is_array: bool, encoding: str
 ) -> None:
     texts = [objects] if is_array else objects
-    written = "\n".join(json.dumps(one, indent=indent) for one in texts)
-    assert [one for _, one in found(written.encode(encoding), 1 << 20)] == objects
+    written = "\n".join(json.dumps(item, indent=indent) for item in texts)
+    assert [item for _, item in found(written.encode(encoding), 1 << 20)] == objects
 
 
 @pytest.mark.slow
@@ -102,15 +102,15 @@ def test_whatever_json_writes_is_read_back(
 def test_of_lines_of_which_one_is_cut_off_the_others_are_read(
     objects: list[dict[str, object]], data: st.DataObject
 ) -> None:
-    lines = [json.dumps(one) for one in objects]
+    lines = [json.dumps(item) for item in objects]
     torn = data.draw(st.integers(0, len(lines) - 1))
     lines[torn] = lines[torn][: data.draw(st.integers(1, len(lines[torn]) - 1))]
     read = found("\n".join(lines), 1 << 20)
-    assert [one for line, one in read if line != torn + 1] == objects[:torn] + objects[torn + 1 :]
+    assert [item for line, item in read if line != torn + 1] == objects[:torn] + objects[torn + 1 :]
 
 
 class EndlessArray(io.RawIOBase):
-    """One line that never ends."""
+    """A stream with a single, infinite line."""
 
     def readline(self, size: int | None = -1, /) -> bytes:
         assert size is not None

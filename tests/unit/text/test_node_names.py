@@ -1,4 +1,4 @@
-"""Names of nodes as people order and read them."""
+"""Sorting and formatting node names."""
 
 from __future__ import annotations
 

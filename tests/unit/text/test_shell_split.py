@@ -1,4 +1,4 @@
-"""A shown command is read as it was meant."""
+"""Splitting a command line by shell quoting rules."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How many cells a text takes, and where it is cut: the same as the terminal has it."""
+"""Measuring and truncating text in terminal cells."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_what_has_no_certain_width_is_shown_by_its_code(text: str, shown: str) -
 
 @pytest.mark.slow
 def test_of_every_character_that_is_shown_all_agree_how_wide_it_is() -> None:
-    """All: we, the screen that lays out, and the tables that terminals use."""
+    """Compare kvctl, Rich (which lays out the screen) and wcwidth (which terminals follow)."""
     differing = []
     for code in range(sys.maxunicode + 1):
         text = "a" + chr(code)
@@ -71,36 +71,36 @@ def test_of_every_character_that_is_shown_all_agree_how_wide_it_is() -> None:
 def test_steady_text_is_printable_stays_as_it_is_and_is_as_wide_as_the_terminal_has_it(
     text: str,
 ) -> None:
-    shown = stabilize_width(text)
-    assert shown.isprintable()
-    assert stabilize_width(shown) == shown
-    assert cell_width(shown) == cell_len(shown) == wcswidth(shown)
+    stable = stabilize_width(text)
+    assert stable.isprintable()
+    assert stabilize_width(stable) == stable
+    assert cell_width(stable) == cell_len(stable) == wcswidth(stable)
 
 
 @given(texts, widths)
 def test_cut_text_has_room_and_only_cut_text_has_a_mark(text: str, width: int) -> None:
-    shown = stabilize_width(text)
-    for made in (truncate(shown, width, "…"), truncate_middle(shown, width, "…")):
-        assert cell_len(made) <= width
-        assert (made == shown) == (cell_len(shown) <= width)
-    assert cell_len(fit_to_width(shown, width)) == width
-    assert cell_len(fit_to_width(shown, width, right=True)) == width
+    stable = stabilize_width(text)
+    for truncated in (truncate(stable, width, "…"), truncate_middle(stable, width, "…")):
+        assert cell_len(truncated) <= width
+        assert (truncated == stable) == (cell_len(stable) <= width)
+    assert cell_len(fit_to_width(stable, width)) == width
+    assert cell_len(fit_to_width(stable, width, right=True)) == width
 
 
 @given(texts, widths)
 def test_wrapped_text_is_complete_and_every_piece_has_room(text: str, width: int) -> None:
-    shown = stabilize_width(text)
-    pieces = split_by_width(shown, max(2, width))
-    assert "".join(pieces) == shown
+    stable = stabilize_width(text)
+    pieces = split_by_width(stable, max(2, width))
+    assert "".join(pieces) == stable
     assert all(cell_len(piece) <= max(2, width) for piece in pieces)
 
 
 @given(texts, widths)
 def test_no_mark_is_cut_off_its_letter(text: str, width: int) -> None:
-    shown = stabilize_width(text)
+    stable = stabilize_width(text)
     for piece in (
-        *split_by_width(shown, width),
-        truncate(shown, width),
-        truncate_middle(shown, width),
+        *split_by_width(stable, width),
+        truncate(stable, width),
+        truncate_middle(stable, width),
     ):
         assert stabilize_width(piece) == piece

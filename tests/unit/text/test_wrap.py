@@ -1,4 +1,4 @@
-"""Sentences break between words, and commands in them stay whole."""
+"""Text wraps between words, and never inside a command."""
 
 from __future__ import annotations
 

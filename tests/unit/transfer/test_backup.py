@@ -1,4 +1,4 @@
-"""Backups beside other backups, and beside replicas that lag behind."""
+"""Concurrent backups, and restores while replicas are lagging."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from kvctl_node.errors import InvalidRequestError
 
 
 def client_with(*keys: str) -> MagicMock:
-    """A client whose scans find these keys."""
+    """Return a mock client whose scans yield `keys`."""
     version = Mock(to_json=lambda: {"value": "v"})
-    found = [Mock(key=key.encode(), text=key, siblings=[version], context="seen") for key in keys]
-    return MagicMock(scan=lambda **_: iter(found))
+    entries = [Mock(key=key.encode(), text=key, siblings=[version], context="seen") for key in keys]
+    return MagicMock(scan=lambda **_: iter(entries))
 
 
 def test_of_two_backups_into_one_directory_the_first_to_end_stays_whole(tmp_path: Path) -> None:

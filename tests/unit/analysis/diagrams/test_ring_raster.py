@@ -1,4 +1,4 @@
-"""The ring drawn in cells: a whole circle, in arcs people can tell apart."""
+"""Rasterizing the ring into terminal cells and laying out each node's arc."""
 
 from __future__ import annotations
 
@@ -23,14 +23,16 @@ from tests.unit.analysis.model.scripted_cluster import NAMES, ring_of
 def test_the_raster_holds_the_whole_circle(size: tuple[int, int]) -> None:
     raster = ring_raster(*size)
     assert (len(raster), {len(row) for row in raster}) == (size[1], {size[0]})
-    positions = [place for row in raster for cell in row for place in cell if place is not None]
-    assert {int(place * 10) for place in positions} == {*range(10)}
+    positions = [
+        position for row in raster for cell in row for position in cell if position is not None
+    ]
+    assert {int(position * 10) for position in positions} == {*range(10)}
 
 
 def test_the_circle_begins_at_the_top_and_runs_clockwise() -> None:
     raster = ring_raster(40, 20)
-    seen = (raster[0][21][1], raster[10][39][0], raster[19][20][1] or raster[19][20][0])
-    assert [place and round(4 * place) for place in seen] == [0, 1, 2]
+    samples = (raster[0][21][1], raster[10][39][0], raster[19][20][1] or raster[19][20][0])
+    assert [position and round(4 * position) for position in samples] == [0, 1, 2]
 
 
 @pytest.mark.parametrize("size", [(38, 18), (62, 30)])
@@ -39,33 +41,40 @@ def test_lines_inside_the_ring_never_touch_it(size: tuple[int, int], end: float)
     raster = ring_raster(*size)
     line = inner_line(0.0, end, *size)
     x, y = inner_label_origin(end, 3, *size)
-    inside = [*(cell for cell, _ in line[1:-1]), *((x + at, y) for at in range(3))]
+    inside = [*(cell for cell, _ in line[1:-1]), *((x + offset, y) for offset in range(3))]
     assert all(raster[y][x] == (None, None) for x, y in inside)
 
 
 def test_every_position_has_a_partition() -> None:
     assert (partition_at(0.0, 64), partition_at(0.999999999, 64)) == (0, 63)
-    assert [partition_at(place, 8) for place in ring_strip(8)] == [*range(8)]
+    assert [partition_at(position, 8) for position in ring_strip(8)] == [*range(8)]
 
 
 def test_each_owner_has_one_arc_and_what_moves_lies_at_its_end() -> None:
     ring, moving = ring_of(partitions=1024), frozenset(range(0, 1024, 3))
     arcs = layout_arcs(ring, moving)
     assert sorted(arcs.order) == [*range(1024)]
-    pieces = [it for it, _ in groupby(arcs.order, lambda one: (arcs.owners[one], one in moving))]
+    pieces = [
+        group
+        for group, _ in groupby(
+            arcs.order, lambda partition: (arcs.owners[partition], partition in moving)
+        )
+    ]
     assert pieces == [(name, moves) for name in NAMES for moves in (False, True)]
-    assert [arcs.positions[one] for one in arcs.order] == sorted(arcs.positions), "marks fit"
+    assert [arcs.positions[partition] for partition in arcs.order] == sorted(arcs.positions), (
+        "marks fit"
+    )
     for node, middle in arcs.midpoints.items():
         assert arcs.owners[arcs.order[int(middle * 1024)]] == node
 
 
 def test_nodes_of_every_data_center_have_arcs_side_by_side() -> None:
-    """The map names the owners of one center first."""
+    """The topology lists the replicas of one data center first."""
     ring = ring_of(NAMES[:4], n=4, partitions=1024)
     ring = replace(ring, owners=tuple(tuple(sorted(row)) for row in ring.owners))
     assert [*layout_arcs(ring).midpoints] == ["n1"]
-    centers = (frozenset({"n2", "n4"}), frozenset({"n1", "n3"}))
-    assert [*layout_arcs(ring, dcs=centers).midpoints] == ["n2", "n1"]
+    dcs = (frozenset({"n2", "n4"}), frozenset({"n1", "n3"}))
+    assert [*layout_arcs(ring, dcs=dcs).midpoints] == ["n2", "n1"]
 
 
 @pytest.mark.parametrize(

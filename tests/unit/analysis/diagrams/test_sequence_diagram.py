@@ -1,4 +1,4 @@
-"""Events as a Mermaid diagram: every event a note, arrows from what its node had heard of."""
+"""Mermaid sequence diagrams: a note for each event and an arrow from each of its causes."""
 
 from __future__ import annotations
 
@@ -26,8 +26,10 @@ def test_an_arrow_leads_from_what_a_node_had_heard_of() -> None:
 
 
 def test_nothing_in_an_event_means_anything_to_mermaid() -> None:
-    wild = event("end", 1, "kind", end=1)
-    diagram = mermaid_diagram([wild], [], {event_key(wild): 'a;b#c\n%%{init}%% <b> "' + "x" * 99})
+    keyword_event = event("end", 1, "kind", end=1)
+    diagram = mermaid_diagram(
+        [keyword_event], [], {event_key(keyword_event): 'a;b#c\n%%{init}%% <b> "' + "x" * 99}
+    )
     [_, participant, note] = diagram.splitlines()
     assert participant == "    participant p0 as end"
     text = note.removeprefix("    Note over p0: ")

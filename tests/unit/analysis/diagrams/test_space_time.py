@@ -58,9 +58,9 @@ def test_the_text_has_a_line_for_each_event_with_its_details() -> None:
 def test_the_svg_is_well_formed_escapes_what_it_tells_and_loads_nothing() -> None:
     svg = timeline_svg([told("n2", "put", key='<b a="&">', member="n4")], NAMES, COLORS)
     root = ElementTree.fromstring(svg)
-    texts = [one.text or "" for one in root.iter() if one.tag.endswith("text")]
+    texts = [element.text or "" for element in root.iter() if element.tag.endswith("text")]
     assert any('<b a="&">' in text for text in texts)
-    assert sum(one.tag.endswith("circle") for one in root.iter()) == 2
+    assert sum(element.tag.endswith("circle") for element in root.iter()) == 2
     assert "http" not in svg.replace("http://www.w3.org/2000/svg", "")
 
 

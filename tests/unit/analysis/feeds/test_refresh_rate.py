@@ -1,4 +1,4 @@
-"""How often a live picture is renewed: lively while anything happens, seldom in quiet times."""
+"""The live feed polls often while the cluster is busy and rarely while it is idle."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ QUIET_MS = BEGAN_MS + IDLE_AFTER_MS
 
 
 def test_rounds_begin_together_on_the_clock_and_seldom_when_nothing_happens() -> None:
-    pace = PollSchedule(BEGAN_MS)
-    nearly = BEGAN_MS + BUSY_INTERVAL_MS - POLL_GAP_MIN_MS + 1
+    schedule = PollSchedule(BEGAN_MS)
+    almost_due_ms = BEGAN_MS + BUSY_INTERVAL_MS - POLL_GAP_MIN_MS + 1
     for now_ms, wait_ms in (
         (BEGAN_MS, BUSY_INTERVAL_MS),
         (BEGAN_MS + 400, 600),
-        (nearly, POLL_GAP_MIN_MS - 1 + BUSY_INTERVAL_MS),
+        (almost_due_ms, POLL_GAP_MIN_MS - 1 + BUSY_INTERVAL_MS),
         (QUIET_MS, IDLE_INTERVAL_MS),
         (QUIET_MS + 500, IDLE_INTERVAL_MS - 500),
     ):
-        assert pace.next_poll_delay_s(now_ms) == pytest.approx(wait_ms / 1000)
+        assert schedule.next_poll_delay_s(now_ms) == pytest.approx(wait_ms / 1000)
 
 
 def test_no_paint_comes_between_the_answers_of_a_round() -> None:
@@ -57,10 +57,10 @@ def test_no_paint_comes_between_the_answers_of_a_round() -> None:
 def test_the_first_news_after_a_quiet_time_is_told_apart_and_routine_is_none(
     kind: str, said: dict[str, Any], is_news: bool
 ) -> None:
-    pace, event = PollSchedule(BEGAN_MS), NodeEvent(BEGAN_MS, "n1", 1, 1, kind, said)
-    assert pace.on_event(event, QUIET_MS) is is_news
-    assert pace.is_idle(QUIET_MS) is not is_news
-    assert not pace.on_event(event, QUIET_MS + 1) or not is_news
+    schedule, event = PollSchedule(BEGAN_MS), NodeEvent(BEGAN_MS, "n1", 1, 1, kind, said)
+    assert schedule.on_event(event, QUIET_MS) is is_news
+    assert schedule.is_idle(QUIET_MS) is not is_news
+    assert not schedule.on_event(event, QUIET_MS + 1) or not is_news
 
 
 @pytest.mark.parametrize(
@@ -77,7 +77,7 @@ def test_the_first_news_after_a_quiet_time_is_told_apart_and_routine_is_none(
 def test_an_answer_that_tells_of_something_going_on_keeps_it_lively(
     said: dict[str, Any], is_quiet: bool
 ) -> None:
-    pace = PollSchedule(BEGAN_MS)
-    answer = {"at_ms": BEGAN_MS, "node": "n1", "rtt_ms": 1.0, "snapshot": {}, **said}
-    pace.on_response(msgspec.convert(answer, NodeResponse), QUIET_MS)
-    assert pace.is_idle(QUIET_MS) is is_quiet
+    schedule = PollSchedule(BEGAN_MS)
+    response = {"at_ms": BEGAN_MS, "node": "n1", "rtt_ms": 1.0, "snapshot": {}, **said}
+    schedule.on_response(msgspec.convert(response, NodeResponse), QUIET_MS)
+    assert schedule.is_idle(QUIET_MS) is is_quiet

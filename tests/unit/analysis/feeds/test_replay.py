@@ -1,4 +1,4 @@
-"""What was recorded is seen again, at any moment of it."""
+"""Recording a feed and replaying it from any point in time."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from tests.unit.analysis.model.scripted_cluster import (
 
 
 class Watcher:
-    """A sink that reduces."""
+    """A feed sink that reduces observations into a view and counts seeks."""
 
     view = ClusterView()
     jumps = 0
@@ -43,13 +43,15 @@ class Watcher:
 
 
 def story() -> list[Observation]:
-    told = all_up()
+    observations = all_up()
     for second in range(2, 200):
         at_ms = BEGAN_MS + second * 1000
-        told += [answered(name, at_ms, keys=second) for name in NAMES[1:]]
-        told.append(silent("n1", at_ms))
-        told.append(event("n2", second, "hint_stored", at_ms=at_ms, target="n1", queued=second))
-    return [*told, put_seen("k", BEGAN_MS + 200_000, n4="n1")]
+        observations += [answered(name, at_ms, keys=second) for name in NAMES[1:]]
+        observations.append(silent("n1", at_ms))
+        observations.append(
+            event("n2", second, "hint_stored", at_ms=at_ms, target="n1", queued=second)
+        )
+    return [*observations, put_seen("k", BEGAN_MS + 200_000, n4="n1")]
 
 
 def recorded(path: Path, observations: list[Observation]) -> Recording:
@@ -61,20 +63,22 @@ def recorded(path: Path, observations: list[Observation]) -> Recording:
 
 @pytest.mark.slow
 def test_a_recording_holds_every_observation_and_plays_from_any_moment(tmp_path: Path) -> None:
-    told = story()
-    recording = recorded(tmp_path / "r", told)
-    assert recording.between(0, recording.ended_ms) == told
+    observations = story()
+    recording = recorded(tmp_path / "r", observations)
+    assert recording.between(0, recording.ended_ms) == observations
     assert stat.S_IMODE((tmp_path / "r").stat().st_mode) == 0o600
-    assert len(told) > 3 * CHECKPOINT_EVERY, "or checkpoints would not be used"
+    assert len(observations) > 3 * CHECKPOINT_EVERY, "or checkpoints would not be used"
     for second in (0, 1, 5, 64, 150, 300):
         moment_ms = BEGAN_MS + second * 1000
-        expected = view_after(*(one for one in told if one.at_ms <= moment_ms))
+        expected = view_after(
+            *(observation for observation in observations if observation.at_ms <= moment_ms)
+        )
         assert recording.view_at(moment_ms) == expected
 
-    feed, watcher = ReplayFeed(recording, clock=lambda: 0), Watcher()
+    feed, sink = ReplayFeed(recording, clock=lambda: 0), Watcher()
 
     async def play() -> None:
-        task = asyncio.create_task(feed.run(watcher))
+        task = asyncio.create_task(feed.run(sink))
         await asyncio.sleep(0)
         feed.advance(3000)
         feed.seek(BEGAN_MS + 100_000)
@@ -83,8 +87,8 @@ def test_a_recording_holds_every_observation_and_plays_from_any_moment(tmp_path:
 
     asyncio.run(play())
     assert feed.position_ms == BEGAN_MS + 101_000
-    assert watcher.jumps == 2, "to the beginning, and where it was sent"
-    assert watcher.view == recording.view_at(BEGAN_MS + 101_000)
+    assert sink.jumps == 2, "to the beginning, and where it was sent"
+    assert sink.view == recording.view_at(BEGAN_MS + 101_000)
     feed.seek(0)
     assert feed.position_ms == BEGAN_MS
     feed.advance(10**9)
@@ -102,9 +106,9 @@ def test_the_rate_of_events_is_bounded_and_what_is_left_out_is_counted(tmp_path:
 def test_a_recording_that_was_cut_off_ends_at_its_last_whole_line(tmp_path: Path) -> None:
     recorded(tmp_path / "r", all_up())
     (tmp_path / "r").write_bytes((tmp_path / "r").read_bytes()[:-20])
-    cut_off = read_recording(tmp_path / "r")
-    assert cut_off.between(0, cut_off.ended_ms) == all_up()[:-1]
-    assert cut_off.is_truncated
+    truncated = read_recording(tmp_path / "r")
+    assert truncated.between(0, truncated.ended_ms) == all_up()[:-1]
+    assert truncated.is_truncated
 
 
 HEAD = b'{"format":"kvctl-recording","version":1,"cluster":"demo","began_ms":1}\n'
@@ -139,11 +143,11 @@ def test_an_existing_file_is_never_recorded_over(tmp_path: Path) -> None:
 def test_a_full_disk_ends_the_recording_and_nothing_else(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def full(descriptor: int, data: bytes) -> int:
+    def fail_with_disk_full(descriptor: int, data: bytes) -> int:
         raise OSError(28, "No space left on device")
 
     with FeedRecorder(tmp_path / "r", cluster="demo", began_ms=BEGAN_MS) as recorder:
-        monkeypatch.setattr(os, "write", full)
+        monkeypatch.setattr(os, "write", fail_with_disk_full)
         for name in ("n1", "n2"):
             recorder.record(answered(name, BEGAN_MS))
     assert recorder.problem == "recording stopped: No space left on device"

@@ -1,4 +1,4 @@
-"""Observations for tests: a cluster of five nodes, and what its nodes might say."""
+"""Factories for observations of a five-node cluster."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ NAMES = ("n1", "n2", "n3", "n4", "n5")
 
 
 def ring_of(names: tuple[str, ...] = NAMES, *, n: int = 3, partitions: int = 64) -> PartitionMap:
-    """A ring of equal nodes."""
+    """Return a ring of nodes with equal capacity."""
     return first_ring([RingNode(name) for name in names], partitions=partitions, n=n)
 
 
@@ -42,17 +42,17 @@ def cluster_seen(
     at_ms: int = BEGAN_MS,
     cluster_id: str = "",
 ) -> ClusterObservation:
-    """What a feed tells first."""
+    """Return the cluster description that a feed emits first."""
     nodes = tuple(
-        DeclaredNode(name, endpoint=f"tcp://127.0.0.1:{7000 + place}", zone="", capacity=1.0)
-        for place, name in enumerate(names)
+        DeclaredNode(name, endpoint=f"tcp://127.0.0.1:{7000 + index}", zone="", capacity=1.0)
+        for index, name in enumerate(names)
     )
     ring = ring_of(names, n=n).to_document()
     return ClusterObservation(at_ms, "demo", nodes, ring, n, r, w, mode, cluster_id)
 
 
 def beliefs(names: tuple[str, ...] = NAMES, *, age_ms: int = 400, **states: str) -> dict[str, Any]:
-    """A row of the belief matrix; everybody is up but those in `states`."""
+    """Return one node's liveness view, in which every node not named in `states` is up."""
     return {
         name: {
             "state": states.get(name, "up"),
@@ -67,8 +67,8 @@ def beliefs(names: tuple[str, ...] = NAMES, *, age_ms: int = 400, **states: str)
 
 
 def answered(node: str, at_ms: int, **changes: Any) -> NodeResponse:
-    """An answer. `changes` go into the snapshot, but those that `NodeResponse` has itself."""
-    own = {
+    """Return a node's response, with `changes` applied to its own fields or to its snapshot."""
+    response_fields = {
         name: tuple(changes.pop(name))
         for name in ("hints", "repair", "faults", "operations")
         if isinstance(changes.get(name), list)
@@ -95,12 +95,17 @@ def answered(node: str, at_ms: int, **changes: Any) -> NodeResponse:
         "transport": {"peers": {"messages_in": 900}, "clients": {"messages_in": 100}},
     }
     snapshot.update(changes)
-    said = {"at_ms": at_ms, "node": node, "rtt_ms": 1.5, "snapshot": snapshot, **own}
-    return msgspec.convert(said, NodeResponse)
+    document = {
+        "at_ms": at_ms,
+        "node": node,
+        "rtt_ms": 1.5,
+        "snapshot": snapshot,
+        **response_fields,
+    }
+    return msgspec.convert(document, NodeResponse)
 
 
 def silent(node: str, at_ms: int, word: ProcessStatus = ProcessStatus.DEAD) -> NodeSilent:
-    """No answer."""
     return NodeSilent(at_ms, node, word)
 
 
@@ -114,23 +119,23 @@ def event(
     after: Mapping[str, int] = {},
     **fields: Any,
 ) -> NodeEvent:
-    """An event in the generation `own`, after so many events of others."""
+    """Return an event whose trace clock includes the other nodes' counters in `after`."""
     return NodeEvent(at_ms, node, own, seq, kind, fields, {**after, node: seq})
 
 
 def put_seen(key: str, at_ms: int, **hinted: str) -> OperationObservation:
-    """A put that two nodes acknowledged."""
-    asked = ("n1", "n2", *(hinted or ("n3",)))
-    return OperationObservation(at_ms, "put", key, "n1", ("n1", "n2"), hinted, "ok", 2.5, asked)
+    """Return an observation of a put that two nodes acknowledged."""
+    contacted = ("n1", "n2", *(hinted or ("n3",)))
+    return OperationObservation(at_ms, "put", key, "n1", ("n1", "n2"), hinted, "ok", 2.5, contacted)
 
 
 def all_up(at_ms: int = BEGAN_MS + 1000) -> list[Observation]:
-    """A cluster in which every node answers."""
+    """Return the observations of a cluster in which every node responds."""
     return [cluster_seen(), *(answered(name, at_ms) for name in NAMES)]
 
 
 def cut_fault(*links: tuple[str, str], hits: int = 0, id: str = "f1") -> dict[str, Any]:
-    """A fault that lets nothing pass on these links, as a node reports it."""
+    """Return a node's report of a fault that drops all traffic on `links`."""
     return {
         "id": id,
         "kind": "partition",
@@ -143,7 +148,7 @@ def cut_fault(*links: tuple[str, str], hits: int = 0, id: str = "f1") -> dict[st
 
 
 def view_after(*observations: Observation) -> ClusterView:
-    """The view that these lead to."""
+    """Return the view that results from reducing `observations` in order."""
     view = ClusterView()
     for observation in observations:
         view = reduce(view, observation)

@@ -1,4 +1,4 @@
-"""One word per node, from facts and beliefs; and the way of a key."""
+"""Deriving node conditions from process status and liveness views, and routing keys."""
 
 from __future__ import annotations
 
@@ -41,27 +41,27 @@ def test_a_silent_node_is_what_its_process_shows(word: ProcessStatus, condition:
 
 
 def test_a_node_is_suspect_if_most_of_its_living_peers_doubt_it() -> None:
-    doubting = ("n1", "n2", "n4")
-    told = [answered(name, LATER_MS, members=beliefs(n3="down")) for name in doubting]
-    dead = [silent(name, LATER_MS + 1000) for name in doubting]
-    for seen, condition in (
-        (told[:2], Condition.UP),
-        (told, Condition.SUSPECT),
-        ([*told, *dead], Condition.UP),  # what dead nodes believed counts no more
+    observers = ("n1", "n2", "n4")
+    responses = [answered(name, LATER_MS, members=beliefs(n3="down")) for name in observers]
+    dead = [silent(name, LATER_MS + 1000) for name in observers]
+    for observations, condition in (
+        (responses[:2], Condition.UP),
+        (responses, Condition.SUSPECT),
+        ([*responses, *dead], Condition.UP),  # dead nodes' liveness views are ignored
     ):
-        assert node_conditions(view_after(*all_up(), *seen))["n3"] is condition
+        assert node_conditions(view_after(*all_up(), *observations))["n3"] is condition
 
 
 @pytest.mark.parametrize("is_injected", [True, False])
 def test_a_node_that_is_cut_off_stands_out_and_the_others_are_up(is_injected: bool) -> None:
-    links = [link for one in NAMES if one != "n2" for link in (("n2", one), (one, "n2"))]
+    links = [link for peer in NAMES if peer != "n2" for link in (("n2", peer), (peer, "n2"))]
     faults = [cut_fault(*links)] * is_injected
-    sees = {name: beliefs(n2="down") for name in NAMES}
-    sees["n2"] = beliefs(**{name: "down" for name in NAMES if name != "n2"})
-    told = [answered(name, LATER_MS, members=sees[name], faults=faults) for name in NAMES]
-    view = view_after(*all_up(), *told)
-    ill = Condition.CUT if is_injected else Condition.SUSPECT
-    assert node_conditions(view) == {**dict.fromkeys(NAMES, Condition.UP), "n2": ill}
+    liveness = {name: beliefs(n2="down") for name in NAMES}
+    liveness["n2"] = beliefs(**{name: "down" for name in NAMES if name != "n2"})
+    responses = [answered(name, LATER_MS, members=liveness[name], faults=faults) for name in NAMES]
+    view = view_after(*all_up(), *responses)
+    expected = Condition.CUT if is_injected else Condition.SUSPECT
+    assert node_conditions(view) == {**dict.fromkeys(NAMES, Condition.UP), "n2": expected}
     assert median_phis(view) == {**dict.fromkeys(NAMES, 0.2), "n2": 9.0}
 
 
@@ -80,33 +80,36 @@ def test_a_live_picture_grows_stale_and_a_replay_does_not() -> None:
     assert not is_stale(FeedKind.LIVE, ClusterView(), late_ms), "nothing was shown yet"
 
 
-# ------------------------------------------------------------------ the way of a key
+# ------------------------------------------------------------------ key routing
 
 
 @pytest.mark.parametrize("mode", ["sloppy", "strict"])
 def test_a_key_walks_to_its_owners_and_past_those_that_are_down(mode: str) -> None:
     quorum = {"n": 3, "r": 2, "w": 2, "mode": mode}
-    told = [cluster_seen(mode=mode), *(answered(one, LATER_MS, quorum=quorum) for one in NAMES)]
-    walk = walk_key(view_after(*told), "user:1")
+    observations = [
+        cluster_seen(mode=mode),
+        *(answered(name, LATER_MS, quorum=quorum) for name in NAMES),
+    ]
+    walk = walk_key(view_after(*observations), "user:1")
     assert walk is not None and walk_key(ClusterView(), "user:1") is None
     assert [slot.node for slot in walk.slots] == list(walk.primaries)
     assert sorted(walk.primaries + walk.fallbacks) == list(NAMES)
-    away = walk.primaries[0]
-    without = walk_key(view_after(*told, silent(away, LATER_MS + 1)), "user:1")
-    assert without is not None and without.slots[0].primary == away
-    assert without.slots[0].node == (walk.fallbacks[0] if mode == "sloppy" else None)
+    down_node = walk.primaries[0]
+    degraded_walk = walk_key(view_after(*observations, silent(down_node, LATER_MS + 1)), "user:1")
+    assert degraded_walk is not None and degraded_walk.slots[0].primary == down_node
+    assert degraded_walk.slots[0].node == (walk.fallbacks[0] if mode == "sloppy" else None)
 
 
 def test_a_stand_in_is_of_the_same_data_center() -> None:
-    seen = cluster_seen()
-    centers = {name: "b" if name in ("n4", "n5") else "a" for name in NAMES}
-    nodes = tuple(replace(one, dc=centers[one.name]) for one in seen.nodes)
-    up = [replace(seen, nodes=nodes), *all_up()[1:]]
+    cluster = cluster_seen()
+    dcs = {name: "b" if name in ("n4", "n5") else "a" for name in NAMES}
+    nodes = tuple(replace(entry, dc=dcs[entry.name]) for entry in cluster.nodes)
+    up = [replace(cluster, nodes=nodes), *all_up()[1:]]
     for key in map(str, range(20)):
         walk = walk_key(view_after(*up), key)
         assert walk is not None
-        away = walk.primaries[0]
-        without = walk_key(view_after(*up, silent(away, LATER_MS)), key)
-        assert without is not None
-        [slot] = [one for one in without.slots if one.primary == away]
-        assert slot.node is None or centers[slot.node] == centers[away]
+        down_node = walk.primaries[0]
+        degraded_walk = walk_key(view_after(*up, silent(down_node, LATER_MS)), key)
+        assert degraded_walk is not None
+        [slot] = [entry for entry in degraded_walk.slots if entry.primary == down_node]
+        assert slot.node is None or dcs[slot.node] == dcs[down_node]

@@ -1,4 +1,4 @@
-"""What each observation changes in the view."""
+"""Reducing observations into a cluster view."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def observations() -> st.SearchStrategy[Observation]:
     return st.one_of(
         st.builds(answered, nodes, times, keys=st.integers(0, 9), hints=hints),
         st.builds(silent, nodes, times, st.sampled_from(ProcessStatus)),
-        st.builds(lambda *told: event(*told, "x"), nodes, st.integers(1, 6)),
+        st.builds(lambda *args: event(*args, "x"), nodes, st.integers(1, 6)),
         st.builds(put_seen, st.sampled_from("abc"), times),
     )
 
@@ -56,29 +56,29 @@ def test_an_observation_makes_a_new_view_and_the_same_one_again_makes_none(
 def test_what_is_older_than_what_is_known_changes_nothing() -> None:
     view = view_after(*all_up(), answered("n1", LATER_MS), event("n1", 4, "x"))
     late = (answered("n1", LATER_MS - 1, keys=1), silent("n1", LATER_MS - 1), event("n1", 3, "y"))
-    before = event("n1", 9, "an earlier life", own=0)
-    for observation in (*late, before, answered("n9", LATER_MS)):
+    old_generation = event("n1", 9, "an earlier life", own=0)
+    for observation in (*late, old_generation, answered("n9", LATER_MS)):
         assert reduce(view, observation) is view
 
 
 def test_a_queue_of_hints_drains_and_is_shown_for_a_while_after_it() -> None:
-    told = [(1, 50, 0), (2, 100, 0), (3, 80, 20), (4, 0, 0)]
-    view, seen = view_after(cluster_seen()), []
-    for second, count, delivered in told:
+    samples = [(1, 50, 0), (2, 100, 0), (3, 80, 20), (4, 0, 0)]
+    view, states = view_after(cluster_seen()), []
+    for second, count, delivered in samples:
         hints = [{"target": "n3", "count": count, "delivered": delivered}]
         view = reduce(view, answered("n4", BEGAN_MS + second * 1000, hints=hints))
         queue = view.hints["n4", "n3"]
-        seen.append((queue.latest.count, queue.drained_per_s, queue.eta_s, queue.peak[1].count))
-    assert seen == [(50, 0, None, 50), (100, 0, None, 100), (80, 20, 4, 100), (0, 0, None, 100)]
+        states.append((queue.latest.count, queue.drained_per_s, queue.eta_s, queue.peak[1].count))
+    assert states == [(50, 0, None, 50), (100, 0, None, 100), (80, 20, 4, 100), (0, 0, None, 100)]
     assert view.hints_total == 0
     assert reduce(view, answered("n4", BEGAN_MS + 63_000)).hints == view.hints
     assert reduce(view, answered("n4", BEGAN_MS + 65_000)).hints == {}
 
 
 def test_a_quorum_is_shown_as_soon_as_one_node_tells_it() -> None:
-    said = {"n": 3, "r": 1, "w": 3, "mode": "strict"}
-    view = view_after(*all_up(), answered("n1", LATER_MS, quorum=said))
-    assert view.quorum == QuorumConfig(**said)
+    reported = {"n": 3, "r": 1, "w": 3, "mode": "strict"}
+    view = view_after(*all_up(), answered("n1", LATER_MS, quorum=reported))
+    assert view.quorum == QuorumConfig(**reported)
 
 
 # ------------------------------------------------------------------ events
@@ -91,7 +91,7 @@ def test_the_timeline_is_bounded() -> None:
     assert (len(view.events), view.events[-1].seq) == (EVENTS_MAX, EVENTS_MAX + 49)
 
 
-# ------------------------------------------------------------------ figures
+# ------------------------------------------------------------------ metrics
 
 
 @pytest.mark.parametrize(
@@ -104,8 +104,8 @@ def test_the_timeline_is_bounded() -> None:
     ids=["goes on", "restarted", "restarted and busy"],
 )
 def test_rates_are_what_changed_since_the_last_answer(later: dict[str, Any], rates: Rates) -> None:
-    told = [answered("n1", BEGAN_MS + 1000, cpu_s=1.0, turns=100)]
-    view = view_after(cluster_seen(), *told, answered("n1", BEGAN_MS + 3000, **later))
+    earlier = [answered("n1", BEGAN_MS + 1000, cpu_s=1.0, turns=100)]
+    view = view_after(cluster_seen(), *earlier, answered("n1", BEGAN_MS + 3000, **later))
     assert view.nodes["n1"].rates == rates
 
 
@@ -122,23 +122,28 @@ def test_hits_of_a_fault_are_summed_over_the_nodes_and_links_united() -> None:
 
 
 def test_operations_are_kept_in_the_order_of_time_and_once() -> None:
-    said = {"at_ms": BEGAN_MS + 5, "op": "get", "key": "k", "asked": ["n1", "n2"]}
+    reported = {"at_ms": BEGAN_MS + 5, "op": "get", "key": "k", "asked": ["n1", "n2"]}
     view = view_after(
         cluster_seen(),
         put_seen("k", BEGAN_MS + 9),
-        OperationObservation(BEGAN_MS + 9, "put", "k", "n1", ("n1", "n2")),  # by its client
-        answered("n1", LATER_MS, operations=[said]),
-        answered("n1", LATER_MS + 1, operations=[said]),
+        OperationObservation(BEGAN_MS + 9, "put", "k", "n1", ("n1", "n2")),  # client's report
+        answered("n1", LATER_MS, operations=[reported]),
+        answered("n1", LATER_MS + 1, operations=[reported]),
     )
-    assert [(one.op, one.coordinator) for one in view.operations] == [("get", "n1"), ("put", "n1")]
+    assert [(operation.op, operation.coordinator) for operation in view.operations] == [
+        ("get", "n1"),
+        ("put", "n1"),
+    ]
 
 
 def test_conflicts_are_as_many_as_the_nodes_that_answer_hold_whoever_is_away() -> None:
-    """A dead node's figure is old, and its owners' keys are held by two of three."""
-    told = {"n1": {"n1 n2 n3": 5, "n1 n4 n5": 9}, "n2": {"n1 n2 n3": 3}, "n4": {"n1 n4 n5": 2}}
-    seen = [answered(name, LATER_MS, conflicts_of=groups) for name, groups in told.items()]
-    assert view_after(cluster_seen(), *seen).conflicts == 14
-    assert view_after(cluster_seen(), *seen, silent("n1", LATER_MS + 1000)).conflicts == 5
+    """A dead node's count is stale, and the other two replicas still hold its keys."""
+    conflicts = {"n1": {"n1 n2 n3": 5, "n1 n4 n5": 9}, "n2": {"n1 n2 n3": 3}, "n4": {"n1 n4 n5": 2}}
+    responses = [
+        answered(name, LATER_MS, conflicts_of=groups) for name, groups in conflicts.items()
+    ]
+    assert view_after(cluster_seen(), *responses).conflicts == 14
+    assert view_after(cluster_seen(), *responses, silent("n1", LATER_MS + 1000)).conflicts == 5
 
 
 def test_another_cluster_of_the_same_name_begins_with_nothing() -> None:

@@ -1,4 +1,4 @@
-"""A changed configuration file: every field of it is applied and said, or refused by name."""
+"""Every change to a configuration file is either applied and reported, or rejected by name."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ CONFIG = replace(MADE, nodes=number_ports(MADE.nodes, 7000))
 
 
 def other_value(value: Any) -> Any:
-    """A value of the same type that is not this one."""
+    """Return a different value of the same type."""
     match value:
         case str():
             return value + "x"
@@ -39,12 +39,12 @@ def other_value(value: Any) -> Any:
 
 
 def changed(struct: Any, name: str) -> Any:
-    """The same, with something else in this field."""
+    """Return a copy of `struct` with a different value in the field `name`."""
     return replace(struct, **{name: other_value(getattr(struct, name))})
 
 
 def changed_files() -> Iterator[tuple[str, ClusterConfig]]:
-    """(field, a file that says something else there) for every field the schema has."""
+    """Yield (field, configuration with that field changed) for every field in the schema."""
     for field, value in msgspec.structs.asdict(CONFIG).items():
         if field == "nodes":
             for name in value[0].__struct_fields__:
@@ -60,12 +60,12 @@ def changed_files() -> Iterator[tuple[str, ClusterConfig]]:
 
 CHANGED = list(changed_files())
 TO_TRY = [(field, file) for field, file in CHANGED if field != "level"]
-"""A level requires more than one data center."""
+"""All changes except `level`, which requires more than one data center."""
 
 
 def test_every_section_of_the_schema_is_walked_through() -> None:
-    walked = {field.partition(".")[0] for field, _ in CHANGED}
-    assert set(ClusterConfig.__struct_fields__) <= walked
+    covered = {field.partition(".")[0] for field, _ in CHANGED}
+    assert set(ClusterConfig.__struct_fields__) <= covered
     assert {field for field, _ in CHANGED} >= APPLIED_AT_START
 
 
@@ -91,8 +91,8 @@ def test_a_changed_field_is_applied_and_said_or_refused_by_name(
 def test_the_level_of_a_cluster_with_data_centers_is_applied_at_the_next_start() -> None:
     config = new_config("shop", UpOptions(dc={"a": 3, "b": 3}))[0]
     file = replace(config, level="local")
-    told = ("level changed from quorum to local",)
-    assert apply_at_start(config, file, running=False) == (file, told)
+    messages = ("level changed from quorum to local",)
+    assert apply_at_start(config, file, running=False) == (file, messages)
     with pytest.raises(ConfigError, match="requires more than one data center"):
         apply_at_start(CONFIG, replace(CONFIG, level="local"), running=False)
 

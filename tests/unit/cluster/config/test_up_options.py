@@ -1,4 +1,4 @@
-"""`up` merges options with what a cluster was made with, or names the contradiction."""
+"""`up` merges options with a cluster's existing configuration, or reports the conflict."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ def test_small_clusters_get_as_many_replicas_as_nodes_and_a_majority(
 ) -> None:
     config, announcements = new_config("shop", UpOptions(nodes=nodes))
     assert config.quorum == QuorumConfig(n=n, r=majority, w=majority)
-    told = f"N={n} R={majority} W={majority}"
-    assert [told in one for one in announcements] == [True] * (nodes < 3)
+    expected = f"N={n} R={majority} W={majority}"
+    assert [expected in announcement for announcement in announcements] == [True] * (nodes < 3)
 
 
 def test_a_larger_replica_count_gets_its_own_majority_and_a_long_enough_clock() -> None:
@@ -111,7 +111,7 @@ def test_an_option_that_contradicts_the_cluster_is_refused_by_name(
 
 
 def test_options_that_repeat_what_the_cluster_has_are_fine() -> None:
-    made = UpOptions(
+    options = UpOptions(
         nodes=4,
         replicas=3,
         r=1,
@@ -124,8 +124,8 @@ def test_options_that_repeat_what_the_cluster_has_are_fine() -> None:
         zone={"n1": "a"},
         ephemeral=True,
     )
-    check_contradictions(made_with(made), made, ephemeral=True)
-    check_contradictions(made_with(made), UpOptions(), ephemeral=True)
+    check_contradictions(made_with(options), options, ephemeral=True)
+    check_contradictions(made_with(options), UpOptions(), ephemeral=True)
     check_contradictions(made_with(CENTERS), replace(CENTERS, replicas=3), ephemeral=False)
 
 

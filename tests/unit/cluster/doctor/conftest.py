@@ -1,4 +1,4 @@
-"""A home with one healthy cluster that is down."""
+"""Fixtures for a kvctl home directory with one healthy, stopped cluster."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def home(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def shop(home: Path) -> ClusterDirectory:
-    """A healthy cluster that is down."""
+    """A healthy, stopped cluster."""
     directory = cluster_directory("shop", home)
     directory.node("n1").mkdir(parents=True)
     create_keys(directory.keys, ["n1"])

@@ -1,4 +1,4 @@
-"""What the doctor finds in a home."""
+"""Helpers that run `kvctl doctor` on a home directory and assert on its findings."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ CONFIG = ClusterConfig(
     cluster_id="1" * 32,
     name="shop",
 )
-"""Its ports lie below those that kvctl and the system give to the servers of other tests."""
+"""A one-node cluster with ports below those that kvctl and the OS assign in other tests."""
 
 
 def examine(home: Path, *, fix: bool = False) -> list[DoctorFinding]:
-    """The findings about this home; other tests' leftovers elsewhere are not our business."""
+    """Return the findings for `home`, ignoring processes left by tests in other homes."""
     findings = Home(home, lock_wait_s=0.05).doctor(fix=fix)
-    return [one for one in findings if "a different KVCTL_HOME" not in one.fix]
+    return [finding for finding in findings if "a different KVCTL_HOME" not in finding.fix]
 
 
 def the_only(findings: list[DoctorFinding]) -> DoctorFinding:
@@ -29,7 +29,7 @@ def the_only(findings: list[DoctorFinding]) -> DoctorFinding:
 
 
 def assert_mended(home: Path, kind: str) -> None:
-    """The finding is reported, left alone without `fix`, mended with it, and then gone."""
+    """Assert that a finding of `kind` is reported, and disappears only after a run with `fix`."""
     finding = the_only(examine(home))
     assert (finding.kind, finding.fixable) == (kind, True)
     assert the_only(examine(home, fix=True)).fixed

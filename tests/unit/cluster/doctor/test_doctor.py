@@ -1,4 +1,4 @@
-"""The doctor finds what crashes and people leave behind, and never deletes data."""
+"""`kvctl doctor` finds problems left by crashes and manual edits, and never deletes data."""
 
 from __future__ import annotations
 
@@ -75,12 +75,12 @@ def test_what_only_a_person_can_mend_is_named_and_left_alone(
     home: Path, shop: ClusterDirectory, kind: str, file: str, text: str
 ) -> None:
     (shop.node("n1") / "data.sqlite").write_bytes(b"precious")
-    harmed = shop.path / file
-    harmed.write_text(text) if text else harmed.unlink()
+    corrupted = shop.path / file
+    corrupted.write_text(text) if text else corrupted.unlink()
     finding = the_only(examine(home, fix=True))
     assert (finding.kind, finding.fixable, finding.fixed) == (kind, False, False)
     assert (shop.node("n1") / "data.sqlite").read_bytes() == b"precious"
-    assert not text or harmed.read_text() == text
+    assert not text or corrupted.read_text() == text
 
 
 @pytest.mark.slow
@@ -90,8 +90,8 @@ def test_a_process_remembered_and_gone_is_forgotten(home: Path, shop: ClusterDir
         "shop", lambda _: ClusterRun(cluster_id=CONFIG.cluster_id, nodes={"n1": run})
     )
     assert_mended(home, "stale_process")
-    known = Registry(home).read("shop").node("n1")
-    assert (known.pid, known.wanted, known.generation) == (0, "running", 4)
+    recorded = Registry(home).read("shop").node("n1")
+    assert (recorded.pid, recorded.wanted, recorded.generation) == (0, "running", 4)
 
 
 @pytest.mark.slow
@@ -105,8 +105,8 @@ def test_a_lost_registry_is_rebuilt_from_the_nodes_disks(
         connection.execute("INSERT INTO metadata VALUES ('actor_epoch', '3', 0)")
     connection.close()
     assert_mended(home, "missing_registry")
-    known = Registry(home).read("shop").node("n1")
-    assert (known.generation, known.actor_epoch, known.wanted) == (7, 3, "stopped")
+    recorded = Registry(home).read("shop").node("n1")
+    assert (recorded.generation, recorded.actor_epoch, recorded.wanted) == (7, 3, "stopped")
 
 
 @pytest.mark.slow
@@ -115,9 +115,9 @@ def test_an_unreadable_registry_is_set_aside_and_rebuilt(
 ) -> None:
     Registry(home).path.write_bytes(b"no database, " * 100)
     shop.keys.chmod(0o755)
-    found = ["unreadable_registry", "loose_permissions"]
-    assert [one.kind for one in examine(home)] == found, "it does not hide the rest"
-    assert [one.kind for one in examine(home, fix=True)] == [*found, "missing_registry"]
+    expected = ["unreadable_registry", "loose_permissions"]
+    assert [finding.kind for finding in examine(home)] == expected, "it does not hide the rest"
+    assert [finding.kind for finding in examine(home, fix=True)] == [*expected, "missing_registry"]
     assert examine(home) == []
     assert (home / "registry.unreadable").exists()
 
@@ -139,9 +139,9 @@ def test_the_mode_of_the_home_is_left_to_whoever_made_it(
     findings = examine(home, fix=True)
     assert stat.S_IMODE(home.stat().st_mode) == mode
     assert stat.S_IMODE(shop.path.parent.stat().st_mode) == 0o700
-    left = {0o777: ["shared_home"], 0o775: ["shared_home"]}.get(mode, [])
-    assert [one.kind for one in findings] == ["loose_permissions", *left]
-    assert [one.kind for one in examine(home)] == left
+    remaining = {0o777: ["shared_home"], 0o775: ["shared_home"]}.get(mode, [])
+    assert [finding.kind for finding in findings] == ["loose_permissions", *remaining]
+    assert [finding.kind for finding in examine(home)] == remaining
 
 
 def test_what_kvctl_did_not_make_is_neither_changed_nor_deleted(home: Path) -> None:

@@ -1,4 +1,4 @@
-"""Processes that crashes and people leave behind: the doctor ends them, or leaves them alone."""
+"""Which leftover processes `kvctl doctor` stops, and which it leaves running."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ from tests.unit.cluster.doctor.findings import CONFIG, assert_mended, examine
 
 Spawn = Callable[..., subprocess.Popen[bytes]]
 EARLIER = "2" * 32
-"""The id of a cluster that was here before."""
+"""The ID of a cluster that previously used the same directory."""
 
 
 @pytest.fixture
 def spawn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Spawn]:
-    """Starts processes with a node's command line; killed at the end, for they may be paused."""
+    """Start processes with a node's command line. Teardown kills them, as they may be paused."""
     (tmp_path / "kvctl_node.py").write_text("import sys; print(flush=True); sys.stdin.read()")
-    monkeypatch.setattr(LockedState, "query_running", lambda *_: {})  # they would never answer
+    monkeypatch.setattr(LockedState, "query_running", lambda *_: {})  # fake nodes never respond
 
     def start(
         directory: ClusterDirectory, cluster_id: str = "", name: str = "n1", cwd: Path = tmp_path
@@ -74,8 +74,8 @@ def test_autoscaling_whose_process_died_is_started_again(
     assert examine(home) == [], "it stops with the cluster"
     spawn(shop)
     findings = examine(home, fix=True)
-    assert any(one.fixed and "autoscaler is enabled" in one.message for one in findings)
-    assert [one.path for one in started] == [shop.path]
+    assert any(item.fixed and "autoscaler is enabled" in item.message for item in findings)
+    assert [item.path for item in started] == [shop.path]
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_a_process_of_the_cluster_that_was_moved_from_here_is_left_alone(
     process = spawn(shop, CONFIG.cluster_id, cwd=shop.path)
     elsewhere.parent.mkdir(parents=True)
     shop.path.rename(elsewhere)
-    kinds = [one.kind for one in examine(home, fix=True)]
+    kinds = [finding.kind for finding in examine(home, fix=True)]
     assert "orphan_process" not in kinds
     assert process.poll() is None
 
@@ -118,7 +118,7 @@ def test_a_process_whose_cluster_cannot_be_told_is_left_alone(
 ) -> None:
     shop.config_path.write_text("{")
     process = spawn(shop, EARLIER)
-    assert [one.kind for one in examine(home, fix=True)] == ["unreadable_config"]
+    assert [finding.kind for finding in examine(home, fix=True)] == ["unreadable_config"]
     assert process.poll() is None
 
 
@@ -172,7 +172,7 @@ def test_a_process_of_another_home_is_only_mentioned(
     elsewhere = cluster_directory("gone", tmp_path / "elsewhere")
     process = spawn(elsewhere)
     findings = Home(home).doctor(fix=True)
-    [finding] = [one for one in findings if one.subject == str(process.pid)]
+    [finding] = [candidate for candidate in findings if candidate.subject == str(process.pid)]
     assert (finding.kind, finding.fixable) == ("orphan_process", False)
     assert process.poll() is None
 
@@ -182,9 +182,9 @@ def test_a_node_process_the_registry_does_not_know_is_remembered(
 ) -> None:
     process = spawn(shop)
     assert_mended(home, "unknown_process")
-    known = Registry(home).read("shop").node("n1")
-    assert (known.pid, known.wanted) == (process.pid, "running")
-    assert process_state(known.identity) is ProcessState.RUNNING
+    recorded = Registry(home).read("shop").node("n1")
+    assert (recorded.pid, recorded.wanted) == (process.pid, "running")
+    assert process_state(recorded.identity) is ProcessState.RUNNING
 
 
 def test_a_pause_that_nobody_lifted_is_lifted(
@@ -210,7 +210,7 @@ def test_a_pause_that_nobody_lifted_is_lifted(
 def test_a_cluster_that_was_to_stop_itself_is_stopped_with_all_beside_it(
     home: Path, shop: ClusterDirectory, spawn: Spawn, tmp_path: Path
 ) -> None:
-    """What runs beside it knows the home by another name."""
+    """The sidecar refers to the home directory through a symlink."""
     process = spawn(shop)
     node = NodeRun(
         wanted="running", pid=process.pid, started_s=start_time_s(process.pid), nonce="feed"

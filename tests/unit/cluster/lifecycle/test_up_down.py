@@ -1,4 +1,4 @@
-"""A cluster that is made beside other commands, or cannot be made."""
+"""Cluster creation that races with other commands or fails."""
 
 from __future__ import annotations
 
@@ -21,19 +21,19 @@ from kvctl_node.errors import ConfigError
 
 def test_a_cluster_that_was_purged_while_this_one_waited_is_made_anew(tmp_path: Path) -> None:
     directory = cluster_directory("shop", tmp_path)
-    waited: list[Path] = []
+    lock_attempts: list[Path] = []
 
     def lock(path: Path) -> AbstractContextManager[None]:
-        waited.append(path)
-        if len(waited) == 1:
-            directory.remove()  # by `down --purge`, which held the lock
+        lock_attempts.append(path)
+        if len(lock_attempts) == 1:
+            directory.remove()  # simulates `down --purge` holding the lock
             raise ClusterNotFoundError("there is no cluster 'shop'.")
         return hold_lock(path, wait_s=10)
 
     caller: Any = SimpleNamespace(lock=lock)
-    with _open_or_create(directory, UpOptions(nodes=1), caller) as (held, is_new, _):
-        assert is_new and held.config.names == ("n1",)
-    assert len(waited) == 2 and directory.exists()
+    with _open_or_create(directory, UpOptions(nodes=1), caller) as (state, is_new, _):
+        assert is_new and state.config.names == ("n1",)
+    assert len(lock_attempts) == 2 and directory.exists()
 
 
 def test_a_cluster_that_cannot_be_made_leaves_no_directory(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""What is done to a cluster of an earlier version before its nodes start; no process runs here."""
+"""Upgrading an earlier release's data before the nodes start. No processes run here."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ NODES = ("n1", "n2", "n3", "n4")
 
 @pytest.fixture
 def directory(tmp_path: Path) -> ClusterDirectory:
-    """A cluster of version 0.1.0. It was unpacked, so its files are younger than they should be."""
+    """A 0.1.0 cluster. Unpacking gave its files new timestamps, so it looks like a copy."""
     return ClusterDirectory(unpack(4, tmp_path) / "clusters" / "shop")
 
 
 def make_original(directory: ClusterDirectory) -> None:
-    """Have the nodes' databases note their disks as they are now: nobody copied them."""
+    """Record the current disk markers in each database, so the nodes do not look copied."""
     for name in NODES:
-        home = directory.node(name)
-        noted = str((home / "disk.mark").stat().st_ctime_ns).encode()
-        with sqlite3.connect(home / "data.sqlite") as database:
-            row = (noted, metadata_checksum("disk_mark", noted))
+        node_directory = directory.node(name)
+        marker = str((node_directory / "disk.mark").stat().st_ctime_ns).encode()
+        with sqlite3.connect(node_directory / "data.sqlite") as database:
+            row = (marker, metadata_checksum("disk_mark", marker))
             database.execute(
                 "UPDATE metadata SET (value, checksum) = (?, ?) WHERE name = 'disk_mark'", row
             )
@@ -49,14 +49,14 @@ def test_who_waits_for_long_is_told_how_far_it_is(
 ) -> None:
     make_original(directory)
     monkeypatch.setattr(upgrade, "PROGRESS_INTERVAL_S", 0.0)
-    told: list[str] = []
-    upgrade_data(held(directory, told), NODES)
-    *progress, last = told
-    shares = [int(line.split()[-1].removesuffix("%")) for line in progress]
+    messages: list[str] = []
+    upgrade_data(held(directory, messages), NODES)
+    *progress, last = messages
+    percentages = [int(line.split()[-1].removesuffix("%")) for line in progress]
     assert progress[0].startswith(f"upgrading data to storage format {FORMAT_VERSION}: ")
-    assert shares == sorted(shares)
-    assert shares[0] < 10
-    assert shares[-1] > 50
+    assert percentages == sorted(percentages)
+    assert percentages[0] < 10
+    assert percentages[-1] > 50
     assert last == f"upgraded the data on n1, n2, n3, n4 from storage format 4 to {FORMAT_VERSION}"
     assert not list(directory.path.rglob("*-shm"))
 

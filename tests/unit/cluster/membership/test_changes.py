@@ -1,4 +1,4 @@
-"""Changes of members as people ask for them, and who may be ended after one."""
+"""Requesting membership changes, and deciding which nodes can be removed afterward."""
 
 from __future__ import annotations
 
@@ -44,9 +44,9 @@ BEGUN = PlanAnswer(epoch=3, version="3-a", shares={}, moves=1, keys=0, bytes=0)
 
 
 def test_new_servers_take_the_next_free_names() -> None:
-    wanted = bootstrap_request(CONFIG, ["east"], count=3, capacity=0.5, zone="c")
-    assert [one.name for one in wanted.joining] == ["east", "n3", "n5"]
-    assert {(one.capacity, one.zone) for one in wanted.joining} == {(0.5, "c")}
+    change = bootstrap_request(CONFIG, ["east"], count=3, capacity=0.5, zone="c")
+    assert [node.name for node in change.joining] == ["east", "n3", "n5"]
+    assert {(node.capacity, node.zone) for node in change.joining} == {(0.5, "c")}
 
 
 def test_a_name_that_is_taken_and_one_that_is_none_are_refused() -> None:
@@ -61,14 +61,14 @@ def test_a_name_that_is_taken_and_one_that_is_none_are_refused() -> None:
 
 
 def test_a_replacement_is_like_what_it_replaces() -> None:
-    wanted = replacement_request(CONFIG, "n2")
-    [new] = wanted.joining
+    change = replacement_request(CONFIG, "n2")
+    [new] = change.joining
     assert (new.name, new.capacity, new.zone) == ("n3", 2.0, "b")
-    assert wanted.request().remove == ("n2",)
+    assert change.request().remove == ("n2",)
 
 
 def test_a_plan_is_named_after_the_map_and_the_change() -> None:
-    wishes = [
+    changes = [
         bootstrap_request(CONFIG),
         bootstrap_request(CONFIG, capacity=2.0),
         decommission_request(CONFIG, ["n1"]),
@@ -76,8 +76,10 @@ def test_a_plan_is_named_after_the_map_and_the_change() -> None:
         replacement_request(CONFIG, "n1"),
         reweight_request(CONFIG, {"n1": 2.0}),
     ]
-    versions = [wish.plan_version("3-a") for wish in wishes]
-    assert len(set(versions)) == len(wishes) and all(one.startswith("3-a-") for one in versions)
+    versions = [change.plan_version("3-a") for change in changes]
+    assert len(set(versions)) == len(changes) and all(
+        version.startswith("3-a-") for version in versions
+    )
     assert bootstrap_request(CONFIG).plan_version("3-a") == versions[0]
 
 
@@ -93,18 +95,18 @@ def test_a_plan_for_something_else_is_not_carried_out(
 ) -> None:
     monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
     monkeypatch.setattr(propose, "plan_change", lambda *_: BEGUN)
-    held: Any = SimpleNamespace(directory=None, config=CONFIG)
+    state: Any = SimpleNamespace(directory=None, config=CONFIG)
     with pytest.raises(ContradictionError, match=why):
-        begin_change(held, bootstrap_request(CONFIG), version, timeout_s=1)
+        begin_change(state, bootstrap_request(CONFIG), version, timeout_s=1)
 
 
 def test_why_a_new_server_got_no_place_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
     monkeypatch.setattr(propose, "plan_change", lambda *_: BEGUN)
     monkeypatch.setattr(propose, "find_ports", Mock(side_effect=PortTakenError("no port.")))
-    held: Any = SimpleNamespace(directory=None, config=CONFIG, save=Mock())
+    state: Any = SimpleNamespace(directory=None, config=CONFIG, save=Mock())
     with pytest.raises(PortTakenError):
-        begin_change(held, bootstrap_request(CONFIG), None, timeout_s=1)
+        begin_change(state, bootstrap_request(CONFIG), None, timeout_s=1)
 
 
 @pytest.mark.parametrize(
@@ -115,31 +117,33 @@ def test_new_disks_are_admitted_by_force_only_if_no_vote_can_and_by_a_node_in_no
     wiped: tuple[str, ...], in_doubt: bool, asked: str
 ) -> None:
     standing = dict.fromkeys(NAMES[:3], "voter")
-    answers = {name: answer(name, standing=standing) for name in standing}
+    responses = {name: answer(name, standing=standing) for name in standing}
     for name in wiped:
-        answers[name] = answer(name, standing=standing, uuid=f"new {name}", in_doubt=in_doubt)
-    assert admission_coordinator(answers) == asked
+        responses[name] = answer(name, standing=standing, uuid=f"new {name}", in_doubt=in_doubt)
+    assert admission_coordinator(responses) == asked
 
 
 def test_who_left_is_kept_until_most_members_know() -> None:
     gone = answer("n3", epoch=5, removed=True)
-    slow = {name: answer(name, epoch=4) for name in ("n1", "n2", "n3")}
-    assert not list(removable_nodes(NAMES[:3], slow)), "all are members"
-    only_it_knows = {**slow, "n4": answer("n3", epoch=5, removed=True)}
-    assert list(removable_nodes(NAMES, only_it_knows)) == []
-    most_know = {name: answer(name, epoch=5) for name in ("n1", "n2")}
-    assert list(removable_nodes(NAMES, most_know)) == ["n4"], "it is dead, too"
-    assert list(removable_nodes(NAMES, most_know | {"n4": gone})) == ["n4"]
-    it_may = {**only_it_knows, "n4": answer("n3", epoch=5, removed=True, may_stop=True)}
-    assert list(removable_nodes(NAMES, it_may)) == ["n4"]
+    outdated = {name: answer(name, epoch=4) for name in ("n1", "n2", "n3")}
+    assert not list(removable_nodes(NAMES[:3], outdated)), "all are members"
+    only_n4_knows = {**outdated, "n4": answer("n3", epoch=5, removed=True)}
+    assert list(removable_nodes(NAMES, only_n4_knows)) == []
+    majority_knows = {name: answer(name, epoch=5) for name in ("n1", "n2")}
+    assert list(removable_nodes(NAMES, majority_knows)) == ["n4"], "it is dead, too"
+    assert list(removable_nodes(NAMES, majority_knows | {"n4": gone})) == ["n4"]
+    n4_may_stop = {**only_n4_knows, "n4": answer("n3", epoch=5, removed=True, may_stop=True)}
+    assert list(removable_nodes(NAMES, n4_may_stop)) == ["n4"]
 
 
 def test_who_is_no_member_is_kept_while_the_nodes_vote_on_the_next_map() -> None:
-    """That map may name it. The vote of a node that is behind is about a map that is decided."""
-    most = {name: answer(name, epoch=5) for name in ("n1", "n2")}
-    voting = most | {"n3": answer("n3", epoch=5, voting=True)}
+    """The next topology may include the node. A lagging node's vote is already decided."""
+    majority = {name: answer(name, epoch=5) for name in ("n1", "n2")}
+    voting = majority | {"n3": answer("n3", epoch=5, voting=True)}
     assert list(removable_nodes(NAMES, voting)) == []
-    assert list(removable_nodes(NAMES, most | {"n3": answer("n3", epoch=4, voting=True)})) == ["n4"]
+    assert list(removable_nodes(NAMES, majority | {"n3": answer("n3", epoch=4, voting=True)})) == [
+        "n4"
+    ]
     left = answer("n3", epoch=5, removed=True, may_stop=True)
     assert list(removable_nodes(NAMES, voting | {"n4": left})) == ["n4"]
 
@@ -147,8 +151,8 @@ def test_who_is_no_member_is_kept_while_the_nodes_vote_on_the_next_map() -> None
 def test_a_change_is_not_through_while_the_nodes_vote_on_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Else nobody would end the node that is to leave."""
-    nodes = Mock(names=NAMES, told=lambda _: {"n1": answer("n1", voting=True)})
+    """Otherwise nothing would stop the decommissioned node afterward."""
+    nodes = Mock(names=NAMES, broadcast=lambda _: {"n1": answer("n1", voting=True)})
     monkeypatch.setattr(Members, "_admin_client", lambda _: nullcontext(nodes))
     monkeypatch.setattr(Members, "_lock", lambda _: pytest.fail("it is too early to tidy up"))
     with pytest.raises(WaitTimeoutError):
@@ -160,11 +164,11 @@ def test_members_that_were_given_up_need_not_know_who_left() -> None:
 
 
 class BusyNodes:
-    """Nodes that answer only now and then, and who was left behind to see the change through."""
+    """A fake admin client with scripted responses that also records spawned finalizers."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, answers: Iterator[dict[str, Any]]) -> None:
         self.names = ("n1", "n2", "n3")
-        self.centers = dict.fromkeys(self.names, "")
+        self.dcs = dict.fromkeys(self.names, "")
         self.left_behind: list[object] = []
         self._answers = answers
         directory: Any = SimpleNamespace(exists=lambda: True, load=lambda: CONFIG)
@@ -181,14 +185,14 @@ class BusyNodes:
         monkeypatch.setattr(members_module, "force_lost", self._declare_lost)
         monkeypatch.setattr(members_module, "POLL_INTERVAL_S", 0.0)
 
-    def told(self, *_: object) -> dict[str, Any]:
+    def broadcast(self, *_: object) -> dict[str, Any]:
         return next(self._answers)
 
-    ask_all = told
+    query_all = broadcast
 
     def _declare_lost(self, held: Any, _: object, names: list[str], **__: object) -> None:
         self.given_up += names
-        held.config = ClusterConfig(nodes=tuple(one for one in CONFIG.nodes if one.name != "n4"))
+        held.config = ClusterConfig(nodes=tuple(node for node in CONFIG.nodes if node.name != "n4"))
 
 
 def test_a_change_is_followed_through_a_moment_without_answers(
@@ -199,7 +203,7 @@ def test_a_change_is_followed_through_a_moment_without_answers(
     done = {name: answer(name, epoch=6, members=members) for name in ("n1", "n2")}
     nodes = BusyNodes(monkeypatch, iter([moving, {}, {}, done, {}, done]))
     change = reweight_request(CONFIG, {"n1": 2.0})
-    phases = [one.phase for one in nodes.members.follow(change, BEGUN, timeout_s=9)]
+    phases = [progress.phase for progress in nodes.members.follow(change, BEGUN, timeout_s=9)]
     assert phases == ["pending", "stable"]
 
 
@@ -216,27 +220,27 @@ def test_a_server_stays_if_the_nodes_may_yet_decide_that_it_joins(
     monkeypatch: pytest.MonkeyPatch, phase: str
 ) -> None:
     discarded: list[str] = []
-    held: Any = SimpleNamespace(config=CONFIG, directory=None, save=Mock(), remember_of=Mock())
+    state: Any = SimpleNamespace(config=CONFIG, directory=None, save=Mock(), update_nodes=Mock())
     monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
     monkeypatch.setattr(propose, "plan_change", lambda *_: BEGUN)
     monkeypatch.setattr(propose, "_connect_new_nodes", lambda *_: None)
     monkeypatch.setattr(propose, "start_new_nodes", lambda *_, **__: {})
-    ends = "_wait_for_decision" if phase == "asks" else "start_new_servers"
-    monkeypatch.setattr(propose, ends, Mock(side_effect=KeyboardInterrupt))
+    interrupted_step = "_wait_for_decision" if phase == "asks" else "start_new_nodes"
+    monkeypatch.setattr(propose, interrupted_step, Mock(side_effect=KeyboardInterrupt))
     monkeypatch.setattr(propose, "discard_node", lambda _, name, **__: discarded.append(name))
     with pytest.raises(KeyboardInterrupt):
-        begin_change(held, MembershipChange(joining=(NodeSpec("n4"),)), None, timeout_s=1)
+        begin_change(state, MembershipChange(joining=(NodeSpec("n4"),)), None, timeout_s=1)
     assert discarded == ([] if phase == "asks" else ["n4"])
     proposals = [call(["n4"], proposed_epoch=BEGUN.epoch + 1)] if phase == "asks" else []
-    assert held.update_nodes.call_args_list == proposals
+    assert state.update_nodes.call_args_list == proposals
 
 
 def test_whoever_is_interrupted_while_the_nodes_decide_leaves_it_going(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    late = Mock(side_effect=WaitTimeoutError("the nodes did not agree."))
+    time_out = Mock(side_effect=WaitTimeoutError("the nodes did not agree."))
     nodes = BusyNodes(monkeypatch, iter([{"n1": answer("n1")}] * 2))
-    monkeypatch.setattr(members_module, "begin_change", late)
+    monkeypatch.setattr(members_module, "begin_change", time_out)
     with pytest.raises(WaitTimeoutError):
         nodes.members.begin(decommission_request(CONFIG, ["n4"]))
     assert nodes.left_behind, "nobody would end n4"
@@ -246,10 +250,10 @@ def test_who_waits_in_vain_to_give_members_up_hears_that_it_may_yet_happen(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(propose, "stop_nodes", Mock())
-    nodes = Mock(names=NAMES[:3], told=lambda _: {"n1": answer("n1")})
-    with pytest.raises(WaitTimeoutError) as late:
+    nodes = Mock(names=NAMES[:3], broadcast=lambda _: {"n1": answer("n1")})
+    with pytest.raises(WaitTimeoutError) as caught:
         propose.declare_lost(Mock(), nodes, ["n2", "n3"], timeout_s=0)
-    assert "keep retrying" in late.value.hint
+    assert "keep retrying" in caught.value.hint
 
 
 def test_a_node_that_learns_a_map_just_now_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -261,7 +265,7 @@ def test_a_node_that_learns_a_map_just_now_is_asked_again(monkeypatch: pytest.Mo
             raise UnavailableError("n1 refuses.", hint)
         return dict.fromkeys(asked, BEGUN)
 
-    nodes: Any = SimpleNamespace(names=("n1", "n2"), centers={"n1": "", "n2": ""}, ask=ask)
+    nodes: Any = SimpleNamespace(names=("n1", "n2"), dcs={"n1": "", "n2": ""}, query=ask)
     assert plan_change(nodes, ChangeRequest()) is BEGUN
     with pytest.raises(UnavailableError):
         plan_change(nodes, ChangeRequest())
@@ -270,24 +274,24 @@ def test_a_node_that_learns_a_map_just_now_is_asked_again(monkeypatch: pytest.Mo
 def test_a_change_waits_for_the_one_that_is_under_way(monkeypatch: pytest.MonkeyPatch) -> None:
     quiet = {"n1": answer("n1")}
     moving = {"n1": answer("n1", phase="pending", pending=True)}
-    looks = iter([moving, moving, quiet])
-    nodes = BusyNodes(monkeypatch, looks)
+    polls = iter([moving, moving, quiet])
+    nodes = BusyNodes(monkeypatch, polls)
     assert nodes.members.begin(reweight_request(CONFIG, {"n1": 2.0})) is BEGUN
-    assert next(looks, None) is None, "it began amid another change"
+    assert next(polls, None) is None, "it began amid another change"
 
 
 def test_a_name_that_another_change_took_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     nodes = BusyNodes(monkeypatch, iter([{"n1": answer("n1")}]))
     before = ClusterConfig(nodes=(NodeSpec("n1"), NodeSpec("n3"), NodeSpec("n4")))
-    wanted = bootstrap_request(before, ["n2"])
+    change = bootstrap_request(before, ["n2"])
     with pytest.raises(NameTakenError, match="already in use: n2"):
-        nodes.members.begin(wanted)
+        nodes.members.begin(change)
 
 
-def stuck(*answering: str) -> Iterator[dict[str, Any]]:
-    """These answer amid a change, and none of them knows whom it waits for. Then it is over."""
+def stuck(*responding: str) -> Iterator[dict[str, Any]]:
+    """Yield one poll during a change with no known blocker, then one after it completes."""
     members = {name: f"disk-of-{name}" for name in CONFIG.names}
-    yield dict.fromkeys(answering, answer("n1", phase="switched", pending=True, members=members))
+    yield dict.fromkeys(responding, answer("n1", phase="switched", pending=True, members=members))
     yield {"n1": answer("n1")}
 
 
@@ -299,11 +303,11 @@ def test_who_is_dead_amid_a_change_is_given_up_before_the_next(
     monkeypatch: pytest.MonkeyPatch, answering: str, by_force: bool, is_given_up: bool
 ) -> None:
     nodes = BusyNodes(monkeypatch, stuck(answering))
-    begun = nodes.members.begin(
+    plan = nodes.members.begin(
         decommission_request(CONFIG, ["n4"], gives_up=True, by_force=by_force)
     )
     assert nodes.given_up == ["n4"] * is_given_up
-    assert begun is (EMPTY_PLAN if is_given_up else BEGUN)
+    assert plan is (EMPTY_PLAN if is_given_up else BEGUN)
 
 
 def test_nobody_is_given_up_for_a_plan_from_before_another_change(

@@ -1,4 +1,4 @@
-"""What it costs to give members up, from the map and what the others say."""
+"""Estimating the data lost by force-removing nodes, from the topology and node reports."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ CONFIG = ClusterConfig((), QuorumConfig(n=2, r=1, w=2))
 
 
 def nodes_that_say(answers: dict[str, ChangesAnswer], *, describes: bool = True) -> Any:
-    """Nodes of which these answer, and know who owns what."""
-    said = Description(0, "", "shop", RING.to_document(), (2, 1, 1, "sloppy"), {})
+    """Return an admin client that gets these responses, and the ring if `describes` is set."""
+    description = Description(0, "", "shop", RING.to_document(), (2, 1, 1, "sloppy"), {})
     connections = SimpleNamespace(
-        ask=lambda asked, **_: dict.fromkeys(asked, said if describes else None)
+        query=lambda names, **_: dict.fromkeys(names, description if describes else None)
     )
-    return SimpleNamespace(told=lambda _: answers, connections=connections)
+    return SimpleNamespace(broadcast=lambda _: answers, connections=connections)
 
 
 def test_partitions_that_only_they_own_are_lost_with_their_keys() -> None:

@@ -1,4 +1,4 @@
-"""The configuration follows the N and the capacities of the nodes, and can always be read."""
+"""Finalizing a change syncs N and capacities to the configuration and keeps it valid."""
 
 from __future__ import annotations
 
@@ -35,30 +35,30 @@ def follow(held: LockedState, n: int, **replicas: int) -> None:
 
 
 def test_autoscaling_keeps_as_many_servers_as_n_has_grown_to(tmp_path: Path) -> None:
-    held = held_in(tmp_path, UpOptions(nodes=3, replicas=2))
-    held.save(replace(held.config, autoscale=AutoscaleConfig(enabled=True, min=2, max=2)))
-    follow(held, 3)
-    assert held.directory.load().autoscale == AutoscaleConfig(enabled=True, min=3, max=3)
+    state = held_in(tmp_path, UpOptions(nodes=3, replicas=2))
+    state.save(replace(state.config, autoscale=AutoscaleConfig(enabled=True, min=2, max=2)))
+    follow(state, 3)
+    assert state.directory.load().autoscale == AutoscaleConfig(enabled=True, min=3, max=3)
 
 
 def test_a_name_that_is_free_again_is_no_longer_one_that_autoscaling_added(tmp_path: Path) -> None:
-    held = held_in(tmp_path, UpOptions(nodes=5))
-    write_state(held.directory, AutoscaleState(added=("n4", "n5")))
-    discard_node(held, "n4", is_empty=True)
-    assert read_state(held.directory).added == ("n5",)
+    state = held_in(tmp_path, UpOptions(nodes=5))
+    write_state(state.directory, AutoscaleState(added=("n4", "n5")))
+    discard_node(state, "n4", is_empty=True)
+    assert read_state(state.directory).added == ("n5",)
 
 
 def test_autoscaling_goes_on_while_no_node_runs(tmp_path: Path) -> None:
-    held = held_in(tmp_path, UpOptions(nodes=3))
-    held.save(replace(held.config, autoscale=AutoscaleConfig(enabled=True)))
+    state = held_in(tmp_path, UpOptions(nodes=3))
+    state.save(replace(state.config, autoscale=AutoscaleConfig(enabled=True)))
     assert is_enabled(Cluster(name="shop", home=tmp_path))
 
 
 def test_clocks_get_room_for_as_many_owners_as_n_has_grown_to(tmp_path: Path) -> None:
-    centers = {"a": 3, "b": 3, "c": 3}
-    held = held_in(tmp_path, UpOptions(dc=centers, dc_replicas={**centers, "c": 2}))
-    follow(held, 9, **centers)
-    assert held.directory.load().limits.clock_entries == 22
+    dcs = {"a": 3, "b": 3, "c": 3}
+    state = held_in(tmp_path, UpOptions(dc=dcs, dc_replicas={**dcs, "c": 2}))
+    follow(state, 9, **dcs)
+    assert state.directory.load().limits.clock_entries == 22
 
 
 @pytest.mark.parametrize(
@@ -74,16 +74,16 @@ def test_clocks_get_room_for_as_many_owners_as_n_has_grown_to(tmp_path: Path) ->
 def test_a_capacity_stays_written_down_unless_its_change_was_taken_back(
     tmp_path: Path, epoch: int, pending: bool, capacity: float, is_back: bool
 ) -> None:
-    held = held_in(tmp_path, UpOptions(nodes=3))
-    wanted = reweight_request(held.config, {"n1": 0.3})
-    held.save(with_capacities(held.config, wanted.capacities))
+    state = held_in(tmp_path, UpOptions(nodes=3))
+    change = reweight_request(state.config, {"n1": 0.3})
+    state.save(with_capacities(state.config, change.capacities))
     newest: Any = SimpleNamespace(epoch=epoch, pending=pending, capacities={"n1": capacity})
-    _sync_capacities(held, newest)
-    assert wanted.was_rolled_back(held.directory.load(), {"n1": 1.0}) == is_back
+    _sync_capacities(state, newest)
+    assert change.was_rolled_back(state.directory.load(), {"n1": 1.0}) == is_back
 
 
 def test_a_configuration_that_would_be_refused_is_not_written(tmp_path: Path) -> None:
-    held = held_in(tmp_path, UpOptions(nodes=3))
+    state = held_in(tmp_path, UpOptions(nodes=3))
     with pytest.raises(ConfigError, match="N=3 exceeds the number of nodes"):
-        held.save(replace(held.config, nodes=held.config.nodes[:2]))
-    assert held.directory.load().names == ("n1", "n2", "n3")
+        state.save(replace(state.config, nodes=state.config.nodes[:2]))
+    assert state.directory.load().names == ("n1", "n2", "n3")

@@ -1,4 +1,4 @@
-"""What is pending among the members, from what the nodes say."""
+"""Deriving the progress of a membership change from the nodes' responses."""
 
 from __future__ import annotations
 
@@ -14,10 +14,10 @@ NAMES = ("n1", "n2", "n3")
 
 
 def answer(name: str, epoch: int = 4, **changes: Any) -> ChangesAnswer:
-    """What a node says that is where it should be."""
-    members = {one: f"disk-of-{one}" for one in NAMES}
-    usual = {"phase": "stable", "pending": False, "members": members, "uuid": members[name]}
-    return ChangesAnswer(epoch=epoch, **usual | changes)
+    """Return the response of a stable, up-to-date member, with the given fields overridden."""
+    members = {member: f"disk-of-{member}" for member in NAMES}
+    defaults = {"phase": "stable", "pending": False, "members": members, "uuid": members[name]}
+    return ChangesAnswer(epoch=epoch, **defaults | changes)
 
 
 def test_nothing_is_pending_when_all_act_by_the_newest_map() -> None:
@@ -32,26 +32,26 @@ def test_a_node_that_does_not_run_holds_nothing_up_at_rest() -> None:
 
 
 def test_a_new_disk_without_a_vote_and_one_that_is_behind_are_named() -> None:
-    answers = {"n1": answer("n1"), "n2": answer("n2", uuid="new"), "n3": answer("n3", epoch=3)}
-    blocked = changes_document(answers, NAMES).blocked_by
-    assert [one.node for one in blocked] == ["n2", "n3"]
+    responses = {"n1": answer("n1"), "n2": answer("n2", uuid="new"), "n3": answer("n3", epoch=3)}
+    blocked = changes_document(responses, NAMES).blocked_by
+    assert [blocker.node for blocker in blocked] == ["n2", "n3"]
     assert "has a new disk" in blocked[0].why
     assert "epoch 4" in blocked[1].why
 
 
 def test_a_vote_that_is_not_decided_is_pending() -> None:
     document = changes_document({"n1": answer("n1"), "n2": answer("n2", voting=True)}, NAMES)
-    assert [one.node for one in document.blocked_by] == ["n2"]
+    assert [blocker.node for blocker in document.blocked_by] == ["n2"]
     assert not document.is_at_rest
 
 
 def test_whoever_is_silent_amid_a_change_is_named() -> None:
-    answers = {"n1": answer("n1", phase="pending", pending=True), "n2": answer("n2")}
-    document = changes_document(answers, NAMES)
+    responses = {"n1": answer("n1", phase="pending", pending=True), "n2": answer("n2")}
+    document = changes_document(responses, NAMES)
     assert document.phase == "pending"
     assert document.blocked_by == (BlockedBy("n3", "not responding"),)
     assert document.nodes == (MovingDocument("n3", keys_left=None, bytes_left=None),)
-    behind = {**answers, "n3": answer("n3", epoch=3)}
+    behind = {**responses, "n3": answer("n3", epoch=3)}
     assert changes_document(behind, NAMES).nodes == document.nodes
 
 
@@ -62,22 +62,22 @@ def test_whoever_is_silent_amid_a_change_is_named() -> None:
 def test_the_time_left_follows_from_what_arrived_since_the_change_began_unless_a_joiner_is_silent(
     arrived: int, silent: str, eta_ms: int | None
 ) -> None:
-    """A member that gains a few partitions more has many keys already."""
+    """An existing member that gains ranges already has keys, which must not count as progress."""
     old = {"pending": True, "phase": "pending", "owned": 100, "keys": 1000}
-    gainer = answer("n2", **old, gained=40, gaining=40, arrived=arrived, since_ms=3000)
-    answers = {"n1": answer("n1", **old, standing={"n3": silent}), "n2": gainer}
-    assert changes_document(answers, NAMES).eta_ms == eta_ms
+    receiver = answer("n2", **old, gained=40, gaining=40, arrived=arrived, since_ms=3000)
+    responses = {"n1": answer("n1", **old, standing={"n3": silent}), "n2": receiver}
+    assert changes_document(responses, NAMES).eta_ms == eta_ms
 
 
 def test_a_new_owner_lacks_keys_in_proportion_to_its_partitions() -> None:
     old = {"pending": True, "phase": "pending", "owned": 100, "keys": 1000, "bytes": 50_000}
-    answers = {name: answer(name, **old) for name in ("n1", "n2")}
+    responses = {name: answer(name, **old) for name in ("n1", "n2")}
     why = "n3 does not hold all that it gains"
-    answers["n1"] = answer("n1", **old, waits=(why,))
-    answers["n3"] = answer(
+    responses["n1"] = answer("n1", **old, waits=(why,))
+    responses["n3"] = answer(
         "n3", pending=True, phase="pending", gained=40, gaining=40, arrived=100, since_ms=3000
     )
-    document = changes_document(answers, NAMES)
+    document = changes_document(responses, NAMES)
     assert document.nodes == (MovingDocument("n3", keys_left=300, bytes_left=15_000),)
     assert document.eta_ms == 9000
     assert document.blocked_by == (BlockedBy("n3", why),)

@@ -36,11 +36,11 @@ def adding_n4(epoch: int) -> Answers:
 
 
 def scripted_nodes(*polls: Answers) -> Mock:
-    """Return nodes that give these answers in order, then repeat the last one."""
+    """Return nodes that give these responses in order, then repeat the last one."""
     return Mock(
         names=NAMES,
-        ask_all=Mock(side_effect=chain(polls, repeat(polls[-1]))),
-        silent=lambda answers: [name for name in MEMBERS if name not in answers],
+        query_all=Mock(side_effect=chain(polls, repeat(polls[-1]))),
+        unresponsive=lambda answers: [name for name in MEMBERS if name not in answers],
     )
 
 
@@ -73,7 +73,7 @@ def test_a_rejection_is_inconclusive_after_an_unanswered_commit(
     commit: str | None, raised: Any
 ) -> None:
     ask = Mock(side_effect=[{}, UnavailableError("cannot reach n1")])
-    nodes = Mock(names=MEMBERS, centers=dict.fromkeys(MEMBERS, ""), ask=ask)
+    nodes = Mock(names=MEMBERS, dcs=dict.fromkeys(MEMBERS, ""), query=ask)
     with pytest.raises(raised, match="cannot reach n1"):
         plan_change(nodes, ChangeRequest(commit=commit))
 
@@ -82,7 +82,7 @@ def test_cancel_waits_for_the_vote_and_then_rolls_back() -> None:
     voting = stable(4, voting=True)
     nodes, notify = scripted_nodes(voting, voting, adding_n4(5), adding_n4(5), stable(6)), Mock()
     roll_back(nodes, N4_PROPOSED, notify, timeout_s=30)
-    assert nodes.ask_one.call_count == 1
+    assert nodes.query_one.call_count == 1
     notify.assert_called_once()
 
 
@@ -97,9 +97,9 @@ def test_cancel_reports_a_vote_that_stays_undecided(answers: Answers, reason: st
 
 def test_cancel_is_repeated_until_the_rollback_wins() -> None:
     nodes = scripted_nodes(adding_n4(5), adding_n4(5), adding_n4(6), stable(7))
-    nodes.ask_one.side_effect = [UnavailableError("switching", RETRY_HINT), None, None]
+    nodes.query_one.side_effect = [UnavailableError("switching", RETRY_HINT), None, None]
     roll_back(nodes, N4_PROPOSED, Mock(), timeout_s=30)
-    assert nodes.ask_one.call_count == 3
+    assert nodes.query_one.call_count == 3
 
 
 def test_cancel_fails_if_the_change_completes_first() -> None:

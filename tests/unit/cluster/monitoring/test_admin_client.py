@@ -1,4 +1,4 @@
-"""Asking nodes that are not there."""
+"""Admin requests to nodes that are down."""
 
 from __future__ import annotations
 

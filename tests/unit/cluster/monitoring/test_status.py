@@ -1,4 +1,4 @@
-"""What `kvctl status` says of a node that is up and has troubles."""
+"""What `kvctl status` reports for a node that is up but degraded."""
 
 from __future__ import annotations
 
@@ -45,5 +45,5 @@ def test_a_node_in_trouble_is_up_and_says_what_is_wrong(
     snapshot: NodeSnapshot, reason: str, tmp_path: Path
 ) -> None:
     directory = ClusterDirectory(tmp_path)
-    found = _node_health(directory, "n1", ClusterRun(), ProcessState.RUNNING, snapshot)
-    assert found == ("up", reason)
+    health = _node_health(directory, "n1", ClusterRun(), ProcessState.RUNNING, snapshot)
+    assert health == ("up", reason)

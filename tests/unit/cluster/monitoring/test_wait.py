@@ -1,4 +1,4 @@
-"""What `wait` waits for and what `repair` follows, against nodes that answer as scripted."""
+"""The conditions of `kvctl wait` and the progress of `kvctl repair`, against scripted nodes."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ Script = dict[str, dict[str, Any]]
 
 
 class ScriptedNodes:
-    """In the place of `AdminClient`: each command's answers by node; who is left out is silent."""
+    """A fake `AdminClient` with responses by command and node. Omitted nodes do not respond."""
 
     def __init__(self, **answers: Any) -> None:
         self.names: tuple[str, ...] = NAMES
-        self.centers: dict[str, str] = {}
+        self.dcs: dict[str, str] = {}
         self.answers = answers
         self.asked: list[tuple[str, Mapping[str, Any]]] = []
         self.connections = self
@@ -36,10 +36,10 @@ class ScriptedNodes:
     ) -> dict[str, Any]:
         plain = msgspec.json.decode(msgspec.json.encode(arguments))
         self.asked.append((command.name, plain))
-        said = self._said(command.name, arguments)
-        return {name: command.read_answer(one) for name, one in said.items()}
+        responses = self._said(command.name, arguments)
+        return {name: command.read_answer(response) for name, response in responses.items()}
 
-    told = AdminClient.broadcast
+    broadcast = AdminClient.broadcast
 
     def query_one(self, node: str, command: AdminCommand[Any, Any], arguments: Any) -> Any:
         return self.query({node: arguments}, command)[node]
@@ -50,15 +50,15 @@ class ScriptedNodes:
             answers = answers()
         return {name: answers[name] for name in names if name in answers}
 
-    def ask_status(self, names: Iterable[str], *, timeout_s: float) -> Snapshots:
+    def query_status(self, names: Iterable[str], *, timeout_s: float) -> Snapshots:
         return msgspec.convert(self._said("status", names), Snapshots)
 
-    def silent(self, answers: Iterable[str]) -> tuple[str, ...]:
+    def unresponsive(self, answers: Iterable[str]) -> tuple[str, ...]:
         return tuple(name for name in self.names if name not in set(answers))
 
 
 def maps(**changed: Any) -> Script:
-    """All know the same map, which wants nothing more; `changed` holds of n2."""
+    """Return responses with the same stable topology, with `changed` applied to n2."""
     same = {"epoch": 1, "phase": "stable", "pending": False, "uuid": "d", "members": {}}
     return {name: {**same, **(changed if name == "n2" else {})} for name in NAMES}
 
@@ -68,13 +68,13 @@ def missing(text: str, **answers: Any) -> str:
 
 
 def hints(**counts: int) -> Script:
-    """`n1=3`: n1 keeps three for n2; the others keep nothing."""
+    """Return hint queues. For example, `n1=3` gives n1 three hints for n2."""
     queues = {name: [{"target": "n2", "count": count}] for name, count in counts.items() if count}
     return {name: {"queues": queues.get(name, []), "dropped": 0} for name in NAMES}
 
 
 def views(**different: dict[str, str]) -> Script:
-    """`n1={"n3": "down"}`: everybody sees everybody up, but n1 sees n3 down."""
+    """Return liveness views that are all up, except for overrides such as `n1={"n3": "down"}`."""
     return {
         name: {member: {"state": different.get(name, {}).get(member, "up")} for member in NAMES}
         for name in NAMES
@@ -82,7 +82,7 @@ def views(**different: dict[str, str]) -> Script:
 
 
 def roots(root: str | None = "aa", **different: str | None) -> Script:
-    """`n1="bb"`: all pairs have the root "aa", but n1 has "bb" for n2."""
+    """Return equal Merkle roots, except for overrides: `n1="bb"` sets n1's root for n2."""
     return {
         name: {
             "roots": {
@@ -104,7 +104,7 @@ def reachable(*cut: tuple[str, str]) -> Script:
 
 
 def without(script: Script, *silent: str) -> Script:
-    return {name: answer for name, answer in script.items() if name not in silent}
+    return {name: response for name, response in script.items() if name not in silent}
 
 
 @pytest.mark.parametrize(
@@ -133,7 +133,7 @@ def test_hints_are_counted_over_all_nodes(text: str, answers: Script, expected: 
 
 
 def cuts(*links: tuple[str, str], **more: Any) -> Script:
-    """Every node has a fault that cuts these links."""
+    """Return responses in which every node reports a fault that cuts `links`."""
     fault = {"id": "f1", "kind": "link", "links": links, "drop": True} | more
     return {name: {"faults": [fault] if links else []} for name in NAMES}
 
@@ -221,18 +221,18 @@ def test_converged_wants_rest_no_hints_one_view_and_equal_roots(
     changed: dict[str, Script], expected: str
 ) -> None:
     quiet = {"hints": hints(), "gossip": views(), "merkle_roots": roots(), "changes": maps()}
-    answers = {**quiet, **changed}
-    assert missing("converged", **answers) == expected
+    responses = {**quiet, **changed}
+    assert missing("converged", **responses) == expected
 
 
 @pytest.mark.parametrize("text", ["", "red", "hints", "hints=x", "seen", "seen n3", "seen n9=up"])
 def test_anything_else_is_nothing_to_wait_for(text: str) -> None:
-    with pytest.raises(InvalidRequestError) as refused:
+    with pytest.raises(InvalidRequestError) as caught:
         parse_condition(text, NAMES)
-    assert refused.value.hint
+    assert caught.value.hint
 
 
-# ------------------------------------------------------------------ comparisons
+# ------------------------------------------------------------------ anti-entropy repair
 
 
 def row(a: str, b: str, session: int, state: str, **more: Any) -> dict[str, Any]:
@@ -250,7 +250,7 @@ def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_repair_of_all_asks_for_each_pair_once_and_follows_it_to_its_end() -> None:
-    looks = iter(
+    polls = iter(
         [
             {
                 "n1": {"pairs": [row("n1", "n2", 1, "comparing"), row("n1", "n3", 2, "equal")]},
@@ -261,11 +261,11 @@ def test_a_repair_of_all_asks_for_each_pair_once_and_follows_it_to_its_end() -> 
     )
     nodes = ScriptedNodes(
         repair={"n1": {"sessions": {"n2": 1, "n3": 2}}, "n2": {"sessions": {"n3": 3}}},
-        repair_status=lambda: next(looks),
+        repair_status=lambda: next(polls),
     )
-    seen = list(repair(nodes, [], timeout_s=5))  # type: ignore[arg-type]
+    updates = list(repair(nodes, [], timeout_s=5))  # type: ignore[arg-type]
     assert nodes.asked[0] == ("repair", {"n1": {"peers": ["n2", "n3"]}, "n2": {"peers": ["n3"]}})
-    assert [[one.state for one in look.values()] for look in seen] == [
+    assert [[pair.state for pair in update.values()] for update in updates] == [
         ["comparing", "equal", "repaired"],
         ["repaired", "equal", "repaired"],
     ]
@@ -278,7 +278,7 @@ def test_pairs_of_a_node_that_does_not_answer_are_interrupted_not_left_out() -> 
         repair_status={"n2": {"pairs": [row("n2", "n3", 3, "equal")]}},
     )
     *_, last = repair(nodes, [], timeout_s=5)  # type: ignore[arg-type]
-    assert {pair: one.state for pair, one in last.items()} == {
+    assert {pair: progress.state for pair, progress in last.items()} == {
         ("n1", "n2"): "interrupted",
         ("n1", "n3"): "interrupted",
         ("n2", "n3"): "equal",
@@ -297,7 +297,9 @@ def test_a_node_that_goes_away_in_the_middle_ends_its_comparison(
     nodes = ScriptedNodes(merkle={"n1": {"session": 7}}, repair_status=status)
     *_, last = compare(nodes, "n1", "n2", 4, timeout_s=5)  # type: ignore[arg-type]
     assert nodes.asked[0] == ("merkle", {"n1": {"peer": "n2", "partition": 4}})
-    assert [(one.state, one.reason) for one in last.values()] == [("interrupted", reason)]
+    assert [(progress.state, progress.reason) for progress in last.values()] == [
+        ("interrupted", reason)
+    ]
 
 
 def test_a_comparison_that_takes_too_long_names_the_pair() -> None:
@@ -324,9 +326,11 @@ CENTERS = dict(zip(("n1", "n2", "n3", "n4", "n5"), "aaabb", strict=True))
 
 def test_few_pairs_bring_each_partition_to_a_data_center_once() -> None:
     pairs = cross_dc_pairs(ROWS, CENTERS, "b")
-    told = [(near, far) for near, peers in pairs.items() for far in peers]
-    assert all(sum({one, other} <= set(row) for one, other in told) == 1 for row in ROWS)
-    assert len(told) == 2
+    flat_pairs = [(near, far) for near, peers in pairs.items() for far in peers]
+    assert all(
+        sum({source, target} <= set(row) for source, target in flat_pairs) == 1 for row in ROWS
+    )
+    assert len(flat_pairs) == 2
 
 
 def test_a_data_center_is_repaired_across_the_links_first_and_then_within() -> None:
@@ -336,6 +340,6 @@ def test_a_data_center_is_repaired_across_the_links_first_and_then_within() -> N
     )
     nodes.names, nodes.centers = tuple(CENTERS), CENTERS
     list(repair_dc(nodes, "b", ROWS, timeout_s=5))  # type: ignore[arg-type]
-    across, within = (asked for command, asked in nodes.asked if command == "repair")
-    assert {peer for one in across.values() for peer in one["peers"]} <= {"n1", "n2", "n3"}
+    across, within = (requests for command, requests in nodes.asked if command == "repair")
+    assert {peer for request in across.values() for peer in request["peers"]} <= {"n1", "n2", "n3"}
     assert within == {"n4": {"peers": ["n5"]}}

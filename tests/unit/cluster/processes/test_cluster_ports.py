@@ -1,4 +1,4 @@
-"""Ports are free when chosen, distinct, kept, and checked with a message that helps."""
+"""Choosing free, distinct ports for nodes, and reporting port conflicts."""
 
 from __future__ import annotations
 
@@ -87,18 +87,18 @@ def test_a_system_that_lists_no_sockets_still_tells_of_ones_own_processes(
     monkeypatch.setattr(psutil, "net_connections", Mock(side_effect=psutil.AccessDenied))  # macOS
     port = listener.getsockname()[1]
     with socket.create_connection(listener.getsockname()) as client:
-        for found, pid in (
+        for process, pid in (
             (process_listening_at("127.0.0.1", port), os.getpid()),
             (process_using_port(client.getsockname()[1]), os.getpid()),
             (process_listening_at("127.0.0.1", client.getsockname()[1]), None),
         ):
-            assert (found and found.pid) == pid
+            assert (process and process.pid) == pid
 
 
 def test_servers_with_the_same_port_are_told_apart_by_their_address(
     listener: socket.socket,
 ) -> None:
-    """As those of a store that has an address of its own for each server of one machine."""
+    """Some external stores give each server on a host its own address and the same port."""
     port = listener.getsockname()[1]
     here = process_listening_at("localhost", port)
     assert here is not None

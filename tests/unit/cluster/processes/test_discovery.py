@@ -1,4 +1,4 @@
-"""A process is known by pid, start time and nonce together; a zombie is dead."""
+"""A process is identified by its PID, start time and nonce. A zombie counts as dead."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ IGNORES_SIGTERM = (
 
 
 def spawn(code: str, nonce: str = "feed") -> Child:
-    """Start a child and wait until its code runs, for which it prints a line."""
+    """Start a child process and wait for the line that it prints when it is running."""
     child = subprocess.Popen(
         [sys.executable, "-S", "-c", code, "--nonce", nonce],
         stdin=subprocess.PIPE,
@@ -79,8 +79,8 @@ def test_a_zombie_is_gone_when_its_last_thread_is(
 ) -> None:
     process, identity = child
     process.kill()
-    os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # ended, and not reaped
-    if seems_to_run:  # it became one between two looks
+    os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)  # exited but not reaped
+    if seems_to_run:  # it became a zombie between two checks
         monkeypatch.setattr(psutil.Process, "status", lambda process: psutil.STATUS_RUNNING)
     monkeypatch.setattr(psutil.Process, "num_threads", lambda process: threads)
     assert process_state(identity) is expected
@@ -89,12 +89,12 @@ def test_a_zombie_is_gone_when_its_last_thread_is(
 @pytest.mark.parametrize(
     "stranger",
     [
-        lambda one: one._replace(nonce="beef"),
+        lambda identity: identity._replace(nonce="beef"),
         pytest.param(
-            lambda one: one._replace(started_s=one.started_s - 1000),
+            lambda identity: identity._replace(started_s=identity.started_s - 1000),
             marks=pytest.mark.skipif(not discovery._START_IS_EXACT, reason="no /proc here"),
         ),
-        lambda one: one._replace(pid=os.getpid()),
+        lambda identity: identity._replace(pid=os.getpid()),
     ],
 )
 def test_a_stranger_with_the_same_pid_is_never_signalled(
@@ -111,13 +111,13 @@ def test_a_stranger_with_the_same_pid_is_never_signalled(
 def test_a_process_whose_command_line_is_refused_for_a_moment_still_runs(
     child: Child, refusal: Exception | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def as_macos_does(process: psutil.Process) -> list[str]:
+    def unreadable_cmdline(process: psutil.Process) -> list[str]:
         if refusal is None:
-            return []  # as in the middle of its exec
+            return []  # as during exec
         raise refusal
 
     _, identity = child
-    monkeypatch.setattr(psutil.Process, "cmdline", as_macos_does)
+    monkeypatch.setattr(psutil.Process, "cmdline", unreadable_cmdline)
     assert process_state(identity) is ProcessState.RUNNING
     assert find_nodes() == []
 

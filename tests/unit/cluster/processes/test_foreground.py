@@ -1,4 +1,4 @@
-"""How a command in the foreground is told to end."""
+"""Stopping a command that runs a cluster in the foreground."""
 
 import signal
 from unittest.mock import Mock

@@ -1,4 +1,4 @@
-"""What is missing until a cluster is ready, and why a node did not start, in words."""
+"""Readiness checks, and the error reported when a node fails to start."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ NAMES = ("n1", "n2", "n3")
 PROCESSES = {name: ProcessIdentity(1, 0.0, f"nonce of {name}") for name in NAMES}
 
 
-def snapshot(name: str, *seen: str) -> NodeSnapshot:
-    peers = {peer: PeerSnapshot(reachable=peer in seen) for peer in NAMES if peer != name}
+def snapshot(name: str, *reachable: str) -> NodeSnapshot:
+    peers = {peer: PeerSnapshot(reachable=peer in reachable) for peer in NAMES if peer != name}
     return NodeSnapshot(nonce=f"nonce of {name}", peers=peers)
 
 
@@ -66,7 +66,7 @@ def test_nobody_waits_to_see_a_node_that_has_left() -> None:
 
 
 def test_nobody_waits_for_servers_that_were_to_join_and_never_did() -> None:
-    """They know each other, and nobody else knows them."""
+    """The joining nodes know each other, but no member knows them."""
     snapshots = {name: snapshot(name, "n1", "n2") for name in NAMES}
     for name in ("n2", "n3"):
         snapshots[name].state = "rebuilding"
@@ -124,12 +124,12 @@ def test_a_rebuild_is_not_waited_for_across_a_link_that_is_cut() -> None:
 
 
 class BusyNodes:
-    """Nodes that need 0.2 s for an answer, and see nobody. Also the clock."""
+    """Nodes that take 0.2 s to respond and reach no peers. Also serves as the fake clock."""
 
     def __init__(self) -> None:
         self.now = 0.0
 
-    def ask_status(self, names: Iterable[str], *, timeout_s: float) -> Snapshots:
+    def query_status(self, names: Iterable[str], *, timeout_s: float) -> Snapshots:
         self.sleep(min(timeout_s, 0.2))
         return {name: snapshot(name) for name in names} if timeout_s >= 0.2 else {}
 

@@ -1,4 +1,4 @@
-"""Starting a node's process: what its last one left behind, and what the system refuses."""
+"""Spawning a node process: leftover exit files and operating system errors."""
 
 from __future__ import annotations
 
@@ -41,16 +41,16 @@ def test_a_process_that_outlives_its_command_is_no_warning(tmp_path: Path) -> No
     identity = ProcessIdentity(pid, start_time_s(pid), "")
     os.kill(pid, signal.SIGKILL)
     assert wait_for_state([identity], ProcessState.GONE, timeout_s=30) == []
-    assert [one for one in warned if one.category is ResourceWarning] == []
+    assert [warning for warning in warned if warning.category is ResourceWarning] == []
 
 
 @pytest.fixture
 def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterDirectory:
-    made = ClusterDirectory(tmp_path)
-    made.node("n1").mkdir(parents=True)
-    (made.node("n1") / EXIT_FILE).write_bytes(NOTE)
+    cluster_dir = ClusterDirectory(tmp_path)
+    cluster_dir.node("n1").mkdir(parents=True)
+    (cluster_dir.node("n1") / EXIT_FILE).write_bytes(NOTE)
     monkeypatch.setattr("kvctl.cluster.processes.spawn.spawn_detached", lambda *_, **__: 1)
-    return made
+    return cluster_dir
 
 
 def spawn(directory: ClusterDirectory) -> None:
@@ -59,16 +59,16 @@ def spawn(directory: ClusterDirectory) -> None:
 
 def test_the_room_of_the_last_note_is_kept_for_the_next(directory: ClusterDirectory) -> None:
     spawn(directory)
-    note = directory.node("n1") / EXIT_FILE
-    assert not note.exists()
-    assert note.with_name(EXIT_RESERVE_FILE).read_bytes() == NOTE
+    exit_file = directory.node("n1") / EXIT_FILE
+    assert not exit_file.exists()
+    assert exit_file.with_name(EXIT_RESERVE_FILE).read_bytes() == NOTE
     spawn(directory)
 
 
 def test_a_directory_that_takes_no_writes_is_named(
     directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    refuse = Mock(side_effect=OSError(errno.EROFS, "Read-only file system"))
-    monkeypatch.setattr(Path, "replace", refuse)
+    fail = Mock(side_effect=OSError(errno.EROFS, "Read-only file system"))
+    monkeypatch.setattr(Path, "replace", fail)
     with pytest.raises(NodeStartError, match=r"n1 cannot write to .*: Read-only file system"):
         spawn(directory)

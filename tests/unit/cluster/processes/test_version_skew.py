@@ -1,4 +1,4 @@
-"""Which version a running node has, by its command line."""
+"""Detecting the version of a running node from its command line."""
 
 from __future__ import annotations
 

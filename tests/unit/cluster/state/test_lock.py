@@ -1,4 +1,4 @@
-"""One command at a time changes a cluster, and the one that waits is told for whom."""
+"""The cluster lock admits one command at a time and names its holder to waiting commands."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ from kvctl_node.storage.disk.directory_lock import lock_directory
 
 def test_a_second_command_is_told_who_holds_the_lock(tmp_path: Path) -> None:
     path = tmp_path / "lock"
-    told: list[str] = []
+    messages: list[str] = []
     with hold_lock(path, wait_s=0, command="kvctl repair"):
         assert is_held(path)
         with (
             pytest.raises(LockedError, match=f"process {os.getpid()} \\(kvctl repair\\)") as caught,
-            hold_lock(path, wait_s=0.05, notify=told.append),
+            hold_lock(path, wait_s=0.05, notify=messages.append),
         ):
             raise AssertionError("two commands held the lock")
     assert exit_code_of(caught.value) == 124
-    assert len(told) == 1
-    assert "kvctl repair" in told[0]
+    assert len(messages) == 1
+    assert "kvctl repair" in messages[0]
 
 
 def test_the_lock_is_free_again_after_an_error_and_names_nobody(tmp_path: Path) -> None:
@@ -81,7 +81,7 @@ def test_a_lock_on_a_file_that_was_just_deleted_is_taken_anew(
     deletions = iter([path.unlink])
 
     def purge_comes_first(descriptor: int, operation: int) -> None:
-        for delete in deletions:  # once: between our open and our flock
+        for delete in deletions:  # runs once, between open() and flock()
             delete()
         flock(descriptor, operation)
 
@@ -122,12 +122,12 @@ def test_a_file_system_without_locks_is_named_and_nobody_is_blamed(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    def as_on_some_nfs(descriptor: int, operation: int) -> None:
+    def unsupported_flock(descriptor: int, operation: int) -> None:
         raise OSError(errno.ENOLCK, os.strerror(errno.ENOLCK))
 
     path = tmp_path / "lock"
     path.write_bytes(b"")
-    monkeypatch.setattr(fcntl, "flock", as_on_some_nfs)
+    monkeypatch.setattr(fcntl, "flock", unsupported_flock)
     with pytest.raises(error, match=r"cannot lock .*: No locks available"):
         use(path)
-    assert not [one for one in psutil.Process().open_files() if one.path == str(path)]
+    assert not [file for file in psutil.Process().open_files() if file.path == str(path)]

@@ -1,4 +1,4 @@
-"""The registry keeps what is told to it, as JSON, and never hangs on a damaged file."""
+"""The registry stores run state as JSON and never hangs on a corrupt file."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def test_a_registry_that_cannot_be_locked_is_an_unusable_home(tmp_path: Path) ->
     Registry(tmp_path).update("shop", lambda _: RUN)
     lock = tmp_path / "registry.lock"
     lock.unlink()
-    lock.mkdir()  # refused to root, too, as on a read-only file system
+    lock.mkdir()  # fails even for root, like a read-only file system
     with pytest.raises(RegistryError, match="cannot open lock file") as caught:
         Registry(tmp_path).read("shop")
     assert exit_code_of(caught.value) == 5
