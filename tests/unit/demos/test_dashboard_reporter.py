@@ -118,7 +118,7 @@ def test_a_play_that_fails_before_the_dashboard_is_up_ends_it_and_is_told() -> N
             running = self.run_async(headless=True)
             asyncio.run(asyncio.wait_for(running, DEADLINE_S))
 
-    runner = Mock(play=Mock(side_effect=ClusterUnreachableError("no node answers.")))
+    runner = Mock(run=Mock(side_effect=ClusterUnreachableError("no node answers.")))
     narration = Narration()
     with pytest.raises(ClusterUnreachableError, match="no node answers"):
         run_with_app(NarrationOnlyApp(), runner, narration, DashboardReporter(narration, SCENARIO))

@@ -338,7 +338,7 @@ def test_a_data_center_is_repaired_across_the_links_first_and_then_within() -> N
         repair=lambda: {"n4": {"sessions": {}}, "n5": {"sessions": {}}},
         repair_status={},
     )
-    nodes.names, nodes.centers = tuple(CENTERS), CENTERS
+    nodes.names, nodes.dcs = tuple(CENTERS), CENTERS
     list(repair_dc(nodes, "b", ROWS, timeout_s=5))  # type: ignore[arg-type]
     across, within = (requests for command, requests in nodes.asked if command == "repair")
     assert {peer for request in across.values() for peer in request["peers"]} <= {"n1", "n2", "n3"}
