@@ -303,5 +303,4 @@ def _build_joining_server(current: ClusterMap, new: NewMember, *, is_plan: bool)
         dc=new.center,
         host=new.host,
         ports=new.ports,
-        key=new.key,
     )
