@@ -1,13 +1,12 @@
 #!/usr/bin/env python3
 """Build the documentation site: `.ci/site.py DIR`.
 
-Every page is generated from an existing source: the README, the manual (`kvctl help --write`), each
-command's `--help`, and the docstrings of the Python API. Requires mkdocs, but no network access.
+Every page is generated from an existing source: the README, the manual (`kvctl help --write`) and
+each command's `--help`. Requires mkdocs, but no network access.
 """
 
 from __future__ import annotations
 
-import inspect
 import os
 import re
 import shutil
@@ -17,9 +16,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-import kvctl
 from kvctl.cli.registry import SECTIONS
-from kvctl.client import Batch, Client
 
 ROOT = Path(__file__).parents[1]
 CONFIG = """\
@@ -80,19 +77,6 @@ def command_pages(docs: Path) -> Iterator[str]:
         yield f"      - {title}: {page}"
 
 
-def python_page() -> str:
-    """Return the Python API reference, built from signatures and docstrings."""
-    parts = ["# Python", f"```\n{inspect.getdoc(kvctl)}\n```"]
-    for one in (kvctl.Cluster, Client, Batch):
-        parts += [f"## {one.__name__}", f"```\n{inspect.getdoc(one)}\n```"]
-        for name, member in vars(one).items():
-            if name.startswith("_") or not (about := inspect.getdoc(member)):
-                continue
-            called = f"{name}{inspect.signature(member)}" if inspect.isfunction(member) else name
-            parts += [f"### {name}", f"```\n{called}\n\n{about}\n```"]
-    return "\n\n".join(parts) + "\n"
-
-
 def page_of(document: Path, docs: Path) -> str:
     """Convert a repository document to a site page, and copy its images to `docs`.
 
@@ -117,13 +101,12 @@ def write_docs(docs: Path) -> str:
     (docs / "style.css").write_text(STYLE)
     for page, document in PAGES.items():
         (docs / page).write_text(page_of(ROOT / document, docs), encoding="utf-8")
-    (docs / "python.md").write_text(python_page(), encoding="utf-8")
     run_kvctl("help", "--write", str(docs / "manual"))
     manual = [
         f"      - {page.stem}: manual/{page.name}" for page in sorted(docs.glob("manual/*.md"))
     ]
     commands = list(command_pages(docs))
-    return "\n".join(["  - Manual:", *manual, "  - Commands:", *commands, "  - Python: python.md"])
+    return "\n".join(["  - Manual:", *manual, "  - Commands:", *commands])
 
 
 def main() -> int:

@@ -11,6 +11,7 @@ from kvctl.manual.pages import exit_code_meaning, page_files, page_text
 from kvctl_node.errors import InvalidRequestError
 
 PAGE_ALIASES = {
+    "api": "python",
     "habits": "coming-from",
     "members": "membership",
     "speed": "performance",

@@ -43,6 +43,7 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientRequest, ReplyMessage
 from kvctl_node.protocol.events import EVENT_KINDS
+from tests.unit.manual.api_reference import api_reference
 
 ROOT = Path(__file__).parents[3]
 PAGE_GROUPS = {
@@ -50,7 +51,7 @@ PAGE_GROUPS = {
     "Operations": "install commands dashboard settings membership data-centers autoscale upgrade "
     "limits performance troubleshooting coming-from",
     "Observability and testing": "testing check scenarios events metrics traces",
-    "Integration": "scripts exit-codes json records redis stores cassandra protocol",
+    "Integration": "python scripts exit-codes json records redis stores cassandra protocol",
 }
 """The README's table of contents."""
 _SCHEMA_NAMES = {struct: name for name, structs in SCHEMAS.items() for struct in structs}
@@ -305,6 +306,7 @@ SECTIONS: dict[str, Callable[[], str]] = {
     ),
     "checked guarantees": lambda: _named("Guarantee", "Definition", GUARANTEES.items()),
     "pages": pages,
+    "python api": api_reference,
     "exit codes": lambda: _table(("Code", "Meaning"), _members(ExitCode)),
     "documents": documents,
     "parts of documents": parts_of_documents,

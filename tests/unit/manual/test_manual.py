@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+import kvctl
 from kvctl.cli.commands.help import man_page
 from kvctl.cli.registry import COMMANDS
 from kvctl.dashboard.keymap import GLOBAL_KEYS
@@ -43,11 +44,18 @@ def test_each_table_from_the_code_stands_in_a_page() -> None:
     assert [name for name in SECTIONS if f"<!-- generated: {name} -->" not in all_text] == []
 
 
+def test_the_api_reference_lists_every_public_name_and_no_internal_member() -> None:
+    page = topic_text("python")
+    assert [name for name in kvctl.__all__ if f".{name}" not in page] == ["__version__"]
+    assert "### Cluster.kill" in page
+    assert "begin_anew" not in page
+
+
 def test_pages_are_shown_without_their_comments() -> None:
     assert [name for name in topics() if "<!--" in topic_text(name)] == []
 
 
-@pytest.mark.parametrize("name", ["habits", "members", "speed", "trouble", "words"])
+@pytest.mark.parametrize("name", ["api", "habits", "members", "speed", "trouble", "words"])
 def test_a_page_still_opens_under_its_earlier_name(name: str) -> None:
     assert topic_text(name) == topic_text(PAGE_ALIASES[name])
 
