@@ -270,10 +270,10 @@ def describe_side(side: SideOutlook) -> str:
     if side.reads_stand_ins:
         new = _describe_share(total - side.no_reads, total, "new keys")
         if not side.reads:
-            return f"{names} can write {writes} and read {new}, but no existing keys."
+            return f"{names} can write {writes} and read {new}, but cannot read existing keys."
         return f"{names} can write {writes}, and read {reads} and {new}."
     if not side.reads:
-        return f"{names} can write {writes} but cannot read."
+        return f"{names} can write {writes} but cannot read any."
     if writes == reads:
         return f"{names} can read and write {writes}."
     return f"{names} can write {writes} and read {reads}."

@@ -110,7 +110,7 @@ def _describe_causes(view: ClusterView, name: str, can_act: bool) -> Iterator[st
         others = {endpoint for link in fault.links if name in link for endpoint in link} - {name}
         if fault.cuts and others:
             cause = f"Fault {fault.id} cuts links between {name} and {format_names(others)}."
-            yield cause + f" Type :heal {fault.id} to remove it." * can_act
+            yield cause + f" Type `:heal {fault.id}` to remove it." * can_act
 
 
 def _describe_failure_detection(view: ClusterView, name: str) -> str:
@@ -119,18 +119,18 @@ def _describe_failure_detection(view: ClusterView, name: str) -> str:
     if down:
         uses_fallbacks = view.quorum.mode == "sloppy" and len(view.nodes) > view.quorum.n
         handoff = (
-            "Fallback nodes accept its writes and store them as hints."
+            "Fallback nodes accept the writes that it misses and store them as hints."
             if uses_fallbacks
             else "The remaining replicas store hints for the writes that it misses."
         )
         return (
-            f"{name} is marked down because two nodes have had no heartbeat from it by any path. "
-            + handoff
+            f"{name} is marked down because two nodes have received no heartbeat from it, "
+            f"directly or through gossip. {handoff}"
         )
     return (
         "The dashboard shows a node as suspect when most responding nodes suspect it. A node is "
-        "marked down when two nodes have had no heartbeat from it, by any path, for "
-        "timing.suspect_after_ms."
+        "marked down when two nodes have received no heartbeat from it, directly or through "
+        "gossip, for the time set by `timing.suspect_after_ms`."
     )
 
 
@@ -168,7 +168,8 @@ _LEVELS = {
     "local": "At consistency level `local`, reads and writes wait for a majority of the replicas "
     "in one data center, regardless of R and W. A read sees writes made in the same data center.",
     "each": "At consistency level `each`, a write waits for a majority in every data center and a "
-    "read for a local majority, regardless of R and W. A read sees every write made at this level.",
+    "read waits for a majority in one data center, regardless of R and W. A read sees every "
+    "write made at this level.",
 }
 
 
@@ -203,7 +204,7 @@ def _describe_siblings(conflict: KeyConflict) -> Iterator[str]:
         truncate_middle(stabilize_width(conflict.key), KEY_WIDTH),
         conflict.versions[0].dot,
     )
-    yield "A key's vector clock records how many writes each node has coordinated."
+    yield "A key's vector clock counts the writes to that key that each node has coordinated."
     yield (
         f"A version of {key} is identified by its coordinator and a counter, such as "
         f"{node}:{count}."
@@ -217,7 +218,7 @@ def _describe_siblings(conflict: KeyConflict) -> Iterator[str]:
         others = [*dots[:index], *dots[index + 1 :]][:VERSIONS_MAX]
         yield f"Write {dot} had not seen {' or '.join(others)}."
     yield "A version supersedes another if its clock includes every write in the other's clock."
-    yield "Each sibling includes a write that the others lack, so all of them are kept."
+    yield "Each sibling includes a write that the others lack, so none supersedes another."
 
 
 # ---------------------------------------------------------------- Merkle tree comparisons
@@ -255,7 +256,7 @@ def _describe_differences(diff: LevelDiff | None) -> Iterator[str]:
     if diff is None or diff.problem:
         return
     if diff.position.level is TreeLevel.ROOT and not diff.differing:
-        yield "The root hashes match, so one small request shows that the nodes are in sync."
+        yield "The root hashes match, so the nodes are in sync. This took one small request."
     leaf = diff.leaf or diff
     for key in [entry for entry in leaf.keys if not entry.is_equal][:KEYS_NAMED_MAX]:
         first, second = (

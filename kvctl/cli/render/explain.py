@@ -28,9 +28,11 @@ _LEAF_COST_BYTES_MAX = 3000
 
 _QUORUM_BY_LEVEL = {
     "": "A write waits for W={w} of the replicas, and a read waits for R={r}.",
-    "quorum": "A write waits for W={w} of the replicas and a read for R={r}, in any data center.",
+    "quorum": "A write waits for W={w} of the replicas, and a read waits for R={r}. "
+    "Replicas in any data center count.",
     "local": "Reads and writes wait for a majority of the replicas in one data center.",
-    "each": "A write waits for a majority in every data center, and a read for a local majority.",
+    "each": "A write waits for a majority of the replicas in every data center, and a read waits "
+    "for a majority in one data center.",
 }
 
 
@@ -47,7 +49,7 @@ def explain_placement(
     yield f"1. Key {name!r} hashes to token {position:#018x} (MurmurHash3, on a ring of 2^64)."
     yield f"2. The token falls in range {partition}, one of {ring.partitions} equal token ranges."
     yield f"3. The preference list for range {partition} is {', '.join(primaries)}{others}."
-    yield f"   The key is stored on its primary replicas, the first N={ring.n} on the list."
+    yield f"   The key is stored on the first N={ring.n} nodes on the list (its primary replicas)."
     yield "4. Ranges are assigned in advance so that each node gets its share (see `kvctl ring`)."
     yield (
         "   The replicas of a range are on different nodes, and in different zones if there are "
@@ -91,7 +93,7 @@ def explain_ring(document: RingDocument, n: int) -> Iterator[str]:
             f"with {pluralize(most_loaded.replicas, 'replica')}: "
             f"{most_loaded.share:.2%} instead of {most_loaded.target:.2%}."
         )
-    yield "The FIRST column counts the ranges for which a node heads the preference list."
+    yield "The FIRST column counts the ranges whose preference list starts with that node."
     yield "Clients contact the first replica by default, but all replicas are equal peers."
     yield f"The epoch ({document.epoch}) is the version number of the cluster topology."
     yield "A membership or capacity change advances the epoch and moves as little data as possible."
@@ -116,7 +118,10 @@ def explain_gossip(
     yield "Each row shows the cluster as one node sees it, which may differ from the actual state."
     yield "The time after a state is the age of the last heartbeat."
     yield f"A peer is suspect if it does not respond or its heartbeat is more than {window} old."
-    yield f"A peer is down when two nodes have had no heartbeat from it, by any path, for {window}."
+    yield (
+        f"A peer is down when two nodes have received no heartbeat from it for {window}, "
+        "directly or through gossip."
+    )
     yield "A single broken link is therefore not enough to mark a node down."
     suspicions = group_suspicions(document)
     for (state, viewers), members in suspicions.items():
@@ -132,10 +137,10 @@ def explain_gossip(
         elif len(viewers) == 1:
             yield f"Only {statement}, and it takes two nodes to mark a peer down."
         else:
-            yield f"{statement} because they get no response."
+            yield f"{statement} because they receive no response."
             yield (
-                f"A suspect node is marked down once two nodes have had no heartbeat from it for "
-                f"{window} (timing.suspect_after_ms)."
+                f"A suspect node is marked down once two nodes have received no heartbeat from it "
+                f"for {window} (the `timing.suspect_after_ms` setting)."
             )
         yield from details(members, viewers)
     suspected = {member for members in suspicions.values() for member in members}
@@ -183,7 +188,7 @@ def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator
         yield f"{keys} listed above also got siblings in one of these ways."
     if dots:
         yield "Run `kvctl resolve KEY` to resolve the siblings of a key."
-        yield "A put also replaces all the siblings that it can read."
+        yield "`kvctl put` also replaces all the siblings that it can read."
     else:
         yield "No keys in this cluster have siblings."
 
@@ -220,8 +225,8 @@ def explain_exchanges(rows: Sequence[ComparisonRow]) -> Iterator[str]:
             yield _describe_traffic(row)
     if any(_is_mostly_hashes(row) for row in rows):
         yield (
-            "Finding one differing leaf takes about 2 kB of hashes, however small its keys are, so "
-            "the savings grow with the amount of data stored."
+            "Finding one differing leaf takes about 2 kB of hashes, however little data it "
+            "holds, so the savings grow with the amount of data stored."
         )
 
 
@@ -251,7 +256,7 @@ def _describe_differences(row: ComparisonRow) -> Iterator[str]:
     else:
         yield f"{pair} differed on {keys} in {leaves} and repaired {row.keys_repaired:,}."
         if row.keys_repaired < row.keys_differing:
-            yield "A concurrent repair had already fixed the rest."
+            yield "A concurrent repair had already fixed the remaining keys."
 
 
 def _describe_traffic(row: ComparisonRow) -> str:

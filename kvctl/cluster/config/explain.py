@@ -45,7 +45,7 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
         config.level == "local",
         "Reads and writes wait for a majority of the replicas in the client's data center "
         f"({per_dc}); R and W are ignored. An acknowledged write is stored only in that data "
-        "center until it replicates to the others.",
+        "center until it has been replicated to the others.",
         "A read sees writes made in its own data center immediately, and writes from other data "
         "centers once they have replicated.",
         "An outage in one data center does not affect the others. If disconnected data centers "
@@ -61,8 +61,8 @@ def explain_levels(config: ClusterConfig) -> Iterator[LevelDocument]:
     yield LevelDocument(
         "quorum",
         config.level == "quorum",
-        f"A write waits for W={w} and a read for R={r} of all {n} replicas, regardless of data "
-        "center.",
+        f"A write waits for W={w} of the {n} replicas, and a read waits for R={r}, regardless of "
+        "which data centers the replicas are in.",
         visibility,
         _describe_outage(replicas, quorum),
     )
@@ -225,7 +225,7 @@ def _available(operations: str, n: int, needed: int, mode: str, letter: str) -> 
     else:
         need = "need" if mode == "strict" else "normally need"
         text = f"{operations.capitalize()} {need} every replica of a key (N-{letter} = 0)."
-    down = "If more are down" if spare else "If a replica is down"
+    down = "If more replicas are down" if spare else "If a replica is down"
     if mode == "strict":
         text += f" {down}, {operations} for that key fail."
     elif operations == "writes":

@@ -91,7 +91,7 @@ class Shortcuts:
         if table is not None and table.cursor_drifted and not self._actions.is_read_only:
             table.cursor_drifted = False
             self._status.show(
-                f"the selection moved to {name}", WARN, "press the key again to confirm"
+                f"the selection moved to {name}", WARN, "press the same key again to confirm"
             )
             return
         if command in ("pause", "restart") and self._actions.reject_if_busy():

@@ -29,7 +29,7 @@ OTHER_KEYS = (
     Key("O", "reverse the sort order (or click a column heading)"),
     Key("tab", "focus the next panel"),
     Key("ctrl+z", "suspend the dashboard (run `fg` to resume)"),
-    Key("left/right", "seek during a replay (space pauses)"),
+    Key("left/right", "seek during a replay (press space to pause)"),
     Key("< >", "decrease or increase the replay speed"),
 )
 EXPLAINED_MAX = 3

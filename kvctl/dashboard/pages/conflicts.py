@@ -161,7 +161,7 @@ class ConflictsPage(Page):
             if scan is None:
                 status = "no results yet" if self._failure else "scanning for keys with siblings..."
                 empty_message = context.empty_message(
-                    status, "no sibling data recorded up to this point"
+                    status, "the recording has no sibling data up to this point"
                 )
             self.table.show(COLUMNS, rows, empty_message)
         self.query_one("#siblings", TextPane).show(*self._sibling_lines(context, scan))
@@ -298,7 +298,7 @@ class ConflictsPage(Page):
         if not all(version.is_complete_text for version in conflict.versions):
             words = command_arguments("resolve", [conflict.key], ["--merge", "CMD"])
             hint = "run this command in a shell"
-            self.show_message("a sibling is binary or too long to edit", hint, words)
+            self.show_message("cannot edit this key: a sibling is binary or too long", hint, words)
             return
 
         def on_text(edited: str | None) -> None:

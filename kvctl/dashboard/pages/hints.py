@@ -72,7 +72,9 @@ class HintsPage(Page):
         if queue is None or not queue.latest.count:
             self.show_message("no hints to deliver")
         elif queue.latest.held:
-            self.show_message("hint delivery is paused", "press Enter, then r to resume it")
+            self.show_message(
+                "hint delivery is paused", "press Enter and then r to resume delivery"
+            )
         else:
             self.host.submit_command("handoff", queue.holder)
 

@@ -124,7 +124,7 @@ class LogsPage(Page):
                 [_row(context, line, severity) for line, severity in lines],
                 context.empty_message(
                     "no matching log entries" if self._lines else "loading...",
-                    "logs are not recorded; see the timeline page for events",
+                    "recordings do not include logs; see the timeline page for events",
                 ),
             )
             self.query_one("#log-nodes", TextPane).show(self._filter_bar())

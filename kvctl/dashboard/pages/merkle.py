@@ -339,7 +339,9 @@ class MerklePage(Page):
         text.append(arrow.join(position.path), "bold")
         if diff is None:
             is_replay = context.kind is FeedKind.REPLAY
-            below.append("Merkle trees are not recorded" if is_replay else "loading...", DIM)
+            below.append(
+                "recordings do not include Merkle trees" if is_replay else "loading...", DIM
+            )
         elif diff.problem:
             below.append(diff.problem, WARN)
         else:

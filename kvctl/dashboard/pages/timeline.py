@@ -163,7 +163,7 @@ class TimelinePage(Page):
             heading, (f"  generation {event.generation}, event {event.seq}", DIM)
         )
         if not self.table.follows:
-            heading.append("  paused (End to follow)", WARN)
+            heading.append("  paused (press End to follow)", WARN)
         text = Text.assemble(("CLOCK ", DIM), format_trace_clock(event.clock) or "unknown")
         causes = self._causal_index.direct_causes(event) if own_count(event) else []
         if causes:

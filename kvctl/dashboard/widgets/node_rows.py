@@ -209,4 +209,4 @@ def format_compact_bytes(count: float) -> str:
         if count < 1024 or unit == "G":
             return f"{count:.0f}{unit}" if count >= 10 or unit == "B" else f"{count:.1f}{unit}"
         count /= 1024
-    raise AssertionError("unreachable: the largest unit fits any size")
+    raise AssertionError("internal error: the unit loop ended without returning")

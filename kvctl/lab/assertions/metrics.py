@@ -229,7 +229,7 @@ def _last_written_ms(cluster: TracedCluster, key: str) -> int:
 METRICS: Final[dict[str, Metric]] = {
     metric.name: metric
     for metric in (
-        Metric("siblings(KEY)", "the most versions of the key on any one node", _siblings),
+        Metric("siblings(KEY)", "the largest number of versions of the key on any node", _siblings),
         Metric(
             "lost(KEY)",
             "acknowledged writes that are missing after the cluster converges",
@@ -249,7 +249,7 @@ METRICS: Final[dict[str, Metric]] = {
         ),
         Metric(
             "backwards(KEY)",
-            "non-monotonic reads: reads older than an earlier read by the same client",
+            "non-monotonic reads: reads that returned an older value than the client had read",
             _violations(Guarantee.MONOTONIC_READS),
         ),
         Metric("clients(KEY)", "clients that wrote the key", _clients),
@@ -257,12 +257,12 @@ METRICS: Final[dict[str, Metric]] = {
         Metric("runs(NODE)", "1 if the node is running, otherwise 0", _runs),
         Metric(
             "unnoticed(NODE)",
-            "seconds since the node crashed, if all others are running and none considers it down",
+            "seconds since the node crashed, if all other nodes are up and none has marked it down",
             _unnoticed,
         ),
         Metric(
             "late-hints(NODE)",
-            "hints written before the node's disk was wiped and delivered afterward",
+            "hints delivered to the node after a disk wipe, for writes made before the wipe",
             _late_hints,
         ),
     )

@@ -58,7 +58,7 @@ def shrink_run(run: AnyRun, goal: Goal[AnyRun]) -> AnyRun:
         lines = _collapse_deliveries(minimize(lines, suffices), suffices)
         lines = _shrink_options(lines, suffices)
     shrunk = replay(lines)
-    assert shrunk is not None, "the same steps lead to the same"
+    assert shrunk is not None, "replaying the same steps must give the same result"
     return shrunk
 
 

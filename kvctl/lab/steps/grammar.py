@@ -90,7 +90,7 @@ STEPS: Final[dict[str, StepKind]] = {
         ),
         StepKind(
             "settle [TIME]",
-            "Deliver messages until none are in flight, and keep doing so for TIME.",
+            "Deliver all in-flight messages, then keep delivering new ones for TIME.",
             handlers.settle,
         ),
         StepKind(
@@ -145,17 +145,21 @@ STEPS: Final[dict[str, StepKind]] = {
             "Partition the network (`cut n1,n2 n3`) or cut one direction (`cut n1>n3`).",
             handlers.cut,
         ),
-        StepKind("heal [ID]", "Restore all cut links, or only those of one `cut`.", handlers.heal),
+        StepKind(
+            "heal [ID]",
+            "Restore all cut links, or only the links of the fault with this ID.",
+            handlers.heal,
+        ),
         StepKind(
             "hold GROUP...",
-            "Hold a group of messages for manual delivery.",
+            "Hold the messages in each GROUP for manual delivery.",
             lambda cluster, args: cluster.set_auto_delivery(
                 handlers.parse_groups(args), enabled=False
             ),
         ),
         StepKind(
             "pass GROUP...",
-            "Deliver a group of messages automatically.",
+            "Deliver the messages in each GROUP automatically.",
             lambda cluster, args: cluster.set_auto_delivery(
                 handlers.parse_groups(args), enabled=True
             ),
@@ -190,7 +194,7 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind(
             "expect CLAIM...", "Check an assertion, such as `siblings(cart) > 1`.", handlers.expect
         ),
-        StepKind("scan [PREFIX]", "List keys from a client.", handlers.scan),
+        StepKind("scan [PREFIX]", "Send a scan request from a client to list keys.", handlers.scan),
         StepKind(
             "bench [--workload WORKLOAD] [--in-flight N] [--keys N] [--time TIME]",
             "Run a read/write workload and verify every response.",

@@ -122,10 +122,10 @@ KINDS: Final[dict[type, MessageKind]] = {
         "forgotten", MERKLE, "sent {to} a tombstone purge response{for_key}"
     ),
     repairs.ScreenQuestion: MessageKind(
-        "deleted?", MERKLE, "asked {to} which keys on its stale disk have been deleted"
+        "deleted?", MERKLE, "asked {to} which keys were deleted while its own disk was out of date"
     ),
     repairs.ScreenAnswer: MessageKind(
-        "deleted", MERKLE, "sent {to} the result of the stale-disk check"
+        "deleted", MERKLE, "replied to {to} with the keys that were deleted"
     ),
     peers.Ping: MessageKind("ping", PINGS, "pinged {to}"),
     peers.PingAck: MessageKind("pong", PINGS, "replied to a ping from {to}"),

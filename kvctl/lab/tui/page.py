@@ -138,7 +138,7 @@ class LabPage(Page):
             lines.append(Text(f"> {step.line}", "bold"))
             lines += [Text(f"  {event}", style) for event in step.events]
         if self._run.redo_stack:
-            lines.append(Text("Press the right arrow to run the next step:"))
+            lines.append(Text("Press the right arrow key to run the next step:"))
             lines += [
                 Text(f"> {line}", DIM) for line in self._run.redo_stack[: -NEXT_SHOWN - 1 : -1]
             ]

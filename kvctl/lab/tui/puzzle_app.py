@@ -46,7 +46,7 @@ class PuzzleMode:
     def on_run_changed(self) -> None:
         """Evaluate the goal, update the pane, and save the solution if the goal is reached."""
         puzzle, result = self._attempt.puzzle, self._attempt.goal_result
-        self.pane.hint = "solved" if result.holds else "type :hint for a hint"
+        self.pane.hint = "solved" if result.holds else "type `:hint` for a hint"
         if result.holds:
             self._progress.record_solution(puzzle.name, self._attempt.run.lines)
             phenomenon, cause = puzzle.lesson
@@ -57,7 +57,10 @@ class PuzzleMode:
                 Text("Press q to quit, then run `kvctl lab puzzles` to choose another puzzle."),
             )
             return
-        rules = f" Not allowed: {', '.join(puzzle.banned)}." if puzzle.banned else ""
+        banned = ", ".join(
+            f"the `{word}` {'option' if word.startswith('-') else 'step'}" for word in puzzle.banned
+        )
+        rules = f" Not allowed: {banned}." if banned else ""
         self.pane.lines = (
             Text(puzzle.task),
             Text(f"Goal: {puzzle.goal.text}.{rules}"),

@@ -108,7 +108,7 @@ class StepRunner:
             case ("handoff", *_):
                 self._app.status.show("hints are delivered as time advances", DIM, "type `:time`")
             case () | ("resolve", *_):
-                hint = "type `:put KEY VALUE` to overwrite them"
+                hint = "type `:put KEY VALUE` to overwrite the siblings"
                 self._app.status.show("the lab resolves siblings with a write", DIM, hint)
             case words:
                 self.try_take(" ".join(quote_arg(word) for word in words if word != "--drop"))

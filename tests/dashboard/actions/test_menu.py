@@ -99,7 +99,7 @@ def test_a_cursor_stays_where_it_was_put_and_says_when_it_moved_by_itself() -> N
         await dashboard.press("2", "1", "G", "slash")
         await dashboard.type("up")
         await dashboard.tell(silent("n5", NOW_MS, ProcessStatus.PAUSED))
-        await dashboard.play(("K", None, "the selection moved to n4  press the key again"))
+        await dashboard.play(("K", None, "the selection moved to n4  press the same key again"))
         await dashboard.press("K")
         assert "kvctl kill n4" in dashboard.text, "with two nodes away, it asks"
         await dashboard.press("n", "slash")

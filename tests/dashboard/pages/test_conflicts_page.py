@@ -107,7 +107,7 @@ def test_what_the_list_shows_decides_what_can_be_settled() -> None:
         dashboard.cluster.stored = {("n1", 1): b"\xff", ("n2", 1): b"text"}
         await dashboard.play(
             ("m", None, "binary values cannot be merged"),
-            ("e", None, "too long to edit"),
+            ("e", None, "a sibling is binary or too long"),
             ("t enter", ("put", "blob", b"\xff"), "resolved blob"),
         )
 

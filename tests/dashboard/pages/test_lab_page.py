@@ -47,7 +47,7 @@ def test_keys_are_steps_on_every_page_and_can_be_taken_back() -> None:
         assert "n3>n2   put" in lab.text
         await lab.press("left")
         assert run.lines == steps[:1]
-        assert "right arrow to run the next step:" in lab.text
+        assert "right arrow key to run the next step:" in lab.text
         await lab.press("right")
         assert run.lines == steps
 

@@ -53,7 +53,7 @@ def test_an_absence_is_explained_by_who_misses_the_node_since_when_and_what_beca
     assert "(30s ago): gone quiet." in explanation
     assert "The last heartbeat from n3 was seen at" in explanation and "(31s ago)." in explanation
     assert "The n3 process has exited." in explanation
-    assert "Fallback nodes accept its writes" in explanation
+    assert "Fallback nodes accept the writes that it misses" in explanation
 
 
 @pytest.mark.parametrize(
@@ -85,8 +85,8 @@ def test_a_suspicion_names_the_fault_and_what_is_missing_for_down() -> None:
     )
     explanation = why(view, "n2")
     assert "n1,n3,n4 lost contact with n2 before the dashboard was opened." in explanation
-    assert "Fault f1 cuts links between n2 and n1. Type :heal f1 to remove it." in explanation
-    assert "marked down when two nodes have had no heartbeat" in explanation
+    assert "Fault f1 cuts links between n2 and n1. Type `:heal f1` to remove it." in explanation
+    assert "marked down when two nodes have received no heartbeat" in explanation
 
 
 def test_a_paused_node_that_nobody_misses_yet() -> None:
