@@ -1,4 +1,4 @@
-"""The command-line interface, a thin layer over `kvctl.client` and `kvctl.cluster`.
+"""The command-line interface, a thin layer over `kvctl.engine`.
 
 `kvctl get user:1` runs as follows:
 
@@ -6,7 +6,8 @@
 2. `context` derives the command's parameters from its function signature. Typer extracts the
    options (`typer_adapter`), and `parameters` converts the strings to the annotated types. Global
    options may come before or after the command name.
-3. The command function (in `commands.get`) calls the client. It has no logic of its own.
+3. `context` checks that the cluster's engine has the capability that the command needs. The command
+   function (in `commands.get`) then calls the engine's client. It has no logic of its own.
 4. `kvctl.terminal` prints the result as a table, plain rows or JSON. The result object produces its
    own JSON (`kvctl.client.results`), whose types are defined in `kvctl.schemas`.
 5. `error_handler` turns any exception into a message, a hint and an exit code.

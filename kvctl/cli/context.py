@@ -56,9 +56,9 @@ class GlobalOptions(Struct, frozen=True):
     output: Annotated[
         OutputFormat | None,
         *("-o", "--output"),
-        "Output format. `table`: aligned columns (the default on a terminal). `plain`: "
-        "tab-separated rows (the default in a pipe). `json`: a JSON document. `jsonl`: one JSON "
-        "document per item.",
+        "Output format: `table` for aligned columns (the default on a terminal), `plain` for "
+        "tab-separated rows (the default in a pipe), `json` for a JSON document, or `jsonl` for "
+        "one JSON document per item.",
         Unlisted(DIAGRAM_FORMATS),
     ] = None
     timeout: Annotated[
@@ -331,6 +331,13 @@ class Command:
             for param in self.parameters
         }
 
+    def parse_arguments(self, words: list[str], given: RawValues) -> dict[str, Any]:
+        """Like `parse_values`, but collect the options of each group into its Struct."""
+        values = self.parse_values(words, given)
+        for name, group in self._groups.items():
+            values[name] = group(**{field: values.pop(field) for field in group.__struct_fields__})
+        return values
+
     def check_capabilities(self, engine: Engine, given: Container[str]) -> None:
         """Raise `UnsupportedError` if the engine cannot run this command with these parameters."""
         if self.needs is None:
@@ -347,9 +354,7 @@ class Command:
 
         Raises `InvalidRequestError` if the arguments are invalid or the engine cannot run them.
         """
-        values = self.parse_values(words, given)
-        for name, group in self._groups.items():
-            values[name] = group(**{field: values.pop(field) for field in group.__struct_fields__})
+        values = self.parse_arguments(words, given)
         options = values.pop("global_options")
         invocation = Invocation(
             options,

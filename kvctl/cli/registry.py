@@ -27,7 +27,7 @@ Clusters
     up          cluster      Start a cluster, creating it if it does not exist.
     down        cluster      Stop a cluster; add --purge to delete its data.
     ls*         cluster      List the clusters on this machine.
-    doctor      cluster      Diagnose leftover or corrupt state; --fix repairs it.
+    doctor      cluster      Diagnose problems with clusters; add --fix to repair them.
     gateway     gateway/     Serve the cluster to Redis clients.
     exec        exec         Run a command with the cluster's environment variables set.
     config      config/      Validate, show, change and explain settings.
@@ -39,7 +39,7 @@ Nodes
     kill        lifecycle    Kill nodes immediately (SIGKILL).
     pause       lifecycle    Suspend nodes so that they stop responding (SIGSTOP).
     resume      lifecycle    Resume paused nodes (SIGCONT).
-    wipe        lifecycle    Erase the data of nodes and restart them empty.
+    wipe        lifecycle    Erase all data on the selected nodes and restart them.
     autoscale   autoscale/   Scale the cluster automatically with load.
     node        node/        Add, remove, replace and resize nodes.
 Data
@@ -56,7 +56,7 @@ Data
 Network
     partition   faults       Partition the network between groups of nodes.
     isolate     faults       Disconnect a node from its peers, in one or both directions.
-    link        faults       Add latency, message loss or cuts to individual links.
+    link        faults       Delay, drop or duplicate messages on individual network links.
     faults*     faults       List active faults and how many messages each affected.
     heal        faults       Remove one or all injected faults.
 Replication
@@ -65,7 +65,7 @@ Replication
     merkle*     repair       Compare two nodes' Merkle trees without repairing them.
     repair      repair       Run anti-entropy repair to synchronize replicas.
 Inspection and testing
-    dashboard*  dashboard    Monitor the cluster and inject faults in a terminal UI.
+    dashboard*  dashboard.cli Monitor the cluster and inject faults in a terminal UI.
     ring*       ring         Show each node's share of the token ring.
     where*      ring         Show the replicas and fallback nodes for a key.
     why*        why          Explain the write history of a key.
@@ -77,10 +77,10 @@ Inspection and testing
     metrics*    metrics      Print node metrics in OpenMetrics format.
     check       check        Test a store's consistency guarantees under injected faults.
     bench       bench        Measure throughput and latency, verifying every read.
-    lab         lab/open     Step through a simulated cluster one message at a time.
+    lab         lab.cli/open Step through a simulated cluster one message at a time.
 Demos
-    demo        demo         Run a guided failure demo, or list the demos.
-    run         demo         Run a scenario file.
+    demo        demos.cli    Run a guided failure demo, or list the demos.
+    run         demos.cli    Run a scenario file.
 Help
     help*       help         Read a manual page, or list all pages.
     version*    help         Print the kvctl, data format and protocol versions.
@@ -91,7 +91,8 @@ Shell
 """The name, module (in `kvctl.cli.commands`) and summary of each command.
 
 A `*` marks a command that is read-only with any options. A `/` marks a group, and may be followed
-by the group's default subcommand.
+by the group's default subcommand. A dotted module is relative to `kvctl`: the dashboard, the lab
+and the demos are built on this package, so each defines the command that launches it.
 """
 
 
@@ -104,7 +105,7 @@ def _parse_table(table: str) -> dict[str, dict[str, CommandEntry]]:
         name, location, summary = line.split(maxsplit=2)
         module, group, default_command = location.partition("/")
         entry = CommandEntry(
-            f"kvctl.cli.commands.{module}",
+            f"kvctl.{module}" if "." in module else f"kvctl.cli.commands.{module}",
             summary,
             bool(group),
             default_command,

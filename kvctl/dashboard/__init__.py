@@ -5,6 +5,7 @@
 
 Suggested reading order:
 
+* `cli`: the `kvctl dashboard` command.
 * `app`: the application, which routes keys to the collaborators below. `keymap` has the key
   bindings, and `screens` has the main screen and the base class for dialogs.
 * `monitor`: runs the feed and maintains the view. `painter` draws it, and `status` shows messages.

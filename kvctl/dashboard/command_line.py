@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from kvctl.analysis.model.state import ClusterView
-from kvctl.dashboard.actions.commands import COMMANDS, ResolvedCommand, resolve_command
-from kvctl.text.command_hints import command_line
+from kvctl.dashboard.actions.commands import COMMANDS, ResolvedCommand, resolve_typed
+from kvctl.dashboard.actions.syntax import shell_only_error
 from kvctl.text.shell_split import split_command_line
 from kvctl_node.config.suggestions import did_you_mean
 from kvctl_node.errors import InvalidRequestError
@@ -41,19 +41,13 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Resolve
     if name in pages and not (name in COMMANDS and arguments):
         return f"app.show_page('{name}')"
     if name in SHELL_ONLY_COMMANDS:
-        raise InvalidRequestError(
-            f"`{name}` is not available in the dashboard",
-            hint=f"run `{command_line(words) or f'kvctl {name}'}` in a shell",
-        )
+        raise shell_only_error(name, words)
     if name not in COMMANDS:
         raise InvalidRequestError(
             f"unknown command {name!r}",
             hint=did_you_mean(name, [*COMMANDS, *pages]) or _SEE_HELP,
         )
-    if "--" in arguments:
-        # `--` only marks the end of the options, so it can be dropped here.
-        arguments.remove("--")
-    return resolve_command(view, name, *arguments)
+    return resolve_typed(view, name, arguments)
 
 
 def complete_line(text: str, view: ClusterView, pages: Sequence[str]) -> str:

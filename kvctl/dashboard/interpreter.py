@@ -49,7 +49,7 @@ class DashboardInterpreter:
 
     def usages(self) -> Sequence[tuple[str, str]]:
         """Return the usage line and summary of each command that can be typed."""
-        return USAGES
+        return tuple(USAGES)
 
     def complete(self, text: str) -> str:
         """Return `text` with its last word completed, or "" if there is no completion."""

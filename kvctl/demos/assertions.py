@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import operator
 from collections.abc import Callable
-from enum import StrEnum
 from typing import Any
 
 import msgspec
@@ -18,27 +17,8 @@ from msgspec import UNSET, UnsetType
 
 from kvctl.demos.selectors import NothingThereError, select, validate_selector
 from kvctl.demos.variables import Variables
-from kvctl.errors import ExitCode
+from kvctl.schemas.demos import CheckResult, Verdict
 from kvctl_node.errors import ConfigError
-
-
-class Verdict(StrEnum):
-    """The result of a check or of an entire scenario."""
-
-    HOLDS = "holds"
-    NO = "no"
-    UNDECIDED = "undecided"
-
-    @property
-    def exit_code(self) -> ExitCode:
-        return _EXIT_CODES[self]
-
-
-_EXIT_CODES = {
-    Verdict.HOLDS: ExitCode.DONE,
-    Verdict.NO: ExitCode.NO,
-    Verdict.UNDECIDED: ExitCode.UNDECIDED,
-}
 
 
 class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -91,21 +71,6 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     def templates(self) -> list[str]:
         """Return every string in the check that can contain variables."""
         return [self.claim, self.value, *_strings(self.comparison[1])]
-
-
-class CheckResult(msgspec.Struct, frozen=True):
-    """The result of one check in a demo or scenario."""
-
-    step: int
-    """Step number, starting at 1."""
-    claim: str
-    """Description of what the check asserts."""
-    verdict: Verdict
-    """`holds` if the check passed, `no` if it failed, or `undecided` if it was inconclusive."""
-    found: Any = None
-    """The value that the check selected from the command's output."""
-    problem: str = ""
-    """Why the check did not pass; empty if it passed."""
 
 
 def _numeric(compare: Callable[[Any, Any], bool]) -> Callable[[Any, Any], bool]:

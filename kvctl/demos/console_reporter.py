@@ -12,9 +12,9 @@ import sys
 import textwrap
 from collections.abc import Sequence
 
-from kvctl.demos.assertions import CheckResult, Verdict
-from kvctl.demos.runner import Result, ScenarioReporter, check_label, explain_failure
+from kvctl.demos.runner import ScenarioReporter, check_label, explain_failure
 from kvctl.demos.scenario import Question, Scenario
+from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output
 from kvctl.terminal.streams import write_stderr
 from kvctl.text.durations import format_duration

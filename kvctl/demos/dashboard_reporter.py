@@ -13,21 +13,15 @@ from functools import partial
 from rich.text import Text
 from textual.app import App
 
-from kvctl.cli.commands.dashboard import create_live_app
+from kvctl.dashboard.cli import create_live_app
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.narration_pane import Narration
-from kvctl.demos.assertions import CheckResult, Verdict
 from kvctl.demos.executor import run_in_subprocess
 from kvctl.demos.fixture import ClusterFixture
 from kvctl.demos.rendering import omission_note
-from kvctl.demos.runner import (
-    Result,
-    ScenarioReporter,
-    ScenarioRunner,
-    check_label,
-    explain_failure,
-)
+from kvctl.demos.runner import ScenarioReporter, ScenarioRunner, check_label, explain_failure
 from kvctl.demos.scenario import Scenario
+from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output
 
 OUTPUT_LINES_MAX = 4

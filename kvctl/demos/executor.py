@@ -12,6 +12,7 @@ import os
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
+from functools import partial
 from signal import SIGINT
 from subprocess import PIPE, Popen, TimeoutExpired
 from typing import Any, NamedTuple
@@ -19,11 +20,13 @@ from typing import Any, NamedTuple
 import msgspec
 
 from kvctl.cli.app import main
+from kvctl.engine.base import Engine
 from kvctl.errors import ExitCode
 from kvctl.text.command_hints import wants_json
 
 POLL_INTERVAL_S = 0.2
 KVCTL = (sys.executable, "-P", "-m", "kvctl")
+OUTPUT_OPTIONS = ("--output", "table", "--no-color")
 CLUSTER_VARIABLE = "KVCTL_CLUSTER"
 """Selects the cluster. With `-c`, hints would mention an option that the transcript omits."""
 
@@ -72,14 +75,24 @@ It raises `KeyboardInterrupt` if the command is interrupted.
 
 
 def run_in_process(cluster: str, arguments: Sequence[str], stdin: bytes) -> CommandResult:
-    """Run a command in this process."""
+    """Run a command in this process, on the named cluster."""
+    with temporary_env(CLUSTER_VARIABLE, cluster):
+        return _capture(partial(main, _with_options(cluster, arguments)), stdin)
+
+
+def run_on_engine(engine: Engine, arguments: Sequence[str], stdin: bytes) -> CommandResult:
+    """Run a command in this process, on the given engine."""
+    return _capture(partial(main, [*OUTPUT_OPTIONS, *arguments], engine=engine), stdin)
+
+
+def _capture(run: Callable[[], int], stdin: bytes) -> CommandResult:
     out = io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True)
     err = io.TextIOWrapper(io.BytesIO(), encoding="utf-8", write_through=True)
     stdin_before = sys.stdin
     sys.stdin = io.TextIOWrapper(io.BytesIO(stdin), encoding="utf-8")
     try:
-        with redirect_stdout(out), redirect_stderr(err), temporary_env(CLUSTER_VARIABLE, cluster):
-            code = main(_with_options(cluster, arguments))
+        with redirect_stdout(out), redirect_stderr(err):
+            code = run()
     finally:
         sys.stdin = stdin_before
     if code == ExitCode.INTERRUPTED:
@@ -118,7 +131,7 @@ def run_in_subprocess(
 def _with_options(cluster: str, arguments: Sequence[str]) -> list[str]:
     # `check` ignores the environment variable and starts its own cluster unless it gets -c.
     selected = ("--cluster", cluster) if list(arguments[:1]) == ["check"] else ()
-    return [*selected, "--output", "table", "--no-color", *arguments]
+    return [*selected, *OUTPUT_OPTIONS, *arguments]
 
 
 @contextmanager

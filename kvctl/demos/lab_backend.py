@@ -7,23 +7,26 @@ below the lab, where the user can inspect messages, undo steps and try alternati
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import Any
 
 import msgspec
 
-from kvctl.demos.executor import CommandResult, run_in_process
+from kvctl.cli.app import find_command
+from kvctl.cli.context import Command
+from kvctl.cli.parameters import RawValues
+from kvctl.demos.executor import CommandResult, run_on_engine
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import Scenario, ScenarioCluster
-from kvctl.lab.cli_emulator.commands import CliEmulator
+from kvctl.engine.base import Engine
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.lab.engine.cluster import LabEngine
 from kvctl.lab.steps.session import Run
 from kvctl.lab.steps.settings import parse_settings
-from kvctl.text.command_hints import wants_json
-from kvctl_node.errors import ConfigError, InvalidRequestError
+from kvctl_node.errors import ConfigError
 
 PAUSE = "settle 500ms"
 """The step to take before retrying a command."""
-WITHOUT_CLUSTER = ("config", "explain")
+WITHOUT_CLUSTER = "config explain"
 """The only command in the demos that needs no cluster."""
 _SETTING_NAMES = {"replicas": "n"}
 
@@ -59,26 +62,33 @@ def create_lab_runner(
     scenario: Scenario,
     reporter: ScenarioReporter,
     take: Callable[[str], Any] | None = None,
+    before_command: Callable[[], None] = lambda: None,
 ) -> ScenarioRunner:
     """Return a runner that executes a scenario in a lab run.
 
-    If a UI displays the run, pass its step function as `take`. Raise `InvalidRequestError` if the
-    scenario uses a command that the lab does not support.
+    If a UI displays the run, pass its step function as `take`, and a function that waits until it
+    is open as `before_command`. Raise `UnsupportedError` if the scenario uses a command or option
+    that the lab does not support.
     """
     take = take or run.take
-    emulator = CliEmulator(run, take)
-    commands = [step.arguments for step in scenario.steps if step.run]
-    missing = emulator.unsupported(
-        argv[0] for argv in commands if tuple(argv[:2]) != WITHOUT_CLUSTER
-    )
-    if missing:
-        raise InvalidRequestError(
-            f"scenario {scenario.name!r} uses `kvctl {missing[0]}`, which the lab does not support",
+    engine = LabEngine(run, take)
+    try:
+        for step in scenario.steps:
+            if step.run:
+                _check_supported(engine, step.arguments)
+    except UnsupportedError as error:
+        raise UnsupportedError(
+            f"scenario {scenario.name!r} {error.message}",
             hint="omit --lab to run the scenario on real nodes",
-        )
+        ) from error
+
+    def execute(arguments: Sequence[str], stdin: bytes) -> CommandResult:
+        before_command()
+        return run_on_engine(engine, arguments, stdin)
+
     return ScenarioRunner(
         scenario,
-        partial(_execute, emulator),
+        execute,
         reporter,
         keys={key: key for key in scenario.keys},
         clock=lambda: run.cluster.time_s,
@@ -87,9 +97,13 @@ def create_lab_runner(
     )
 
 
-def _execute(emulator: CliEmulator, arguments: Sequence[str], stdin: bytes) -> CommandResult:
-    if tuple(arguments[:2]) == WITHOUT_CLUSTER:
-        return run_in_process("", arguments, stdin)
-    result = emulator(arguments, stdin)
-    stdout = result.stdout(as_json=wants_json(list(arguments)))
-    return CommandResult(result.code, stdout, result.stderr)
+def _check_supported(engine: Engine, arguments: Sequence[str]) -> None:
+    """Raise `UnsupportedError` unless a command runs on the engine and affects nothing else."""
+    given: RawValues = {}
+    command, rest = find_command(arguments, given)
+    if not isinstance(command, Command) or command.path == WITHOUT_CLUSTER:
+        return
+    command.parse_options(rest, given)
+    if command.needs is None or command.unless in given:
+        raise engine.unsupported("commands outside its cluster", f"`kvctl {command.path}`")
+    command.check_capabilities(engine, given)

@@ -10,8 +10,9 @@ from functools import partial
 from kvctl.demos.console_reporter import ConsoleReporter
 from kvctl.demos.executor import run_in_process
 from kvctl.demos.fixture import ClusterFixture, Timing, existing_fixture, temporary_fixture
-from kvctl.demos.runner import Result, ScenarioReporter, ScenarioRunner
+from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import Scenario
+from kvctl.schemas.demos import Result
 from kvctl.terminal.output import Output
 from kvctl.terminal.tty import check_terminal
 
@@ -66,7 +67,7 @@ def run_scenario_in_lab(scenario: Scenario, out: Output) -> Result:
         from kvctl.demos.lab_reporter import run_in_lab_app  # noqa: PLC0415 - Textual takes half a second
 
         return run_in_lab_app(scenario)
-    description = ["Running in the lab, on a simulated cluster. Some commands show no output here."]
+    description = ["Running in the lab, on a simulated cluster."]
     return _run_on_console(
         scenario, partial(create_lab_runner, create_lab_run(scenario), scenario), description, out
     )

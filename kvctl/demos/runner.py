@@ -16,15 +16,14 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-import msgspec
-
-from kvctl.demos.assertions import CheckResult, Verdict, evaluate_check
+from kvctl.demos.assertions import evaluate_check
 from kvctl.demos.executor import CommandResult, Execute
 from kvctl.demos.rendering import build_transcript, format_brief, input_note
 from kvctl.demos.scenario import Scenario, Step
 from kvctl.demos.selectors import NothingThereError, select
 from kvctl.demos.variables import Variables
 from kvctl.errors import ExitCode
+from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.text.escaping import shell_join
 
 RETRY_DELAY_S = 0.1
@@ -45,22 +44,6 @@ _EXIT_LABELS: dict[int, str] = {
     ExitCode.TIMED_OUT: "timed out",
 }
 _CHECK_LABELS = {Verdict.HOLDS: "passed", Verdict.NO: "failed", Verdict.UNDECIDED: "inconclusive"}
-
-
-class Result(msgspec.Struct, frozen=True):
-    """The result of a demo or scenario, as printed by `-o json`."""
-
-    scenario: str
-    """Name of the demo or scenario."""
-    verdict: Verdict
-    """`holds` if the scenario passed, `no` if it failed, or `undecided` if it was inconclusive."""
-    reason: str
-    """Reason for the verdict."""
-    steps: int
-    """Number of steps that were run."""
-    checks: list[CheckResult]
-    seconds: float
-    """Elapsed time in seconds."""
 
 
 class ScenarioReporter:

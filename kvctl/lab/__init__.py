@@ -9,7 +9,8 @@ The lab runs real `Node` objects in one process, on the simulated clock, network
 * `search`: finds a sequence of steps that satisfies an assertion.
 * `puzzles`: exercises whose goal is an assertion.
 * `examples`: bundled lab scripts.
-* `cli_emulator`: executes kvctl command lines as lab steps.
+* `engine`: runs the real kvctl commands as lab steps.
+* `cli`: the `kvctl lab` commands.
 
 The lab and the simulator are the only parts of kvctl that may use the node's internals.
 """

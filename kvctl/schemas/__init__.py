@@ -11,5 +11,6 @@ descriptions.
 * `replication`: hints and anti-entropy repair.
 * `faults`: injected faults and predicted availability.
 * `reports`: `kvctl bench`, `check` and `demo`.
+* `demos`: the result of a demo or scenario.
 * `lab`: `kvctl lab`.
 """

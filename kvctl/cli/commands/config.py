@@ -155,14 +155,20 @@ def set_(
 
     R, W, the quorum mode and autoscaling settings take effect immediately. Other settings, such as
     timeouts and rate limits, are saved and take effect when each node restarts. The replication
-    factor (N) and settings that stored data depends on are fixed when the cluster is created.
+    factor (N) and the settings that determine how data is stored cannot be changed after the
+    cluster is created.
 
     Examples:
       kvctl config set r=1 w=3
       kvctl config set mode=strict
       kvctl config set timing.suspect_after_ms=6000 && kvctl restart --all --rolling
     """
-    return _apply(run, parse_settings(settings, {"n": "quorum.n", **CHANGEABLE}))
+    return _apply(run, parse_changes(settings))
+
+
+def parse_changes(settings: Names) -> Mapping[str, str]:
+    """Return the values that `config set` assigns, by full setting name."""
+    return parse_settings(settings, {"n": "quorum.n", **CHANGEABLE})
 
 
 @command("edit", needs=Capability.SETTINGS, ignore_broken_pipe=True)
@@ -171,7 +177,7 @@ def edit(run: Invocation) -> ExitCode:
 
     Changes take effect immediately or on restart, as with `kvctl config set`. Nothing is applied
     if the editor fails or you leave the file unchanged. If a setting is rejected, your edits are
-    kept in a file and the error shows its path.
+    saved to a file, and the error message shows the file's path.
 
     Examples:
       EDITOR=nano kvctl config edit
@@ -265,7 +271,8 @@ def explain(
     """Explain what a combination of settings does and does not guarantee.
 
     This command changes nothing and works without a cluster. Settings that you omit come from the
-    current cluster, or from the defaults if you set n or no cluster exists.
+    current cluster. If you set `n`, or if no cluster exists, they take their default values
+    instead.
 
     Examples:
       kvctl config explain r=1 w=1

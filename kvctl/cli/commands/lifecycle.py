@@ -71,7 +71,8 @@ def restart(
     everyone: All = False,
     rolling: Annotated[
         bool,
-        "Restart one node at a time, waiting for the replicas to converge in between.",
+        "Restart one node at a time, and wait for the replicas to converge before restarting the "
+        "next.",
         Capability.ROLLING_RESTART,
     ] = False,
     no_wait: NoWait = False,
@@ -136,10 +137,11 @@ def resume(run: Invocation, nodes: Nodes = (), *, everyone: All = False) -> None
 def wipe(
     run: Invocation, nodes: Nodes = (), *, everyone: All = False, no_wait: NoWait = False
 ) -> None:
-    """Erase the data of nodes and restart them empty.
+    """Erase all data on the selected nodes and restart them.
 
-    Simulates replacing a failed disk: the node keeps its name and its position in the ring. Wiping
-    W or more nodes before the other replicas have caught up can lose acknowledged writes.
+    Simulates replacing a failed disk: the node keeps its name and its position in the ring.
+    Acknowledged writes can be lost if you wipe W (the write quorum) or more nodes before the other
+    replicas have caught up.
 
     Examples:
       kvctl wipe n3
@@ -155,10 +157,10 @@ def wipe(
         run.out.note_if_table("hint: run `kvctl wait converged` to wait for the rebuild")
 
 
-def _engine_for_selection(run: Invocation, nodes: tuple[str, ...], select_all: bool) -> Engine:
-    """Validate the node selection and return the engine.
+def check_selection(nodes: tuple[str, ...], select_all: bool) -> None:
+    """Raise `InvalidRequestError` unless there are either node names or `--all`.
 
-    `Engine` methods treat an empty selection as all nodes, so the CLI requires `--all` for that.
+    `Engine` methods treat an empty selection as all nodes, so commands require `--all` for that.
     """
     if select_all and nodes:
         raise InvalidRequestError("--all cannot be used together with node names")
@@ -166,6 +168,11 @@ def _engine_for_selection(run: Invocation, nodes: tuple[str, ...], select_all: b
         raise InvalidRequestError(
             "no nodes specified", hint="specify one or more nodes, or use --all"
         )
+
+
+def _engine_for_selection(run: Invocation, nodes: tuple[str, ...], select_all: bool) -> Engine:
+    """Validate the node selection and return the engine."""
+    check_selection(nodes, select_all)
     if nodes == ("all",) and "all" not in run.engine.config.names:
         raise InvalidRequestError("unknown node 'all'", hint="use --all to select all nodes")
     return run.engine

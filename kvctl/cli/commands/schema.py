@@ -15,9 +15,9 @@ from kvctl.check.history.operation import HistoryLine
 from kvctl.cli.context import Invocation, command
 from kvctl.cluster.monitoring.models import ClusterSummary, DoctorFinding
 from kvctl.cluster.state.autoscale import AutoscaleDocument
-from kvctl.demos.runner import Result as DemoResult
 from kvctl.schemas import cluster, data, faults, lab, replication, reports, settings
 from kvctl.schemas.base import Document, documented_fields
+from kvctl.schemas.demos import Result as DemoResult
 from kvctl.terminal.output import Table
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError

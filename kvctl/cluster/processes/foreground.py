@@ -8,6 +8,7 @@ failure, it stops the cluster only if it created or started it.
 from __future__ import annotations
 
 import signal
+import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
@@ -67,6 +68,8 @@ def _interrupt(number: int, frame: FrameType | None) -> None:
 def _handle_signals(
     handler: Callable[[int, FrameType | None], None] | signal.Handlers, *numbers: int
 ) -> Iterator[None]:
+    if threading.current_thread() is not threading.main_thread():
+        numbers = ()  # Only the main thread can set handlers, and only it runs them.
     before = {number: signal.signal(number, handler) for number in numbers}
     try:
         yield

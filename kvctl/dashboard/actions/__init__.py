@@ -2,6 +2,8 @@
 
 * `action`: the `Action` value, and prediction of its effect on availability.
 * `commands`: the commands behind key bindings, menu items and typed input.
+* `syntax`: parses those commands with the CLI's definitions.
+* `faults`: actions that inject and heal network faults.
 * `members`: actions that add, decommission and wipe nodes.
 * `resolve`: actions that resolve siblings, using the client requests in `key_requests`.
 * `controller`: confirms, runs and undoes actions.

@@ -1,5 +1,6 @@
-"""The dashboard's commands, which mirror the names and syntax of the `kvctl` commands.
+"""What the dashboard does for each `kvctl` command: previews, undo and status messages.
 
+The commands are defined in `kvctl.cli.commands`, and `syntax` parses them with those definitions.
 Key bindings, menu items and typed input all produce a command such as `kill n2`. `resolve_command`
 turns it into an `Action` on the current cluster or, if the command only displays something, into a
 Textual action string.
@@ -7,19 +8,20 @@ Textual action string.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from functools import partial
-from inspect import signature
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from os import fsdecode
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kvctl.analysis.model.observation import ProcessStatus
 from kvctl.analysis.model.state import ClusterView
+from kvctl.cli.commands.lifecycle import check_selection
 from kvctl.cluster.config.explain import update_quorum
-from kvctl.cluster.faults.links import LinkSelector
 from kvctl.cluster.node_selectors import check_names, expand_selectors
+from kvctl.dashboard.actions import faults
 from kvctl.dashboard.actions.action import BRIEF_WIDTH, Action, ActionResult, abbreviate
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S, write
 from kvctl.dashboard.actions.members import change_members, wipe
+from kvctl.dashboard.actions.syntax import CommandLine, Syntax, parse_line, shell_only_error
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names, split_list
 from kvctl.text.plural import pluralize
@@ -32,33 +34,86 @@ ResolvedCommand = Action | str
 """An action on the cluster, or a Textual action string for the application."""
 START_COMMANDS = frozenset(("start", "restart"))
 """Commands that wait for a node to be ready by default. The dashboard turns the wait off."""
+_OPERAND_COUNTS = {"put": 2, "get": 1, "del": 1, "where": 1}
+"""The commands whose keys and values may start with a dash, and how many operands each takes."""
+Completions = Callable[[ClusterView], Iterable[str]]
 
 
-class DashboardCommand(NamedTuple):
-    """A command that the dashboard accepts."""
+class ClusterCommand(NamedTuple):
+    """A `kvctl` command, or group of commands, that the dashboard can run."""
+
+    syntaxes: tuple[Syntax, ...]
+    build: Callable[[ClusterView, CommandLine], ResolvedCommand]
+    """Called with the parsed command. May raise `InvalidRequestError`."""
+    arguments: Completions = lambda view: ()
+    """Called with the view to get the known completions for the positional arguments."""
+
+    @property
+    def usage(self) -> str:
+        return self.syntaxes[0].usage
+
+    def help_rows(self) -> list[tuple[str, str]]:
+        return [(syntax.usage, syntax.summary) for syntax in self.syntaxes]
+
+    def completions(self, view: ClusterView) -> Iterable[str]:
+        return [*self.arguments(view), *(flag for one in self.syntaxes for flag in one.flags)]
+
+    def resolve(self, view: ClusterView, words: Sequence[str]) -> ResolvedCommand:
+        return self.build(view, parse_line(words, self.syntaxes, view.cluster))
+
+
+class ViewCommand(NamedTuple):
+    """A command that only changes what the dashboard displays."""
 
     usage: str
     summary: str
-    build: Callable[..., ResolvedCommand]
-    """Called with the view and the command's arguments. May raise `InvalidRequestError`."""
-    completions: Callable[[ClusterView], Iterable[str]] = lambda view: ()
-    """Called with the view to get the known completions for the arguments."""
+    build: Callable[[ClusterView, Sequence[str]], str]
+    """Called with the command's arguments. May raise `InvalidRequestError`."""
+    completions: Completions = lambda view: ()
+
+    def help_rows(self) -> list[tuple[str, str]]:
+        return [(self.usage, self.summary)]
+
+    def resolve(self, view: ClusterView, words: Sequence[str]) -> ResolvedCommand:
+        return self.build(view, words[1:])
+
+
+DashboardCommand = ClusterCommand | ViewCommand
 
 
 def resolve_command(view: ClusterView, name: str, *args: str) -> ResolvedCommand:
-    """Build the action for a command. Raise `InvalidRequestError` if its arguments are invalid."""
-    build = COMMANDS[name].build
-    try:
-        signature(build).bind(view, *args)
-    except TypeError as error:
-        raise _usage_error(name) from error
-    return build(view, *args)
+    """Build the action for a command. Raise `InvalidRequestError` if its arguments are invalid.
+
+    If the arguments are exactly the command's key and value, they are never read as options.
+    """
+    if len(args) == _OPERAND_COUNTS.get(name):
+        args = ("--", *args)
+    return COMMANDS[name].resolve(view, (name, *_split_pair(view, name, args)))
 
 
-def _usage_error(name: str) -> InvalidRequestError:
-    return InvalidRequestError(
-        f"invalid arguments for `{name}`", hint=f"usage: {COMMANDS[name].usage}"
-    )
+def resolve_typed(view: ClusterView, name: str, args: Sequence[str]) -> ResolvedCommand:
+    """Like `resolve_command`, for typed arguments, in which `--` ends the options."""
+    if "--" not in args:
+        return resolve_command(view, name, *args)
+    operands = list(args)
+    operands.remove("--")
+    if name in _OPERAND_COUNTS and len(operands) != _OPERAND_COUNTS[name]:
+        return COMMANDS[name].resolve(view, (name, *args))
+    return resolve_command(view, name, *operands)
+
+
+def _split_pair(view: ClusterView, name: str, args: Sequence[str]) -> Sequence[str]:
+    """Expand `merkle n1,n2` and `merkle @b` to the two arguments that the CLI expects."""
+    if name == "merkle" and not any(arg.startswith("-") for arg in args):
+        return _expand_nodes(view, args)
+    return args
+
+
+def _one(items: Sequence[Any], line: CommandLine, what: str) -> Any:
+    """Return the only item, or raise `InvalidRequestError`."""
+    if len(items) != 1:
+        raise InvalidRequestError(f"`{line.path}` takes exactly one {what} in the dashboard")
+    return items[0]
 
 
 # ---------------------------------------------------------------- nodes
@@ -79,29 +134,40 @@ def _expand_nodes(view: ClusterView, args: Sequence[str]) -> list[str]:
 
 
 _PROCESS_COMMANDS = {
-    "kill": ("kill nodes (SIGKILL)", "killed", "start", ProcessStatus.DEAD),
-    "start": ("start nodes", "started", "kill", ProcessStatus.RUNNING),
-    "stop": ("stop nodes gracefully", "stopped", "start", ProcessStatus.STOPPED),
-    "pause": ("pause nodes (SIGSTOP)", "paused", "resume", ProcessStatus.PAUSED),
-    "resume": ("resume paused nodes (SIGCONT)", "resumed", "pause", ProcessStatus.RUNNING),
-    "restart": ("restart nodes", "restarted", "", ProcessStatus.RUNNING),
+    "kill": ("killed", "start", ProcessStatus.DEAD),
+    "start": ("started", "kill", ProcessStatus.RUNNING),
+    "stop": ("stopped", "start", ProcessStatus.STOPPED),
+    "pause": ("paused", "resume", ProcessStatus.PAUSED),
+    "resume": ("resumed", "pause", ProcessStatus.RUNNING),
+    "restart": ("restarted", "", ProcessStatus.RUNNING),
 }
-"""Each command's summary, past tense, inverse command and resulting process state."""
+"""Each command's past tense, inverse command and resulting process state."""
 
 
-def _process_action(name: str, view: ClusterView, node: str, *more: str) -> Action:
-    nodes = list(view.nodes) if node == "--all" and not more else _expand_nodes(view, (node, *more))
-    _, past_tense, inverse, process = _PROCESS_COMMANDS[name]
+def _selected_nodes(view: ClusterView, line: CommandLine) -> list[str]:
+    nodes, select_all = line.values["nodes"], line.values["everyone"]
+    check_selection(nodes, select_all)
+    return list(view.nodes) if select_all else _expand_nodes(view, nodes)
+
+
+def _process(view: ClusterView, line: CommandLine) -> Action:
+    action = _process_action(line.path, _selected_nodes(view, line), **line.duration)
+    options = [word for word in line.options if word != "--all"]
+    return action._replace(words=(*action.words, *options))
+
+
+def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action:
+    past_tense, inverse, process = _PROCESS_COMMANDS[name]
+    if name in START_COMMANDS:
+        options["wait"] = False
 
     def perform(cluster: Cluster) -> ActionResult:
-        changed = getattr(cluster, name)(
-            *nodes, **({"wait": False} if name in START_COMMANDS else {})
-        )
+        changed = getattr(cluster, name)(*nodes, **options)
         if not changed:
             return ActionResult(f"no nodes to {name}")
         return ActionResult(
             f"{past_tense} {format_names(changed)}",
-            _process_action(inverse, view, *changed) if inverse else None,
+            _process_action(inverse, changed) if inverse else None,
             irreversible_reason="" if inverse else "restarts are not reversible",
             processes=dict.fromkeys(changed, process),
         )
@@ -110,120 +176,86 @@ def _process_action(name: str, view: ClusterView, node: str, *more: str) -> Acti
     return Action(command_arguments(name, nodes), perform, downed)
 
 
-def _node(view: ClusterView, verb: str, *args: str) -> Action:
-    match (verb, *(word for word in args if word != "--plan")):  # the plan is always shown
-        case ("add",):
-            return change_members()
-        case ("add", "--dc", dc):
-            return change_members(dc=dc)
-        case ("rm", name) if len(named := _expand_nodes(view, [name])) == 1:
-            return change_members(*named)
-    raise _usage_error("node")
+def _node(view: ClusterView, line: CommandLine) -> Action:
+    """Build the action for `node add` or `node rm`, which always shows the plan first."""
+    if line.path == "node add":
+        return change_members(dc=line.values["dc"])
+    return change_members(_one(_expand_nodes(view, line.values["nodes"]), line, "node"))
 
 
-def _wipe(view: ClusterView, node: str) -> Action:
-    check_names(tuple(view.nodes), [node])
-    return wipe(node)
-
-
-# ---------------------------------------------------------------- links
-
-
-def _cut(command: str, view: ClusterView, *args: str, **options: bool) -> Action:
-    """Build the action for `partition`, `isolate` or `link`."""
-    links = LinkSelector.parse(command, args).resolve(tuple(view.nodes), view.data_centers)
-
-    def perform(cluster: Cluster) -> ActionResult:
-        fault_id = getattr(cluster, command)(*args, **options)
-        return ActionResult(f"partitioned the network (fault {fault_id})", _heal(view, fault_id))
-
-    equivalent = command_arguments(command, args, [f"--{name}" for name in options])
-    return Action(equivalent, perform, cut_links=frozenset(links))
-
-
-def _isolate(view: ClusterView, node: str, *more: str) -> Action:
-    return _cut("isolate", view, *split_list((node, *more)))
-
-
-def _link(view: ClusterView, *args: str) -> Action:
-    links = [word for word in args if word != "--drop"]
-    if not links or "--drop" not in args:
-        raise _usage_error("link")
-    return _cut("link", view, *links, drop=True)
-
-
-def _heal(_: ClusterView, fault_id: str = "") -> Action:
-    def perform(cluster: Cluster) -> ActionResult:
-        healed = len(cluster.heal(fault_id))
-        if not healed:
-            return ActionResult("no active faults to heal")
-        message = f"healed {pluralize(healed, 'fault')}"
-        return ActionResult(
-            message, irreversible_reason="press X to create a new partition instead"
-        )
-
-    return Action(command_arguments("heal", [fault_id] if fault_id else []), perform)
+def _wipe(view: ClusterView, line: CommandLine) -> Action:
+    return wipe(_one(_selected_nodes(view, line), line, "node"))
 
 
 # ---------------------------------------------------------------- quorum settings and keys
 
 
-def _config(view: ClusterView, verb: str, setting: str, *more: str) -> Action:
+def _config(view: ClusterView, line: CommandLine) -> Action:
+    from kvctl.cli.commands.config import parse_changes  # noqa: PLC0415 - fast startup
+
+    changes: dict[str, Any] = {}
+    for setting, value in parse_changes(line.values["settings"]).items():
+        name = setting.removeprefix("quorum.")
+        if name not in ("n", "r", "w", "mode"):
+            raise shell_only_error(f"config set {name}", line.words(line.values["settings"]))
+        if name != "mode" and not value.isdecimal():
+            raise InvalidRequestError(f"{name} must be a positive integer, not {value!r}")
+        changes[name] = value if name == "mode" else int(value)
+    return _quorum_action(view, changes)
+
+
+def _quorum_action(view: ClusterView, changes: dict[str, Any]) -> Action:
     """Build an action that changes R, W or the mode, and whose undo restores the old values.
 
     An attempt to change N is rejected with an explanation.
     """
-    changes: dict[str, Any] = {}
-    for word in (setting, *more):
-        name, _, value = word.partition("=")
-        if name not in ("n", "r", "w", "mode") or value.isdecimal() == (name == "mode"):
-            raise _usage_error("config")
-        changes[name] = int(value) if value.isdecimal() else value
-    if verb != "set":
-        raise _usage_error("config")
+    settings = [f"{name}={value}" for name, value in changes.items()]
     before = view.quorum
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.set_quorum(**changes)
-        previous = (f"r={before.r}", f"w={before.w}", f"mode={before.mode}")
-        return ActionResult(f"set {', '.join((setting, *more))}", _config(view, "set", *previous))
+        previous = {"r": before.r, "w": before.w, "mode": before.mode}
+        return ActionResult(f"set {', '.join(settings)}", _quorum_action(view, previous))
 
-    words = command_arguments("config set", (setting, *more))
+    words = command_arguments("config set", settings)
     return Action(words, perform, quorum=update_quorum(view.cluster, before, changes))
 
 
-def _write(key: str, value: str | None) -> Action:
-    """Build an action that writes `value` to `key`, or deletes the key if `value` is None."""
+def _write(line: CommandLine, value: str | None) -> Action:
+    """Build an action that writes `value` to the key, or deletes the key if `value` is None."""
+    key, options = fsdecode(line.values["key"]), line.given("w", "mode", "blind", "via")
 
     def perform(cluster: Cluster) -> ActionResult:
         with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
-            result = write(client, key, None if value is None else value.encode("utf-8"))
-        message = f"{words[0]} {abbreviate(key)}: acknowledged by {', '.join(result.acked)}"
+            result = write(client, key, None if value is None else value.encode("utf-8"), **options)
+        message = f"{line.path} {abbreviate(key)}: acknowledged by {', '.join(result.acked)}"
         hints = [
             f"{holder} stored a hint for {primary}" for holder, primary in result.hinted.items()
         ]
         message += f"; {', '.join(hints)}" if hints else ""
         return ActionResult(message, irreversible_reason="the previous value is not retained")
 
-    words = (
-        command_arguments("del", [key]) if value is None else command_arguments("put", [key, value])
-    )
-    return Action(words, perform)
+    return Action(line.words([key] if value is None else [key, value]), perform)
 
 
-def _put(_: ClusterView, key: str, value: str) -> Action:
-    if value == "-":
+def _put(_: ClusterView, line: CommandLine) -> Action:
+    value = line.values["value"]
+    if value is None:
+        raise InvalidRequestError("missing argument VALUE", hint="usage: put KEY VALUE")
+    if value == b"-":
         raise InvalidRequestError(
             "the dashboard cannot read a value from standard input",
             hint="run `kvctl put KEY -` in a shell",
         )
-    return _write(key, value)
+    return _write(line, fsdecode(value))
 
 
-def _get(_: ClusterView, key: str) -> Action:
+def _get(_: ClusterView, line: CommandLine) -> Action:
+    key = fsdecode(_one(line.values["keys"], line, "key"))
+
     def perform(cluster: Cluster) -> ActionResult:
         with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
-            result = client.get(key)
+            result = client.get(key, **line.given("r", "mode", "via"))
         values = [version.value for version in result.siblings]
         if len(values) > 1:
             text = f"{len(values)} siblings"
@@ -234,28 +266,31 @@ def _get(_: ClusterView, key: str) -> Action:
         size = f" ({len(text)} characters)" if len(text) > BRIEF_WIDTH else ""
         return ActionResult(f"{abbreviate(key)}: {abbreviate(text)}{size}")
 
-    return Action(command_arguments("get", [key]), perform, is_read_only=True)
+    return Action(line.words([key]), perform, is_read_only=True)
 
 
 # ---------------------------------------------------------------- replicas
 
 
-def _hints(view: ClusterView, verb: str) -> Action:
+def _hints(_: ClusterView, line: CommandLine) -> ResolvedCommand:
+    verb = line.values["action"]
+    return "app.show_page('hints')" if verb is None else _hints_action(verb)
+
+
+def _hints_action(verb: str) -> Action:
     """Build an action that pauses (`hold`) or resumes (`release`) hint delivery."""
-    if verb not in ("hold", "release"):
-        raise _usage_error("hints")
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.replicas.hold_hints(verb == "hold")
         past_tense, inverse = ("paused", "release") if verb == "hold" else ("resumed", "hold")
-        return ActionResult(f"{past_tense} hint delivery", _hints(view, inverse))
+        return ActionResult(f"{past_tense} hint delivery", _hints_action(inverse))
 
     return Action(command_arguments("hints", [verb]), perform)
 
 
-def _handoff(view: ClusterView, *nodes: str) -> Action:
+def _handoff(view: ClusterView, line: CommandLine) -> Action:
     """Build an action that delivers hints now. Hints for unreachable nodes stay queued."""
-    holders = _expand_nodes(view, nodes)
+    holders = _expand_nodes(view, line.values["nodes"])
     targets = {
         target
         for (holder, target), queue in view.hints.items()
@@ -275,11 +310,10 @@ def _handoff(view: ClusterView, *nodes: str) -> Action:
     return Action(command_arguments("handoff", holders), perform)
 
 
-def _merkle(view: ClusterView, *nodes: str) -> Action:
+def _merkle(view: ClusterView, line: CommandLine) -> Action:
     """Build an action that compares two nodes' Merkle trees without repairing them."""
-    pair = _expand_nodes(view, nodes)
-    if len(pair) != 2:
-        raise _usage_error("merkle")
+    pair = line.values["one"], line.values["other"]
+    check_names(tuple(view.nodes), pair)
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.replicas.begin_comparison(*pair)
@@ -288,9 +322,9 @@ def _merkle(view: ClusterView, *nodes: str) -> Action:
     return Action(command_arguments("merkle", pair), perform)
 
 
-def _repair(view: ClusterView, *nodes: str) -> Action:
-    """Build an action that repairs `nodes` against their peers, or all nodes if none are given."""
-    names = _expand_nodes(view, nodes)
+def _repair(view: ClusterView, line: CommandLine) -> Action:
+    """Build an action that repairs nodes against their peers, or all nodes if none are given."""
+    names = _expand_nodes(view, line.values["nodes"])
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.replicas.begin_repair(*names)
@@ -302,72 +336,68 @@ def _repair(view: ClusterView, *nodes: str) -> Action:
 # ---------------------------------------------------------------- command table
 
 
-def _page_command(name: str, page: str) -> DashboardCommand:
+def _runs(
+    path: str,
+    supported: str,
+    build: Callable[[ClusterView, CommandLine], ResolvedCommand],
+    arguments: Completions = lambda view: (),
+) -> ClusterCommand:
+    """Return the entry for a CLI command. `supported` names the parameters that `build` honors."""
+    return ClusterCommand((Syntax(path, supported.split()),), build, arguments)
+
+
+def _page_command(name: str, page: str) -> ViewCommand:
     """Return a command that opens `page` in place of a `kvctl` command that only prints."""
-    return DashboardCommand(
-        name, f"open the {page} page", lambda view, *_: f"app.show_page('{page}')"
-    )
+    return ViewCommand(name, f"open the {page} page", lambda *_: f"app.show_page('{page}')")
 
 
-def _logs(view: ClusterView, node: str) -> str:
-    check_names(tuple(view.nodes), [node])
-    return f"app.show_node('logs', {node!r})"
+def _where(_: ClusterView, line: CommandLine) -> str:
+    return f"app.walk_key({fsdecode(_one(line.values['keys'], line, 'key'))!r})"
+
+
+def _logs(view: ClusterView, nodes: Sequence[str]) -> str:
+    if len(nodes) != 1:
+        raise InvalidRequestError("`logs` takes exactly one node in the dashboard")
+    check_names(tuple(view.nodes), nodes)
+    return f"app.show_node('logs', {nodes[0]!r})"
 
 
 COMMANDS: dict[str, DashboardCommand] = {
     **{
-        name: DashboardCommand(
-            f"{name} NODE...", summary, partial(_process_action, name), _node_names
-        )
-        for name, (summary, *_) in _PROCESS_COMMANDS.items()
+        name: _runs(name, "nodes everyone for_ no_wait", _process, _node_names)
+        for name in _PROCESS_COMMANDS
     },
-    "node": DashboardCommand(
-        "node add",
-        "add a node (node rm NODE removes one)",
+    "node": ClusterCommand(
+        (Syntax("node add", ("dc", "plan")), Syntax("node rm", ("nodes", "plan"))),
         _node,
         lambda view: ("add", "rm", *view.nodes),
     ),
-    "wipe": DashboardCommand("wipe NODE", "delete all data on a node", _wipe, _node_names),
-    "partition": DashboardCommand(
-        "partition n1,n2 n3,n4",
-        "partition the network into groups",
-        partial(_cut, "partition"),
-        _node_names,
+    "wipe": _runs("wipe", "nodes no_wait", _wipe, _node_names),
+    "partition": _runs("partition", "groups for_", faults.partition, _node_names),
+    "isolate": _runs("isolate", "nodes inward outward for_", faults.isolate, _node_names),
+    "link": _runs(
+        "link", "links drop delay_ms jitter_ms loss duplicate messages first for_", faults.link
     ),
-    "isolate": DashboardCommand(
-        "isolate NODE...", "isolate nodes from the rest", _isolate, _node_names
+    "heal": _runs(
+        "heal",
+        "fault",
+        lambda _, line: faults.heal(line.values["fault"]),
+        lambda view: view.faults,
     ),
-    "link": DashboardCommand(
-        "link 'n1>n2' --drop", "drop messages on specific links", _link, lambda view: ["--drop"]
-    ),
-    "heal": DashboardCommand(
-        "heal [ID]", "heal one fault or all faults", _heal, lambda view: view.faults
-    ),
-    "hints": DashboardCommand(
-        "hints [hold|release]",
-        "pause or resume hint delivery",
-        _hints,
-        lambda view: ("hold", "release"),
-    ),
-    "handoff": DashboardCommand(
-        "handoff [NODE...]", "deliver pending hints now", _handoff, _node_names
-    ),
-    "merkle": DashboardCommand(
-        "merkle NODE NODE", "compare two nodes' Merkle trees", _merkle, _node_names
-    ),
-    "repair": DashboardCommand("repair [NODE...]", "run anti-entropy repair", _repair, _node_names),
-    "config": DashboardCommand(
-        "config set r=1 w=3 mode=strict",
-        "change R, W or the quorum mode",
+    "hints": _runs("hints", "action", _hints, lambda view: ("hold", "release")),
+    "handoff": _runs("handoff", "nodes", _handoff, _node_names),
+    "merkle": _runs("merkle", "one other", _merkle, _node_names),
+    "repair": _runs("repair", "nodes", _repair, _node_names),
+    "config": _runs(
+        "config set",
+        "settings",
         _config,
         lambda view: ("set", "r=", "w=", "mode=strict", "mode=sloppy"),
     ),
-    "put": DashboardCommand("put KEY VALUE", "write a key", _put),
-    "get": DashboardCommand("get KEY", "read a key", _get),
-    "del": DashboardCommand("del KEY", "delete a key", lambda _, key: _write(key, None)),
-    "where": DashboardCommand(
-        "where KEY", "locate a key's replicas on the ring", lambda _, key: f"app.walk_key({key!r})"
-    ),
+    "put": _runs("put", "key value w mode blind via", _put),
+    "get": _runs("get", "keys r mode via", _get),
+    "del": _runs("del", "key w mode via", lambda _, line: _write(line, None)),
+    "where": _runs("where", "keys", _where),
     "status": _page_command("status", "nodes"),
     "ring": _page_command("ring", "overview"),
     "gossip": _page_command("gossip", "overview"),
@@ -375,11 +405,16 @@ COMMANDS: dict[str, DashboardCommand] = {
     "events": _page_command("events", "timeline"),
     "faults": _page_command("faults", "timeline"),
     "metrics": _page_command("metrics", "load"),
-    "logs": DashboardCommand(
-        "logs [NODE]", "show the logs of one or all nodes", _logs, _node_names
-    ),
-    "help": DashboardCommand("help", "list key bindings and commands", lambda _: "app.help"),
-    "quit": DashboardCommand("quit", "quit; the cluster keeps running", lambda _: "app.quit"),
+    "logs": ViewCommand("logs [NODE]", "show the logs of one or all nodes", _logs, _node_names),
+    "help": ViewCommand("help", "list key bindings and commands", lambda *_: "app.help"),
+    "quit": ViewCommand("quit", "quit; the cluster keeps running", lambda *_: "app.quit"),
 }
-USAGES = tuple((command.usage, command.summary) for command in COMMANDS.values())
-"""The usage line and summary of each command."""
+
+
+class _Usages:
+    def __iter__(self) -> Iterator[tuple[str, str]]:
+        return (row for command in COMMANDS.values() for row in command.help_rows())
+
+
+USAGES: Iterable[tuple[str, str]] = _Usages()
+"""The usage line and summary of each command. Iterating loads the commands' definitions."""

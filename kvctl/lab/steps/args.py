@@ -23,7 +23,7 @@ class StepError(InvalidRequestError):
 
 
 class ParsedArgs(NamedTuple):
-    """The parsed arguments of a step or an emulated command."""
+    """The parsed arguments of a step."""
 
     positional: list[str]
     options: dict[str, str]

@@ -61,6 +61,8 @@ class SteppedCluster(TracedCluster):
     """A cluster with a method for each step. The methods record their effects in the journal."""
 
     _cuts = 0
+    fill_replies: tuple[ClientReply | None, ...] = ()
+    """The reply to each write of the latest `fill`, or None if it got no reply."""
     _before_change: tuple[NodeSpec, ...] = ()
     """The node specs from before the most recent membership change."""
 
@@ -195,7 +197,8 @@ class SteppedCluster(TracedCluster):
             self.run_until(lambda: all(put.id in self.replies for put in requests), FILL_S_MAX)
         first, last = key.replace("$n", "1"), key.replace("$n", str(count))
         keys = first if first == last else f"{first} to {last}"
-        stored = sum(isinstance(self.replies.get(put.id), PutDone) for put in requests)
+        self.fill_replies = tuple(self.replies.get(put.id) for put in requests)
+        stored = sum(isinstance(reply, PutDone) for reply in self.fill_replies)
         if stored == count:
             self.note("", f"wrote {pluralize(count, 'key')} ({keys})")
         else:

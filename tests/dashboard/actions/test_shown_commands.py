@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Sequence
 from os import fsdecode
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import example, given
@@ -88,6 +89,8 @@ def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str 
         *("partition n1,n2 n3", "link n1>n2 --drop", "heal", "heal f1", "node add --dc b"),
         *("node rm n2", "config set r=1 w=3 mode=strict", "hints hold", "hints release"),
         *("handoff", "handoff n1", "merkle n1 n2", "repair", "repair n1,n2", "restart --all"),
+        *("link n1>n2 --delay 100ms", "isolate n1 --in --for 5s", "kill n2 --for 5s", "put k -5"),
+        *("merkle n1,n2", "put k v -w 3", "get -r 1 -- -k"),
     ):
         action = parse_command(line, VIEW, ())
         assert isinstance(action, Action)
@@ -116,6 +119,24 @@ def test_a_word_for_many_nodes_means_them_behind_the_colon_too(line: str, same: 
     one, other = (parse_command(text, view, ()) for text in (line, same))
     assert isinstance(one, Action) and isinstance(other, Action)
     assert (one.downed_nodes, one.cut_links) == (other.downed_nodes, other.cut_links)
+
+
+@pytest.mark.parametrize(
+    ("line", "options", "cut"),
+    [
+        ("link n1>n2 --delay 100ms --for 5s", {"delay_ms": 100, "for_s": 5}, set()),
+        ("link n1>n2 --kind hint", {"loss": 1.0, "messages": "hint"}, set()),
+        ("link n1>n2 --loss 100%", {"loss": 1.0}, {("n1", "n2")}),
+    ],
+)
+def test_link_options_reach_the_cluster_and_only_a_cut_is_previewed(
+    line: str, options: dict[str, object], cut: set[tuple[str, str]]
+) -> None:
+    action, cluster = done_by(*line.split()), Mock(**{"link.return_value": "f1"})
+    undo = action.perform(cluster).undo
+    cluster.link.assert_called_once_with("n1>n2", **options)
+    assert action.cut_links == cut
+    assert undo is not None and undo.words == ("heal", "f1")
 
 
 @given(words, words)
@@ -159,10 +180,16 @@ def test_no_command_is_shown_that_no_shell_can_pass() -> None:
         ("kvctl -c other kill n1", "only run commands on cluster 'demo'"),
         ("scan user:", "`scan` is not available in the dashboard"),
         ("put k -", "standard input"),
-        ("put k", "invalid arguments"),
-        ("config set r=x", "invalid arguments"),
-        ("node rm n1,n2", "invalid arguments"),
-        ("merkle n1 n1", "invalid arguments"),
+        ("put k", "missing argument VALUE"),
+        ("config set r=x", "r must be a positive integer"),
+        ("node rm n1,n2", "exactly one node"),
+        ("merkle n1 n1", "missing argument NODE"),
+        ("link n1>n2", "no effect specified"),
+        ("link n1>n2 --delay soon", "--delay"),
+        ("kill n1 --fro 5s", "unknown option --fro"),
+        ("kill n1 -c other", "only run commands on cluster 'demo'"),
+        ("partition n1 --dry-run", "`partition --dry-run` is not available in the dashboard"),
+        ("node cancel", "`node cancel` is not available in the dashboard"),
         ("kill n9", "unknown node 'n9'"),
         ("kill 'n1", "unterminated quoted string"),
     ],

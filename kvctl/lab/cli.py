@@ -64,7 +64,9 @@ def open_lab(
     *,
     nodes: Annotated[int, "-n", "--nodes", "Number of nodes.", NODE_COUNT] = 3,
     seed: Seed = 0,
-    script: Annotated[str, "FILE", "Lab script to run non-interactively; - reads stdin."] = "",
+    script: Annotated[
+        str, "FILE", "Lab script to run non-interactively, or - for standard input."
+    ] = "",
 ) -> None:
     """Step through a simulated cluster one message at a time.
 
@@ -158,13 +160,13 @@ def search_steps(
     ] = (),
     *,
     seed: Seed = 0,
-    runs: Annotated[int, "Maximum number of random runs to try.", Between(1)] = DEFAULT_RUNS,
+    runs: Annotated[int, "Maximum number of random sequences to try.", Between(1)] = DEFAULT_RUNS,
 ) -> ExitCode:
     """Search for a short sequence of steps that satisfies an assertion.
 
-    Generates short random runs until one satisfies the assertion, removes the unnecessary steps,
-    and prints the result as a script for `kvctl lab`. Exits with code 1 if no run satisfies the
-    assertion.
+    Tries random sequences of steps on a simulated cluster until one satisfies the assertion. Then
+    minimizes that sequence and prints it as a script for `kvctl lab`. Exits with code 1 if no such
+    sequence is found.
 
     Examples:
       kvctl lab find 'siblings(cart) > 1'

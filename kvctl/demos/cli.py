@@ -29,8 +29,8 @@ InLab = Annotated[
 ]
 TimingOption = Annotated[
     Timing,
-    "Gossip, failure detection and handoff intervals of the temporary cluster. "
-    "`real`: the normal intervals. `fast`: four times as fast.",
+    "Speed of gossip, failure detection and hinted handoff in the temporary cluster: `real` is "
+    "the normal speed, and `fast` is four times as fast.",
 ]
 
 
@@ -50,7 +50,7 @@ def demo(
     dashboard: Annotated[bool, "Run the demo step by step in the dashboard."] = False,
     lab: InLab = False,
     show: Annotated[bool, "Print the demo's scenario file instead of running it."] = False,
-    all_: Annotated[bool, "Run all demos in teaching order."] = False,
+    all_: Annotated[bool, "Run all demos in the recommended order."] = False,
 ) -> ExitCode:
     """Run a guided failure demo, or list the demos.
 

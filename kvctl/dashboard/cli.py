@@ -50,9 +50,13 @@ class DashboardOptions(Struct, frozen=True):
     read_only: Annotated[bool, "Disable all actions that change the cluster."] = False
     record: Annotated[Path | None, "Record the session to a new file."] = None
     replay: Annotated[Path | None, "Replay a recording; no cluster is needed."] = None
-    cast: Annotated[Path | None, "OUT", "Export the --replay recording for asciinema."] = None
+    cast: Annotated[
+        Path | None, "OUT", "File to export the --replay recording to, in asciinema format."
+    ] = None
     ascii: Annotated[bool, "Use only ASCII characters."] = False
-    web: Annotated[bool, "Serve a read-only dashboard on localhost (needs textual-serve)."] = False
+    web: Annotated[
+        bool, "Serve a read-only dashboard on localhost (requires the textual-serve package)."
+    ] = False
     port: Annotated[int | None, "Port for --web (default: 8765).", Between(1, 65535)] = None
     writable: Annotated[bool, "With --web, allow every browser tab to change the cluster."] = False
 

@@ -1,0 +1,120 @@
+"""The syntax, help and validation of dashboard commands, taken from the CLI's definitions.
+
+A definition's module is imported when the command is first used, which keeps startup fast.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from typing import Any, NamedTuple
+
+from kvctl.cli.app import find_command
+from kvctl.cli.context import Command
+from kvctl.cli.parameters import Parameter, RawValues
+from kvctl.text.command_hints import command_arguments, command_line
+from kvctl_node.errors import InvalidRequestError
+
+
+class CommandLine(NamedTuple):
+    """A command line that the CLI's parser has accepted."""
+
+    path: str
+    """The command's full name, such as `node add`."""
+    values: dict[str, Any]
+    """The arguments that the CLI would pass to the command's function."""
+    options: tuple[str, ...]
+    """The options that were given, as command-line words."""
+
+    def words(self, arguments: Sequence[str]) -> tuple[str, ...]:
+        """Return the equivalent `kvctl` arguments, with these positional arguments."""
+        return command_arguments(self.path, arguments, self.options)
+
+    @property
+    def duration(self) -> dict[str, float]:
+        """`--for` as a keyword argument for a `Cluster` method, or nothing if it is absent."""
+        for_s = self.values.get("for_")
+        return {} if for_s is None else {"for_s": for_s}
+
+    def given(self, *names: str) -> dict[str, Any]:
+        """Return the values of those of the named options that are set."""
+        return {name: self.values[name] for name in names if self.values.get(name)}
+
+
+class Syntax(NamedTuple):
+    """The part of a CLI command that the dashboard can run."""
+
+    path: str
+    supported: Collection[str] = ()
+    """The names of the parameters that the dashboard honors."""
+
+    @property
+    def definition(self) -> Command:
+        command, _ = find_command(self.path.split(), {})
+        assert isinstance(command, Command)
+        return command
+
+    @property
+    def usage(self) -> str:
+        """The command's name and positional arguments, such as `kill [NODE...]`."""
+        arguments = (_format_argument(param) for param in self._parameters() if not param.flags)
+        return " ".join((self.path, *arguments))
+
+    @property
+    def summary(self) -> str:
+        """The first line of the command's help, as a lower-case phrase."""
+        summary = self.definition.summary.removesuffix(".")
+        return summary[0].lower() + summary[1:]
+
+    @property
+    def flags(self) -> list[str]:
+        """The supported options, for completion."""
+        return [str(param) for param in self._parameters() if param.flags]
+
+    def _parameters(self) -> Iterator[Parameter]:
+        return (param for param in self.definition.parameters if param.name in self.supported)
+
+
+def parse_line(words: Sequence[str], syntaxes: Collection[Syntax], cluster: str) -> CommandLine:
+    """Parse a command as the CLI does.
+
+    Raise `InvalidRequestError` if the CLI would reject it, if it is not covered by `syntaxes`, or
+    if it selects a cluster other than `cluster`.
+    """
+    given: RawValues = {}
+    command, rest = find_command(words, given)
+    usage = f"usage: {' or '.join(syntax.usage for syntax in syntaxes)}"
+    if not isinstance(command, Command):
+        raise InvalidRequestError(f"missing subcommand after `{command}`", hint=usage)
+    syntax = next((syntax for syntax in syntaxes if syntax.path == command.path), None)
+    if syntax is None:
+        raise shell_only_error(command.path, words)
+    rest = command.parse_options(rest, given)
+    if "help" in given:
+        raise InvalidRequestError(syntax.summary, hint=" ".join((usage, *syntax.flags)))
+    values = command.parse_arguments(rest, given)
+    if given.pop("cluster", [cluster])[-1] != cluster:
+        raise InvalidRequestError(f"this dashboard can only run commands on cluster {cluster!r}")
+    options: list[str] = []
+    for param in command.parameters:
+        if param.name not in given:
+            continue
+        if param.name not in syntax.supported:
+            raise shell_only_error(f"{command.path} {param}", words)
+        if param.flags:
+            options += [str(param)] if param.kind is bool else [str(param), given[param.name][-1]]
+    return CommandLine(command.path, values, tuple(options))
+
+
+def shell_only_error(what: str, words: Sequence[str]) -> InvalidRequestError:
+    """Return the error for a valid `kvctl` command or option that the dashboard cannot run."""
+    return InvalidRequestError(
+        f"`{what}` is not available in the dashboard",
+        hint=f"run `{command_line(words) or f'kvctl {what}'}` in a shell",
+    )
+
+
+def _format_argument(param: Parameter) -> str:
+    text = param.metavar.strip("[]")
+    if param.is_variadic and not text.endswith("..."):
+        text += "..."
+    return f"[{text}]" if param.default in ((), "") or param.choices else text

@@ -1,0 +1,320 @@
+"""`LabEngine`, which performs the operations of commands as lab steps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from kvctl.bench.runner import BenchReport, aggregate
+from kvctl.bench.worker import WorkerConfig
+from kvctl.client import GetResult
+from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
+from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.monitoring.models import (
+    DEAD,
+    JOINING,
+    LEAVING,
+    PAUSED,
+    UP,
+    ClusterStatus,
+    NodeStatus,
+)
+from kvctl.cluster.monitoring.wait import parse_condition
+from kvctl.cluster.node_selectors import nodes_by_dc
+from kvctl.cluster.repair import hints_document
+from kvctl.cluster.repair_sessions import Rows
+from kvctl.engine.base import Engine
+from kvctl.engine.capabilities import Capability
+from kvctl.engine.partitioned_ring import PartitionedRing
+from kvctl.engine.protocols import KeyValueClient, Membership, NodeLogs, Ring
+from kvctl.errors import WaitTimeoutError
+from kvctl.lab.engine.client import LabClient
+from kvctl.lab.engine.driver import StepDriver
+from kvctl.lab.engine.membership import LabMembership
+from kvctl.lab.steps.message_labels import format_record
+from kvctl.lab.steps.session import Run
+from kvctl.schemas.replication import HintsDocument
+from kvctl.sim.hosts import Host
+from kvctl_node.causality.dvvset import is_deleted
+from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.protocol.admin_messages import (
+    GOSSIP,
+    HINTS,
+    REPAIR_STATUS,
+    ComparisonRow,
+    NoArguments,
+    SessionsRequest,
+)
+from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
+
+WAIT_S_MIN = 120.0
+"""The shortest timeout of a wait. Simulated time is cheap, and steps make the nodes slower."""
+
+
+class LabEngine(Engine):
+    """A lab run as an engine. A UI can pass `take` to execute and display the steps itself."""
+
+    label = "the lab"
+    capabilities = frozenset(
+        {
+            Capability.KEY_VALUE,
+            Capability.SIBLINGS,
+            Capability.QUORUM_MODES,
+            Capability.READ_REPAIR_MODES,
+            Capability.LOAD,
+            Capability.BENCH,
+            Capability.STATUS,
+            Capability.RING,
+            Capability.GOSSIP,
+            Capability.WAIT,
+            Capability.EVENTS,
+            Capability.NODE_CONTROL,
+            Capability.MEMBERSHIP,
+            Capability.NETWORK_FAULTS,
+            Capability.MESSAGE_FAULTS,
+            Capability.HINTS,
+            Capability.HINT_CONTROL,
+            Capability.REPAIR,
+        }
+    )
+
+    def __init__(self, run: Run, take: Callable[[str], object] | None = None) -> None:
+        self._driver = StepDriver(run, take)
+
+    @property
+    def name(self) -> str:
+        return "lab"
+
+    @property
+    def config(self) -> ClusterConfig:
+        return self._driver.cluster.config
+
+    # ------------------------------------------------------------ data
+
+    def connect(
+        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+    ) -> KeyValueClient:
+        return LabClient(self._driver, dc=dc, level=level)
+
+    def explain_read(self, result: GetResult) -> Sequence[str]:
+        """Describe the record that each responding node holds."""
+        sentences = []
+        for name in result.replied:
+            content = self._driver.cluster.stored_content(name, result.key)
+            record = "a tombstone" if content and is_deleted(content) else format_record(content)
+            sentences.append(f"{name} holds {record}.")
+        return sentences
+
+    def bench(
+        self, worker: WorkerConfig, *, clients: int, baseline: bool, keep: bool
+    ) -> BenchReport:
+        if clients > 1 or baseline or keep:
+            raise self.unsupported("--clients, --yardstick or --keep")
+        load = worker.options
+        options = {"--workload": load.workload, "--in-flight": load.in_flight, "--keys": load.keys}
+        self._driver.step("bench", options={**options, "--time": f"{load.seconds:g}s"})
+        measured = self._driver.cluster.last_bench
+        assert measured is not None, "the step stores its measurements"
+        return aggregate(*measured)
+
+    # ------------------------------------------------------------ inspection
+
+    def status(self, *, timeout_s: float) -> ClusterStatus:
+        cluster = self._driver.cluster
+        snapshots = self._driver.admin.connections.query_status(self.config.names, timeout_s=0)
+        nodes = tuple(
+            _node_status(spec, snapshots.get(spec.name), cluster.hosts[spec.name])
+            for spec in self.config.nodes
+        )
+        status = ClusterStatus(
+            cluster=self.name, quorum=cluster.quorum, epoch=cluster.ring.epoch, nodes=nodes
+        )
+        return status.with_details(self.faults(), ())
+
+    def ring(self, *, timeout_s: float) -> Ring:
+        return PartitionedRing(self.config, self._driver.cluster.ring)
+
+    def gossip(self) -> Mapping[str, Mapping[str, MemberBelief]]:
+        return self._driver.admin.query_all(GOSSIP, NoArguments())
+
+    def wait(self, condition: str, *, timeout_s: float = WAIT_S_MIN) -> float:
+        """Deliver messages and advance the clock until the condition holds."""
+        driver, began_s = self._driver, self._driver.cluster.time_s
+        find_missing = parse_condition(condition, self.config.names)
+        while missing := find_missing(driver.admin):
+            if driver.cluster.time_s - began_s > max(timeout_s, WAIT_S_MIN):
+                raise WaitTimeoutError(f"timed out waiting for {condition}: {missing}")
+            driver.settle()
+        return driver.cluster.time_s - began_s
+
+    def events(self, *nodes: str) -> NodeLogs:
+        selected = self._driver.select(nodes) if nodes else self._driver.cluster.hosts
+        logs = {name: _Lines([]) for name in selected}
+        for event in self._driver.cluster.node_events:
+            if event.node in logs:
+                logs[event.node].unread.append(msgspec.json.encode(event.to_document()))
+        return _EventLogs(logs)
+
+    def running_nodes(self) -> Collection[str]:
+        return self._driver.cluster.running()
+
+    # ------------------------------------------------------------ nodes
+
+    def start(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
+        """Start nodes, then wait for readiness unless some nodes remain down."""
+        running = self.running_nodes()
+        started = self._each("restart", nodes, lambda name: name not in running)
+        if wait and len(self.running_nodes()) < len(self.config.names):
+            self._driver.settle()
+        elif wait:
+            self.wait("ready")
+        return started
+
+    def stop(self, *nodes: str, for_s: float | None = None, grace_s: float) -> tuple[str, ...]:
+        return self.kill(*nodes)
+
+    def restart(self, *nodes: str, wait: bool = True, rolling: bool = False) -> tuple[str, ...]:
+        self.kill(*nodes)
+        return self.start(*nodes, wait=wait)
+
+    def kill(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
+        return self._each("crash", nodes, self.running_nodes().__contains__)
+
+    def pause(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
+        return self._each("pause", nodes, self._driver.cluster.responsive_nodes().__contains__)
+
+    def resume(self, *nodes: str) -> tuple[str, ...]:
+        paused = {*self.running_nodes()} - {*self._driver.cluster.responsive_nodes()}
+        return self._each("resume", nodes, paused.__contains__)
+
+    def wipe(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
+        killed = self.kill(*nodes)
+        wiped = self._each("wipe", nodes, lambda _: True)
+        if killed:
+            self.start(*killed, wait=wait)
+        return wiped
+
+    def members(self) -> Membership:
+        return LabMembership(self._driver)
+
+    def _each(
+        self, step: str, selectors: Iterable[str], applies: Callable[[str], bool]
+    ) -> tuple[str, ...]:
+        """Take a step for each selected node to which it applies, and return those nodes."""
+        names = tuple(filter(applies, self._driver.select(selectors)))
+        for name in names:
+            self._driver.step(step, name)
+        return names
+
+    # ------------------------------------------------------------ network faults
+
+    def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:
+        if not (options.drop or options.loss == 1) or options.first or options.duplicate:
+            error = self.unsupported("partial message loss or duplication")
+            error.hint = "use --drop or --loss 100%"
+            raise error
+        pairs = links.resolve(self.config.names, nodes_by_dc(self.config))
+        words = (f"{sender}>{receiver}" for sender, receiver in pairs)
+        self._driver.step("cut", *words, options={"--kind": options.messages})
+        return Injected(replace(self.faults()[-1], kind=links.kind), self.config.names, ())
+
+    def faults(self) -> tuple[LinkFault, ...]:
+        return tuple(self._driver.cluster.faults)
+
+    def heal(self, fault_id: str = "") -> Healed:
+        healed = [fault for fault in self.faults() if fault_id in ("", fault.id)]
+        if healed:
+            self._driver.step("heal", *filter(None, [fault_id]))
+        return Healed(healed, ())
+
+    # ------------------------------------------------------------ replication
+
+    def hints(self) -> HintsDocument:
+        nodes = self._driver.admin
+        return hints_document(nodes.query_all(HINTS, NoArguments()), nodes.names)
+
+    def hold_hints(self, held: bool) -> HintsDocument:
+        self._driver.step("hints", "hold" if held else "release")
+        return self.hints()
+
+    def deliver_hints(self, *nodes: str, timeout_s: float) -> HintsDocument:
+        raise self.unsupported("delivering hints on demand")
+
+    def compare(
+        self, one: str, other: str, partition: int | None, *, timeout_s: float
+    ) -> ComparisonRow | None:
+        if partition is not None:
+            raise self.unsupported("comparing a single token range")
+        return self._exchange("merkle", one, other)
+
+    def repair(
+        self, *nodes: str, dc: str, timeout_s: float | None, on_progress: Callable[[Rows], None]
+    ) -> tuple[ComparisonRow, ...]:
+        if dc:
+            raise self.unsupported("repairing a data center")
+        rows: Rows = {}
+        running = self.running_nodes()
+        for name in self._driver.select(nodes) if nodes else running:
+            for peer in running:
+                if peer != name and (peer, name) not in rows:
+                    if row := self._exchange("repair", name, peer):
+                        rows[name, peer] = row
+                    on_progress(rows)
+        return tuple(rows.values())
+
+    def _exchange(self, step: str, name: str, peer: str) -> ComparisonRow | None:
+        """Run an anti-entropy exchange to its end. Return None if the nodes share no ranges."""
+        self._driver.step(step, name, peer)
+        while True:
+            self._driver.settle("1s")
+            pairs = self._driver.admin.query_one(name, REPAIR_STATUS, SessionsRequest()).pairs
+            row = next((pair for pair in pairs if pair.b == peer), None)
+            if row is None or row.finished:
+                return row
+
+
+class _Lines(NamedTuple):
+    """A `LineSource` in memory."""
+
+    unread: list[bytes]
+
+    def new_lines(self) -> list[bytes]:
+        lines, self.unread[:] = self.unread[:], []
+        return lines
+
+
+class _EventLogs(NamedTuple):
+    """The `NodeLogs` for the events that the nodes have emitted so far."""
+
+    by_name: Mapping[str, _Lines]
+
+    def refresh_nodes(self) -> None:
+        """Do nothing, because the cluster cannot change while a command reads its events."""
+
+    def close(self) -> None:
+        """Do nothing, because no files are open."""
+
+
+def _node_status(spec: NodeSpec, snapshot: NodeSnapshot | None, host: Host) -> NodeStatus:
+    """Build a node's status from its snapshot, or from its host's state if it did not respond."""
+    state = DEAD if host.node is None else PAUSED
+    if snapshot is not None:
+        state = snapshot.state if snapshot.state in (JOINING, LEAVING) else UP
+    return NodeStatus(
+        id=spec.name,
+        node=spec.name,
+        state=state,
+        pid=None,
+        endpoint="",
+        zone=spec.zone,
+        dc=spec.dc,
+        capacity=spec.capacity,
+        share=snapshot.share if snapshot else 0.0,
+        keys=snapshot.keys if snapshot else None,
+        hints=snapshot.hints if snapshot else None,
+        conflicts=snapshot.conflicts if snapshot else None,
+    )

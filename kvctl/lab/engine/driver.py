@@ -1,0 +1,50 @@
+"""Execution of lab steps on behalf of commands."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+
+from kvctl.cluster.node_selectors import select_nodes
+from kvctl.lab.steps.admin_client import LabAdminClient
+from kvctl.lab.steps.in_flight import quote_arg
+from kvctl.lab.steps.session import Run
+from kvctl.lab.steps.stepped_cluster import SteppedCluster
+
+
+class StepDriver:
+    """A lab run, and the function that takes a step in it."""
+
+    def __init__(self, run: Run, take: Callable[[str], object] | None = None) -> None:
+        self._run = run
+        self._take = take or run.take
+        self._clients = 0
+
+    @property
+    def cluster(self) -> SteppedCluster:
+        """The run's cluster. Do not store it, because undoing a step replaces it."""
+        return self._run.cluster
+
+    @property
+    def admin(self) -> LabAdminClient:
+        """A client for read-only queries, which take no step."""
+        return LabAdminClient(self.cluster)
+
+    def step(self, *words: str, options: Mapping[str, object] | None = None) -> None:
+        """Take a step. An option that is True is a flag, and one that is falsy is omitted."""
+        tokens = list(words)
+        for flag, value in (options or {}).items():
+            if value:
+                tokens += [flag] if value is True else [flag, str(value)]
+        self._take(" ".join(map(quote_arg, tokens)))
+
+    def settle(self, duration: str = "500ms") -> None:
+        """Deliver all messages while the clock advances."""
+        self.step("settle", duration)
+
+    def select(self, selectors: Iterable[str]) -> tuple[str, ...]:
+        """Return the nodes that the selectors match, or all nodes if there are none."""
+        return select_nodes(self.cluster.config, selectors)
+
+    def new_client_name(self) -> str:
+        self._clients += 1
+        return f"c{self._clients}"

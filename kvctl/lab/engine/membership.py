@@ -1,0 +1,95 @@
+"""The `Membership` of a simulated cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from kvctl.cluster.membership.change_request import MembershipChange
+from kvctl.cluster.membership.data_loss import DataLossEstimate, count_lost_ranges
+from kvctl.cluster.membership.manager import REBALANCE_TIMEOUT_S
+from kvctl.cluster.membership.progress import changes_document
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.errors import ContradictionError, WaitTimeoutError
+from kvctl.lab.engine.driver import StepDriver
+from kvctl.schemas.cluster import ChangesDocument
+from kvctl_node.config import ClusterConfig
+from kvctl_node.protocol.admin_messages import CHANGES, NoArguments, PlanAnswer
+
+
+class LabMembership:
+    """Membership changes as lab steps. See `Membership` for the methods."""
+
+    def __init__(self, driver: StepDriver) -> None:
+        self._driver = driver
+
+    @property
+    def config(self) -> ClusterConfig:
+        return self._driver.cluster.config
+
+    def changes(self) -> ChangesDocument:
+        nodes = self._driver.admin
+        return changes_document(nodes.query_all(CHANGES, NoArguments()), nodes.names)
+
+    def plan(self, wanted: MembershipChange) -> PlanAnswer:
+        return self._take(wanted, plan_only=True)
+
+    def cost(self, wanted: MembershipChange) -> DataLossEstimate:
+        cluster = self._driver.cluster
+        lost = count_lost_ranges(cluster.ring, wanted.leaving)
+        running = tuple(name for name in wanted.leaving if name in cluster.responsive_nodes())
+        return DataLossEstimate(running, lost, cluster.ring.partitions, None if lost else 0)
+
+    def begin(
+        self, wanted: MembershipChange, *, version: str | None = None, timeout_s: float
+    ) -> PlanAnswer:
+        if version is not None and version != self.plan(wanted).version:
+            raise ContradictionError(
+                f"plan {version!r} is out of date", hint="review the current plan with --plan"
+            )
+        return self._take(wanted, plan_only=False)
+
+    def follow(
+        self, wanted: MembershipChange, begun: PlanAnswer, *, timeout_s: float
+    ) -> Iterator[ChangesDocument]:
+        return self._until_at_rest(wanted.leaving, max(timeout_s, REBALANCE_TIMEOUT_S))
+
+    def detach(self, wanted: MembershipChange) -> None:
+        """Do nothing, because the simulated cluster stops leaving nodes on a timer."""
+
+    def resume(self) -> None:
+        """Do nothing, because a step cannot be interrupted."""
+
+    def cancel(self, *, timeout_s: float) -> None:
+        self._driver.step("cancel")
+        for _ in self._until_at_rest((), REBALANCE_TIMEOUT_S):
+            pass
+
+    def _until_at_rest(
+        self, leaving: tuple[str, ...], timeout_s: float
+    ) -> Iterator[ChangesDocument]:
+        """Advance the run until streaming has finished and the leaving nodes are gone."""
+        end_s = self._driver.cluster.time_s + timeout_s
+        while not (changes := self.changes()).is_at_rest or {*leaving} & {*self.config.names}:
+            if self._driver.cluster.time_s > end_s:
+                raise WaitTimeoutError(f"the rebalance did not finish within {timeout_s:g}s")
+            yield changes
+            self._driver.settle()
+
+    def _take(self, change: MembershipChange, *, plan_only: bool) -> PlanAnswer:
+        """Take the step that plans or starts a change, and return the plan."""
+        options: dict[str, object] = {"--lost": change.gives_up, "--plan": plan_only}
+        if change.capacities:
+            words = ["capacity", *(f"{name}={size}" for name, size in change.capacities.items())]
+        elif change.leaving:
+            words = ["replace" if change.joining else "remove", *change.leaving]
+        elif any(spec.zone or spec.capacity != 1 for spec in change.joining):
+            raise UnsupportedError("the lab does not support --zone or --capacity for new nodes")
+        else:
+            words = ["add", *(spec.name for spec in change.joining)]
+            options["--dc"] = change.joining[0].dc
+        self._driver.step(*words, options=options)
+        plan = self._driver.cluster.last_plan
+        assert plan is not None, "every membership step stores its plan"
+        return replace(plan, version=change.plan_version(plan.version))

@@ -1,0 +1,60 @@
+"""The JSON output of `kvctl demo` and `kvctl run`."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Any
+
+import msgspec
+
+from kvctl.errors import ExitCode
+
+
+class Verdict(StrEnum):
+    """The result of a check or of an entire scenario."""
+
+    HOLDS = "holds"
+    NO = "no"
+    UNDECIDED = "undecided"
+
+    @property
+    def exit_code(self) -> ExitCode:
+        return _EXIT_CODES[self]
+
+
+_EXIT_CODES = {
+    Verdict.HOLDS: ExitCode.DONE,
+    Verdict.NO: ExitCode.NO,
+    Verdict.UNDECIDED: ExitCode.UNDECIDED,
+}
+
+
+class CheckResult(msgspec.Struct, frozen=True):
+    """The result of one check in a demo or scenario."""
+
+    step: int
+    """Step number, starting at 1."""
+    claim: str
+    """Description of what the check asserts."""
+    verdict: Verdict
+    """`holds` if the check passed, `no` if it failed, or `undecided` if it was inconclusive."""
+    found: Any = None
+    """The value that the check selected from the command's output."""
+    problem: str = ""
+    """Why the check did not pass; empty if it passed."""
+
+
+class Result(msgspec.Struct, frozen=True):
+    """The result of a demo or scenario, as printed by `-o json`."""
+
+    scenario: str
+    """Name of the demo or scenario."""
+    verdict: Verdict
+    """`holds` if the scenario passed, `no` if it failed, or `undecided` if it was inconclusive."""
+    reason: str
+    """Reason for the verdict."""
+    steps: int
+    """Number of steps that were run."""
+    checks: list[CheckResult]
+    seconds: float
+    """Elapsed time in seconds."""

@@ -1,0 +1,90 @@
+"""Commands select an engine by URL or cluster directory, and respect its capabilities."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from kvctl.cli.app import main
+from kvctl.cli.context import all_commands
+from kvctl.cluster.faults.injection import Healed
+from kvctl.engine import registry
+from kvctl.engine.base import Engine
+from kvctl.engine.capabilities import Capability
+from kvctl.paths import cluster_directory
+from kvctl_node.config import ClusterConfig
+
+CALLS: list[str] = []
+
+
+class FaultsOnly(Engine):
+    label = "the test engine"
+    capabilities = frozenset({Capability.NETWORK_FAULTS})
+
+    def __init__(self, options: registry.EngineOptions) -> None:
+        self._cluster = options.cluster
+
+    @property
+    def name(self) -> str:
+        return str(self._cluster)
+
+    @property
+    def config(self) -> ClusterConfig:
+        raise AssertionError("no command in these tests needs the configuration")
+
+    def heal(self, fault_id: str = "") -> Healed:
+        CALLS.append(f"heal {self.name}")
+        return Healed((), ())
+
+    def close(self) -> None:
+        CALLS.append("close")
+
+
+@pytest.fixture(autouse=True)
+def registered(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    CALLS.clear()
+    monkeypatch.setenv("KVCTL_HOME", str(tmp_path))
+    monkeypatch.setitem(registry.URL_ENGINES, "test", f"{__name__}:FaultsOnly")
+    monkeypatch.setitem(registry.LOCAL_ENGINES, "test", f"{__name__}:FaultsOnly")
+
+
+def test_a_url_selects_the_engine_which_is_closed_afterward(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("KVCTL_CLUSTER", "test://a")
+    assert (main(["heal"]), main(["heal", "-c", "test://b"])) == (0, 0)
+    assert CALLS == ["heal test://a", "close", "heal test://b", "close"]
+
+
+def test_a_cluster_directory_names_its_engine(capsys: pytest.CaptureFixture[str]) -> None:
+    directory = cluster_directory("shop")
+    directory.path.mkdir(parents=True)
+    directory.engine_path.write_text("test\n")
+    assert main(["heal", "-c", "shop"]) == 0
+    assert CALLS == ["heal shop", "close"]
+    directory.engine_path.write_text("other\n")
+    assert main(["heal", "-c", "shop"]) == 2
+    assert "unknown engine 'other'" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("line", "usage", "feature"),
+    [
+        ("why k", "why", "key histories"),
+        ("node add", "node add", "membership changes"),
+        ("link n1>n2 --delay 5ms", "link --delay", "delaying messages"),
+    ],
+)
+def test_a_missing_capability_is_one_sentence(
+    capsys: pytest.CaptureFixture[str], line: str, usage: str, feature: str
+) -> None:
+    assert main(["-c", "test://a", *line.split()]) == 2
+    expected = f"error: cannot use `kvctl {usage}`: the test engine does not support {feature}"
+    assert capsys.readouterr().err.replace("-c test://a ", "").split() == expected.split()
+
+
+def test_every_capability_is_needed_by_a_command_or_option() -> None:
+    commands = [command for command in all_commands() if command.needs is not None]
+    needed = {item.needs for command in commands for item in (command, *command.parameters)}
+    assert needed - {None} == set(Capability)
