@@ -1,4 +1,4 @@
-"""The timeline, the logs, exports, and the bar of a replay."""
+"""Tests for the timeline, the logs page, exports and the replay bar."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def event_rows(dashboard: Dashboard) -> list[str]:
 
 
 def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> None:
-    found = {
+    expected_by_filter = {
         "cart:7": "n2 has siblings for cart:7",
         "member_down": "n4 marked n1 down",
         "marked n1 down": "n4 marked n1 down",
@@ -48,9 +48,9 @@ def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> N
         assert "CLOCK n1:1 n3:1" in dashboard.text
         assert "AFTER n3 node_started (event 1)" in dashboard.text
         await dashboard.tell(event("n5", 1, "node_started", at_ms=BEGAN_MS + 1200))
-        assert "n1 member_alive" in dashboard.text and "paused (End" in dashboard.text
+        assert "n1 member_alive" in dashboard.text and "paused (press End" in dashboard.text
         await dashboard.press("end")
-        assert "n5 node_started" in dashboard.text and "paused (End" not in dashboard.text
+        assert "n5 node_started" in dashboard.text and "paused (press End" not in dashboard.text
         await dashboard.tell(event("n5", 2, "member_left", at_ms=BEGAN_MS + 1300))
         assert "n5 member_left" in dashboard.text
 
@@ -58,11 +58,11 @@ def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> N
         assert "Merkle" not in dashboard.text, "routine events are left out"
         await dashboard.press("f")
         assert "built its Merkle tree (7 keys)" in dashboard.text
-        for text, words in found.items():
+        for text, expected in expected_by_filter.items():
             await dashboard.press("slash")
             await dashboard.type(text)
             [row] = event_rows(dashboard)
-            assert words in row
+            assert expected in row
 
     run_dashboard(scenario, *busy_cluster(), *events())
 
@@ -71,23 +71,26 @@ def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> N
 def test_the_newest_row_is_in_sight_unless_somebody_reads_back(page: str) -> None:
     def events(first: int, last: int) -> list[NodeEvent]:
         at = range(first, last)
-        return [event("n1", one, "was_stalled", at_ms=NOW_MS + one, stalled_ms=one) for one in at]
+        return [
+            event("n1", number, "was_stalled", at_ms=NOW_MS + number, stalled_ms=number)
+            for number in at
+        ]
 
     def lines(first: int, last: int) -> list[LogLine]:
         at = "2026-01-01T10:00:01.000Z"
-        return [LogLine("n1", one, at, f"{at} {one} ms") for one in range(first, last)]
+        return [LogLine("n1", number, at, f"{at} {number} ms") for number in range(first, last)]
 
     reader = FakeReader()
     reader.lines = lines(1, 60)
 
     async def scenario(dashboard: Dashboard) -> None:
-        async def tell(first: int, last: int) -> None:
+        async def append_rows(first: int, last: int) -> None:
             reader.lines = lines(first, last)
             await dashboard.tell(*events(first, last))
             await dashboard.look_up()
             await dashboard.settle()
 
-        # What is painted before the page has its place is not painted again.
+        # A frame that is painted before the page is laid out is not repainted.
         await dashboard.press(page)
         await dashboard.look_up()
         table = dashboard.app.page.query_one(TailTable)
@@ -97,13 +100,13 @@ def test_the_newest_row_is_in_sight_unless_somebody_reads_back(page: str) -> Non
         assert table.scroll_y == table.max_scroll_y
         await dashboard.pilot._post_mouse_events([MouseScrollUp], table, times=3)
         await dashboard.settle()
-        read = table.scroll_y
-        await tell(60, 70)
-        assert table.scroll_y == read < table.max_scroll_y
+        scrolled_to = table.scroll_y
+        await append_rows(60, 70)
+        assert table.scroll_y == scrolled_to < table.max_scroll_y
         await dashboard.pilot._post_mouse_events([MouseScrollDown], table, times=30)
         await dashboard.settle()
-        await tell(70, 80)
-        assert table.scroll_y == table.max_scroll_y, "at the end it follows again"
+        await append_rows(70, 80)
+        assert table.scroll_y == table.max_scroll_y, "following resumes at the end"
 
     run_dashboard(scenario, *all_up(), *events(1, 60), size=(80, 24), reader=reader)
 
@@ -111,29 +114,33 @@ def test_the_newest_row_is_in_sight_unless_somebody_reads_back(page: str) -> Non
 def test_pictures_and_timelines_are_written_to_new_files_that_load_nothing_from_outside(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    gone = tmp_path / "gone"
+    removed_dir = tmp_path / "gone"
     monkeypatch.chdir(tmp_path)
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("6", "E")
         assert "exported 5 events" in dashboard.notice
         await dashboard.play(("E", None, "-2.txt"), ("s", None, "kvctl-timeline.svg"))
-        gone.mkdir()
-        monkeypatch.chdir(gone)
-        gone.rmdir()
+        removed_dir.mkdir()
+        monkeypatch.chdir(removed_dir)
+        removed_dir.rmdir()
         await dashboard.play(("s", None, "cannot write"))
 
     run_dashboard(scenario, *busy_cluster(), *events())
     written = {path.name: path.read_text() for path in tmp_path.iterdir()}
     stem = "kvctl-timeline-demo"
-    ends = ("shiviz.log", "svg", "txt")
-    names = {f"{stem}{number}.{end}" for end in ends for number in ("", "-2")}
+    extensions = ("shiviz.log", "svg", "txt")
+    names = {f"{stem}{number}.{extension}" for extension in extensions for number in ("", "-2")}
     assert written.keys() == {*names, "kvctl-timeline.svg"}
     assert "member_down" in written[f"{stem}.txt"]
     assert 'class="cause"' in written[f"{stem}.svg"], "n1 knew that n3 had started"
     assert 'n1 {"n1":1,"n3":1}\nmember_alive' in written[f"{stem}.shiviz.log"]
-    picture = written["kvctl-timeline.svg"]
-    assert picture.startswith("<svg") and "url(http" not in picture and "font-face" not in picture
+    screenshot = written["kvctl-timeline.svg"]
+    assert (
+        screenshot.startswith("<svg")
+        and "url(http" not in screenshot
+        and "font-face" not in screenshot
+    )
     assert (tmp_path / f"{stem}.svg").stat().st_mode & 0o777 == 0o600
 
 
@@ -145,7 +152,7 @@ def test_logs_are_chosen_by_node_and_severity_and_searched() -> None:
         ("right", "03"),
         ("right", "12"),
         ("v", "12"),
-        ("left left", "123"),  # of all nodes, from warnings on
+        ("left left", "123"),  # All nodes, warnings and above.
         ("v", "3"),
         ("v", "0123"),
     )
@@ -155,7 +162,7 @@ def test_logs_are_chosen_by_node_and_severity_and_searched() -> None:
         await dashboard.look_up()
         for keys, shown in steps:
             await dashboard.press(*keys.split())
-            found = [str(at) for at, text in enumerate(texts) if text in dashboard.text]
+            found = [str(index) for index, text in enumerate(texts) if text in dashboard.text]
             assert "".join(found) == shown, keys
         await dashboard.press("slash")
         await dashboard.type("broke")
@@ -184,7 +191,7 @@ def test_logs_have_the_time_zone_of_the_timeline(monkeypatch: pytest.MonkeyPatch
 
 def test_the_bar_of_a_replay_marks_what_happened_and_a_click_jumps_there() -> None:
     cut = cut_fault(("n1", "n2"))
-    told = [
+    observations = [
         *all_up(),
         silent("n2", BEGAN_MS + 15_000),
         answered("n2", BEGAN_MS + 30_000),
@@ -192,12 +199,12 @@ def test_the_bar_of_a_replay_marks_what_happened_and_a_click_jumps_there() -> No
         answered("n1", BEGAN_MS + 46_000, faults=[cut], conflicts=1),
         event("n1", 9, "node_started", at_ms=BEGAN_MS + 60_000),
     ]
-    head = RecordingHeader(FORMAT_NAME, FORMAT_VERSION, "demo", BEGAN_MS)
-    feed = ReplayFeed(Recording(head, told), clock=lambda: 0)
+    header = RecordingHeader(FORMAT_NAME, FORMAT_VERSION, "demo", BEGAN_MS)
+    feed = ReplayFeed(Recording(header, observations), clock=lambda: 0)
 
     async def scenario(dashboard: Dashboard) -> None:
         bar = dashboard.app.query_one(ReplayBar)
-        marks = {at: sign for at, sign in enumerate(bar.plain) if sign != "─"}
+        marks = {x: symbol for x, symbol in enumerate(bar.plain) if symbol != "─"}
         assert marks == {15: "○", 30: "●", 45: "╳", 46: "!"}
         await dashboard.pilot.click(ReplayBar, offset=(15, 0))
         await dashboard.until(lambda: "REPLAY 0:15/1:00" in dashboard.header)
