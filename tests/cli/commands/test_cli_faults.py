@@ -1,4 +1,4 @@
-"""Fault commands on the terminal: what they read, what they print."""
+"""Tests for the arguments and output of the fault injection commands."""
 
 from __future__ import annotations
 
@@ -6,7 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cluster.faults.injection import Healed, Injected, Network
+from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected, Network
+from kvctl.cluster.faults.links import LinkSelector
 from kvctl.paths import cluster_directory
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.runtime.curve_keys import create_keys
@@ -41,10 +42,11 @@ def test_faults_are_listed_with_their_hits(kvctl: Command, monkeypatch: pytest.M
 def test_a_new_fault_prints_its_id_alone_in_a_pipe_and_names_who_does_not_answer(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    partition = Mock(return_value=Injected(CUT, ("n1",), ("n2",)))
-    monkeypatch.setattr(Network, "partition", partition)
+    inject = Mock(return_value=Injected(CUT, ("n1",), ("n2",)))
+    monkeypatch.setattr(Network, "inject", inject)
     outcome = kvctl("partition", "n1,n2", "n3,n4", "--for", "30s")
-    partition.assert_called_once_with(("n1,n2", "n3,n4"), for_s=30.0)
+    sides = LinkSelector("partition", (("n1", "n2"), ("n3", "n4")))
+    inject.assert_called_once_with(sides, FaultOptions(drop=True, for_s=30.0))
     assert (outcome.code, outcome.text) == (0, "f3\n")
     assert "no response from n2" in outcome.stderr
     assert "n5 can still reach all groups" in outcome.stderr
@@ -65,7 +67,7 @@ def test_heal_says_what_it_lifted_and_where_it_could_not_yet(
     monkeypatch.setattr(Network, "heal", lambda self, fault_id: Healed((CUT,), ("n4",)))
     outcome = kvctl("heal", "-o", "json")
     assert outcome.code == 0
-    assert [one["id"] for one in outcome.document["healed"]] == ["f3"]
+    assert [fault["id"] for fault in outcome.document["healed"]] == ["f3"]
     assert outcome.document["later"] == ["n4"]
     assert "no response from n4" in outcome.stderr
 
@@ -74,7 +76,7 @@ def test_a_fault_can_be_set_and_healed_while_no_node_runs(kvctl: Command) -> Non
     assert kvctl("link", "n1>n2", "--delay", "20ms", "--for", "1h").text == "f1\n"
     assert kvctl("isolate", "n3").text == "f2\n"
     listed = kvctl("faults", "-o", "json").document["faults"]
-    assert [(one["id"], len(one["links"]), one["delay_ms"]) for one in listed] == [
+    assert [(fault["id"], len(fault["links"]), fault["delay_ms"]) for fault in listed] == [
         ("f1", 1, 20),
         ("f2", 8, 0),
     ]
@@ -82,7 +84,7 @@ def test_a_fault_can_be_set_and_healed_while_no_node_runs(kvctl: Command) -> Non
     assert kvctl("heal", "f2").text == "f2\tisolate\t0\n"
     assert kvctl("heal").text == "f1\tlink\t0\n"
     assert kvctl("faults", "-o", "json").document == {"faults": []}
-    assert kvctl("isolate", "n3").text == "f3\n", "ids are not given out twice"
+    assert kvctl("isolate", "n3").text == "f3\n", "fault IDs must not be reused"
 
 
 def test_a_wait_for_a_cluster_that_is_stopped_says_so_at_once(kvctl: Command) -> None:

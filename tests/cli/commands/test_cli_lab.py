@@ -1,4 +1,4 @@
-"""`kvctl lab` without its screen, its puzzles and its search, and the demos played in it."""
+"""Tests for non-interactive `kvctl lab`: scripts, puzzles, search and demos."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ def test_each_event_has_its_own_line_except_in_formats_with_one_record_per_step(
     events = ["n1 stored cart = apples", "n1 sent the write for cart to n2 and n3"]
     table = kvctl("lab", "-o", "table", stdin=step.encode()).text
     assert table.splitlines()[:3] == [step, *(f"    {event}" for event in events)]
-    said = "; ".join(events)
-    assert kvctl("lab", stdin=step.encode()).text == f"{step}\t{said}\n"
+    summary = "; ".join(events)
+    assert kvctl("lab", stdin=step.encode()).text == f"{step}\t{summary}\n"
     document = kvctl("lab", "-o", "json", stdin=step.encode()).document
-    assert document["steps"] == [{"step": step, "said": said}]
+    assert document["steps"] == [{"step": step, "said": summary}]
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
@@ -41,16 +41,16 @@ def test_steps_that_an_editor_of_windows_saved_are_the_same(kvctl: Command, enco
     steps = "cluster nodes=5\nput cart apples --via n1\n"
     saved = steps.replace("\n", "\r\n").encode(encoding)
     assert kvctl("lab", stdin=saved) == kvctl("lab", stdin=steps.encode())
-    packed = kvctl("lab", stdin=gzip.compress(saved))
-    assert packed.code == 2
-    assert "compressed with gzip, not plain text" in packed.stderr
+    compressed = kvctl("lab", stdin=gzip.compress(saved))
+    assert compressed.code == 2
+    assert "compressed with gzip, not plain text" in compressed.stderr
 
 
 def test_a_wrong_line_is_named_with_what_is_possible(kvctl: Command) -> None:
-    wrong = kvctl("lab", stdin=b"put cart apples --via n1\ndeliver n3>n1\n")
-    assert wrong.code == 2
-    assert "line 2 of stdin" in wrong.stderr
-    assert "deliver n1>n2 put cart" in wrong.stderr
+    outcome = kvctl("lab", stdin=b"put cart apples --via n1\ndeliver n3>n1\n")
+    assert outcome.code == 2
+    assert "line 2 of stdin" in outcome.stderr
+    assert "deliver n1>n2 put cart" in outcome.stderr
     assert "hint, join" in kvctl("lab", "no-such-file", stdin=b"").stderr
 
 
@@ -66,17 +66,17 @@ def test_a_scenario_that_needs_processes_is_refused_before_it_begins(
     file.write_text(
         'title = "t"\n[[step]]\nrun = "kvctl get k"\n[[step]]\nrun = "kvctl backup d"\n'
     )
-    refused = kvctl("run", str(file), "--lab", stdin=b"")
-    assert (refused.code, refused.text) == (2, "")
-    assert "`kvctl backup`, which the lab does not support" in refused.stderr.replace("\n", " ")
+    outcome = kvctl("run", str(file), "--lab", stdin=b"")
+    assert (outcome.code, outcome.text) == (2, "")
+    assert "`kvctl backup`: the lab does not support backups" in outcome.stderr.replace("\n", " ")
 
 
 def test_steps_from_a_pipe_solve_a_puzzle(kvctl: Command) -> None:
     steps = b"cluster r=1 w=1\nput cart apples\nget cart --via n1\nget cart\n"
-    played = kvctl("lab", "puzzles", "old-value", stdin=steps)
-    assert played.code == 0, played.stderr
-    assert "solved in 2 steps: the client read no value after" in played.text
-    name, cause = played.text.splitlines()[-2:]
+    outcome = kvctl("lab", "puzzles", "old-value", stdin=steps)
+    assert outcome.code == 0, outcome.stderr
+    assert "solved in 2 steps: the client read no value after" in outcome.text
+    name, cause = outcome.text.splitlines()[-2:]
     assert name == "This is a stale read."
     assert "quorums need not overlap" in cause
     assert "hint 1 of 2" in kvctl("lab", "puzzles", "1", "--hint").text
@@ -86,34 +86,34 @@ def test_steps_from_a_pipe_solve_a_puzzle(kvctl: Command) -> None:
 
 
 def test_steps_from_a_pipe_that_do_not_solve_it_end_with_1(kvctl: Command) -> None:
-    played = kvctl("lab", "puzzles", "1", stdin=b"# a try\nput cart apples\n")
-    assert played.code == 1
-    assert "not solved: expected old(cart) > 0, got 0" in played.text
-    assert "This is a stale read." not in played.text
-    wrong = kvctl("lab", "puzzles", "1", stdin=b"fly\n")
-    assert wrong.code == 2
+    unsolved = kvctl("lab", "puzzles", "1", stdin=b"# a try\nput cart apples\n")
+    assert unsolved.code == 1
+    assert "not solved: expected old(cart) > 0, got 0" in unsolved.text
+    assert "This is a stale read." not in unsolved.text
+    invalid = kvctl("lab", "puzzles", "1", stdin=b"fly\n")
+    assert invalid.code == 2
 
 
 def test_a_solution_is_played_with_its_explanation(kvctl: Command) -> None:
-    played = kvctl("lab", "puzzles", "old-value", "--solution").text
-    assert "n2 has not received the write." in played
-    assert "> get cart --via n2\n    n2 sent a read request for cart to n1 and n3\n" in played
-    assert "This is a stale read." in played
+    text = kvctl("lab", "puzzles", "old-value", "--solution").text
+    assert "n2 has not received the write." in text
+    assert "> get cart --via n2\n    n2 sent a read request for cart to n1 and n3\n" in text
+    assert "This is a stale read." in text
 
 
 def test_what_is_found_is_a_file_to_play(kvctl: Command) -> None:
     found = kvctl("lab", "find", "siblings(cart) > 1")
     assert found.text.endswith("expect siblings(cart) > 1\n")
     assert kvctl("lab", "--script", "-", stdin=found.stdout).code == 0
-    told = kvctl("lab", "find", "siblings(cart) > 1", "-o", "json").document
-    assert told["script"] == found.text
+    document = kvctl("lab", "find", "siblings(cart) > 1", "-o", "json").document
+    assert document["script"] == found.text
 
 
 def test_a_search_in_vain_says_how_much_it_tried(kvctl: Command) -> None:
     found = kvctl("lab", "find", "clients(cart) > 9", "--runs", "2")
     assert (found.code, found.text) == (1, "")
     assert "no match found after 2 runs (" in found.stderr
-    assert "search" not in found.stderr, "only a terminal shows how far it is"
+    assert "search" not in found.stderr, "progress should appear only on a terminal"
 
 
 def test_a_terminal_shows_how_far_a_search_is(

@@ -1,4 +1,4 @@
-"""Commands that act on clusters and nodes: what they ask of a `Cluster`, what they print."""
+"""Tests for cluster and node lifecycle commands: their calls to `Cluster`, and their output."""
 
 from __future__ import annotations
 
@@ -40,19 +40,19 @@ pytestmark = pytest.mark.usefixtures("shop")
 
 @pytest.fixture
 def supervised(monkeypatch: pytest.MonkeyPatch) -> Supervised:
-    """`supervised("kill", result)`: what the cluster answers; returns what it is asked."""
+    """A function that mocks a `Cluster` or `Home` method's result and returns the mock."""
 
-    def script(method: str, result: Any) -> Mock:
-        asked = Mock(return_value=result)
-        monkeypatch.setattr(Cluster if hasattr(Cluster, method) else Home, method, asked)
-        return asked
+    def mock_method(method: str, result: Any) -> Mock:
+        mock = Mock(return_value=result)
+        monkeypatch.setattr(Cluster if hasattr(Cluster, method) else Home, method, mock)
+        return mock
 
-    return script
+    return mock_method
 
 
-def up_report(cluster: str = "default", **facts: Any) -> UpReport:
+def up_report(cluster: str = "default", **fields: Any) -> UpReport:
     return UpReport(
-        cluster=cluster, nodes=CONFIG.names, quorum=CONFIG.quorum, config=CONFIG, **facts
+        cluster=cluster, nodes=CONFIG.names, quorum=CONFIG.quorum, config=CONFIG, **fields
     )
 
 
@@ -74,31 +74,31 @@ def test_up_lists_active_faults(supervised: Supervised, kvctl: Command) -> None:
 def test_up_passes_on_what_is_asked_for_and_tells_what_came_of_it(
     supervised: Supervised, kvctl: Command, tmp_path: Path
 ) -> None:
-    told = {"announcements": ("one node: R=1, W=1.",), "warnings": ("n1 takes no writes.",)}
-    asked = supervised("up", up_report(created=True, started=("n1",), seconds=0.5, **told))
+    messages = {"announcements": ("one node: R=1, W=1.",), "warnings": ("n1 takes no writes.",)}
+    mock = supervised("up", up_report(created=True, started=("n1",), seconds=0.5, **messages))
     file = tmp_path / "c.toml"
     file.write_text('[quorum]\nn = 1\nr = 1\nw = 1\n[[nodes]]\nname = "n1"\n')
-    made = f"up --config {file} --replicas 1 --ephemeral --ttl 10m --no-wait -o json"
-    outcome = kvctl(*made.split())
+    line = f"up --config {file} --replicas 1 --ephemeral --ttl 10m --no-wait -o json"
+    outcome = kvctl(*line.split())
     assert outcome.document["started"] == ["n1"]
     assert "one node: R=1, W=1." in outcome.stderr
     assert "warning: n1 takes no writes." in outcome.stderr
     kvctl("up", "--dc", "a=3,b=2", "--replicas", "a=3,b=1", "--capacity", "n1=2.5")
-    own = UpOptions(replicas=1, config=CONFIG, ephemeral=True, ttl_s=600.0)
-    centers = UpOptions(dc={"a": 3, "b": 2}, dc_replicas={"a": 3, "b": 1}, capacity={"n1": 2.5})
-    assert asked.mock_calls == [call(own, wait=False), call(centers, wait=True)]
+    from_config = UpOptions(replicas=1, config=CONFIG, ephemeral=True, ttl_s=600.0)
+    multi_dc = UpOptions(dc={"a": 3, "b": 2}, dc_replicas={"a": 3, "b": 1}, capacity={"n1": 2.5})
+    assert mock.mock_calls == [call(from_config, wait=False), call(multi_dc, wait=True)]
 
 
 def test_up_without_options_leaves_everything_as_it_is(
     supervised: Supervised, kvctl: Command
 ) -> None:
     report = up_report(created=False, started=(), seconds=0.1)
-    asked = supervised("up", report)
+    mock = supervised("up", report)
     outcome = kvctl("up")
-    assert asked.call_args.args == (UpOptions(),)
+    assert mock.call_args.args == (UpOptions(),)
     assert outcome.stdout == b""
     assert outcome.stderr == "cluster 'default' is already running (1 node)\n"
-    supervised("up", msgspec.structs.replace(report, ends_in_s=89.6))  # by an earlier --ttl
+    supervised("up", msgspec.structs.replace(report, ends_in_s=89.6))  # Set by an earlier --ttl.
     assert "will stop automatically in 1m30s" in kvctl("up").stderr
 
 
@@ -111,16 +111,16 @@ def test_up_in_the_foreground_ends_with_130_when_interrupted(
     outcome = kvctl("up", "--fg")
     assert outcome.code == 130
     assert "press Ctrl-C to stop the cluster" in outcome.stderr
-    down.assert_called_once_with()
+    down.assert_called_once_with(purge=False, grace_s=10.0)
 
 
 def test_down_reports_what_it_did(supervised: Supervised, kvctl: Command) -> None:
     report = DownDocument("shop", stopped=["n1"], killed=["n2"], purged=True)
-    asked = supervised("down", report)
+    mock = supervised("down", report)
     outcome = kvctl("down", "-c", "shop", "--purge", "-o", "json")
-    asked.assert_called_once_with(purge=True, grace_s=10.0)
-    told = {"cluster": "shop", "stopped": ["n1"], "killed": ["n2"], "purged": True}
-    assert outcome.document == told
+    mock.assert_called_once_with(purge=True, grace_s=10.0)
+    expected = {"cluster": "shop", "stopped": ["n1"], "killed": ["n2"], "purged": True}
+    assert outcome.document == expected
     assert "warning: killed n2" in outcome.stderr
 
 
@@ -142,9 +142,9 @@ def test_commands_on_nodes_ask_the_cluster_for_just_that(
     line: str, nodes: str, options: dict[str, Any], supervised: Supervised, kvctl: Command
 ) -> None:
     method = line.split(maxsplit=1)[0]
-    asked = supervised(method, ("n1",))
+    mock = supervised(method, ("n1",))
     assert kvctl(*line.split(), "-c", "shop")[:2] == (0, b"n1\n")
-    asked.assert_called_once_with(*nodes.split(), **options)
+    mock.assert_called_once_with(*nodes.split(), **options)
 
 
 @pytest.mark.parametrize(
@@ -187,18 +187,22 @@ def test_a_timed_node_command_says_when_it_is_undone(
 def test_status_has_the_promised_fields_and_the_exit_code_of_health(
     supervised: Supervised, kvctl: Command
 ) -> None:
-    seen = {"pid": 7, "keys": 3, "hints": 0, "conflicts": 1}
-    up = node_status("n1", "up", **seen, snapshot=NodeSnapshot(nonce="secret"))
+    counts = {"pid": 7, "keys": 3, "hints": 0, "conflicts": 1}
+    up = node_status("n1", "up", **counts, snapshot=NodeSnapshot(nonce="secret"))
     supervised("status", status_of(up))
     assert kvctl("status", "--check").code == 0
     supervised("status", status_of(up, node_status("n2", "dead", reason="it was killed")))
     assert (kvctl("status").code, kvctl("status", "--check").code) == (0, 1)
     document = kvctl("status", "-o", "json").document
-    whole = {"cluster": "shop", "epoch": 1, "quorum": {"n": 3, "r": 2, "w": 2, "mode": "sloppy"}}
-    assert document.items() >= whole.items()
-    place = {"endpoint": "tcp://127.0.0.1:n1", "zone": "", "capacity": 1.0, "share": 0.5}
+    cluster_fields = {
+        "cluster": "shop",
+        "epoch": 1,
+        "quorum": {"n": 3, "r": 2, "w": 2, "mode": "sloppy"},
+    }
+    assert document.items() >= cluster_fields.items()
+    placement = {"endpoint": "tcp://127.0.0.1:n1", "zone": "", "capacity": 1.0, "share": 0.5}
     first, second = document["nodes"]
-    assert first == {"id": "n1", "node": "n1", "state": "up", **place, **seen}
+    assert first == {"id": "n1", "node": "n1", "state": "up", **placement, **counts}
     assert (second["pid"], second["reason"]) == (None, "it was killed")
 
 
@@ -220,10 +224,10 @@ def test_status_and_doctor_name_faults_in_force_and_what_should_run_beside_the_n
     document = kvctl("status", "-o", "json").document
     assert (document["faults"], document["missing"]) == (["f1"], ["autoscale"])
     supervised("doctor", [])
-    examined = kvctl("doctor")
-    assert examined.code == 0
-    assert examined.stderr.startswith("shop: active fault: f1 ")
-    assert "`kvctl -c shop heal`" in examined.stderr
+    doctor = kvctl("doctor")
+    assert doctor.code == 0
+    assert doctor.stderr.startswith("shop: active fault: f1 ")
+    assert "`kvctl -c shop heal`" in doctor.stderr
 
 
 def test_a_node_that_does_not_run_is_said_not_to(
@@ -245,9 +249,9 @@ def test_autoscaling_is_told_in_sentences_and_a_pipe_gets_the_fields(kvctl: Comm
     autoscale = msgspec.structs.replace(config.autoscale, enabled=True, min=3, max=8)
     directory.save(msgspec.structs.replace(config, autoscale=autoscale))
     write_state(directory, AutoscaleState(at_ms=1, why="load is 90%", blocked=("n2 is down",)))
-    told = kvctl("autoscale", "status", terminal=True).text
+    text = kvctl("autoscale", "status", terminal=True).text
     for part in ("3 to 8 nodes", "process is not running", "load is 90%", "blocked: n2 is down"):
-        assert part in told
+        assert part in text
     assert "enabled\tTrue\n" in kvctl("autoscale", "status").text
 
 
@@ -265,8 +269,8 @@ def test_watching_prints_a_document_each_time_until_it_is_interrupted(
     supervised: Supervised, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     supervised("status", status_of(node_status("n1", "up")))
-    naps = Mock(side_effect=[None, None, KeyboardInterrupt])
-    monkeypatch.setattr("kvctl.cli.commands.status.time.sleep", naps)
+    sleep = Mock(side_effect=[None, None, KeyboardInterrupt])
+    monkeypatch.setattr("kvctl.cli.commands.status.time.sleep", sleep)
     outcome = kvctl("status", "--watch", "-o", "jsonl")
     assert outcome.code == 130
     assert [line["cluster"] for line in outcome.lines] == ["shop"] * 3
@@ -292,17 +296,17 @@ def test_doctor_fails_while_something_is_wrong(supervised: Supervised, kvctl: Co
 def test_a_rolling_restart_waits_for_convergence_around_each_node(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    done: list[object] = []
-    monkeypatch.setattr(Cluster, "wait", lambda _, condition, **__: done.append(condition))
+    calls: list[object] = []
+    monkeypatch.setattr(Cluster, "wait", lambda _, condition, **__: calls.append(condition))
     monkeypatch.setattr(
-        single_nodes, "restart_nodes", lambda _, nodes, **__: done.append(nodes) or nodes
+        single_nodes, "restart_nodes", lambda _, nodes, **__: calls.append(nodes) or nodes
     )
     outcome = kvctl("restart", "n1", "n2", "--rolling", "-o", "json")
     assert outcome.document == {"restarted": ["n1", "n2"]}
-    assert done == ["converged", ("n1",), "converged", ("n2",), "converged"]
+    assert calls == ["converged", ("n1",), "converged", ("n2",), "converged"]
     assert "n1 is back up" in outcome.stderr
     assert kvctl("restart", "n1", "n9", "--rolling").code == 2
-    assert len(done) == 5  # nothing was stopped for a name that nobody has
+    assert len(calls) == 5  # An unknown name prevents all restarts.
 
 
 def test_an_interrupted_start_says_what_runs(supervised: Supervised, kvctl: Command) -> None:

@@ -1,4 +1,4 @@
-"""Readers that go away: no work is given up for one of stderr, and none hides how a work ended."""
+"""Tests for broken pipes: a closed stderr aborts no work, and no closed stream hides a failure."""
 
 from __future__ import annotations
 
@@ -53,15 +53,15 @@ def test_no_closed_or_full_stderr_ends_a_load_or_hides_how_it_ended(
 def test_a_closed_stderr_changes_no_exit_code(
     line: str, options: tuple[str, ...], code: int, kvctl: Command, store: FakeClient
 ) -> None:
-    heard: CommandResult | None = None
+    baseline: CommandResult | None = None
     for closed in ((), ("stderr",)):
         store.objects = {"twice": stored(b"a", b"b"), "once": stored(b"c")}
         store.failures = {"down": UnavailableError("too few replicas.")}
         store.failures["defect"] = RuntimeError("boom")  # type: ignore[assignment]
         outcome = kvctl(*line.split(), *options, closed=closed)
         assert outcome.code == code
-        assert heard is None or outcome.stdout == heard.stdout
-        heard = outcome
+        assert baseline is None or outcome.stdout == baseline.stdout
+        baseline = outcome
 
 
 @pytest.mark.parametrize("line", ["dump", "scan", "conflicts", "--help"])
@@ -84,14 +84,14 @@ def test_no_closed_stdout_hides_what_a_change_came_to(kvctl: Command, store: Fak
 def test_a_demo_that_lost_its_audience_before_the_verdict_is_undecided(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr("kvctl.cli.commands.demo.run_scenario", Mock(side_effect=ReaderGoneError))
+    monkeypatch.setattr("kvctl.demos.cli.run_scenario", Mock(side_effect=ReaderGoneError))
     scenario = tmp_path / "short.toml"
     scenario.write_text(SCENARIO)
     assert kvctl("run", str(scenario))[::2] == (7, "")
 
 
 class Terminal(io.StringIO):
-    """A terminal that keeps what is drawn."""
+    """A fake terminal that captures its output."""
 
     def isatty(self) -> bool:
         return True
@@ -104,9 +104,9 @@ def test_sentences_are_said_beside_a_progress_bar(monkeypatch: pytest.MonkeyPatc
         print_error("line 1: no record \x1b[2J.")
         progress.advance(5)
     print_error("1 refused.")
-    said = terminal.getvalue()
-    assert "line 1: no record \\x1b[2J.\n" in said
-    assert said.endswith("1 refused.\n")
+    output = terminal.getvalue()
+    assert "line 1: no record \\x1b[2J.\n" in output
+    assert output.endswith("1 refused.\n")
 
 
 def test_a_progress_bar_whose_terminal_is_gone_ends_no_work(
@@ -122,15 +122,15 @@ def test_a_progress_bar_whose_terminal_is_gone_ends_no_work(
 
 
 def test_a_shell_sees_the_exit_code_of_a_command_whose_stderr_it_cut_off() -> None:
-    """As `kvctl ... 2>&1 | head -0` does it: the reader is gone before a word is said."""
+    """As in `kvctl ... 2>&1 | head -0`, the pipe is closed before the first write."""
     with without_reader() as stderr:
-        done = subprocess.run([*KVCTL, "frobnicate"], stderr=stderr, check=False)
-    assert done.returncode == 2
+        process = subprocess.run([*KVCTL, "frobnicate"], stderr=stderr, check=False)
+    assert process.returncode == 2
 
 
 def test_who_waits_for_news_ends_when_nobody_reads_them_any_more() -> None:
-    """`kvctl events -f --key job | head -1` has its line, and should not wait for another one."""
+    """`kvctl events -f --key job | head -1` must exit without waiting for another event."""
     make_cluster()
     with without_reader() as stdout:
-        done = subprocess.run([*KVCTL, "events", "-f"], stdout=stdout, timeout=30, check=False)
-    assert done.returncode == 0
+        process = subprocess.run([*KVCTL, "events", "-f"], stdout=stdout, timeout=30, check=False)
+    assert process.returncode == 0
