@@ -383,7 +383,7 @@ def choose_cluster(requested: str | None = None, home: Path | None = None) -> st
         return DEFAULT_CLUSTER
     raise ClusterNotFoundError(
         f"no cluster selected, and {len(names)} clusters exist: {', '.join(names)}",
-        hint="select one with `-c NAME` or KVCTL_CLUSTER",
+        hint="select one with `-c NAME`, or set KVCTL_CLUSTER",
     )
 
 

@@ -81,8 +81,8 @@ class WorkloadOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if self.keys < 2 * self.in_flight:
             raise InvalidRequestError(
                 f"--keys {self.keys} is too small for --in-flight {self.in_flight}",
-                hint=f"use at least {2 * self.in_flight} keys; each key has at most one request in "
-                "flight",
+                hint=f"use at least {2 * self.in_flight} keys; the benchmark sends only one "
+                "request at a time for each key",
             )
 
 

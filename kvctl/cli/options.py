@@ -64,8 +64,8 @@ Via = Annotated[
 ]
 RequestMode = Annotated[
     Mode | None,
-    "Quorum mode for this request. `sloppy`: fallback nodes count toward R and W. "
-    "`strict`: only primary replicas do.",
+    "Quorum mode for this request: `sloppy` counts fallback nodes toward R and W, and `strict` "
+    "counts only primary replicas.",
     Capability.QUORUM_MODES,
 ]
 ReadQuorum = Annotated[
@@ -77,7 +77,8 @@ WriteQuorum = Annotated[
 Context = Annotated[
     str | None,
     "TOKEN",
-    "Causal context from an earlier `get`. Overwrites only the versions that read returned.",
+    "Causal context from an earlier `get`. Only the versions returned by that `get` are "
+    "overwritten.",
     Capability.SIBLINGS,
 ]
 Trace = Annotated[
@@ -101,8 +102,9 @@ class DcOptions(Struct, frozen=True):
 
     level: Annotated[
         Level | None,
-        "Consistency level, instead of -r or -w. `local`: a majority of the replicas in one data "
-        "center. `quorum`: a majority of all replicas. `each`: a majority in every data center.",
+        "Consistency level to use instead of -r or -w: `local` waits for a majority of the "
+        "replicas in one data center, `quorum` for a majority of all replicas, and `each` for a "
+        "majority in every data center.",
     ] = None
     dc: Annotated[
         str | None,

@@ -76,10 +76,10 @@ class Batch:
         on_done: Callable[[Pending], None] | None = None,
     ) -> None:
         if not isinstance(in_flight, int | Real):
-            raise wrong_type_error(in_flight, "in_flight must be a number")
+            raise wrong_type_error(in_flight, "`in_flight` must be a number")
         if not 1 <= in_flight <= IN_FLIGHT_MAX:
             raise InvalidRequestError(
-                f"in_flight must be between 1 and {IN_FLIGHT_MAX}, not {in_flight}"
+                f"`in_flight` must be between 1 and {IN_FLIGHT_MAX}, not {in_flight}"
             )
         self.failed = 0
         """Number of requests that have failed so far."""

@@ -315,9 +315,9 @@ class Client:
             `InvalidRequestError`: An argument is invalid.
         """
         if not isinstance(limit, SupportsIndex | None):
-            raise wrong_type_error(limit, "limit must be an integer")
+            raise wrong_type_error(limit, "`limit` must be an integer")
         if limit is not None and limit < 0:
-            raise InvalidRequestError(f"limit must be a non-negative integer, not {limit}")
+            raise InvalidRequestError(f"`limit` must be a non-negative integer, not {limit}")
         self.check_replicas(r=r)  # Fail now rather than on the first iteration.
         build = partial(
             self._builder.page,
@@ -527,7 +527,7 @@ class Client:
         connections = self._loop.router.connections
         if pending.via is not None and str(pending.via) not in connections:
             if not isinstance(pending.via, str):
-                raise wrong_type_error(pending.via, "via must be a node name")
+                raise wrong_type_error(pending.via, "`via` must be a node name")
             self._loop.refresh_topology()  # The node may have joined since the last refresh.
             pending.restart_clock()
             if pending.via not in connections:

@@ -194,7 +194,7 @@ class RequestBuilder:
     ) -> GetOptions:
         """Validate and encode the options of `Client.get` or `Batch.get`, for reuse across gets."""
         if repair not in _REPAIR_MODES:
-            raise InvalidRequestError(f"repair must be async or blocking, not {repair!r}")
+            raise InvalidRequestError(f"`repair` must be async or blocking, not {repair!r}")
         return (
             self.encode_quorum("r", r, level),
             0 if mode is None else _parse_enum(QuorumMode, mode),
@@ -319,7 +319,7 @@ class RequestBuilder:
         """
         if level is not None:
             if count is not None:
-                raise InvalidRequestError(f"level and {option_name} cannot be used together")
+                raise InvalidRequestError(f"`level` and `{option_name}` cannot be used together")
             encoded = _parse_enum(ConsistencyLevel, level)
             return encoded if self._is_multi_dc else 0
         if count is None:

@@ -119,7 +119,7 @@ class ClusterManager:
         """
         if home is not None and not name:
             raise InvalidRequestError(
-                "a persistent cluster needs a name: home was given without name",
+                "`name` is required when `home` is set",
                 hint='pass a name, such as `name="default"`',
             )
         if not name and nodes is None and config is None and not dc:
@@ -275,7 +275,7 @@ class ClusterManager:
         Raises `ClusterNotFoundError` if a temporary cluster has not been started.
         """
         if self._home is None:
-            hint = "start it with `with kvctl.Cluster(nodes=3) as cluster: ...`"
+            hint = "use it as a context manager: `with kvctl.Cluster(nodes=3) as cluster: ...`"
             raise ClusterNotFoundError("the cluster has not been started", hint=hint)
         return self._home
 

@@ -107,7 +107,7 @@ class KvctlTarget(Target):
         stopped = [node.id for node in self._cluster.status().nodes if node.state == STOPPED]
         if stopped:
             raise UndecidedError(
-                f"the final reads require every node, but {', '.join(stopped)} "
+                f"the reads at the end of the check require every node, but {', '.join(stopped)} "
                 f"{'is' if len(stopped) == 1 else 'are'} stopped",
                 hint=f"run `kvctl start {' '.join(stopped)}`, then repeat the check",
             )

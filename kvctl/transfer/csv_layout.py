@@ -138,7 +138,7 @@ def _only_delimiter(line: Line) -> str:
     if len(found) > 1:
         raise InvalidRequestError(
             f"ambiguous delimiter: line {line[0]} contains {' and '.join(map(repr, found))}",
-            hint="specify it with --delimiter",
+            hint="specify the delimiter with --delimiter",
         )
     return found[0] if found else ","
 
@@ -174,13 +174,13 @@ def find_columns(first_row: list[str], has_header: bool, options: ReadOptions) -
     if key is None:
         raise InvalidRequestError(
             f"cannot tell which of {width} columns holds the key: {quote_names(first_row)}",
-            hint="pass its name or number to --key",
+            hint="pass the key column's name or number to --key",
         )
     if value is None and not has_header:
         if width > _PAIR:
             raise InvalidRequestError(
                 f"cannot tell which of {width} columns holds the value: {quote_names(first_row)}",
-                hint="pass its number to --value",
+                hint="pass the value column's number to --value",
             )
         value = 1 - key
     named = [name.strip() for name in names if name.strip()]
@@ -204,7 +204,7 @@ def _position(option: str, given: str | None, names: list[str]) -> int | None:
     if len(matches) > 1:
         raise InvalidRequestError(
             f"columns {matches[0] + 1} and {matches[1] + 1} are both named {quote_text(requested)}",
-            hint=f"pass the number of the right column to {option}",
+            hint=f"pass the number of the column that you want to {option}",
         )
     if given and not matches:
         raise _unknown_column_error(option, given, names)

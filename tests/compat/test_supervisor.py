@@ -37,7 +37,7 @@ def test_the_name_of_the_cluster_comes_first_and_nodes_are_a_list(
 
 
 def test_a_home_without_a_name_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(InvalidRequestError, match="needs a name"):
+    with pytest.raises(InvalidRequestError, match="`name` is required"):
         Cluster(home=tmp_path)
 
 

@@ -22,10 +22,14 @@ def on(
     min: Annotated[int | None, "Minimum number of nodes.", Between(1)] = None,
     max: Annotated[int | None, "Maximum number of nodes.", Between(1)] = None,
     high: Annotated[
-        int | None, "PERCENT", "Load threshold for adding a node, when exceeded for one minute."
+        int | None,
+        "PERCENT",
+        "Upper load threshold. A node is added when the load stays above it for one minute.",
     ] = None,
     low: Annotated[
-        int | None, "PERCENT", "Load threshold for removing a node, after five minutes below it."
+        int | None,
+        "PERCENT",
+        "Lower load threshold. A node is removed when the load stays below it for five minutes.",
     ] = None,
     dry_run: Annotated[bool, "Report scaling decisions without adding or removing nodes."] = False,
 ) -> None:

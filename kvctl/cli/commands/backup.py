@@ -79,9 +79,9 @@ def restore(
     you pass --replace. An incomplete backup is rejected before anything is written. If a restore is
     interrupted, run it again with --replace.
 
-    Siblings and vector clocks are preserved, so both clusters produce the same dump. The exception
-    is a key that was previously written in the target cluster: its vector clock continues from the
-    existing one.
+    Siblings and vector clocks are preserved, so `kvctl dump` prints the same records for the
+    original and the restored cluster. The exception is a key that was previously written in the
+    target cluster: its restored vector clock builds on the clock that the key already had there.
 
     Examples:
       kvctl restore monday

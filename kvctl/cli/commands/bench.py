@@ -30,13 +30,14 @@ class BenchOptions(Struct, frozen=True):
 
     workload: Annotated[
         Literal["put", "get", "mixed"],
-        "Request mix. put: writes only. get: reads only. mixed: alternating reads and writes.",
+        "Request mix: `put` sends only writes, `get` sends only reads, and `mixed` alternates "
+        "between them.",
     ] = "put"
     put_kind: Annotated[
         Literal["overwrite", "blind"],
         "--put",
-        "Type of write. overwrite: replace existing keys. blind: write new keys without a causal "
-        "context.",
+        "Type of write: `overwrite` updates existing keys, and `blind` writes new keys without a "
+        "causal context.",
     ] = "overwrite"
     in_flight: Annotated[
         int,
@@ -56,7 +57,7 @@ def bench(
     what: BenchOptions,
     clients: Annotated[int, "C", "Number of client processes.", Between(1, 256)] = 1,
     yardstick: Annotated[
-        bool, "Also measure a TCP echo between two local processes as a baseline."
+        bool, "Also measure plain TCP round trips between two local processes, as a baseline."
     ] = False,
     keep: Annotated[
         bool, "Keep the benchmark keys instead of deleting them after the run."

@@ -66,7 +66,7 @@ class NewRunOptions(Struct, frozen=True):
         Names,
         "LIST",
         "Faults to inject: kill, pause, restart, partition, link, clock, disk, topology, or none "
-        "(default: kill,partition, or none with -c or --target).",
+        "(default: kill,partition on a temporary cluster; none with -c or --target).",
         complete_from(FAULT_CHOICES),
     ] = ()
     nodes: Annotated[
@@ -74,8 +74,8 @@ class NewRunOptions(Struct, frozen=True):
     ] = DEFAULT_NODES
     mode: Annotated[
         Mode | None,
-        "Quorum mode. sloppy: fallback nodes count toward R and W. strict: only primary replicas "
-        "do.",
+        "Quorum mode: `sloppy` counts fallback nodes toward R and W, and `strict` counts only "
+        "primary replicas.",
     ] = None
     r: ReadQuorum = None
     w: WriteQuorum = None
@@ -83,16 +83,14 @@ class NewRunOptions(Struct, frozen=True):
     rate_hz: Annotated[
         float, "--rate", "HZ", "Maximum operations per second across all clients.", Between(0)
     ] = 0.0
-    own_keys: Annotated[bool, "Give each client its own key, so that no two clients share one."] = (
-        False
-    )
+    own_keys: Annotated[bool, "Give each client its own key."] = False
     seconds: Annotated[Seconds, "--time", "Duration of the workload."] = Seconds(60)
     seed: Annotated[int | None, "S", "Random seed for the workload and the fault schedule."] = None
     target: Target = ""
     level: Annotated[
         Level | None,
-        "Consistency level for a Cassandra --target, instead of -r and -w. local: LOCAL_QUORUM. "
-        "quorum: QUORUM. each: EACH_QUORUM.",
+        "Consistency level to use instead of -r and -w when --target is Cassandra: `local` for "
+        "LOCAL_QUORUM, `quorum` for QUORUM, or `each` for EACH_QUORUM.",
     ] = None
 
 
@@ -111,7 +109,7 @@ def check(
     demand: Annotated[
         Names,
         "LIST",
-        "Guarantees required for a valid verdict (default: all that the store offers).",
+        "Guarantees that must hold for the check to pass (default: all that the store offers).",
         complete_from(GUARANTEES),
     ] = (),
     out: Annotated[

@@ -43,20 +43,23 @@ class ClusterOptions(Struct, frozen=True):
         dict[str, int], "DC=K,...", "Data centers and the number of nodes in each.", NODE_COUNT
     ] = {}
     replicas: Annotated[
-        str, "N", "Replication factor (default: 3). With --dc, set it per data center as a=3,b=2."
+        str,
+        "N",
+        "Replication factor (default: 3). With --dc, you can set one for each data center, "
+        "such as a=3,b=2.",
     ] = ""
     r: Annotated[int | None, "-r", "Read quorum (default: a majority of N).", Between(1)] = None
     w: Annotated[int | None, "-w", "Write quorum (default: a majority of N).", Between(1)] = None
     mode: Annotated[
         Mode | None,
-        "Quorum mode. `sloppy` (default): fallback nodes count toward R and W. `strict`: only "
-        "primary replicas do.",
+        "Quorum mode: `sloppy` (default) counts fallback nodes toward R and W, and `strict` "
+        "counts only primary replicas.",
     ] = None
     level: Annotated[
         Level | None,
-        "Consistency level across data centers. `local`: a majority in the client's data center. "
-        "`quorum` (default): R or W of all replicas. `each`: writes need a majority in every data "
-        "center.",
+        "Consistency level across data centers: `local` waits for a majority of the replicas in "
+        "the client's data center, `quorum` (default) waits for R or W replicas in any data "
+        "center, and `each` makes writes wait for a majority in every data center.",
     ] = None
     capacity: Annotated[
         dict[str, float],
@@ -72,8 +75,8 @@ class ClusterOptions(Struct, frozen=True):
     config: Annotated[Path | None, "Configuration file in TOML or JSON format."] = None
     durability: Annotated[
         Literal["os", "fsync"] | None,
-        "Write durability. `os` (default): acknowledged writes survive a process crash. `fsync`: "
-        "they also survive a power loss.",
+        "Write durability. With `os` (default), acknowledged writes survive a process crash. With "
+        "`fsync`, they also survive a power loss.",
     ] = None
     base_port: Annotated[
         int | None,
@@ -128,7 +131,7 @@ def up(
 
     This command is idempotent: running nodes are left alone, and options that you omit keep their
     current values. It returns when every node serves requests and can reach every other node.
-    Injected faults survive a restart; any that are still active are listed.
+    Injected faults survive a restart, and the command lists any that are still active.
 
     Examples:
       kvctl up                                 five nodes, N=3 R=2 W=2
@@ -245,7 +248,7 @@ def doctor(
     *,
     fix: Annotated[bool, "Repair the problems that can be fixed automatically."] = False,
 ) -> ExitCode:
-    """Diagnose leftover or corrupt state; --fix repairs it.
+    """Diagnose problems with clusters; add --fix to repair them.
 
     Checks all clusters for orphaned processes, stale process records, unreadable configuration
     files, insecure file permissions, and nodes that reject writes. Exits with code 1 if any

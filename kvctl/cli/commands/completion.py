@@ -78,8 +78,8 @@ def show(run: Invocation, shell: ShellArgument = None) -> None:
 def install(run: Invocation, shell: ShellArgument = None) -> None:
     """Install shell completion for the current user.
 
-    Writes the completion script and, for bash and zsh, adds a line that loads it to the shell's
-    startup file. Open a new shell to activate it.
+    Writes the completion script and, for bash and zsh, edits the shell's startup file to load the
+    script. Open a new shell to activate completion.
 
     Examples:
       kvctl completion install

@@ -59,10 +59,10 @@ def conflicts(
 
     On a terminal, the output is a table with one row per version, and long values are truncated.
     In a pipe, each line has a key followed by a tab-separated VERSION=VALUE pair for each version.
-    Pipes and -o jsonl get complete values.
+    Values are never truncated in a pipe or with -o jsonl.
 
-    A conflict is listed only after some replica holds the concurrent versions together. A read,
-    hinted handoff or `kvctl repair` brings them onto the same replica.
+    A conflict is listed only after the concurrent versions have reached the same replica, which
+    happens through a read, hinted handoff or `kvctl repair`.
 
     Examples:
       kvctl conflicts
@@ -138,10 +138,10 @@ def resolve(
 ) -> ExitCode:
     """Replace a key's siblings with a single value.
 
-    The command prints the versions it replaces and writes with their causal context, so a version
-    written concurrently is kept as a sibling. Without --pick, --value or --merge, it lists the
-    versions and exits with code 6. The --merge command receives the versions as JSON Lines on
-    standard input.
+    The command prints the versions that it replaces. The write uses their causal context, so any
+    version that is written concurrently survives as a sibling. Without --pick, --value or --merge,
+    the command only lists the versions and exits with code 6. The --merge command receives the
+    versions as JSON Lines on standard input.
 
     Examples:
       kvctl resolve cart:7                    show the versions

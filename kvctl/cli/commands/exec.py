@@ -20,9 +20,9 @@ def execute(
     """Run a command with the cluster's environment variables set.
 
     Sets KVCTL_CLUSTER and KVCTL_HOME so that kvctl commands and Python programs find the cluster.
-    If the Redis gateway is enabled, also sets REDIS_URL, or exits with code 5 if the gateway is not
-    running. The command replaces the kvctl process, so it receives signals directly and determines
-    the exit code.
+    If the Redis gateway is enabled, REDIS_URL is also set. If the gateway is enabled but not
+    running, kvctl exits with code 5. Your command replaces the kvctl process, so it receives
+    signals directly and determines the exit code.
 
     Examples:
       kvctl exec -- python app.py          kvctl.connect() finds the cluster

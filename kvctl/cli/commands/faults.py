@@ -32,7 +32,9 @@ from kvctl_node.protocol.link_fault import MESSAGE_KINDS, Link
 
 NO_DELAY = Milliseconds(0)
 DryRun = Annotated[
-    bool, "Show what each side could read and write, without cutting any links.", Capability.EXPLAIN
+    bool,
+    "Show what each side of the partition could read and write, without cutting any links.",
+    Capability.EXPLAIN,
 ]
 FAULT_COLUMNS: Columns = {
     "ID": "id",
@@ -55,8 +57,8 @@ def partition(
     """Partition the network between groups of nodes.
 
     Links between the groups are cut in both directions. If you give only one group, it is cut off
-    from all other nodes. Otherwise, a node that is not in any group keeps all its links and acts as
-    a bridge. Prints a fault ID that you can pass to `kvctl heal`.
+    from all other nodes. Otherwise, a node that is not in any group can still communicate with
+    every group. Prints a fault ID that you can pass to `kvctl heal`.
 
     Examples:
       kvctl partition n1,n2 n3,n4,n5          split the cluster into two groups
@@ -124,10 +126,15 @@ class EffectOptions(Struct, frozen=True):
         Milliseconds, "--jitter", "Random variation in the delay.", Capability.LINK_DELAY
     ] = NO_DELAY
     loss: Annotated[
-        Percentage, "Fraction of messages to drop, such as 10%.", Capability.MESSAGE_FAULTS
+        Percentage,
+        "Percentage of messages to drop at random, such as 10%.",
+        Capability.MESSAGE_FAULTS,
     ] = Percentage(0)
     duplicate: Annotated[
-        Percentage, "--dup", "Fraction of messages to deliver twice.", Capability.MESSAGE_FAULTS
+        Percentage,
+        "--dup",
+        "Percentage of messages to deliver twice, chosen at random.",
+        Capability.MESSAGE_FAULTS,
     ] = Percentage(0)
     drop: Annotated[bool, "Drop all messages."] = False
     messages: Annotated[
@@ -140,7 +147,7 @@ class EffectOptions(Struct, frozen=True):
     ] = ""
     first: Annotated[
         int,
-        "Affect only the first N messages that each node sends.",
+        "Affect only the first N matching messages that each node sends.",
         Between(1),
         Capability.MESSAGE_FAULTS,
     ] = 0
@@ -162,12 +169,17 @@ class EffectOptions(Struct, frozen=True):
 @command("link", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
 def link(
     run: Invocation,
-    links: Annotated[Names, "LINK", "Links: n1>n2 (one way) or n1<>n2 (both); * means any node."],
+    links: Annotated[
+        Names,
+        "LINK",
+        "Links to affect, such as n1>n2 (one direction) or n1<>n2 (both directions). Use * to "
+        "match any node.",
+    ],
     *,
     effect: EffectOptions,
     for_: For = None,
 ) -> None:
-    """Add latency, message loss or cuts to individual links.
+    """Delay, drop or duplicate messages on individual network links.
 
     Multiple faults on the same link are cumulative. Prints a fault ID that you can pass to
     `kvctl heal`.
@@ -217,7 +229,10 @@ def faults(run: Invocation) -> None:
 
 
 @command("heal", needs=Capability.NETWORK_FAULTS, ignore_broken_pipe=True)
-def heal(run: Invocation, fault: Annotated[str, "ID", "Fault ID (default: all)."] = "") -> None:
+def heal(
+    run: Invocation,
+    fault: Annotated[str, "ID", "ID of the fault to remove (default: all faults)."] = "",
+) -> None:
     """Remove one or all injected faults.
 
     Returns once every node has removed the faults. The nodes then reconnect automatically; run
@@ -276,8 +291,9 @@ def _explain_outlook(outlook: ClusterOutlook, quorum: QuorumConfig) -> Iterator[
     if any(side.reads_stand_ins for side in outlook.sides):
         yield "Existing keys are those written before the network partition."
         yield (
-            "Reading an existing key fails with exit code 3 if too few of its primary replicas are "
-            "reachable, because an empty fallback node does not prove that the key is absent."
+            "Reading an existing key fails with exit code 3 if too few of its primary replicas "
+            "are reachable, because a fallback node that lacks the key cannot prove that the key "
+            "does not exist."
         )
         yield "New keys are those written on the same side during the partition."
         yield "The other side sees new keys only after the partition heals."

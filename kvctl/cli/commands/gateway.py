@@ -29,8 +29,8 @@ def redis(
 ) -> ExitCode:
     """Start a gateway for Redis clients such as redis-cli and redis-py.
 
-    The gateway stops and starts with the cluster. If its process is killed, run `kvctl up` to
-    restart it. Options that you omit keep their current values. The gateway listens on the
+    The gateway stops and starts with the cluster. If the gateway process is killed, run `kvctl up`
+    to restart it. Options that you omit keep their current values. The gateway listens on the
     loopback interface; without a password, any user on this machine can connect.
 
     Examples:

@@ -41,8 +41,8 @@ def get(
     ] = False,
     repair: Annotated[
         Literal["async", "blocking"],
-        "Read repair mode. `async`: repair stale replicas after responding. `blocking`: repair "
-        "them before responding.",
+        "Read repair mode: `async` repairs stale replicas after the read returns, and `blocking` "
+        "repairs them before it returns.",
         Capability.READ_REPAIR_MODES,
     ] = "async",
     at: DcOptions,
@@ -54,7 +54,7 @@ def get(
     escaped on a terminal. For several keys, each line has the form key<TAB>value.
 
     The exit code is 1 if a key is not found, and 6 if a key has siblings. The siblings are listed
-    on a terminal and with -o json.
+    if the output is a terminal or you pass -o json.
 
     Examples:
       kvctl get user:1

@@ -42,9 +42,9 @@ SuspicionEvents = Mapping[tuple[str, str], Sequence[NodeEvent]]
 def gossip(run: Invocation, *, explain: Explain = False) -> None:
     """Show which peers each node considers up, suspect or down.
 
-    Each row shows how one responding node sees its peers: up, suspect, down or left. Suspect and
-    down are followed by the age of the last heartbeat. A node's view can be out of date; use
-    `kvctl status` for the actual state of each process.
+    Each row shows how one responding node sees its peers: up, suspect, down or left. For a peer
+    that is suspect or down, the row also shows the time since its last heartbeat. A node's view
+    can be out of date; use `kvctl status` for the actual state of each process.
 
     Examples:
       kvctl gossip
@@ -117,8 +117,8 @@ def wait(
 ) -> None:
     """Wait until the cluster meets a condition.
 
-    If the condition is not met within --timeout (default: 30s), reports what is still missing and
-    exits with code 124.
+    If the condition is not met within --timeout (default: 30s), the command reports what it is
+    still waiting for and exits with code 124.
 
     Examples:
       kvctl wait ready                     all nodes are up and can reach each other

@@ -44,7 +44,9 @@ _InFlight = Annotated[
     Between(1, 4096),
 ]
 _Merge = Annotated[
-    str | None, "CMD", "Shell command that merges siblings, as in `resolve`. Requires --target."
+    str | None,
+    "CMD",
+    "Shell command that merges siblings, as in `kvctl resolve --merge`. Requires --target.",
 ]
 _DryRun = Annotated[
     bool, "Print the schema that would be created, and load nothing. Requires --target."
@@ -66,12 +68,14 @@ def load(
 ) -> ExitCode:
     """Import records from JSON, JSON Lines, CSV or TSV.
 
-    The format is detected from the content. A JSON record has the form {"key","value"}, and a table
-    has columns named key and value. Use --key and --value for other names. Existing values are
-    overwritten, and the last record for a key wins. See `kvctl help records` for all formats.
+    The format is detected from the content. By default, kvctl reads the JSON fields or the CSV or
+    TSV columns named `key` and `value`. Use --key and --value to choose other fields or columns.
+    Existing values are overwritten, and if the input repeats a key, its last record wins. See
+    `kvctl help records` for all formats.
 
-    A rejected record does not stop the import. Each cause is reported once, at the end. The exit
-    code is 1 if any record was rejected, or otherwise 4 if the outcome of any write is unknown.
+    A rejected record does not stop the import. Each reason for rejection is reported once, at the
+    end. The exit code is 1 if any record was rejected. Otherwise, it is 4 if the outcome of any
+    write is unknown.
 
     If all nodes stop responding or acknowledging writes, the import stops and reports what was
     stored. The exit code is then 4 if any record may have been stored, and 5 otherwise.
@@ -143,8 +147,8 @@ def dump(
     sort: Annotated[bool, "Sort records by key (in memory) so that dumps can be compared."] = False,
     format: Annotated[
         Literal["jsonl", "csv"],
-        "Output format. `jsonl`: one JSON record per line. `csv`: columns key, value and enc, with "
-        "spreadsheet formulas escaped.",
+        "Output format: `jsonl` writes one JSON record per line, and `csv` writes the columns "
+        "`key`, `value` and `enc` (the encoding) and escapes spreadsheet formulas.",
     ] = "jsonl",
     target: Target = "",
     at: DcOptions,
@@ -152,9 +156,9 @@ def dump(
     """Export all records as JSON Lines or CSV.
 
     The output depends on --format, not on -o. `kvctl load` can import either format, including
-    siblings. Records are streamed in token ring order, in bounded memory. Deleted keys are omitted.
-    A dump is not a snapshot: a key written during the dump can have either its old or its new
-    value.
+    siblings. Records are streamed in token order, so memory use stays bounded. Deleted keys are
+    omitted. A dump is not a snapshot: a key written during the dump can have either its old or its
+    new value.
 
     With --target, a warning reports any data that the record format cannot represent. If entire
     keys are skipped, the exit code is 1.

@@ -16,8 +16,9 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     format: Annotated[
         Literal["auto", "json", "csv", "tsv", "map", "etcd", "consul"],
-        "Input format. `auto`: detect it. `json`: JSON records. `csv`, `tsv`: a table. `map`: a "
-        "JSON object of keys and values. `etcd`, `consul`: that store's base64 JSON export.",
+        "Input format: `auto` to detect the format, `json` for JSON records, `csv` or `tsv` for "
+        "delimited text, `map` for a single JSON object that maps keys to values, or `etcd` or "
+        "`consul` for a base64 JSON export from that store.",
     ] = "auto"
     key_name: Annotated[
         str | None, "--key", "FIELD", "Column (name or number) or JSON field that holds the key."
@@ -28,14 +29,22 @@ class InputOptions(msgspec.Struct, frozen=True, kw_only=True):
         "FIELD",
         "Column (name or number) or JSON field that holds the value.",
     ] = None
-    header: Annotated[bool, "Treat the first row of a table as a header."] = False
-    no_header: Annotated[bool, "Treat the first row of a table as data."] = False
+    header: Annotated[bool, "Treat the first row of CSV or TSV input as a header."] = False
+    no_header: Annotated[
+        bool, "Treat the first row of CSV or TSV input as data, not as a header."
+    ] = False
     delimiter: Annotated[
-        str | None, "CHAR", "Character between the cells of a table, or `tab` (default: detected)."
+        str | None,
+        "CHAR",
+        "Column delimiter of CSV or TSV input: a single character, or `tab` (default: detected).",
     ] = None
-    skip_lines: Annotated[int | None, "Number of lines to skip above a table.", Between(0)] = None
+    skip_lines: Annotated[
+        int | None, "Number of lines to skip at the start of CSV or TSV input.", Between(0)
+    ] = None
     encoding: Annotated[
-        str | None, "CHARSET", "Text encoding, such as windows-1252 (default: UTF-8, -16 or -32)."
+        str | None,
+        "CHARSET",
+        "Text encoding, such as windows-1252 (default: UTF-8, UTF-16 or UTF-32).",
     ] = None
 
     def validated(self) -> ReadOptions:

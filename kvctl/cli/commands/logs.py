@@ -95,7 +95,7 @@ def events(
     kind: Annotated[
         Names,
         "KIND,...",
-        "Event kinds to show; see `kvctl help events`.",
+        "Kinds of event to show; see `kvctl help events`.",
         complete_from(EVENT_KINDS),
     ] = (),
     tail: Tail = None,
@@ -117,7 +117,7 @@ def events(
     if is_diagram and follow:
         raise InvalidRequestError(
             f"-o {run.out.format} cannot be used with --follow",
-            hint="remove --follow; use --tail 50 to draw the most recent events",
+            hint="replace --follow with `--tail 50` to draw a diagram of the most recent events",
         )
     for requested in kind:
         if requested not in EVENT_KINDS:

@@ -52,9 +52,9 @@ def metrics(
 ) -> None:
     """Print node metrics in OpenMetrics format.
 
-    The -o option has no effect. With --listen, clients that do not request OpenMetrics get the
-    Prometheus text format, and the host defaults to the loopback interface. If a node does not
-    respond, only its state and ring share are reported.
+    The -o option has no effect. With --listen, the server binds to the loopback interface unless
+    you specify a host, and clients that do not request OpenMetrics get the Prometheus text format.
+    If a node does not respond, only its state and its share of the ring are reported.
 
     Examples:
       kvctl metrics | grep kvctl_hints

@@ -66,7 +66,11 @@ a concurrent change alters the membership first.
 class ApplyOptions(Struct, frozen=True):
     """Options that control whether a membership change is previewed, applied and awaited."""
 
-    plan: Annotated[bool, "Show the plan and its version without applying it."] = False
+    plan: Annotated[
+        bool,
+        "Show the planned change without applying it, along with a plan version to pass to "
+        "--commit.",
+    ] = False
     commit: Annotated[
         str | None, "VERSION", "Version of a plan to apply, as printed by --plan."
     ] = None
@@ -83,8 +87,9 @@ def changes(
 ) -> ExitCode:
     """Show the membership change in progress and which nodes it is waiting for.
 
-    Exits with code 1 while a change is pending. A replaced disk also counts as pending: its node
-    cannot vote on membership changes until a majority of the nodes has admitted the new disk.
+    Exits with code 1 while a change is pending. A disk replacement also counts as a pending change
+    until a majority of the nodes has registered the new disk. Until then, the node with that disk
+    cannot take part in approving membership changes.
 
     Examples:
       kvctl node changes            show progress and what is blocking it
@@ -183,8 +188,8 @@ def rm(
 
     The cluster keeps serving requests. If you press Ctrl-C, the change continues in the
     background. If --lost would discard the last replica of any data, kvctl asks for confirmation
-    on a terminal, unless you pass --commit. Data loss warnings assume the cluster's write quorum,
-    so a write made with a smaller -w can be lost without a warning.
+    on a terminal, unless you pass --commit. Data loss warnings assume that every write used the
+    cluster's write quorum, so a write made with a smaller -w can be lost without a warning.
 
     Examples:
       kvctl node rm n4              stream its data to other nodes, then remove it
@@ -234,9 +239,9 @@ def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: ApplyOptions
 def cancel(run: Invocation) -> None:
     """Roll back the membership change in progress.
 
-    A change can be rolled back only until reads switch to the new replicas. Nodes that were joining
-    are stopped and removed. If the nodes are still voting on the change, this command waits for the
-    result first.
+    A change can be rolled back only until reads switch to the new replicas. Nodes that were
+    joining are stopped and removed. If the nodes have not yet agreed on whether to start the
+    change, this command first waits for their decision.
 
     Examples:
       kvctl node cancel
@@ -290,8 +295,8 @@ def _confirm_data_loss(run: Invocation, change: MembershipChange, options: Apply
     if not change.by_force and not change.joining:
         raise ContradictionError(
             "this change would discard the last replica of some keys",
-            hint="if any of these nodes still has its disk, start it; otherwise add --force to "
-            "accept the data loss",
+            hint="if any of these nodes still has its disk, start that node; otherwise add "
+            "--force to accept the data loss",
         )
     return True
 

@@ -49,8 +49,9 @@ def put(
 ) -> None:
     """Store a value under a key.
 
-    Unless you pass --context or --blind, the write overwrites the versions that a read quorum
-    currently holds. Put -- before a value that starts with a dash: `kvctl put KEY -- -5`.
+    Unless you pass --context or --blind, the write overwrites the versions that a quorum read
+    currently returns. If the value starts with a dash, precede it with `--`, as in
+    `kvctl put KEY -- -5`.
 
     Examples:
       kvctl put user:1 alice

@@ -63,8 +63,9 @@ def hints(
 ) -> None:
     """Show the hints stored for unreachable nodes.
 
-    The HOLDER node stores writes that the TARGET node missed, and delivers them when the target is
-    reachable again. A hold lasts until you release it or the holder restarts.
+    In each row, the HOLDER node stores writes that the TARGET node missed, and delivers them when
+    the target is reachable again. If you pause delivery with `hold`, it stays paused until you use
+    `release` or the holder restarts.
 
     Examples:
       kvctl hints             list pending hints by holder and target
@@ -88,13 +89,13 @@ def hints(
 def handoff(
     run: Invocation,
     nodes: Annotated[
-        Names, "NODE", "Nodes whose hints to deliver (default: all).", known_nodes
+        Names, "NODE", "Nodes that should deliver their stored hints (default: all).", known_nodes
     ] = (),
 ) -> ExitCode:
     """Deliver pending hints now and wait until none remain.
 
     If some hints cannot be delivered because their target is unreachable or delivery is paused,
-    lists them and exits with code 1.
+    the command lists them and exits with code 1.
 
     Examples:
       kvctl handoff
@@ -137,7 +138,7 @@ def _show_hints(run: Invocation, document: HintsDocument, *, is_query: bool) -> 
 def merkle(
     run: Invocation,
     one: Annotated[str, "NODE", "Node that runs the comparison.", known_nodes],
-    other: Annotated[str, "NODE", "Node to compare it with.", known_nodes],
+    other: Annotated[str, "NODE", "Node to compare with the first node.", known_nodes],
     *,
     partition: Annotated[int | None, "P", "Compare only this token range.", Between(0)] = None,
     check: Annotated[bool, "Exit with code 1 if the nodes differ."] = False,

@@ -20,9 +20,9 @@ from kvctl.terminal.output import Columns, OutputFormat, Table, escape_line
 def ring(run: Invocation, *, explain: Explain = False) -> None:
     """Show each node's share of the token ring.
 
-    REPLICAS is the number of token ranges that a node stores, and FIRST is the number for which it
-    heads the preference list. SHARE is the node's fraction of all replicas, and TARGET is the
-    fraction it should have given its capacity.
+    REPLICAS is the number of token ranges that a node stores, and FIRST is the number of ranges
+    for which the node is first in the preference list. SHARE is the node's fraction of all
+    replicas, and TARGET is the fraction that it should have, based on its capacity.
 
     Examples:
       kvctl ring

@@ -30,9 +30,10 @@ def scan(
 ) -> None:
     """List keys and values, optionally by prefix.
 
-    Keys are listed in token ring order; pipe the output to `sort` for alphabetical order. Results
-    are streamed in bounded memory, and deleted keys are omitted. A key that has siblings is listed
-    without a value, and the command then exits with code 6.
+    Keys are listed in token order; pipe the output to `sort` for alphabetical order. Results are
+    streamed, so memory use stays bounded. Deleted keys are omitted. Keys that have siblings
+    (conflicting versions) are listed without a value. If there are any such keys, the exit code is
+    6.
 
     Examples:
       kvctl scan user:                   one key<TAB>value line per key

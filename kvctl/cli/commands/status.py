@@ -31,8 +31,9 @@ def status(
 ) -> ExitCode:
     """Show the state and health of each node.
 
-    A node is up, unresponsive (running but not responding), paused, stopped, dead, joining or
-    leaving. KEYS counts the keys that a node stores as a primary replica or fallback node.
+    A node's state is one of up, unresponsive (running but not responding), paused, stopped, dead,
+    joining or leaving. KEYS counts the keys that a node stores as a primary replica or fallback
+    node.
 
     Injected faults and full disks are reported below the table, but the affected nodes still count
     as up. `kvctl doctor` exits with code 1 if a disk is full.

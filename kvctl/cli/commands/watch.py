@@ -58,7 +58,10 @@ def watch(
     prefix: Prefix = b"",
     *,
     after: Annotated[
-        str | None, "POSITION", "Resume after a `position` from the JSON output."
+        str | None,
+        "POSITION",
+        "Position to resume after, taken from the `position` field of an earlier "
+        "`kvctl watch -o jsonl`.",
     ] = None,
     limit: Annotated[int | None, "Exit after this many changes.", Between(1)] = None,
     keys_only: Annotated[bool, "Print changed keys without reading their values."] = False,
@@ -69,10 +72,10 @@ def watch(
     writes in quick succession may both show the newer value. On a terminal, a value that has
     already been overwritten is marked as such.
 
-    Under heavy load only a sample of the writes is reported, unless the nodes were started with
-    limits.writes_told_per_s=0. The other writes are counted in a warning on stderr and in the
-    `missed` field of the next JSON line. If no nodes are running, the command waits for them to
-    start.
+    Under heavy load, only a sample of the writes is reported, unless the nodes were started with
+    `limits.writes_told_per_s=0`. The number of unreported writes appears in a warning on stderr
+    and in the `missed` field of the next JSON line. If no nodes are running, the command waits for
+    them to start.
 
     Examples:
       kvctl watch                           print changes until Ctrl-C
@@ -273,8 +276,8 @@ def _skip_through(target: EventPosition, name: str, lines: Iterable[bytes]) -> N
         if position == target:
             return
     raise MissedChangesError(
-        f"the position is ahead of the event log of {name}; it comes from another cluster, or from "
-        "an earlier cluster with the same name",
+        f"the position is ahead of the event log of {name}; the position comes from another "
+        "cluster, or from an earlier cluster with the same name",
         hint=_RESTART_HINT,
     )
 

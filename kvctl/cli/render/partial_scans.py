@@ -13,7 +13,7 @@ from kvctl_node.errors import OverloadedError, UnavailableError
 
 Partial = Annotated[
     bool,
-    "Continue past ranges that have no read quorum, and report them on stderr.",
+    "Continue past token ranges that have no read quorum, and report them on stderr.",
     Capability.PARTIAL_SCANS,
 ]
 

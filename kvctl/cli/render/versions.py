@@ -36,7 +36,8 @@ def maybe_trace(
         return nullcontext()
     if str(file) == "-":
         raise InvalidRequestError(
-            "--trace cannot write to standard output, which carries the command's result",
+            "--trace cannot write to standard output because the trace would be mixed with the "
+            "command's output",
             hint="specify a file, or use --trace /dev/stderr to print the trace",
         )
     from kvctl.cli.render.trace import trace  # noqa: PLC0415 - only for --trace

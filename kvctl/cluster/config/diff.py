@@ -115,7 +115,7 @@ def reject_identity_fields(name: str, file: ClusterConfig) -> None:
     """Raise `ContradictionError` if a new cluster's file sets a generated field or another name."""
     if file.name not in ("", name):
         raise ContradictionError(
-            f"the configuration file has name {file.name!r}, but the cluster is {name!r}",
+            f"the configuration file is for cluster {file.name!r}, but the cluster is {name!r}",
             hint=_NAME_HINT,
         )
     for field in _GENERATED_FIELDS:

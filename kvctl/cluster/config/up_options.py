@@ -75,8 +75,8 @@ def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str,
     announcements: tuple[str, ...] = ()
     if options.dc_replicas and not options.dc:
         raise ContradictionError(
-            "--replicas with per-data-center values requires --dc",
-            hint="define the data centers, such as `--dc a=3,b=3`",
+            "--replicas requires --dc when it sets a replication factor for each data center",
+            hint="add --dc with the number of nodes in each data center, as in `--dc a=3,b=3`",
         )
     if base is None and options.dc:
         base = _multi_dc_config(options)

@@ -65,18 +65,18 @@ def roll_back(
         f"nothing was canceled within {timeout_s:g} s: "
         f"{obstacle or 'the nodes are switching to a newer topology'}",
         hint="run `kvctl status` to check for stopped nodes and active faults, then run "
-        "`kvctl node cancel` again; the change can still start in the meantime",
+        "`kvctl node cancel` again; the membership change may still start in the meantime",
     )
 
 
 def _open_vote(nodes: AdminClient, run: ClusterRun, responses: Mapping[str, ChangesAnswer]) -> str:
     """Describe the vote that may still start a change, or return "" if there is none."""
     if are_voting(responses):
-        return "the nodes are still voting on a membership change"
+        return "the nodes have not agreed on whether to start the membership change"
     if joiners := undecided_joiners(nodes.names, responses, run):
         return (
-            f"the vote on adding {', '.join(joiners)} may still be open "
-            f"(no response from {', '.join(nodes.unresponsive(responses))})"
+            f"the decision on adding {', '.join(joiners)} may still be pending (no response from "
+            f"{', '.join(nodes.unresponsive(responses))})"
         )
     return ""
 
@@ -102,5 +102,5 @@ def _check_rolled_back(before: ChangesAnswer, after: ChangesAnswer) -> None:
     if after.capacities != original:
         raise InvalidRequestError(
             "cannot cancel the membership change: it completed before the rollback was accepted",
-            hint="run `kvctl status` to see the result, then reverse the change",
+            hint="run `kvctl status` to see the result, then make the opposite change to undo it",
         )

@@ -109,11 +109,11 @@ def _blocking_reasons(
         if newest.pending:
             yield "not responding"
     elif name in newest.members and response.uuid != newest.members[name]:
-        yield "has a new disk and cannot vote until a majority of the members admit it"
+        yield "has a new disk that a majority of the nodes has not registered yet"
     elif response.epoch < newest.epoch:
         yield f"has not received topology epoch {newest.epoch} yet"
     elif response.voting:
-        yield "waiting for a majority of the members to vote on a topology change"
+        yield "waiting for a majority of the nodes to agree on a topology change"
     for other in responses.values():
         if other.epoch == newest.epoch:
             yield from (why for why in other.waits if _blamed_member(why, newest) == name)

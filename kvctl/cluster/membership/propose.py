@@ -217,8 +217,8 @@ def declare_lost(
     raise WaitTimeoutError(
         f"the nodes did not reach consensus on marking {', '.join(names)} as lost within "
         f"{timeout_s:g} s",
-        hint="run `kvctl status` to check the nodes, which keep retrying until a majority "
-        "responds, or add --force to skip the vote",
+        hint="run `kvctl status` to check the nodes, or add --force to proceed without consensus; "
+        "the nodes keep retrying until a majority responds",
     )
 
 
@@ -240,7 +240,8 @@ def force_lost(state: LockedState, nodes: AdminClient, names: Sequence[str]) -> 
         )
         raise ContradictionError(
             f"cannot force-remove {', '.join(names)}: {problem}",
-            hint="start the nodes that should remain, and list every other node for removal",
+            hint="start the nodes that should remain, and include all the other nodes in the "
+            "removal",
         )
     newest = max(responses.values(), key=lambda response: response.epoch)
     disks = new_disks(responses, newest)

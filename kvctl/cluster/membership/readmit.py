@@ -41,10 +41,11 @@ def await_new_disks(nodes: AdminClient) -> None:
     """Wait as `admit_new_disks` does, but raise `UnavailableError` instead of forcing admission."""
     if not _wait_for_vote(nodes):
         raise UnavailableError(
-            "cannot plan the change: too many nodes have replaced disks and cannot vote until "
-            "they are readmitted",
-            hint="make any membership change to readmit them; `kvctl node set NODE --capacity C` "
-            "with the current capacity moves no data",
+            "cannot plan the membership change: it needs the approval of a majority of the nodes, "
+            "but too many nodes have new disks that the cluster has not registered yet",
+            hint="register the new disks by applying any membership change; to do so without "
+            "moving data, run `kvctl node set NODE --capacity C` with the node's current "
+            "capacity",
         )
 
 
@@ -69,8 +70,8 @@ def _force_admission(nodes: AdminClient, caller: Caller) -> None:
         name, request = forced
         if nodes.query_one(name, LOST, request).epoch != request.force_from:  # 0.2.0 ignores it
             caller.notify(
-                "readmitted the nodes with replaced disks without a vote, because too few voting "
-                "nodes remained"
+                "registered the new disks without consensus, because too few nodes still have "
+                "their original disks"
             )
 
 

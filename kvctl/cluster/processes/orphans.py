@@ -93,7 +93,7 @@ def stop_orphans(directory: ClusterDirectory) -> str:
     for node, owner in moved:
         if node.identity in still_running:
             raise AlreadyRunningError(
-                f"{node.name} (process {node.identity.pid}) could still write to "
+                f"{node.name} (process {node.identity.pid}) is still running and could write to "
                 f"{directory.path}, although its cluster was moved to {owner.path}",
                 hint=f"run `KVCTL_HOME={shell_quote(str(owner.path.parent.parent))} "
                 f"{shell_join('kvctl', '-c', owner.name, 'down')}` to stop it",

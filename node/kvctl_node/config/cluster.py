@@ -152,7 +152,7 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if ConsistencyLevel.parse(self.level) != ConsistencyLevel.QUORUM and not self.replicas:
             raise ConfigError(
                 f"consistency level {self.level!r} requires more than one data center",
-                hint="remove the level setting, and use R and W to control consistency",
+                hint="remove the `level` setting, and use R and W to control consistency",
             )
         validate_data_centers([spec.dc for spec in self.nodes], self.replicas, n=self.quorum.n)
         if self.quorum.n > len(self.nodes):
@@ -162,8 +162,8 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             )
         if not 8 <= self.partitions <= PARTITIONS_MAX or self.partitions & (self.partitions - 1):
             raise ConfigError(
-                f"partitions must be a power of two between 8 and {PARTITIONS_MAX}, not "
-                f"{self.partitions}"
+                "`partitions` (the number of token ranges) must be a power of two between 8 and "
+                f"{PARTITIONS_MAX}, not {self.partitions}"
             )
         self.storage.validate()
         self.limits.validate(self.quorum.n)

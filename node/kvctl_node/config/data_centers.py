@@ -104,7 +104,7 @@ def validate_data_centers(node_dcs: Sequence[str], replicas: Mapping[str, int], 
         raise ConfigError(
             f"the data centers of the nodes ({', '.join(sorted(node_counts))}) do not match those "
             f"in [replicas] ({', '.join(sorted(replicas)) or 'none'})",
-            hint=f"define both nodes and a replication factor for {', '.join(mismatched)}",
+            hint=f"define at least one node and a replication factor for {', '.join(mismatched)}",
         )
     for name, count in replicas.items():
         if not 1 <= count <= node_counts[name]:

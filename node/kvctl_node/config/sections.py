@@ -170,7 +170,9 @@ class LimitsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             "limits", self, 1, *(name for name in self.__struct_fields__ if name != may_be_zero)
         )
         if self.frame_bytes_max < 2 * self.value_bytes_max:
-            raise ConfigError("limits.frame_bytes_max must be at least twice value_bytes_max")
+            raise ConfigError(
+                "limits.frame_bytes_max must be at least twice limits.value_bytes_max"
+            )
         if PARTITION_SIDES_MIN * self.record_bytes_max + RECORD_OVERHEAD_BYTES > FRAME_BYTES_MAX:
             raise ConfigError(
                 "limits.value_bytes_max or limits.frame_bytes_max is too large: "
@@ -183,7 +185,8 @@ class LimitsConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if self.clock_entries < minimum:
             raise ConfigError(
                 f"limits.clock_entries must be at least 2N+4 = {minimum}, not {self.clock_entries}",
-                hint="increase it so that vector clock entries still in use are not pruned",
+                hint="increase limits.clock_entries so that vector clock entries still in use are "
+                "not pruned",
             )
 
 
@@ -223,12 +226,15 @@ class TimingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         timers = ("gossip_interval_ms", "replica_timeout_ms", "retry_window_ms")
         _check_minimum("timing", self, 1, *timers)
         if self.link_dead_after_ms < 2 * self.gossip_interval_ms:
-            raise ConfigError("timing.link_dead_after_ms must be at least twice gossip_interval_ms")
+            raise ConfigError(
+                "timing.link_dead_after_ms must be at least twice timing.gossip_interval_ms"
+            )
         if self.suspect_after_ms < self.link_dead_after_ms + self.gossip_interval_ms:
             raise ConfigError(
-                "timing.suspect_after_ms must be at least link_dead_after_ms plus "
-                "gossip_interval_ms",
-                hint="increase it so that a node has time to answer a probe before it is suspected",
+                "timing.suspect_after_ms must be at least timing.link_dead_after_ms plus "
+                "timing.gossip_interval_ms",
+                hint="increase timing.suspect_after_ms so that a node has time to answer a "
+                "liveness check before its peers suspect that it is down",
             )
 
 
@@ -262,14 +268,15 @@ class RepairConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         if self.recheck_pause_ms <= timing.replica_timeout_ms:
             raise ConfigError(
                 "repair.recheck_pause_ms must be greater than timing.replica_timeout_ms",
-                hint="increase it so that repair does not mistake in-flight writes for "
-                "inconsistencies",
+                hint="increase repair.recheck_pause_ms so that repair does not mistake in-flight "
+                "writes for inconsistencies",
             )
         if self.reap_grace_ms <= timing.hint_ttl_ms + timing.retry_window_ms:
             raise ConfigError(
                 "repair.reap_grace_ms must be greater than timing.hint_ttl_ms plus "
                 "timing.retry_window_ms",
-                hint="increase it so that a late hint cannot resurrect deleted data",
+                hint="increase repair.reap_grace_ms so that a late hint cannot resurrect deleted "
+                "data",
             )
 
 
@@ -308,7 +315,9 @@ class AutoscaleConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         _check_minimum("autoscale", self, 1, "min", "ops_per_s")
         _check_minimum("autoscale", self, 0, "disk_bytes")
         if self.max < self.min:
-            raise ConfigError(f"autoscale.max must be at least min={self.min}, not {self.max}")
+            raise ConfigError(
+                f"autoscale.max must be at least autoscale.min={self.min}, not {self.max}"
+            )
         if not 0 < self.low < self.high <= 100:
             thresholds = f"{self.low} and {self.high}"
             raise ConfigError(
@@ -317,8 +326,9 @@ class AutoscaleConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             )
         if self.low * (self.min + 1) >= self.high * self.min:
             raise ConfigError(
-                f"autoscale.low={self.low} and high={self.high} are so close that the cluster "
-                f"could flap: scaling down from {self.min + 1} nodes at {self.low}% load leaves "
-                f"{self.min} at {self.low * (self.min + 1) / self.min:.0f}%",
+                f"autoscale.low={self.low} and autoscale.high={self.high} are so close that the "
+                f"cluster could flap: scaling down from {self.min + 1} nodes at {self.low}% load "
+                f"raises the load on the remaining {self.min} to "
+                f"{self.low * (self.min + 1) / self.min:.0f}%",
                 hint="decrease autoscale.low or increase autoscale.high",
             )

@@ -127,7 +127,10 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
                 "250 ms",
             )
         if not (self.drop or self.loss or self.delay_ms or self.duplicate):
-            raise InvalidRequestError("a fault must drop, lose, delay or duplicate messages")
+            raise InvalidRequestError(
+                "the fault has no effect: it must drop all messages, drop a percentage of them, "
+                "delay them or duplicate them"
+            )
 
         if self.messages and self.messages not in MESSAGE_KINDS:
             raise InvalidRequestError(

@@ -113,7 +113,7 @@ def load_key(path: Path) -> CurveKey:
     if not key.secret:
         raise ConfigError(
             f"{path} does not contain a secret key",
-            hint="use the key owner's copy of the file, which includes the secret key",
+            hint="use the copy of the file that includes the secret key, not the public copy",
         )
     return key
 

@@ -231,7 +231,7 @@ def translate_open_error(
     ):
         needed = ".".join(map(str, STRICT_SINCE))
         return DataDirectoryError(
-            f"{path} was written with SQLite {needed} or later, but this Python has SQLite "
+            f"{path} requires SQLite {needed} or later, but the Python interpreter uses SQLite "
             f"{sqlite3.sqlite_version}",
             hint=f"use a Python build with SQLite {needed} or later; the data was not modified",
         )

@@ -187,8 +187,8 @@ class SqliteStorageEngine:
             )  # Committed by the first turn.
         elif int(stored) != partitions:
             raise DataDirectoryError(
-                f"the data was written with partitions = {int(stored)}, but the configuration "
-                f"has {partitions}",
+                f"the data was written with {int(stored)} token ranges, but the configuration "
+                f"sets `partitions` to {partitions}",
                 hint="restore the original setting; it cannot be changed after the cluster is "
                 "created",
             )

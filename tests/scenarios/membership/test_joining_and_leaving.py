@@ -170,7 +170,7 @@ def test_new_disks_that_nobody_can_vote_in_are_admitted_or_given_up_by_a_person(
     for name in ("n1", "n2"):
         wipe(cluster, name)
     cluster.run_for(15)
-    with pytest.raises(UnavailableError, match="cannot vote"):
+    with pytest.raises(UnavailableError, match="has not registered"):
         cluster.change_members("n3", remove=("n1",))
     for name in lost:
         cluster.kill(name)

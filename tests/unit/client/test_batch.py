@@ -54,7 +54,7 @@ def test_a_wrong_one_of_many_is_refused_and_those_before_it_are_carried_out(
         batch.put_all([("a", {"b": 1})])  # type: ignore[list-item]
     with pytest.raises(InvalidRequestError, match="w must be between"):
         batch.put_all([("e", b"5")], w=9)
-    with pytest.raises(InvalidRequestError, match="repair must be"):
+    with pytest.raises(InvalidRequestError, match="`repair` must be"):
         batch.get_all(["a"], repair="never")
     batch.wait()
     assert sorted(put.key for put in cluster.received(ClientPut)) == [b"a", b"b"]
@@ -298,7 +298,7 @@ def test_a_batch_has_the_number_that_it_is_given_or_that_of_its_cluster(
     monkeypatch.setattr(batch_module, "IN_FLIGHT_PER_NODE", 100)
     assert client.batch().room == 300
     for invalid in (0, 65_537):
-        with pytest.raises(InvalidRequestError, match="in_flight must be between"):
+        with pytest.raises(InvalidRequestError, match="`in_flight` must be between"):
             client.batch(invalid)
 
 

@@ -98,8 +98,8 @@ def test_other_contradictions_are_refused(cluster: ScriptedCluster) -> None:
         (lambda client: client.delete("k", context=5), "context must be a string, not int"),
         (lambda client: client.get("k", timeout_s="5s"), "a number of seconds, not str"),
         (lambda client: client.get("k", via=["n1"]), "must be a node name, not list"),
-        (lambda client: client.scan(limit=2.0), "limit must be an integer, not float"),
-        (lambda client: client.batch("8"), "in_flight must be a number, not str"),
+        (lambda client: client.scan(limit=2.0), "`limit` must be an integer, not float"),
+        (lambda client: client.batch("8"), "`in_flight` must be a number, not str"),
     ],
 )
 def test_an_option_of_a_wrong_type_is_named(

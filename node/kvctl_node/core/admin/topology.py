@@ -195,7 +195,8 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             )
         if self.consensus.has_unadmitted_disk and not force_removed:
             raise UnavailableError(
-                "a node has a new disk and cannot vote on membership changes yet",
+                "cannot change the membership yet: a node has a new disk that the cluster has not "
+                "registered",
                 "make sure all nodes are running and retry shortly; run `kvctl node changes` to "
                 "see which node is affected",
             )
@@ -241,7 +242,8 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         current = self._require_active_topology()
         if not current.is_changing and self.consensus.is_voting:
             raise InvalidRequestError(
-                "cannot cancel yet: the nodes are still voting on a membership change",
+                "cannot cancel yet: the nodes have not agreed on whether to start the membership "
+                "change",
                 "try again once a majority of the nodes can reach each other",
             )
         if not current.is_changing:
@@ -250,7 +252,8 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             raise InvalidRequestError(
                 "cannot cancel the membership change: reads have already switched to the new "
                 "replicas",
-                "wait for it to finish with `kvctl node changes --watch`, then reverse it",
+                "run `kvctl node changes --watch` to wait for the change to finish, then make the "
+                "opposite change",
             )
         self.consensus.request_topology(cancel_change(current), cancel_reason="canceled on request")
         return self.on_changes(arguments, now)

@@ -107,7 +107,8 @@ class FaultControl:
         removed = self._activate(remaining, "command")
         self._save(
             remaining,
-            hint="heal the faults again; they are inactive but would return after a restart",
+            hint="run `kvctl heal` again; the faults are inactive, but would return after a "
+            "restart",
         )
         return LiftedAnswer(removed)
 

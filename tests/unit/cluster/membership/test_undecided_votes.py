@@ -88,7 +88,7 @@ def test_cancel_waits_for_the_vote_and_then_rolls_back() -> None:
 
 @pytest.mark.parametrize(
     ("answers", "reason"),
-    [(stable(4, voting=True), "still voting"), (stable(4, ("n2", "n3")), "no response from n1")],
+    [(stable(4, voting=True), "have not agreed"), (stable(4, ("n2", "n3")), "no response from n1")],
 )
 def test_cancel_reports_a_vote_that_stays_undecided(answers: Answers, reason: str) -> None:
     with pytest.raises(WaitTimeoutError, match=f"nothing was canceled.*{reason}"):

@@ -39,5 +39,5 @@ def test_strict_tables_are_no_damage_to_an_early_sqlite(tmp_path: Path) -> None:
     cause = sqlite3.DatabaseError('malformed database schema (log) - near ",": syntax error')
     error = translate_open_error(cause, tmp_path)
     assert isinstance(error, DataDirectoryError)
-    assert "was written with SQLite 3.37 or later" in error.message
-    assert "this Python has SQLite 3.34.0" in error.message
+    assert "requires SQLite 3.37 or later" in error.message
+    assert "the Python interpreter uses SQLite 3.34.0" in error.message

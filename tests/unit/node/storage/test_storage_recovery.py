@@ -42,7 +42,7 @@ def test_a_directory_in_use_or_of_other_partitions_is_refused_and_left_unlocked(
     with pytest.raises(DataDirectoryError, match=r"in use by process \d+"):
         open_engine(tmp_path / "deep" / "data")
     engine.close()
-    with pytest.raises(DataDirectoryError, match="partitions = 8, but the configuration has 16"):
+    with pytest.raises(DataDirectoryError, match=r"8 token ranges, but .* `partitions` to 16"):
         SqliteStorageEngine.open(tmp_path / "deep" / "data", CONFIG, partitions=16)
     open_engine(tmp_path / "deep" / "data").close()
     assert (tmp_path / "deep" / "data").stat().st_mode & 0o777 == 0o700
