@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from numbers import Real
 from typing import TYPE_CHECKING, TypeVar
 
@@ -106,6 +107,8 @@ class Batch:
         joins: bool = False,
         timeout_s: float | None = None,
         on_done: Callable[[Pending], None] | None = None,
+        ttl_s: float | None = None,
+        expires_ms: int | None = None,
     ) -> PendingPut:
         """Submit a put, blocking while the batch is full.
 
@@ -122,6 +125,8 @@ class Batch:
             timeout_s: Timeout in seconds, including retries but not the wait for a free slot.
                 Defaults to the client's timeout.
             on_done: Called with the request when it completes, instead of the batch's callback.
+            ttl_s: Seconds until the value expires, not counting the wait for a free slot.
+            expires_ms: Absolute expiry, as in `Client.put`.
 
         Returns:
             The request, whose `result()` is a `PutResult`.
@@ -131,7 +136,10 @@ class Batch:
                 failures are stored in the returned request.
         """
         options = self._builder.put_options(w, mode, context, blind, timeout_s=timeout_s)
-        return self._submit(self._builder.put(key, value, options), on_done, joins)
+        if ttl_s is None and expires_ms is None:
+            return self._submit(self._builder.put(key, value, options), on_done, joins)
+        expiry = self._builder.expiry(ttl_s, expires_ms)
+        return self._submit(self._builder.expiring_put(key, value, options, expiry), on_done, joins)
 
     def put_all(
         self,
@@ -141,6 +149,8 @@ class Batch:
         mode: str | None = None,
         blind: bool = False,
         on_done: Callable[[Pending], None] | None = None,
+        ttl_s: float | None = None,
+        expires_ms: int | None = None,
     ) -> None:
         """Submit a put for each (key, value) pair, with less overhead than calling `put`.
 
@@ -154,12 +164,18 @@ class Batch:
             mode: `"strict"` or `"sloppy"`, as in `Client.put`.
             blind: Keep all existing versions as siblings, as in `Client.put`.
             on_done: Called with each request when it completes, instead of the batch's callback.
+            ttl_s: Seconds until each value expires, as in `put`.
+            expires_ms: Absolute expiry of all values, as in `Client.put`.
 
         Raises:
             `InvalidRequestError`: An option or a pair is invalid, or the client is closed. Any
                 earlier pairs have already been submitted.
         """
         put, options = self._builder.put, self._builder.put_options(w, mode, blind=blind)
+        if ttl_s is not None or expires_ms is not None:
+            put = partial(
+                self._builder.expiring_put, expiry=self._builder.expiry(ttl_s, expires_ms)
+            )
         for key, value in pairs:
             self._submit(put(key, value, options), on_done)
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import sys
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -20,8 +20,8 @@ from typing import ParamSpec, SupportsIndex, TypeVar
 
 from kvctl.client.batch import Batch, default_in_flight
 from kvctl.client.fork_safety import register_for_fork
-from kvctl.client.request import Page, Pending, ScanCursor
-from kvctl.client.request_builder import RequestBuilder, as_bytes, wrong_type_error
+from kvctl.client.request import Page, Pending, PendingPage, ScanCursor
+from kvctl.client.request_builder import RequestBuilder, as_bytes, check_count, wrong_type_error
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.results import GetResult, PutResult
 from kvctl.client.scans import Scan, ScanGaps
@@ -89,24 +89,10 @@ def connect(
     return client
 
 
-class Client:
-    """A blocking client for one cluster. Create one with `connect`.
+class BaseClient:
+    """The state and the non-blocking methods that `Client` and `AsyncClient` share."""
 
-        with kvctl.connect("shop") as client:
-            cart = client.get("cart:17")
-            client.put("cart:17", b"...", context=cart.context)
-
-    The client routes each request to a suitable node and retries on other nodes until the timeout.
-    Retries are idempotent: a put that succeeds is applied exactly once.
-
-    The type of an exception tells you the outcome of a write. After `IndeterminateError`, the write
-    may have been applied, or may be applied later. After `UnavailableError`,
-    `ClusterUnreachableError` or `InvalidRequestError`, it was not applied and never will be.
-
-    A client is not thread-safe, so create one per thread. It reconnects automatically in a forked
-    child process. Sending a request raises `InvalidRequestError` if the client is closed or another
-    thread is using it.
-    """
+    _loop_class = RequestLoop
 
     def __init__(
         self,
@@ -137,10 +123,153 @@ class Client:
         self.cluster = config.name
         """The cluster's name."""
         self._config = config
-        self._loop = RequestLoop(config, NodeSockets(keys_dir), dc=dc)
+        self._loop = self._loop_class(config, NodeSockets(keys_dir), dc=dc)
         self._builder = RequestBuilder(config, self._loop, timeout_s, level)
         self._request_count = 0
         register_for_fork(self)
+
+    @property
+    def usual_in_flight(self) -> int:
+        """The default depth of a batch: 256, or 20 per known node if that is more."""
+        return default_in_flight(len(self._loop.router.connections))
+
+    def remember(self, count: int) -> None:
+        """Start keeping recent requests, including their values, in `remembered`.
+
+        Any requests that were kept before the call are discarded.
+
+        Args:
+            count: Number of requests to keep, or 0 to keep none.
+        """
+        check_count(count, "`count`")
+        self._loop.remembered = deque(maxlen=count) if count else None
+
+    @property
+    def remembered(self) -> tuple[Pending, ...]:
+        """The most recent requests, oldest first. Empty unless `remember` has been enabled."""
+        return tuple(self._loop.remembered or ())
+
+    def number_next(self, number: int) -> None:
+        """Set the ID of the next request, for example to identify it in a trace.
+
+        Args:
+            number: The request ID. IDs never decrease, so a number that is not higher than the
+                last ID has no effect.
+        """
+        if not isinstance(number, SupportsIndex):
+            raise wrong_type_error(number, "`number` must be an integer")
+        self._loop.set_next_id(number)
+
+    @property
+    def closed(self) -> bool:
+        """Whether `close` has been called."""
+        return self._loop.closed
+
+    def begin_anew(self) -> None:
+        """Give the client a new identity and new connections after a fork.
+
+        A forked child process calls this automatically, so you do not need to. Requests that were
+        in flight fail in the child, because the parent receives their responses.
+        """
+        self._loop.reset_after_fork()
+        self._builder.renew_client_id()
+
+    def close(self) -> None:
+        """Close all connections, and fail any requests that are still in flight.
+
+        Calling it again has no effect. A client also closes its connections when it is
+        garbage-collected.
+        """
+        self._loop.close()
+
+    def _send(
+        self,
+        build: Callable[Options, PendingT],
+        *arguments: Options.args,
+        **options: Options.kwargs,
+    ) -> PendingT:
+        """Build and submit a request that the caller is about to wait for. HOT PATH."""
+        self._loop.catch_up(will_wait=True)
+        pending = build(*arguments, **options)
+        connections = self._loop.router.connections
+        if pending.via is not None and str(pending.via) not in connections:
+            if not isinstance(pending.via, str):
+                raise wrong_type_error(pending.via, "`via` must be a node name")
+            self._loop.refresh_topology()  # The node may have joined since the last refresh.
+            pending.restart_clock()
+            if pending.via not in connections:
+                raise InvalidRequestError(
+                    f"unknown node {pending.via!r}",
+                    hint=f"use one of these nodes: {', '.join(sorted(connections))}",
+                )
+        self._request_count += 1
+        if self._request_count == _REQUESTS_BEFORE_TOPOLOGY:
+            self._loop.refresher.start()
+        self._loop.submit(pending)
+        return pending
+
+    def _page_builder(
+        self, prefix: str | bytes, limit: int | None, *, keys_only: bool, conflicts_only: bool
+    ) -> Callable[..., PendingPage]:
+        """Validate a scan's arguments, and return a function that builds its page requests."""
+        if limit is not None:
+            check_count(limit, "`limit`")
+        return partial(
+            self._builder.page,
+            prefix=as_bytes(prefix, "prefix"),
+            limit=max(1, min(limit or SCAN_PAGE_KEYS, SCAN_PAGE_KEYS)),
+            keys_only=keys_only,
+            conflicts_only=conflicts_only,
+        )
+
+    def _describe_request(self, via: str | None = None) -> Pending:
+        return self._builder.generic_request(Pending, ClientDescribe(0), via)
+
+    def _plan_set_quorum(
+        self, described: Pending, r: int, w: int, mode: str, nodes: Sequence[str]
+    ) -> tuple[ClientSetQuorum, list[str]]:
+        """Validate quorum settings, and return the request and the nodes to send it to.
+
+        `described` is a completed topology request, which supplies the current replication factor
+        and members. If it failed, the last known ones are used.
+        """
+        for name, count in (("r", r), ("w", w)):
+            if not isinstance(count, SupportsIndex):
+                raise wrong_type_error(count, f"`{name}` must be an integer")
+        if not isinstance(nodes, Iterable | None):
+            raise wrong_type_error(nodes, "`nodes` must be a list of node names")
+        self._loop.refresher.apply_description(described)
+        n = (self._loop.router.topology or self._config).quorum.n
+        try:
+            QuorumConfig(n=n, r=r, w=w, mode=mode).validate()
+        except ConfigError as error:
+            raise InvalidRequestError(error.message, hint=error.hint) from error
+        names = [nodes] if nodes and isinstance(nodes, str) else list(nodes or ())
+        for name in names:
+            if not isinstance(name, str):
+                raise wrong_type_error(name, "each item of `nodes` must be a node name")
+        request = ClientSetQuorum(0, int(r), int(w), mode)
+        return request, list(dict.fromkeys(names or self._loop.router.connections))
+
+
+class Client(BaseClient):
+    """A blocking client for one cluster. Create one with `connect`.
+
+        with kvctl.connect("shop") as client:
+            cart = client.get("cart:17")
+            client.put("cart:17", b"...", context=cart.context)
+
+    The client routes each request to a suitable node and retries on other nodes until the timeout.
+    Retries are idempotent: a put that succeeds is applied exactly once.
+
+    The type of an exception tells you the outcome of a write. After `IndeterminateError`, the write
+    may have been applied, or may be applied later. After `UnavailableError`,
+    `ClusterUnreachableError` or `InvalidRequestError`, it was not applied and never will be.
+
+    A client is not thread-safe, so create one per thread. It reconnects automatically in a forked
+    child process. Sending a request raises `InvalidRequestError` if the client is closed or another
+    thread is using it. For asyncio programs, use `AsyncClient`.
+    """
 
     def get(
         self,
@@ -195,6 +324,8 @@ class Client:
         via: str | None = None,
         timeout_s: float | None = None,
         level: str | None = None,
+        ttl_s: float | None = None,
+        expires_ms: int | None = None,
     ) -> PutResult:
         """Write a value, and wait until a write quorum of replicas has stored it durably.
 
@@ -216,6 +347,10 @@ class Client:
             via: Name of the node to send the write to. By default, the client chooses.
             timeout_s: Timeout in seconds, including retries. Defaults to the client's timeout.
             level: Consistency level to use instead of `w`: `"local"`, `"quorum"` or `"each"`.
+            ttl_s: Seconds until the value expires, counted from this call. By default, the value
+                never expires, even if the one that it replaces had an expiry.
+            expires_ms: Unix time in milliseconds at which the value expires, instead of `ttl_s`.
+                A time in the past is allowed, and the value is then never visible.
 
         Returns:
             A `PutResult`, whose `context` can be passed to the next write of the key.
@@ -231,7 +366,10 @@ class Client:
             `InvalidRequestError`: Another argument is invalid, or two options conflict.
         """
         options = self._builder.put_options(w, mode, context, blind, via, timeout_s, level)
-        return self._send(self._builder.put, key, value, options).result()
+        if ttl_s is None and expires_ms is None:
+            return self._send(self._builder.put, key, value, options).result()
+        expiry = self._builder.expiry(ttl_s, expires_ms)
+        return self._send(self._builder.expiring_put, key, value, options, expiry).result()
 
     def delete(
         self,
@@ -314,18 +452,10 @@ class Client:
             `ClusterUnreachableError`: A request could not be sent to any node, or to `via`.
             `InvalidRequestError`: An argument is invalid.
         """
-        if not isinstance(limit, SupportsIndex | None):
-            raise wrong_type_error(limit, "`limit` must be an integer")
-        if limit is not None and limit < 0:
-            raise InvalidRequestError(f"`limit` must be a non-negative integer, not {limit}")
-        self.check_replicas(r=r)  # Fail now rather than on the first iteration.
-        build = partial(
-            self._builder.page,
-            prefix=as_bytes(prefix, "prefix"),
-            limit=max(1, min(limit or SCAN_PAGE_KEYS, SCAN_PAGE_KEYS)),
-            keys_only=keys_only,
-            conflicts_only=conflicts_only,
+        build = self._page_builder(
+            prefix, limit, keys_only=keys_only, conflicts_only=conflicts_only
         )
+        self.check_replicas(r=r)  # Fail now rather than on the first iteration.
 
         def read_page(place: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
             return self._send(build, place, r=r, via=via, partial=partial).result()
@@ -387,11 +517,6 @@ class Client:
         self._builder.encode_quorum("r", r)
         self._builder.encode_quorum("w", w)
 
-    @property
-    def usual_in_flight(self) -> int:
-        """The default depth of a batch: 256, or 20 per known node if that is more."""
-        return default_in_flight(len(self._loop.router.connections))
-
     def status(self, node: str, *, timeout_s: float | None = None) -> NodeSnapshot:
         """Fetch a node's status.
 
@@ -426,9 +551,7 @@ class Client:
             `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
             `InvalidRequestError`: `via` is not a known node.
         """
-        reply = self._send(
-            self._builder.generic_request, Pending, ClientDescribe(0), via
-        ).wait_for_reply()
+        reply = self._send(self._describe_request, via).wait_for_reply()
         assert isinstance(reply, Description)
         return decode_topology(reply)
 
@@ -452,91 +575,17 @@ class Client:
         Raises:
             `InvalidRequestError`: `r`, `w` or `mode` is invalid, or a node is unknown.
         """
-        try:
-            QuorumConfig(n=self._config.quorum.n, r=r, w=w, mode=mode).validate()
-        except ConfigError as error:
-            raise InvalidRequestError(error.message, hint=error.hint) from error
-        request, build = ClientSetQuorum(0, r, w, mode), self._builder.generic_request
-        names = nodes or list(self._loop.router.connections)
+        described = self._send(self._describe_request)
+        described.wait()
+        request, names = self._plan_set_quorum(described, r, w, mode, nodes)
+        build = self._builder.generic_request
         requests = {name: self._send(build, Pending, request, name) for name in names}
         for pending in requests.values():
             pending.wait()
         return tuple(name for name, pending in requests.items() if pending.error is None)
-
-    def remember(self, count: int) -> None:
-        """Start keeping recent requests, including their values, in `remembered`.
-
-        Any requests that were kept before the call are discarded.
-
-        Args:
-            count: Number of requests to keep, or 0 to keep none.
-        """
-        self._loop.remembered = deque(maxlen=count) if count else None
-
-    @property
-    def remembered(self) -> tuple[Pending, ...]:
-        """The most recent requests, oldest first. Empty unless `remember` has been enabled."""
-        return tuple(self._loop.remembered or ())
-
-    def number_next(self, number: int) -> None:
-        """Set the ID of the next request, for example to identify it in a trace.
-
-        Args:
-            number: The request ID. IDs never decrease, so a number that is not higher than the
-                last ID has no effect.
-        """
-        self._loop.set_next_id(number)
-
-    @property
-    def closed(self) -> bool:
-        """Whether `close` has been called."""
-        return self._loop.closed
-
-    def begin_anew(self) -> None:
-        """Give the client a new identity and new connections after a fork.
-
-        A forked child process calls this automatically, so you do not need to. Requests that were
-        in flight fail in the child, because the parent receives their responses.
-        """
-        self._loop.reset_after_fork()
-        self._builder.renew_client_id()
-
-    def close(self) -> None:
-        """Close all connections, and fail any requests that are still in flight.
-
-        Calling it again has no effect. A client also closes its connections when it is
-        garbage-collected.
-        """
-        self._loop.close()
 
     def __enter__(self) -> Client:
         return self
 
     def __exit__(self, *exception: object) -> None:
         self.close()
-
-    def _send(
-        self,
-        build: Callable[Options, PendingT],
-        *arguments: Options.args,
-        **options: Options.kwargs,
-    ) -> PendingT:
-        """Build and submit a request that the caller is about to wait for. HOT PATH."""
-        self._loop.catch_up(will_wait=True)
-        pending = build(*arguments, **options)
-        connections = self._loop.router.connections
-        if pending.via is not None and str(pending.via) not in connections:
-            if not isinstance(pending.via, str):
-                raise wrong_type_error(pending.via, "`via` must be a node name")
-            self._loop.refresh_topology()  # The node may have joined since the last refresh.
-            pending.restart_clock()
-            if pending.via not in connections:
-                raise InvalidRequestError(
-                    f"unknown node {pending.via!r}",
-                    hint=f"use one of these nodes: {', '.join(sorted(connections))}",
-                )
-        self._request_count += 1
-        if self._request_count == _REQUESTS_BEFORE_TOPOLOGY:
-            self._loop.refresher.start()
-        self._loop.submit(pending)
-        return pending

@@ -153,6 +153,8 @@ class Pending(msgspec.Struct, eq=False):
     """Earliest time for the next attempt."""
     late: tuple[str, ...] = ()
     """Nodes that may still respond to an abandoned attempt."""
+    ttl_ms: int | None = None
+    """For a put with a TTL, the time from the request's start to its expiry."""
 
     @property
     def overwrites(self) -> bool:
@@ -210,6 +212,18 @@ class Pending(msgspec.Struct, eq=False):
         self.deadline += delay_s
         self.attempt_ends += delay_s
         self.shift_timestamps(int(delay_s * 1000))
+        self.update_expiry()
+
+    def update_expiry(self) -> None:
+        """Count a put's TTL from its current start time. Call this only between attempts.
+
+        The expiry is frozen once an attempt may have been applied, because all dots of a request
+        must expire together.
+        """
+        request = self.request
+        if self.ttl_ms is not None and isinstance(request, ClientPut) and not request.attempt:
+            expires_ms = request.started_ms + self.ttl_ms
+            self.request = msgspec.structs.replace(request, expires_ms=expires_ms)
 
     def shift_timestamps(self, by_ms: int) -> None:
         """Shift the request's wall-clock timestamps, after a delay or a clock correction."""
@@ -240,6 +254,7 @@ class Pending(msgspec.Struct, eq=False):
             # Use `now` instead of a new clock reading, which can be later on a busy host.
             deadline_ms = int((now + clock.ahead_s + node_s) * 1000)
             self.request = msgspec.structs.replace(self.request, deadline_ms=deadline_ms)
+            self.update_expiry()
 
     def abandon(self, reason: str) -> None:
         """Fail this request and any that are queued behind it, without running callbacks."""

@@ -13,11 +13,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from numbers import Real
 from random import SystemRandom
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, SupportsIndex, TypeVar
 
 import msgspec
 
 from kvctl.client.clock import monotonic
+from kvctl.client.expiry import Expiry, check_expires_ms, parse_expiry
 from kvctl.client.request import (
     GRACE_SHARE,
     Pending,
@@ -34,6 +35,7 @@ from kvctl_node.config import ClusterConfig, QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import ConfigError, InvalidRequestError, TooLargeError
 from kvctl_node.protocol.client_messages import (
+    ClientExpiringPut,
     ClientGet,
     ClientPut,
     ClientRequest,
@@ -128,6 +130,22 @@ class RequestBuilder:
         """Build a put."""
         return self._write(key, self.value_bytes(value), options)
 
+    def expiry(self, ttl_s: float | None, expires_ms: int | None) -> Expiry:
+        """Validate the expiry of a put. Exactly one of the arguments must be given."""
+        return parse_expiry(ttl_s, expires_ms)
+
+    def expiring_put(
+        self, key: str | bytes, value: bytes | str, options: PutOptions, expiry: Expiry
+    ) -> PendingPut:
+        """Build a put whose value expires."""
+        pending = self.put(key, value, options)
+        fields = msgspec.structs.asdict(pending.request)
+        pending.request = ClientExpiringPut(**fields, expires_ms=expiry.ms)
+        if expiry.is_relative:
+            pending.ttl_ms = expiry.ms
+            pending.update_expiry()
+        return pending
+
     def delete(self, key: str | bytes, options: PutOptions) -> PendingPut:
         """Build a delete."""
         return self._write(key, None, options)
@@ -175,7 +193,12 @@ class RequestBuilder:
         self.check_siblings(values)
         for value in filter(None, values):
             self.value_bytes(value)
-        pending = self.put(key, b"", self.put_options(context=context))
+        options = self.put_options(context=context)
+        times_ms = [check_expires_ms(at_ms) for at_ms in kept.expires_ms if at_ms is not None]
+        if times_ms:
+            pending = self.expiring_put(key, b"", options, self.expiry(None, max(times_ms)))
+        else:
+            pending = self.put(key, b"", options)
         content = encode_backup_object(kept)
         pending.request = msgspec.structs.replace(pending.request, kind=_RESTORE, value=content)
         pending.content_bytes += len(content)
@@ -193,7 +216,7 @@ class RequestBuilder:
         lists: bool = False,
     ) -> GetOptions:
         """Validate and encode the options of `Client.get` or `Batch.get`, for reuse across gets."""
-        if repair not in _REPAIR_MODES:
+        if not isinstance(repair, str) or repair not in _REPAIR_MODES:
             raise InvalidRequestError(f"`repair` must be async or blocking, not {repair!r}")
         return (
             self.encode_quorum("r", r, level),
@@ -325,6 +348,8 @@ class RequestBuilder:
         if count is None:
             return self._default_quorum
         if count not in range(1, self._n + 1):
+            if not isinstance(count, Real):
+                raise wrong_type_error(count, f"`{option_name}` must be an integer")
             self._loop.refresh_topology()  # N may have grown with the cluster.
             topology = self._loop.router.topology
             self._n = self._n if topology is None else topology.quorum.n
@@ -376,6 +401,14 @@ def check_timeout(timeout_s: float) -> float:
             f"timeout must be between 1 millisecond and 1 day, not {timeout_s} seconds"
         )
     return timeout_s
+
+
+def check_count(count: int, name: str) -> None:
+    """Raise `InvalidRequestError` unless `count` is a non-negative integer."""
+    if not isinstance(count, SupportsIndex):
+        raise wrong_type_error(count, f"{name} must be an integer")
+    if count < 0:
+        raise InvalidRequestError(f"{name} must be a non-negative integer, not {count}")
 
 
 def _parse_enum(kind: type[QuorumMode] | type[ConsistencyLevel], text: str) -> int:

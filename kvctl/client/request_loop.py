@@ -311,6 +311,9 @@ class RequestLoop:
         if offset_s:
             for request in self._in_flight.values():
                 request.shift_timestamps(int(offset_s * 1000))
+            for connection in self.router.connections.values():
+                for request in connection.unsent:
+                    request.update_expiry()
         return pending.is_valid_at(wall_ms, skew_ms=int(self._skew_s * 1000))
 
     def _finish(self, pending: Pending, now: float) -> None:

@@ -37,12 +37,19 @@ class Version(NamedTuple):
     dot: tuple[str, int]
     """The (node, counter) pair that identifies this write, as in `kvctl resolve --pick n1:3`."""
 
+    @property
+    def expires_ms(self) -> int | None:
+        """The Unix time in milliseconds at which this version expires, or None if it never does."""
+        # Not a field, so that a version still unpacks into four values.
+        return getattr(self, "_expires_ms", None)
+
     def to_json(self) -> dict[str, Any]:
         """Return the version as a JSON-serializable dict.
 
         Returns:
-            A dict with the keys `value`, `enc`, `version`, `dot` and `deleted`. `enc` is
-            `"utf-8"`, or `"base64"` if the value is not valid UTF-8.
+            A dict with the keys `value`, `enc`, `version`, `dot` and `deleted`, and also
+            `expires_ms` if the version expires. `enc` is `"utf-8"`, or `"base64"` if the value
+            is not valid UTF-8.
         """
         text, encoding = encode_value(self.value)
         return {
@@ -51,7 +58,22 @@ class Version(NamedTuple):
             "version": [list(entry) for entry in self.version],
             "dot": list(self.dot),
             "deleted": self.deleted,
+            **({} if self.expires_ms is None else {"expires_ms": self.expires_ms}),
         }
+
+
+class _ExpiringVersion(Version):
+    """A version with an expiry."""
+
+    _expires_ms: int
+
+
+def _make_version(sibling: Sibling, clock: list[tuple[str, int]], dot: tuple[str, int]) -> Version:
+    if sibling.expires_ms is None:
+        return Version(sibling.value, sibling.value is None, clock, dot)
+    version = _ExpiringVersion(sibling.value, False, clock, dot)
+    version._expires_ms = sibling.expires_ms
+    return version
 
 
 def encode_value(value: bytes | None) -> tuple[str | None, str]:
@@ -112,7 +134,7 @@ class GetResult:
 
     @property
     def found(self) -> bool:
-        """Whether the key has a value. False if it does not exist or has been deleted."""
+        """Whether the key has a value. False if it does not exist, was deleted or has expired."""
         return bool(self._live_siblings())
 
     @property
@@ -127,8 +149,7 @@ class GetResult:
         context = self._decoded_object().context
         clock = fold_version(context)
         return tuple(
-            Version(sibling.value, sibling.value is None, clock, fold_dot(sibling.dot, context))
-            for sibling in live
+            _make_version(sibling, clock, fold_dot(sibling.dot, context)) for sibling in live
         )
 
     @property

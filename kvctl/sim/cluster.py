@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterable
+from functools import partial
 from itertools import count
 from typing import Any, TypeVar
 
@@ -38,6 +39,7 @@ from kvctl_node.protocol.client_messages import (
     AdminDone,
     ClientAdmin,
     ClientDescribe,
+    ClientExpiringPut,
     ClientGet,
     ClientPut,
     ClientReply,
@@ -194,10 +196,14 @@ class SimulatedCluster(SimulatedHosts):
         attempt: int = 0,
         may_forward: bool = True,
         timeout_s: float = 5.0,
+        expires_ms: int | None = None,
     ) -> ClientPut:
         """Build a put request whose deadline is relative to the current time."""
         request_id = next(self._ids)
-        return ClientPut(
+        build = (
+            ClientPut if expires_ms is None else partial(ClientExpiringPut, expires_ms=expires_ms)
+        )
+        return build(
             id=request_id,
             key=key.encode(),
             value=None if value is None else value.encode(),

@@ -104,6 +104,21 @@ TOMBSTONE: Final = None
 """The value of a version that deletes the key."""
 
 
+EXPIRY_TAG: Final = 0xC1
+"""A byte that is rare in encoded objects, because neither msgpack nor UTF-8 uses it."""
+
+
+class ExpiringBasis(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=EXPIRY_TAG):
+    """The last field of a version that expires, in place of the plain basis.
+
+    Other versions keep their format 6 encoding and digest. Releases up to 0.3.0 expect an integer
+    here and reject the object, whereas they would ignore an extra field and keep the value forever.
+    """
+
+    basis: int
+    expires_ms: int
+
+
 class Sibling(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """A live version of a key: its dot, its value, and the request that wrote it."""
 
@@ -116,8 +131,20 @@ class Sibling(msgspec.Struct, array_like=True, frozen=True, gc=False):
     """Counter of the same actor's dot that this dot replaces, or 0 if this is the first dot."""
     attempt: int = 0
     """The client's attempt number, starting at 0."""
-    basis: int = 0
-    """Hash of the context that the write superseded (see `compute_basis`), or 0 if it was empty."""
+    tail: int | ExpiringBasis = 0
+    """The basis, together with the expiry if there is one (see `make_tail`)."""
+
+    @property
+    def basis(self) -> int:
+        """Hash of the context that the write superseded (see `compute_basis`), or 0 if empty."""
+        tail = self.tail
+        return tail if isinstance(tail, int) else tail.basis
+
+    @property
+    def expires_ms(self) -> int | None:
+        """The Unix time in milliseconds at which the version expires, or None if it never does."""
+        tail = self.tail
+        return None if isinstance(tail, int) else tail.expires_ms
 
     @property
     def dot(self) -> Dot:
@@ -167,11 +194,6 @@ class StoredObject(msgspec.Struct, array_like=True, frozen=True, gc=False):
                 seen.add(sibling.request)
             visible.append(sibling)
         return tuple(visible)
-
-    @property
-    def version_count(self) -> int:
-        """The number of versions to report to a writer. A deleted key counts as one."""
-        return 1 if len(self.siblings) == 1 else max(1, len(self.versions))
 
     def check_invariants(self) -> None:
         """Assert that the object is in canonical form and that its context covers every sibling."""
@@ -253,6 +275,11 @@ def compute_basis(seen: CausalContext) -> int:
     return mmh3.hash(encode_context(seen), signed=False) or 1
 
 
+def make_tail(basis: int, expires_ms: int | None) -> int | ExpiringBasis:
+    """Return the `Sibling.tail` for a basis and an optional expiry."""
+    return basis if expires_ms is None else ExpiringBasis(basis, expires_ms)
+
+
 def put_version(
     stored: StoredObject,
     value: bytes | None,
@@ -262,6 +289,7 @@ def put_version(
     stamp_ms: int,
     request: tuple[int, int] = (0, 0),
     attempt: int = 0,
+    expires_ms: int | None = None,
 ) -> tuple[StoredObject, Sibling]:
     """Add a new version that supersedes exactly the versions that `seen` covers.
 
@@ -270,13 +298,14 @@ def put_version(
     """
     client, sequence = request
     basis = compute_basis(seen)
+    tail = basis if expires_ms is None else ExpiringBasis(basis, expires_ms)
     if seen is stored.context:  # A typical overwrite: no existing sibling survives.
         counter = 1 + seen.highest_counter(actor)
-        sibling = Sibling(actor, counter, value, client, sequence, 0, attempt, basis)
+        sibling = Sibling(actor, counter, value, client, sequence, 0, attempt, tail)
         context = seen.with_dot(actor, counter, stamp_ms)
         return StoredObject(context, (sibling,)), sibling
     counter = 1 + max(stored.context.highest_counter(actor), seen.highest_counter(actor))
-    sibling = Sibling(actor, counter, value, client, sequence, 0, attempt, basis)
+    sibling = Sibling(actor, counter, value, client, sequence, 0, attempt, tail)
     context = stored.context if stored.context == seen else stored.context.union(seen)
     kept = [other for other in stored.siblings if not supersedes(seen, other)]
     if kept:
@@ -310,9 +339,8 @@ def replace_version(
     superseded = StoredObject(known.context, (), tuple(sorted(overtaken)))
     merged = merge_objects(stored, superseded)
     counter = 1 + merged.context.highest_counter(dot.actor)
-    replacement = msgspec.structs.replace(
-        write, counter=counter, replaces=dot.counter, basis=compute_basis(merged.context)
-    )
+    tail = make_tail(compute_basis(merged.context), write.expires_ms)
+    replacement = msgspec.structs.replace(write, counter=counter, replaces=dot.counter, tail=tail)
     siblings = [other for other in merged.siblings if other.dot != dot]
     siblings.append(replacement)
     siblings.sort(key=_by_dot)

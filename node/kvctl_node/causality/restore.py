@@ -16,12 +16,14 @@ is safe because no other write can ever use these actors.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from itertools import repeat
 from typing import Annotated, Final
 
 import msgspec
 
 from kvctl_node.causality.causal_context import CausalContext
-from kvctl_node.causality.dvvset import TOMBSTONE, Sibling, StoredObject
+from kvctl_node.causality.dvvset import TOMBSTONE, Sibling, StoredObject, make_tail
+from kvctl_node.causality.expiry import EXPIRES_MS_MAX
 from kvctl_node.config import NODES_MAX, LimitsConfig
 from kvctl_node.errors import InvalidRequestError
 
@@ -31,6 +33,7 @@ CLOCK_MAX: Final = 4 * NODES_MAX
 """Maximum number of nodes in a clock. It exceeds `NODES_MAX` because members come and go."""
 NodeName = Annotated[str, msgspec.Meta(pattern=r"^[a-z][a-z0-9-]{0,31}\Z")]
 Count = Annotated[int, msgspec.Meta(ge=1, le=COUNT_MAX)]
+ExpiresMs = Annotated[int, msgspec.Meta(ge=1, le=EXPIRES_MS_MAX)]
 
 
 class BackupObject(msgspec.Struct, array_like=True, frozen=True):
@@ -40,6 +43,8 @@ class BackupObject(msgspec.Struct, array_like=True, frozen=True):
     """The vector clock in display form."""
     siblings: tuple[tuple[NodeName, Count, bytes | None], ...]
     """The (node, counter, value) of each sibling, with dots in display form."""
+    expires_ms: tuple[ExpiresMs | None, ...] = ()
+    """The expiry of each sibling, in the same order. May be empty if none of them expires."""
 
 
 encode_backup_object: Callable[[BackupObject], bytes] = msgspec.msgpack.Encoder().encode
@@ -53,6 +58,7 @@ def restore_object(
     request: tuple[int, int],
     stamp_ms: int,
     limits: LimitsConfig,
+    allow_expiry: bool = False,
 ) -> StoredObject:
     """Convert an encoded `BackupObject` to a stored object that supersedes what `seen` covers.
 
@@ -65,12 +71,25 @@ def restore_object(
         raise InvalidRequestError(f"cannot restore the record: {reason}") from error
     for problem in _find_problems(backup, limits):
         raise InvalidRequestError(f"cannot restore the record: {problem}")
+    if any(backup.expires_ms) and not allow_expiry:
+        raise InvalidRequestError("cannot restore the record: its expiry requires an expiring put")
     client, sequence = request
     tag = f"#~{client:x}.{sequence:x}"
     vector = sorted((node + tag, count, stamp_ms) for node, count in backup.version.items())
-    siblings = sorted((node + tag, count, value) for node, count, value in backup.siblings)
+    siblings = [
+        Sibling(node + tag, count, value, tail=make_tail(0, expires_ms))
+        for (node, count, value), expires_ms in _with_expiry(backup)
+    ]
+    siblings.sort(key=lambda sibling: sibling.dot)
     context = CausalContext(tuple(vector)).union(seen)
-    return StoredObject(context, tuple(Sibling(*fields) for fields in siblings))
+    return StoredObject(context, tuple(siblings))
+
+
+def _with_expiry(
+    backup: BackupObject,
+) -> Iterator[tuple[tuple[str, int, bytes | None], int | None]]:
+    """Pair each sibling with its expiry."""
+    return zip(backup.siblings, backup.expires_ms or repeat(None), strict=False)
 
 
 def _find_problems(backup: BackupObject, limits: LimitsConfig) -> Iterator[str]:
@@ -82,6 +101,10 @@ def _find_problems(backup: BackupObject, limits: LimitsConfig) -> Iterator[str]:
         yield "its vector clock does not cover all of its versions"
     if all(value is TOMBSTONE for _, _, value in siblings):
         yield "it contains no live value"
+    if len(backup.expires_ms) not in (0, len(siblings)):
+        yield f"it has {len(backup.expires_ms)} expiry times for {len(siblings)} versions"
+    if any(value is TOMBSTONE and expires_ms for (_, _, value), expires_ms in _with_expiry(backup)):
+        yield "a tombstone has an expiry"
     if len(backup.version) > CLOCK_MAX:
         yield f"its vector clock has {len(backup.version)} entries (the limit is {CLOCK_MAX})"
     if len(siblings) > limits.siblings_max:

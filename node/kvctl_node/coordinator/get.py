@@ -19,6 +19,7 @@ from typing import Any
 
 from kvctl_node.causality.causal_context import fold_version
 from kvctl_node.causality.dvvset import decode_object
+from kvctl_node.causality.expiry import hide_expired
 from kvctl_node.causality.idempotency import EMPTY_IDEMPOTENCY_LOG, decode_idempotency_log
 from kvctl_node.coordinator.base import (
     CoordinatingNode,
@@ -169,7 +170,7 @@ class GetCoordinator(RequestCoordinator):
     def _success(self) -> GetDone:
         return GetDone(
             self.origin.request_id,
-            self._content,
+            hide_expired(self._content, self.began.wall_ms),
             self.here.name,
             tuple(self._quorum.acked),
             self._plan.degraded,

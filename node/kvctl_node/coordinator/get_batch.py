@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from kvctl_node.causality.dvvset import EXPIRY_TAG
+from kvctl_node.causality.expiry import hide_expired
 from kvctl_node.coordinator.base import CoordinatingNode, Origin
 from kvctl_node.coordinator.batch import (
     BatchGrouper,
@@ -47,12 +49,20 @@ class GetBatch(RequestBatch[ClientGet, Record]):
         self._check_progress()
 
     def _respond_to_all(self, acked: tuple[str, ...]) -> None:
-        name, detached = self.here.name, self._detached
+        name, detached, now_ms = self.here.name, self._detached, self.began.wall_ms
         records = enumerate(zip(self._requests, self._local_results, strict=True))
         self.here.outbox.reply_all(
             self.origin.client,
             [
-                GetDone(request.id, record.content, name, acked)
+                GetDone(
+                    request.id,
+                    # The inline test saves a call for nearly all records that do not expire.
+                    hide_expired(record.content, now_ms)
+                    if EXPIRY_TAG in record.content
+                    else record.content,
+                    name,
+                    acked,
+                )
                 for index, (request, record) in records
                 if index not in detached
             ],

@@ -34,6 +34,7 @@ from typing import Final
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.causality.dvvset import decode_object
+from kvctl_node.causality.expiry import count_versions
 from kvctl_node.causality.idempotency import EMPTY_IDEMPOTENCY_LOG, fingerprint_log
 from kvctl_node.causality.restore import restore_object
 from kvctl_node.config import QuorumMode
@@ -283,12 +284,14 @@ class PutCoordinator(RequestCoordinator):
                 request=(request.client, request.sequence),
                 stamp_ms=request.started_ms,
                 limits=here.limits,
+                allow_expiry=request.expires_ms is not None,
             )
         except InvalidRequestError as error:
             self.fail_with(error, FailureKind.INVALID)
             return
         record = here.replica.adopt(self._partition, request.key, restored, EMPTY_IDEMPOTENCY_LOG)
-        versions, dot = decode_object(record.content).version_count, restored.siblings[-1].dot
+        versions = count_versions(decode_object(record.content), now.wall_ms)
+        dot = restored.siblings[-1].dot
         self._replicate(_REPLICATING, MintedVersion(record, dot, versions, restored.context), now)
 
     # ------------------------------------------------------------ READING
@@ -444,7 +447,7 @@ class PutCoordinator(RequestCoordinator):
             # An earlier attempt was applied after all, and has since been overwritten.
             base, client_context = self._minted.base, self._client_context
             minted = retract_version(
-                *target, dot, known, base, applied=applied, given=client_context
+                *target, dot, known, base, applied=applied, given=client_context, now_ms=now.wall_ms
             )
         if minted is not None:
             self._replicate_again(_REPLACING, minted, now)
@@ -467,7 +470,7 @@ class PutCoordinator(RequestCoordinator):
         record = here.replica.apply(*target, sent.record.content, sent.record.recent)
         stored = decode_object(record.content)
         self._older_dots = filter_live_dots(older, stored)
-        current = MintedVersion(record, sent.dot, stored.version_count, sent.answer)
+        current = MintedVersion(record, sent.dot, count_versions(stored, now.wall_ms), sent.answer)
         self._replicate_again(_SUPERSEDING if self._older_dots else _REPLACING, current, now)
 
     def _replicate_again(self, state: PutState, minted: MintedVersion, now: Instant) -> None:

@@ -38,6 +38,7 @@ import msgspec
 
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.dvvset import StoredObject, decode_object
+from kvctl_node.causality.expiry import count_versions
 from kvctl_node.coordinator.base import CoordinatingNode, Reply
 from kvctl_node.coordinator.read_resolver import ReadResolver
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
@@ -157,7 +158,7 @@ class PriorRead(ReadResolver):
             reply_context = stored.context  # The write is the only version, so no later one exists.
         else:
             reply_context = client_context.with_dot(dot.actor, dot.counter, 0)
-        adopted = MintedVersion(record, dot, stored.version_count, reply_context)
+        adopted = MintedVersion(record, dot, count_versions(stored, now.wall_ms), reply_context)
         if not (was_in_flight and request.kind == _OVERWRITE and len(stored.siblings) > 1):
             return adopted
         if any(sibling.dot == dot and sibling.replaces for sibling in stored.siblings):

@@ -28,7 +28,13 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.membership.failure_detector import FailureDetector
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.ports import Instant
-from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, Failed
+from kvctl_node.protocol.client_messages import (
+    ClientExpiringPut,
+    ClientGet,
+    ClientPut,
+    ClientScan,
+    Failed,
+)
 from kvctl_node.protocol.peer_messages import Forward, ForwardReply, ReplicaRefused
 
 SEEN_FORWARDS_MAX: Final = 8192
@@ -55,8 +61,10 @@ class RequestRouter:
         self._in_flight = in_flight
         self._detector = detector
         self._rng = rng
+        put_batcher = PutBatcher(here, planner, validator, in_flight)
         self.batchers: dict[type, Any] = {
-            ClientPut: PutBatcher(here, planner, validator, in_flight),
+            ClientPut: put_batcher,
+            ClientExpiringPut: put_batcher,
             ClientGet: GetBatcher(here, planner, validator, in_flight),
         }
         self._seen_forwards: dict[tuple[str, int], None] = {}
@@ -124,7 +132,7 @@ class RequestRouter:
         plan = self._planner.plan(partition, request.mode, level, reads=reads)
         if origin.stored or here.name in plan.read_plan.by_node:
             coordinator: RequestCoordinator
-            if type(request) is ClientPut:
+            if type(request) is not ClientGet:
                 put = coordinator = PutCoordinator(here, request, partition, plan, origin, now)
                 if here.liveness.grace_until_s and put.current_quorum.is_missed:
                     rejection = put.too_few_reachable()

@@ -27,6 +27,7 @@ from kvctl_node.causality.dvvset import (
     encode_object,
     merge_objects,
 )
+from kvctl_node.causality.expiry import without_expired
 from kvctl_node.causality.idempotency import decode_idempotency_log
 from kvctl_node.config.data_centers import ConsistencyLevel, majority
 from kvctl_node.coordinator.base import (
@@ -201,6 +202,7 @@ class ScanCoordinator(RequestCoordinator):
             ]
             for other in others:
                 merged = merge_objects(merged, other, requests)
+        merged = without_expired(merged, self.began.wall_ms)
         if merged.deleted:
             return b""
         if self._request.conflicts_only and len(merged.versions) < 2:

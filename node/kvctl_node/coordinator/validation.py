@@ -5,13 +5,16 @@ These checks run before any work is done, so their failures are definite: nothin
 
 from __future__ import annotations
 
+from kvctl_node.causality.expiry import EXPIRES_MS_MAX
 from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.coordinator.in_flight import RequestsInFlight
 from kvctl_node.errors import FailureKind
+from kvctl_node.membership.expiry_gate import ExpiryGate
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import (
+    ClientExpiringPut,
     ClientGet,
     ClientPut,
     ClientScan,
@@ -26,7 +29,10 @@ AnyRequest = ClientPut | ClientGet | ClientScan
 class RequestValidator:
     """The checks for overload, size limits, clock skew and quorum options."""
 
-    def __init__(self, here: CoordinatingNode, in_flight: RequestsInFlight) -> None:
+    def __init__(
+        self, here: CoordinatingNode, in_flight: RequestsInFlight, expiry: ExpiryGate
+    ) -> None:
+        self._expiry = expiry
         self._here = here
         self._in_flight = in_flight
         self._min_quorum = int(min(ConsistencyLevel)) if here.ring.dc_by_node else 0
@@ -37,7 +43,8 @@ class RequestValidator:
         here, limits = self._here, self._here.limits
         if self._in_flight.unanswered >= self._in_flight.backpressure_limit:
             return _backpressure_rejection(request, here.name, self._in_flight.unanswered)
-        if type(request) is ClientPut:  # `isinstance` is several times slower on a struct.
+        # `isinstance` is several times slower on a struct.
+        if type(request) is not ClientGet and type(request) is not ClientScan:
             letter, requested = "W", request.w
             if request.kind not in _PUT_KINDS:
                 return _invalid(request, f"unknown put kind {request.kind}")
@@ -48,6 +55,8 @@ class RequestValidator:
                 return _too_large(request, "value", len(request.value), bytes_max)
             if request.started_ms - now.wall_ms > here.timing.clock_skew_ms:
                 return _client_clock_ahead(request, now)
+            if type(request) is ClientExpiringPut and (failed := self._check_expiry(request)):
+                return failed
         else:
             letter, requested = "R", request.r
             if type(request) is ClientGet and request.repair not in _REPAIR_MODES:
@@ -63,6 +72,24 @@ class RequestValidator:
         if not self._min_quorum <= requested <= n:
             return _invalid(request, f"{letter} must be between 1 and N={n}, not {requested}")
         return None
+
+    def _check_expiry(self, request: ClientExpiringPut) -> Failed | None:
+        if request.value is None:
+            return _invalid(request, "a delete cannot have an expiry")
+        if not 0 < request.expires_ms <= EXPIRES_MS_MAX:
+            return _invalid(
+                request,
+                f"the expiry must be between 1 and {EXPIRES_MS_MAX}, not {request.expires_ms}",
+            )
+        if self._expiry.is_open:
+            return None
+        return Failed(
+            request.id,
+            FailureKind.UNAVAILABLE,
+            "expiry is not enabled yet: no report of support from "
+            f"{', '.join(self._expiry.waiting_for)}; nothing was stored",
+            "run `kvctl restart --all` to start every node with kvctl 0.4.0 or later",
+        )
 
 
 def _backpressure_rejection(request: AnyRequest, name: str, in_flight: int) -> Failed:

@@ -38,6 +38,7 @@ from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import (
     ClientAdmin,
     ClientDescribe,
+    ClientExpiringPut,
     ClientGet,
     ClientPut,
     ClientRequest,
@@ -150,6 +151,7 @@ class Node:
             self.outbox,
             self.admin,
             self.snapshot,
+            parts.membership.expiry,
         )
         handlers.register()
         return {
@@ -390,6 +392,8 @@ class Node:
                 puts.append(request)
             elif type(request) is ClientGet:
                 gets.append(request)
+            elif type(request) is ClientExpiringPut:
+                puts.append(request)
             else:
                 self.timers.poll_requested = True
                 self._on_client[type(request)](client, request, now)

@@ -61,7 +61,7 @@ class RequestParts:
         planner = planner_class(here.ring, here.liveness, here.quorum)
         self.tracer = here.tracer
         self.in_flight = RequestsInFlight(backpressure_limit=here.limits.requests_in_flight_max)
-        validator = RequestValidator(here, self.in_flight)
+        validator = RequestValidator(here, self.in_flight, membership.expiry)
         self.router = RequestRouter(
             here, identity, planner, validator, self.in_flight, membership.detector, rng
         )
@@ -109,7 +109,9 @@ class NodeParts:
         progress = StreamingProgress(replica, rebuild, handoff, cleanup)
         self.consensus = ConsensusCoordinator(identity, chain, storage, outbox, rng, progress)
         self.replica_service = ReplicaService(ring, replica, handoff, outbox, self.membership.clock)
-        self.tombstone_gc = TombstoneGC(config, ring, replica, liveness, outbox, rng)
+        self.tombstone_gc = TombstoneGC(
+            config, ring, replica, liveness, outbox, rng, self.membership.clock
+        )
         self.stale_disk_scrub = StaleDiskScrub(config, ring, replica, handoff, outbox)
         self.anti_entropy = AntiEntropyScheduler(
             config,

@@ -21,6 +21,7 @@ from typing import Any
 from kvctl_node.config import ClusterConfig
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.digest import DigestEntry, decode_digest
+from kvctl_node.membership.expiry_gate import ExpiryGate
 from kvctl_node.membership.failure_detector import FailureDetector
 from kvctl_node.membership.gossip import Gossip, is_newer
 from kvctl_node.membership.gossip_targets import SEEDS, ProbeOrder, choose_gossip_targets
@@ -82,6 +83,9 @@ class MembershipService:
         """The up, suspect or down state of each member."""
         self.clock = ClusterClock(skew_ms=timing.clock_skew_ms)
         """The wall-clock time that the members agree on."""
+        is_founder = identity.generation == 1 and not config.members_changed
+        self.expiry = ExpiryGate(storage, ring, is_founder=is_founder)
+        """Whether all members can store expiring versions."""
         self.is_cluster_clean = False
         """Whether no member holds a hint or a record that belongs on another node.
 
@@ -269,9 +273,9 @@ class MembershipService:
         own = self.gossip.own
         own.beat(now.monotonic_s)
         uuid = self._identity.storage_uuid
+        wall_ms, expiry = self.clock.wall_ms, self.expiry.report
         self._outbox.send(
-            sender,
-            PingAck(message.sequence, own.generation, own.heartbeat, uuid, self.clock.wall_ms),
+            sender, PingAck(message.sequence, own.generation, own.heartbeat, uuid, wall_ms, expiry)
         )
         self._apply_heartbeat(sender, message, now)
         if sender not in self.liveness.reachable:
@@ -288,6 +292,7 @@ class MembershipService:
             or sender not in self.detector.members
         ):
             return False
+        self.expiry.on_report(sender, message.expiry)
         if self.clock.on_ping_ack(sender, message.sequence, message.wall_ms, now):
             self._outbox.record("clock_corrected", by_ms=self.clock.correction_ms)
         self._apply_heartbeat(sender, message, now)

@@ -6,7 +6,7 @@ See `peer_messages` for the conventions that apply to all messages.
 from __future__ import annotations
 
 from enum import IntEnum
-from typing import Any, Final, final
+from typing import Any, ClassVar, Final, final
 
 import msgspec
 
@@ -44,7 +44,6 @@ class RepairMode(IntEnum):
 # ---------------------------------------------------------------- client → node
 
 
-@final
 class ClientPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
     """Write `value` to `key`. A nil value deletes the key by writing a tombstone."""
 
@@ -75,6 +74,21 @@ class ClientPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
     may_forward: bool = True
     """If false, the node either coordinates the write itself or rejects it, so the attempt cannot
     outlive that node."""
+    expires_ms: ClassVar[int | None] = None
+    """Not part of this message. Only a `ClientExpiringPut` has an expiry."""
+
+
+@final
+class ClientExpiringPut(ClientPut, tag=8):
+    """Write a value that expires. Added in 0.4.0.
+
+    Earlier nodes drop a frame that contains this message, whereas they would ignore an extra field
+    in `ClientPut` and keep the value forever.
+    """
+
+    expires_ms: int = 0  # type: ignore[misc]
+    """Unix time in milliseconds at which the value expires. It must be the same in all attempts
+    that may be applied. A restore takes the expiry of each version from its record instead."""
 
 
 @final
@@ -154,6 +168,7 @@ class ClientAdmin(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=7)
 
 ClientRequest = (
     ClientPut
+    | ClientExpiringPut
     | ClientGet
     | ClientScan
     | ClientDescribe
@@ -237,6 +252,8 @@ class Description(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=36
     centers: dict[str, str] = {}
     """Maps each node name to its data center. Empty in a single-data-center cluster. Added in
     0.3.0."""
+    expiry: bool = False
+    """Whether the node accepts `ClientExpiringPut`. Added in 0.4.0."""
 
 
 class StatusDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=37):

@@ -24,6 +24,7 @@ import msgspec
 
 from kvctl_node.protocol.client_messages import (
     MESSAGES_PER_FRAME_MAX,
+    ClientExpiringPut,
     ClientGet,
     ClientPut,
     Failed,
@@ -209,7 +210,7 @@ class Forward(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=72):
     """A client request, forwarded at most once to a node in the key's preference list."""
 
     id: int
-    request: ClientPut | ClientGet
+    request: ClientPut | ClientExpiringPut | ClientGet
     target_generation: int = 0
     """The receiver's generation as known to the sender, or 0 if it is unknown."""
 
@@ -231,6 +232,15 @@ class Ping(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=75):
     storage_uuid: str
 
 
+class ExpirySupport(IntEnum):
+    """A node's support for expiring versions (see `kvctl_node.membership.expiry_gate`)."""
+
+    UNSUPPORTED = 0
+    SUPPORTED = 1
+    ENABLED = 2
+    """Every member is known to support expiry."""
+
+
 class PingAck(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=76):
     """The direct response to the `Ping` with this sequence number."""
 
@@ -240,6 +250,8 @@ class PingAck(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=76):
     storage_uuid: str
     wall_ms: int
     """The sender's uncorrected wall-clock time (see `kvctl_node.membership.cluster_clock`)."""
+    expiry: int = 0
+    """The sender's `ExpirySupport`. Nodes up to release 0.3.0 omit it."""
 
 
 StateValue = bytes | int

@@ -24,6 +24,11 @@ therefore dropped only after every member has confirmed that no older copy remai
 * Each primary records a watermark for the newest tombstone that it may have reaped. The stale-disk
   scrub checks restored disks against it (`bootstrap.stale_disk_scrub`).
 
+Expired versions count as tombstones. The grace period then runs from the later of the last write
+and the last expiry, so a value written with an expiry in the past still outlives what it replaced.
+Reaping is the only irreversible effect of expiry, so every primary must confirm it by both its own
+clock and the cluster clock. The watermark is compared with write times only.
+
 The first replica of a partition is the initiator. An unreachable member at any step aborts the
 attempt.
 
@@ -38,8 +43,10 @@ from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple
 
 from kvctl_node.causality.dvvset import StoredObject, decode_object, is_deleted
+from kvctl_node.causality.expiry import last_expiry_ms, may_expire
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
+from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.peer_liveness import PeerLiveness
 from kvctl_node.ports import Instant, Position
 from kvctl_node.ports.outbox import Outbox, format_event_keys
@@ -66,10 +73,10 @@ class Tombstone(NamedTuple):
 
 
 def is_reapable(stored: StoredObject, now: Instant, grace_ms: int) -> bool:
-    """Return whether the object has only tombstones and its last write is past the grace period."""
-    if not stored.deleted or not stored.siblings:
+    """Return whether the object's last write and last expiry are both past the grace period."""
+    if not stored.siblings:
         return False
-    return now.wall_ms - newest_stamp_ms(stored.context) > grace_ms
+    return now.wall_ms - max(newest_stamp_ms(stored.context), last_expiry_ms(stored)) > grace_ms
 
 
 class TombstoneGC:
@@ -83,7 +90,9 @@ class TombstoneGC:
         liveness: PeerLiveness,
         outbox: Outbox,
         rng: random.Random,
+        clock: ClusterClock,
     ) -> None:
+        self._clock = clock
         self._config, self._timing = config.repair, config.timing
         self._ring = ring
         self._replica = replica
@@ -143,7 +152,7 @@ class TombstoneGC:
         for partition, key, record in page.entries:
             if (
                 self._ring.map.owners[partition][0] == self._ring.name
-                and is_deleted(record.content)
+                and (is_deleted(record.content) or may_expire(record.content))
                 and is_reapable(
                     decode_object(record.content), self._runner.now, self._config.reap_grace_ms
                 )
@@ -231,7 +240,16 @@ class TombstoneGC:
             return False
         if self._ring.name not in self._replicas_for(key):
             return record is None
-        return record is not None and record.digest == tombstone.digest and not record.hints
+        if record is None or record.digest != tombstone.digest or record.hints:
+            return False
+        return not may_expire(record.content) or self._has_expired(decode_object(record.content))
+
+    def _has_expired(self, stored: StoredObject) -> bool:
+        """Return whether all values expired a grace period ago, by the local and cluster clocks."""
+        clock = self._clock
+        now_ms = min(clock.wall_ms, clock.wall_ms + clock.correction_ms)
+        grace_ms = self._config.reap_grace_ms - 2 * self._timing.clock_skew_ms
+        return now_ms - last_expiry_ms(stored) > max(0, grace_ms)
 
     def _drop(self, tombstones: list[Tombstone], now: Instant) -> list[bool]:
         """Drop the tombstones by compare-and-delete, and return whether each one was dropped."""

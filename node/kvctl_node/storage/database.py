@@ -39,7 +39,7 @@ from kvctl_node.errors import (
     StorageFullError,
 )
 from kvctl_node.storage.disk.wal_tail import has_unreplayed_commits
-from kvctl_node.storage.migrations import FORMAT_VERSION
+from kvctl_node.storage.migrations import FORMAT_VERSION, READABLE_FORMATS
 
 PAGE_BYTES = 4096
 WAL_SUFFIX = "-wal"
@@ -105,7 +105,7 @@ class Database:
     """The only connection to `data.sqlite`."""
 
     def __init__(
-        self, path: Path, durability: str, formats: Collection[int] = (FORMAT_VERSION,)
+        self, path: Path, durability: str, formats: Collection[int] = READABLE_FORMATS
     ) -> None:
         """Open or create the database. `formats` lists the acceptable data formats.
 
@@ -170,13 +170,21 @@ class Database:
             self.connection.executescript(
                 f"BEGIN IMMEDIATE; {schema} PRAGMA user_version = {FORMAT_VERSION}; COMMIT;"
             )
+            self.format = FORMAT_VERSION
 
     def count_write(self, data_bytes: int) -> None:
         """Add a transaction of about `data_bytes` to the estimated size of the WAL."""
         self.uncheckpointed_bytes += data_bytes + TRANSACTION_OVERHEAD_BYTES
 
     def run_pending_statements(self) -> None:
-        """Execute the pending statements in order. The caller clears them after the commit."""
+        """Execute the pending statements in order. The caller clears them after the commit.
+
+        The first such transaction, which stores the node's identity, also raises an older format
+        number. A separate commit at startup would erase the evidence of a truncated WAL too early.
+        """
+        if self.format < FORMAT_VERSION:
+            self.execute(f"PRAGMA user_version = {FORMAT_VERSION}")
+            self.format = FORMAT_VERSION
         for sql, statements in groupby(self.pending_statements, key=itemgetter(0)):
             self.connection.executemany(sql, [values for _, values in statements])
 

@@ -8,6 +8,7 @@ import msgspec
 
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import ConfigError, FailureKind
+from kvctl_node.membership.expiry_gate import ExpiryGate
 from kvctl_node.ports import Instant
 from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.ports.outbox import Outbox
@@ -48,6 +49,7 @@ class AdminHandlers(msgspec.Struct, frozen=True):
     outbox: Outbox
     admin: AdminCommands
     snapshot: Callable[[Instant], NodeSnapshot]
+    expiry: ExpiryGate
 
     def register(self) -> None:
         """Register the hint and autoscaling commands."""
@@ -69,6 +71,7 @@ class AdminHandlers(msgspec.Struct, frozen=True):
                 (quorum.n, quorum.r, quorum.w, quorum.mode),
                 self.addresses.client_endpoints(self.ring.map.members),
                 dict(self.ring.dc_by_node),
+                self.expiry.is_open,
             ),
         )
 

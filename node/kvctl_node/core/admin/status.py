@@ -63,6 +63,7 @@ def build_snapshot(
     """Return a snapshot of the node's identity, ring, quorum, peers and storage statistics."""
     identity, storage, liveness = replica.identity, replica.storage, membership.liveness
     stats = storage.stats()
+    conflicts = replica.conflicts.counts_by_replica_set(ring.map, now.wall_ms)
     return NodeSnapshot(
         name=ring.name,
         pid=identity.pid,
@@ -86,8 +87,8 @@ def build_snapshot(
         },
         keys=replica.merkle.key_estimate(range(ring.map.partitions), stats.keys_estimate),
         hints=handoff.count,
-        conflicts=len(replica.conflicted),
-        conflicts_of=replica.conflicts.counts_by_replica_set(ring.map),
+        conflicts=sum(conflicts.values()),
+        conflicts_of=conflicts,
         in_flight=in_flight,
         stale_requests=stale_requests,
         clock_correction_ms=membership.clock.correction_ms,

@@ -20,6 +20,7 @@ from kvctl_node.causality.dvvset import (
     compute_digest,
     decode_objects,
     encode_object,
+    make_tail,
 )
 from kvctl_node.causality.idempotency import (
     IdempotencyLog,
@@ -48,7 +49,14 @@ def mint_new(
     dot = Dot(actor, 1)
     context = EMPTY_CONTEXT.with_dot(*dot, stamp_ms)
     objects = [
-        StoredObject(context, (Sibling(actor, 1, put.value, put.client, put.sequence),))
+        StoredObject(
+            context,
+            (
+                Sibling(actor, 1, put.value, put.client, put.sequence)
+                if put.expires_ms is None
+                else _first_expiring_version(actor, put),
+            ),
+        )
         for put in requests
     ]
     contents = list(map(encode_object, objects))
@@ -65,6 +73,11 @@ def mint_new(
     ]
     replica.store_new(placed, records, objects)
     return [MintedVersion(record, dot, 1, context) for record in records]
+
+
+def _first_expiring_version(actor: str, put: ClientPut) -> Sibling:
+    tail = make_tail(0, put.expires_ms)
+    return Sibling(actor, 1, put.value, put.client, put.sequence, tail=tail)
 
 
 def apply_new(

@@ -7,21 +7,30 @@ same keys, however, so the highest count among them is the number of conflicted 
 The storage engine persists the list of keys, so startup does not need to read any records. Data
 written before the list existed must be scanned once, which happens during the first Merkle tree
 build.
+
+The list does not depend on the clock, so it includes keys whose conflict has ended because versions
+expired. Counts exclude those keys. After a restart, the first counts read the listed records to
+find out when their conflicts end.
 """
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable
 from typing import Final
 
 from kvctl_node.causality.dvvset import StoredObject, decode_object
+from kvctl_node.causality.expiry import conflict_ends_ms, may_expire
+from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import StorageEngine, StoredEntry
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.partitioner import partition_of
 
 SCAN_COMPLETE: Final = "conflicts_counted"
+READS_PER_COUNT_MAX: Final = 256
+"""The most records that one count reads, so that a status request cannot stall the node."""
 
 
 class ConflictTracker:
@@ -34,6 +43,10 @@ class ConflictTracker:
         self._outbox = outbox
         self._counts = Counter(partition_of(key, partitions) for key in self.keys)
         self._is_complete = storage.metadata(SCAN_COMPLETE) is not None
+        self._ends_ms: dict[bytes, tuple[float, int]] = {}
+        """The end time and partition of each conflict that expiry will end."""
+        self._unread = sorted(self.keys)
+        """The keys that were listed at startup and whose end time has not been read yet."""
 
     def update(self, key: bytes, stored: StoredObject) -> None:
         """Update a key's conflict state from its new object, and log any change.
@@ -41,6 +54,10 @@ class ConflictTracker:
         Two tombstones are not a conflict, and neither are two dots of the same request.
         """
         siblings = len(stored.versions)
+        if siblings > 1:
+            self._note_end(key, stored)
+        elif self._ends_ms:
+            self._ends_ms.pop(key, None)
         if (siblings > 1) == (key in self.keys):
             return
         self._set_conflicted(key, conflicted=siblings > 1)
@@ -67,9 +84,33 @@ class ConflictTracker:
         self._storage.note_conflict(key, conflicted=conflicted)
         self._counts[partition_of(key, self._partitions)] += 1 if conflicted else -1
 
-    def counts_by_replica_set(self, ring: PartitionMap) -> dict[str, int]:
-        """Return the conflict count per replica set, keyed by its sorted, space-separated names."""
+    def _note_end(self, key: bytes, stored: StoredObject) -> None:
+        ends_ms = conflict_ends_ms(stored)
+        if ends_ms == math.inf:
+            self._ends_ms.pop(key, None)
+        else:
+            self._ends_ms[key] = (ends_ms, partition_of(key, self._partitions))
+
+    def _read_end_times(self) -> None:
+        for _ in range(min(len(self._unread), READS_PER_COUNT_MAX)):
+            key = self._unread.pop()
+            try:
+                record = self._storage.get(partition_of(key, self._partitions), key)
+            except CorruptRecordError:
+                continue  # Repair replaces the record, which calls `update`.
+            if record is not None and may_expire(record.content):
+                self.update(key, decode_object(record.content))
+
+    def counts_by_replica_set(self, ring: PartitionMap, now_ms: int = 0) -> dict[str, int]:
+        """Return the conflict count per replica set, keyed by its sorted, space-separated names.
+
+        Conflicts that expiry has ended by `now_ms` are not counted.
+        """
+        self._read_end_times()
+        ended = Counter(
+            partition for ends_ms, partition in self._ends_ms.values() if ends_ms <= now_ms
+        )
         groups: Counter[str] = Counter()
         for partition, count in self._counts.items():
-            groups[" ".join(sorted(ring.owners_of(partition)))] += count
+            groups[" ".join(sorted(ring.owners_of(partition)))] += count - ended[partition]
         return {names: count for names, count in groups.items() if count > 0}

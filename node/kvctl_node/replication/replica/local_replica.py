@@ -23,6 +23,7 @@ from kvctl_node.causality.dvvset import (
     merge_objects,
     put_version,
 )
+from kvctl_node.causality.expiry import count_versions, cover_expired
 from kvctl_node.causality.idempotency import (
     HARD_CAP_FACTOR,
     PER_CLIENT,
@@ -59,7 +60,7 @@ class MintedVersion(msgspec.Struct, frozen=True, gc=False):
     record: Record
     dot: Dot
     versions: int
-    """The record's `StoredObject.version_count`."""
+    """The number of versions to report to the writer (see `count_versions`)."""
     answer: CausalContext
     """The causal context for the client: the versions that the put superseded, plus the new dot."""
     base: Record = NO_RECORD
@@ -180,7 +181,7 @@ class Replica:
 
         If `seen` is None, the put supersedes everything in the local record. Raise
         `OverloadedError` without storing anything if the siblings would exceed the count or size
-        limit.
+        limit even without those that have expired.
         """
         return self._mint_on(
             self.read_for_update(partition, put.key), partition, put, seen, stamp_ms
@@ -205,11 +206,20 @@ class Replica:
             stamp_ms=stamp_ms,
             request=(put.client, put.sequence),
             attempt=put.attempt,
+            expires_ms=put.expires_ms,
         )
         if len(minted.siblings) > 1:
             minted = drop_superseded_attempts(minted, decode_idempotency_log(base.recent).applied)
         if len(minted.siblings) > 1:
-            self._check_limits(len(minted.siblings), len(encode_object(minted)))
+            try:
+                self._check_limits(len(minted.siblings), len(encode_object(minted)))
+            except OverloadedError:
+                # Make room by also superseding the versions that have expired on every node.
+                assert seen is not None, "a put that supersedes everything leaves no siblings"
+                wider = cover_expired(seen, stored, stamp_ms - self._timing.clock_skew_ms - 1)
+                if wider == seen:
+                    raise
+                return self._mint_on(local, partition, put, wider, stamp_ms)
         if len(minted.context.vector) > self.limits.clock_entries:
             minted = self._prune_clock(key, minted, actor, base.digest)
         if seen is None or seen is stored.context:
@@ -254,9 +264,8 @@ class Replica:
             len(requests.applied) >= PER_CLIENT
             or len(minted.context.vector) >= self.limits.clock_entries
         )
-        return MintedVersion(
-            record, write.dot, minted.version_count, client_context, base, may_shrink
-        )
+        versions = count_versions(minted, stamp_ms)
+        return MintedVersion(record, write.dot, versions, client_context, base, may_shrink)
 
     def _add_idempotency_record(
         self, key: bytes, recent: bytes, write: Sibling, stamp_ms: int

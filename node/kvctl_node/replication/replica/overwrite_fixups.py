@@ -21,6 +21,7 @@ from kvctl_node.causality.dvvset import (
     merge_objects,
     replace_version,
 )
+from kvctl_node.causality.expiry import count_versions
 from kvctl_node.causality.idempotency import decode_idempotency_log, encode_idempotency_log
 from kvctl_node.ports import Instant, Record
 from kvctl_node.replication.replica.local_replica import MintedVersion, Replica
@@ -61,6 +62,7 @@ def retract_version(
     *,
     applied: Dot,
     given: CausalContext,
+    now_ms: int,
 ) -> MintedVersion | None:
     """Retract the version at `dot`, because `known` shows that its request was already applied.
 
@@ -88,7 +90,7 @@ def retract_version(
     record = structs.replace(local, content=content, digest=compute_digest(content))
     replica.store(partition, key, local, record, remaining)
     client_context = given.with_dot(applied.actor, applied.counter, 0)
-    return MintedVersion(record, applied, remaining.version_count, client_context)
+    return MintedVersion(record, applied, count_versions(remaining, now_ms), client_context)
 
 
 def pin_idempotency_record(

@@ -32,7 +32,7 @@ from kvctl_node.storage.disk.wal_tail import read_frames
 from kvctl_node.storage.hint_queues import SqliteHintQueues
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.metadata import Metadata
-from kvctl_node.storage.migrations import FORMAT_VERSION, v4
+from kvctl_node.storage.migrations import FORMAT_VERSION, READABLE_FORMATS, v4
 from kvctl_node.storage.migrations.v5_hints import (
     HintChanges,
     LegacyHint,
@@ -83,8 +83,8 @@ def _read_format_from_wal(path: Path) -> int:
 
 
 def needs_migration(version: int) -> bool:
-    """Return whether `version` is an earlier data format that can be migrated."""
-    return v4.SOURCE_FORMAT <= version < FORMAT_VERSION
+    """Return whether `version` is an earlier data format that must be rewritten."""
+    return v4.SOURCE_FORMAT <= version < min(READABLE_FORMATS)
 
 
 def data_bytes(home: Path) -> int:
@@ -111,7 +111,7 @@ def run_migration(
             formats = range(v4.SOURCE_FORMAT, FORMAT_VERSION + 1)
             with closing(Database(home / DATABASE_FILE, "fsync", formats)) as database:
                 # An interrupted migration may have committed only to the write-ahead log.
-                if database.format < FORMAT_VERSION:
+                if needs_migration(database.format):
                     _Migration(home, database, on_progress).run(
                         owner, last_write_ms - reap_grace_ms
                     )
