@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 import kvctl
-from kvctl.cli.commands.help import man_page
 from kvctl.cli.registry import COMMANDS
 from kvctl.dashboard.keymap import GLOBAL_KEYS
 from kvctl.manual.catalog import (
@@ -19,6 +18,7 @@ from kvctl.manual.catalog import (
     topic_text,
     topics,
 )
+from kvctl.manual.man import man_page
 from kvctl_node.errors import InvalidRequestError
 from tests.unit.manual.generated import ROOT, SECTIONS, with_tables
 
