@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from kvctl.cluster.monitoring.models import ClusterStatus, UpReport
     from kvctl.cluster.repair_sessions import Rows
     from kvctl.engine.protocols import KeyValueClient, Membership, NodeLogs, Ring
-    from kvctl.schemas.cluster import DownDocument
-    from kvctl.schemas.replication import HintsDocument
+    from kvctl.schemas.cluster import BeliefDocument, DownDocument
+    from kvctl.schemas.replication import HintFilesDocument, HintsDocument
     from kvctl_node.config import ClusterConfig
     from kvctl_node.protocol.admin_messages import ComparisonRow
     from kvctl_node.protocol.link_fault import LinkFault
@@ -107,7 +107,7 @@ class Engine(ABC):
         """Return a snapshot of the token ring."""
         raise self._missing(Capability.RING)
 
-    def gossip(self) -> Mapping[str, Mapping[str, MemberBelief]]:
+    def gossip(self) -> Mapping[str, Mapping[str, MemberBelief | BeliefDocument]]:
         """Return each responding node's view of its peers.
 
         Raises `ClusterUnreachableError` if no node responds.
@@ -196,7 +196,7 @@ class Engine(ABC):
 
     # ------------------------------------------------------------------ replication
 
-    def hints(self) -> HintsDocument:
+    def hints(self) -> HintsDocument | HintFilesDocument:
         """Return the hints that are pending on each node."""
         raise self._missing(Capability.HINTS)
 

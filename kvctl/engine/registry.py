@@ -19,7 +19,7 @@ from kvctl_node.errors import ConfigError, StoreError
 DEFAULT_ENGINE = "builtin"
 LOCAL_ENGINES = {DEFAULT_ENGINE: "kvctl.engine.builtin:BuiltinEngine"}
 """The engines that run named clusters on this host, as `module:factory` by engine name."""
-URL_ENGINES: dict[str, str] = {}
+URL_ENGINES = {"cassandra": "kvctl.cassandra.engine:CassandraEngine"}
 """The engines that connect to existing clusters, as `module:factory` by URL scheme."""
 
 

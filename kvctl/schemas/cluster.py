@@ -30,7 +30,7 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class NodeDocument(Placement, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """The status of one node. The counts are null if the node did not respond."""
+    """The status of one node. A count is null if the node did not respond or cannot report it."""
 
     id: str
     """Node name."""
@@ -41,7 +41,7 @@ class NodeDocument(Placement, frozen=True, omit_defaults=True, forbid_unknown_fi
     responding), `paused`, `stopped` (shut down on request) or `dead` (should be running but is
     not)."""
     pid: int | None
-    """Process ID, or null if the node is not running."""
+    """Process ID, or null if the node is not running or kvctl did not start it."""
     share: float
     """Fraction of all virtual nodes that this node owns, from 0 to 1."""
     keys: int | None
@@ -59,13 +59,14 @@ class StatusDocument(Document, kw_only=True):
 
     cluster: str
     quorum: QuorumConfig
-    epoch: int
-    """Topology epoch, which increases with each step of a membership change."""
+    epoch: int | None
+    """Topology epoch, which increases with each step of a membership change. Null on Cassandra."""
     nodes: tuple[NodeDocument, ...]
     faults: tuple[str, ...] = ()
     """IDs of the active injected faults."""
     missing: tuple[str, ...] = ()
-    """Sidecar processes (`gateway`, `autoscale`) that should be running but are not."""
+    """Sidecar processes (`gateway`, `http-gateway`, `autoscale`) that should be running but are
+    not."""
 
 
 class BeliefDocument(Document, kw_only=True):
@@ -87,7 +88,9 @@ class BeliefDocument(Document, kw_only=True):
     """Nodes that report the member as unresponsive."""
 
     @classmethod
-    def from_liveness(cls, belief: MemberBelief) -> BeliefDocument:
+    def from_liveness(cls, belief: MemberBelief | BeliefDocument) -> BeliefDocument:
+        if isinstance(belief, BeliefDocument):
+            return belief
         if belief.state == "left":
             return cls(state="left", generation=belief.generation)
         return convert(belief, cls, from_attributes=True)
@@ -119,8 +122,8 @@ class OwnerDocument(Document):
 class RingDocument(Document):
     """The output of `kvctl ring`."""
 
-    epoch: int
-    """Topology epoch, which increases with each step of a membership change."""
+    epoch: int | None
+    """Topology epoch, which increases with each step of a membership change. Null on Cassandra."""
     hash: str
     """Hexadecimal hash that identifies this version of the ring."""
     partitions: int
@@ -155,6 +158,8 @@ class PlaceDocument(Document, kw_only=True):
     """Nodes assumed to be unreachable. Present only with `--without`."""
     slots: list[SlotDocument] | UnsetType = UNSET
     """The node that would serve in place of each primary replica. Present only with `--without`."""
+    token: str | UnsetType = UNSET
+    """The key's token as a decimal string. Present only on Cassandra."""
 
 
 class BlockedBy(Document):
@@ -241,16 +246,23 @@ class PlanDocument(Document, kw_only=True):
         )
 
 
-class GatewayDocument(Document):
-    """The state of the Redis gateway, as printed by `kvctl gateway`."""
+class GatewayState(Document):
+    """The state of one gateway."""
 
     running: bool
     port: int | None
-    """Port that Redis clients connect to, or null if no gateway is configured."""
+    """Port that clients connect to, or null if the gateway is not enabled."""
     password: bool
-    """Whether the gateway requires a password."""
+    """Whether the gateway requires a password or, for HTTP, a token."""
     pid: int | None
     """Process ID, or null if the gateway is not running."""
+
+
+class GatewayDocument(GatewayState):
+    """The output of `kvctl gateway`: the state of the named gateway, by default the Redis one."""
+
+    http: GatewayState | UnsetType = UNSET
+    """State of the HTTP gateway. Present only if it is enabled and no gateway was named."""
 
 
 class UpDocument(Document, kw_only=True):

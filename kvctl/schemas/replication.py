@@ -23,6 +23,34 @@ class HintsDocument(Document, kw_only=True):
     """Nodes that did not respond. Their hints are not included."""
 
 
+class HintFilesRow(Document, kw_only=True):
+    """The hints that a Cassandra node stores for one target."""
+
+    holder: str
+    """The node that stores the hints."""
+    target: str
+    """The node that the hints are for."""
+    count: None = None
+    """Always null, because Cassandra counts hint files rather than hints."""
+    files: int
+    """Number of hint files. A file holds any number of hints."""
+    oldest_ms: int
+    """Age of the oldest file in milliseconds."""
+
+
+class HintFilesDocument(Document, kw_only=True):
+    """The output of `kvctl hints` on Cassandra."""
+
+    total: int | None
+    """0 if no hints are pending, and otherwise null, because their number is unknown."""
+    queues: tuple[HintFilesRow, ...]
+    """Pending hints, with one entry per pair of storing node and target."""
+    dropped: None = None
+    """Always null, because Cassandra does not report discarded hints over CQL."""
+    silent: tuple[str, ...] = ()
+    """Nodes that did not respond. Their hints are not included."""
+
+
 class RepairDocument(Document):
     """The output of `kvctl repair`."""
 

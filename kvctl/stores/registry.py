@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from importlib import import_module
 from importlib.util import find_spec
 
 from kvctl.stores.etcd import EtcdTarget
 from kvctl.stores.target import DEFAULT_OPTIONS, RequestOptions, Target
-from kvctl.stores.url import StoreUrl, parse_url
+from kvctl.stores.url import parse_url
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -24,27 +25,34 @@ def open_target(text: str, options: RequestOptions = DEFAULT_OPTIONS) -> Target:
         )
     if url.scheme == "etcd":
         return EtcdTarget(url)
-    if find_spec(url.scheme) is None:
-        raise InvalidRequestError(
-            f"the {url.scheme} client library is not installed",
-            hint="run `pip install 'kvctl[targets]'`",
-        )
     if url.scheme == "redis":
+        _require_library("redis")
         from kvctl.stores.redis import RedisTarget  # noqa: PLC0415 - may not be installed
 
         return RedisTarget(url)
-    return _open_cassandra(url, options)
+    require_cassandra_driver()
+    from kvctl.stores.cassandra.target import CassandraTarget  # noqa: PLC0415
+
+    return CassandraTarget(url, options)
 
 
-def _open_cassandra(url: StoreUrl, options: RequestOptions) -> Target:
-    """Import the optional driver, which selects its event loop on import, and connect."""
+def _require_library(name: str) -> None:
+    if find_spec(name) is None:
+        raise InvalidRequestError(
+            f"the {name} client library is not installed",
+            hint="run `pip install 'kvctl[targets]'`",
+        )
+
+
+def require_cassandra_driver() -> None:
+    """Import the optional driver, which selects its event loop. Raise `InvalidRequestError`."""
+    _require_library("cassandra")
     from cassandra import DependencyException  # noqa: PLC0415
 
     try:
-        from kvctl.stores.cassandra import target  # noqa: PLC0415
+        import_module("kvctl.stores.cassandra.target")
     except DependencyException as error:
         raise InvalidRequestError(
             "the Cassandra driver has no event loop: neither libev nor asyncore is available",
             hint="run `pip install pyasyncore`",
         ) from error
-    return target.CassandraTarget(url, options)

@@ -10,6 +10,7 @@ from kvctl.check.guarantees import Guarantee
 from kvctl.stores.base import Store
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl_node.config import QuorumConfig
+from kvctl_node.config.data_centers import Quorum
 
 FaultLifecycle = Iterator[int]
 """A generator that manages one fault, much like a pytest fixture.
@@ -30,8 +31,8 @@ QUORUM_GUARANTEES = frozenset({Guarantee.RECENCY, Guarantee.READ_YOUR_WRITES})
 class RequestOptions(NamedTuple):
     """Settings for all requests to a store with tunable consistency. None selects the default."""
 
-    r: int | None = None
-    w: int | None = None
+    r: Quorum | None = None
+    w: Quorum | None = None
     level: str | None = None
     """The consistency level: local, quorum or each."""
     dc: str | None = None

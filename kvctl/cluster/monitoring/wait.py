@@ -90,6 +90,12 @@ def timeout_hint(text: str, missing: str) -> str:
     return "increase --timeout, or check `kvctl status` and `kvctl faults` for the cause"
 
 
+def parse_seen(text: str) -> tuple[str, str] | None:
+    """Return the member and state in a `seen` condition, or None for any other text."""
+    matched = _SEEN.match(text.strip())
+    return (matched[1], matched[2]) if matched else None
+
+
 def parse_condition(text: str, names: tuple[str, ...]) -> Condition:
     """Return the condition that `text` describes. Raises `InvalidRequestError`."""
     stripped = text.strip()

@@ -41,6 +41,7 @@ from cassandra.policies import (
     ConstantReconnectionPolicy,
     ConstantSpeculativeExecutionPolicy,
     DCAwareRoundRobinPolicy,
+    HostDistance,
     RetryPolicy,
     TokenAwarePolicy,
 )
@@ -66,13 +67,21 @@ DRIVER_ERRORS = (NoHostAvailable, DriverException, ErrorMessage, ConnectionExcep
 logging.getLogger("cassandra").addHandler(logging.NullHandler())  # Failures surface as exceptions.
 
 
-def open_session(url: StoreUrl, options: RequestOptions) -> Session:
+def open_session(
+    url: StoreUrl,
+    options: RequestOptions,
+    *,
+    all_dcs: bool = False,
+    connect_timeout_s: float = CONNECT_TIMEOUT_S,
+) -> Session:
     """Connect and return a session. Shut down its `cluster` to close it.
+
+    With `all_dcs`, the session also connects to the nodes of other data centers.
 
     Raise `UnavailableError` if connecting fails, or `InvalidRequestError` for an unknown data
     center.
     """
-    cluster = _build_cluster(url, options)
+    cluster = _build_cluster(url, options, all_dcs, connect_timeout_s)
     try:
         return cluster.connect()
     except (*DRIVER_ERRORS, OSError) as error:
@@ -86,13 +95,15 @@ def open_session(url: StoreUrl, options: RequestOptions) -> Session:
         raise connection_error(error) from error
 
 
-def _build_cluster(url: StoreUrl, options: RequestOptions) -> Cluster:
+def _build_cluster(
+    url: StoreUrl, options: RequestOptions, all_dcs: bool, connect_timeout_s: float
+) -> Cluster:
     """Return a configured driver `Cluster` that is not connected yet."""
     credentials = load_credentials(url)
     addresses = [split_server(server) for server in url.servers]
     timeout_s = options.timeout_s or REQUEST_TIMEOUT_S
     profile = ExecutionProfile(
-        load_balancing_policy=routing_policy(options.dc or ""),
+        load_balancing_policy=routing_policy(options.dc or "", all_dcs=all_dcs),
         retry_policy=NextHostRetryPolicy(),
         request_timeout=timeout_s,
         speculative_execution_policy=ConstantSpeculativeExecutionPolicy(
@@ -107,8 +118,8 @@ def _build_cluster(url: StoreUrl, options: RequestOptions) -> Cluster:
             port=addresses[0][1],
             auth_provider=PlainTextAuthProvider(*credentials) if credentials else None,
             ssl_context=load_tls_context(url),
-            connect_timeout=CONNECT_TIMEOUT_S,
-            control_connection_timeout=CONNECT_TIMEOUT_S,
+            connect_timeout=connect_timeout_s,
+            control_connection_timeout=connect_timeout_s,
             reconnection_policy=ConstantReconnectionPolicy(RECONNECT_S, max_attempts=None),
             execution_profiles={EXEC_PROFILE_DEFAULT: profile},
         )
@@ -136,9 +147,17 @@ class RandomReplicaPolicy(TokenAwarePolicy):  # type: ignore[misc]  # the driver
         return iter(sorted(hosts, key=replicas.__contains__, reverse=True))
 
 
-def routing_policy(dc: str) -> RandomReplicaPolicy:
+class AllDataCentersPolicy(DCAwareRoundRobinPolicy):  # type: ignore[misc]  # the driver has no types
+    """Route requests to the local data center, but connect to all nodes so each can be queried."""
+
+    def distance(self, host: Any) -> Any:
+        is_local = super().distance(host) == HostDistance.LOCAL
+        return HostDistance.LOCAL if is_local else HostDistance.REMOTE
+
+
+def routing_policy(dc: str, *, all_dcs: bool = False) -> RandomReplicaPolicy:
     """Return the routing policy for a data center, or for that of the contact point if empty."""
-    return RandomReplicaPolicy(DCAwareRoundRobinPolicy(dc))
+    return RandomReplicaPolicy((AllDataCentersPolicy if all_dcs else DCAwareRoundRobinPolicy)(dc))
 
 
 def apply_schema(session: Session, statements: Sequence[str]) -> None:

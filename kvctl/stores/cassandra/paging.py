@@ -55,7 +55,7 @@ class PageSize:
         return self._single_row_failures < SINGLE_ROW_ATTEMPTS
 
 
-def scan(session: Session, statement: PreparedStatement) -> Iterator[Row]:
+def scan(session: Session, statement: PreparedStatement, host: Any = None) -> Iterator[Row]:
     """Yield every row that `statement` selects. Raise `StoreError` if a page cannot be read."""
     size, position = PageSize(), None
     while True:
@@ -64,7 +64,9 @@ def scan(session: Session, statement: PreparedStatement) -> Iterator[Row]:
         # A page that overwhelms one server must not be sent unchanged to the others.
         bound.retry_policy = FallthroughRetryPolicy()
         bound.is_idempotent = False
-        future = session.execute_async(bound, timeout=PAGE_TIMEOUT_S, paging_state=position)
+        future = session.execute_async(
+            bound, timeout=PAGE_TIMEOUT_S, paging_state=position, host=host
+        )
         try:
             result = wait_for_result(future, writes=False)
         except UnavailableError as error:

@@ -56,7 +56,7 @@ def missing_definition(metadata: Metadata, keyspace: str) -> list[str]:
     statements = []
     existing = metadata.keyspaces.get(keyspace)
     if existing is None:
-        factors = sorted(_default_factors(metadata).items())
+        factors = sorted(default_factors(metadata).items())
         options = "".join(f", {protect_value(name)}: {factor}" for name, factor in factors)
         statements.append(
             f"CREATE KEYSPACE IF NOT EXISTS {protect_name(keyspace)} "
@@ -82,7 +82,7 @@ def replication_factor(metadata: Metadata, keyspace: str) -> int:
     """
     existing = metadata.keyspaces.get(keyspace)
     if existing is None:
-        return sum(_default_factors(metadata).values())
+        return sum(default_factors(metadata).values())
     strategy = existing.replication_strategy
     by_data_center = getattr(strategy, "dc_replication_factors", {})
     factor = int(sum(by_data_center.values()) or getattr(strategy, "replication_factor", 0))
@@ -93,7 +93,8 @@ def replication_factor(metadata: Metadata, keyspace: str) -> int:
     return factor
 
 
-def _default_factors(metadata: Metadata) -> dict[str, int]:
+def default_factors(metadata: Metadata) -> dict[str, int]:
+    """Return the replication factor of a new keyspace in each data center."""
     return dict(default_dc_replicas([host.datacenter for host in metadata.all_hosts()]))
 
 

@@ -35,7 +35,7 @@ from kvctl.stores.target import (
 from kvctl.stores.url import StoreUrl
 from kvctl.text.durations import parse_duration
 from kvctl_node.config import QuorumConfig
-from kvctl_node.config.data_centers import majority
+from kvctl_node.config.data_centers import Quorum, majority, quorum_size
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 CONSISTENCY_LEVELS = {"local": "LOCAL_QUORUM", "quorum": "QUORUM", "each": "EACH_QUORUM"}
@@ -199,13 +199,16 @@ def resolve_levels(options: RequestOptions, replicas: int) -> Levels:
             raise InvalidRequestError("--level cannot be used with -r or -w")
         name = CONSISTENCY_LEVELS[options.level]
         return Levels(name, name, quorum, quorum)
-    read = "QUORUM" if options.r is None else _level_for_count("-r", options.r, replicas)
-    write = "QUORUM" if options.w is None else _level_for_count("-w", options.w, replicas)
-    return Levels(read, write, options.r or quorum, options.w or quorum)
+    read = "QUORUM" if options.r is None else level_for_quorum("-r", options.r, replicas)
+    write = "QUORUM" if options.w is None else level_for_quorum("-w", options.w, replicas)
+    r, w = (quorum_size(given or quorum, replicas) for given in (options.r, options.w))
+    return Levels(read, write, r, w)
 
 
-def _level_for_count(option: str, count: int, replicas: int) -> str:
-    """Return the consistency level that waits for `count` replicas."""
+def level_for_quorum(option: str, count: Quorum, replicas: int) -> str:
+    """Return the consistency level with the given name, or that waits for `count` replicas."""
+    if isinstance(count, str):
+        return count.upper()
     names = {1: "ONE", 2: "TWO", 3: "THREE"}
     names = {number: name for number, name in names.items() if number <= replicas}
     names = {majority(replicas): "QUORUM", replicas: "ALL", **names}

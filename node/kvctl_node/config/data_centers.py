@@ -22,6 +22,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from enum import IntEnum
+from typing import Literal
 
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
@@ -52,6 +53,20 @@ class ConsistencyLevel(IntEnum):
 
 
 CONSISTENCY_LEVELS = tuple(level.name.lower() for level in ConsistencyLevel)
+
+
+Quorum = int | Literal["one", "quorum", "all"]
+"""A read or write quorum: a number of replicas, or the name of one."""
+QUORUM_NAMES = ("one", "quorum", "all")
+
+
+def quorum_size(quorum: Quorum, n: int) -> int:
+    """Return the number of replicas that a quorum name stands for. Other values pass through."""
+    if quorum == "one":
+        return 1
+    if quorum == "quorum":
+        return majority(n)
+    return n if quorum == "all" else quorum
 
 
 def majority(n: int) -> int:

@@ -1,0 +1,129 @@
+"""The conditions of `kvctl wait` on Cassandra. Each returns why it is unmet, or "" if it holds.
+
+`converged` is not among them, because CQL cannot compare replicas without repairing them.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING
+
+from kvctl.cassandra.reports import require_table
+from kvctl.cassandra.snapshot import ClusterSnapshot
+from kvctl.cluster.monitoring.wait import parse_condition, parse_seen
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
+from kvctl.text.plural import pluralize
+
+if TYPE_CHECKING:
+    from kvctl.cassandra.inspection import Inspector
+
+POLL_INTERVAL_S = 0.5
+
+Condition = Callable[[ClusterSnapshot], str]
+
+
+def wait_for(inspector: Inspector, text: str, *, timeout_s: float) -> float:
+    """Poll until the condition holds, even if no node is up at first, and return the seconds.
+
+    Raises `InvalidRequestError` for an invalid condition, and `WaitTimeoutError` with the reason
+    that it was unmet.
+    """
+    condition = _parse(text)
+    started_s = time.monotonic()
+    met_since_s: float | None = None
+    while True:
+        try:
+            missing = condition(inspector.snapshot(activity=False))
+            if not missing and condition is check_ready:
+                # A node resumes gossip with a peer shortly before it marks the peer up.
+                missing = condition(inspector.snapshot(activity=False, probe_all=True))
+        except ClusterUnreachableError as error:
+            missing = error.message
+        now_s = time.monotonic()
+        met_since_s = None if missing else met_since_s or now_s
+        if met_since_s is not None and condition is check_no_hints:
+            flush_s = inspector.hint_flush_s()
+            if now_s - met_since_s < flush_s:
+                missing = f"nodes can buffer new hints for {flush_s:g}s before listing them"
+        if not missing:
+            return now_s - started_s
+        if now_s - started_s >= timeout_s:
+            raise WaitTimeoutError(
+                f"timed out after {timeout_s:g}s waiting for {text.strip()!r}: {missing}",
+                hint="increase --timeout, or check `kvctl status` and `kvctl gossip` for the cause",
+            )
+        time.sleep(POLL_INTERVAL_S)
+
+
+def _parse(text: str) -> Condition:
+    if seen := parse_seen(text):
+        parse_condition(text, seen[:1])  # The name is checked once the nodes are known.
+        return partial(check_seen, text)
+    parse_condition(text, ())
+    if text.strip() == "converged":
+        raise UnsupportedError(
+            "cannot wait for 'converged': Cassandra does not support comparing replicas over CQL",
+            hint="use `kvctl wait ready` and `kvctl wait hints=0`",
+        )
+    return {"ready": check_ready, "noticed": check_noticed}.get(text.strip(), check_no_hints)
+
+
+def _describe_unresponsive(snapshot: ClusterSnapshot) -> str:
+    silent = [name for name, node in snapshot.nodes.items() if not node.responded]
+    return f"no response from {', '.join(silent)}" if silent else ""
+
+
+def check_ready(snapshot: ClusterSnapshot) -> str:
+    """Check that every node responds and considers every other node up."""
+    if missing := _describe_unresponsive(snapshot):
+        return missing
+    require_table(snapshot, "gossip")
+    for name, node in snapshot.nodes.items():
+        for peer in snapshot.nodes:
+            view = (node.gossip or {}).get(peer)
+            if view is None or view.liveness != "up":
+                return f"{name} cannot reach {peer}"
+    return ""
+
+
+def check_no_hints(snapshot: ClusterSnapshot) -> str:
+    """Check that every node responds and has no hint files."""
+    if missing := _describe_unresponsive(snapshot):
+        return missing
+    require_table(snapshot, "hints")
+    for name, node in snapshot.nodes.items():
+        if node.hints is None:
+            return f"{name} does not report its hints"
+        for hints in node.hints:
+            return f"{name} has {pluralize(hints.files, 'hint file')} for {hints.target}"
+    return ""
+
+
+def check_noticed(snapshot: ClusterSnapshot) -> str:
+    """Check that each node has marked down every peer that it has lost contact with."""
+    require_table(snapshot, "gossip")
+    for name, node in snapshot.nodes.items():
+        for peer, view in (node.gossip or {}).items():
+            if view.liveness == "suspect":
+                return f"{name} has not marked {peer} down yet"
+    return ""
+
+
+def check_seen(text: str, snapshot: ClusterSnapshot) -> str:
+    """Check that every other responding node has the state that `text` gives for a member."""
+    require_table(snapshot, "gossip")
+    parse_condition(text, tuple(snapshot.nodes))
+    member, liveness = parse_seen(text) or ("", "")
+    observers = {
+        name: node.gossip
+        for name, node in snapshot.nodes.items()
+        if name != member and node.gossip is not None
+    }
+    for name, views in observers.items():
+        seen = views[member].liveness if member in views else "left"
+        if seen != liveness:
+            return f"{name} sees {member} as {seen}"
+    return "" if observers else f"no node other than {member} is responding"

@@ -1,0 +1,153 @@
+"""A session with every node of a Cassandra cluster, and the cluster's layout."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from functools import cached_property
+from ipaddress import ip_address
+from typing import Any
+
+from cassandra.cluster import Session
+from cassandra.metadata import Metadata, NetworkTopologyStrategy
+from cassandra.pool import Host
+
+from kvctl.errors import ClusterUnreachableError
+from kvctl.stores.cassandra import schema
+from kvctl.stores.cassandra.connection import open_session
+from kvctl.stores.target import RequestOptions
+from kvctl.stores.url import StoreUrl
+from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfig
+from kvctl_node.config.data_centers import majority
+from kvctl_node.errors import InvalidRequestError, UnavailableError
+
+LIMITS = LimitsConfig(key_bytes_max=65_535, value_bytes_max=16 * 1024 * 1024)
+"""Cassandra's limit on a partition key, and its default `max_mutation_size`."""
+CONNECT_TIMEOUT_S = 5.0
+_POOL_POLL_S = 0.01
+
+NodeNamer = Callable[[str, int], str | None]
+"""A function from a node's CQL address and port to its name, or to None for the default name."""
+
+
+class Connection:
+    """A connection to a cluster, which is opened on first use.
+
+    Any member can raise `ClusterUnreachableError` if no contact point accepts the connection.
+    """
+
+    def __init__(self, url: StoreUrl, namer: NodeNamer, *, dc: str | None = None) -> None:
+        self._url = url
+        self._namer = namer
+        self._dc = dc
+        self._session: Session | None = None
+
+    @property
+    def session(self) -> Session:
+        if self._session is None:
+            options = RequestOptions(dc=self._dc)
+            try:
+                self._session = open_session(
+                    self._url, options, all_dcs=True, connect_timeout_s=CONNECT_TIMEOUT_S
+                )
+            except UnavailableError as error:
+                raise ClusterUnreachableError(
+                    f"cannot connect to Cassandra: {error.message}",
+                    hint=error.hint or "check the address, and that the node is running",
+                ) from error
+            # Otherwise, one node that hangs would delay every statement's first use.
+            self._session.cluster.prepare_on_all_hosts = False
+        return self._session
+
+    def close(self) -> None:
+        if self._session is not None:
+            self._session.cluster.shutdown()
+            self._session = None
+
+    @property
+    def metadata(self) -> Metadata:
+        return self.session.cluster.metadata
+
+    # ------------------------------------------------------------------ nodes
+
+    def hosts(self) -> dict[str, Host]:
+        """Return the ring's members by name, ordered by address and port."""
+        hosts = sorted(self.metadata.all_hosts(), key=_address_order)
+        return {self.name_of(host): host for host in hosts}
+
+    def host(self, name: str) -> Host:
+        """Return a node's host. Raises `InvalidRequestError` for an unknown name."""
+        hosts = self.hosts()
+        if name not in hosts:
+            raise InvalidRequestError(
+                f"unknown node {name!r}", hint=f"use one of these nodes: {', '.join(hosts)}"
+            )
+        return hosts[name]
+
+    def name_of(self, host: Host) -> str:
+        return self.name_at(host.endpoint.address, host.endpoint.port)
+
+    def name_at(self, address: str, port: int) -> str:
+        """Return a node's name, which by default is its address, with the port if it is shared."""
+        if name := self._namer(address, port):
+            return name
+        endpoints = (host.endpoint for host in self.metadata.all_hosts())
+        is_shared = any(other.address == address and other.port != port for other in endpoints)
+        return join_address(address, port) if is_shared else address
+
+    def wait_for_pools(self, hosts: Iterable[Host], timeout_s: float) -> None:
+        """Wait until each host is connected or known to be down. A new session has only one."""
+        session, deadline = self.session, time.monotonic() + timeout_s
+        for host in hosts:
+            while host.is_up is not False and host not in session.get_pool_state():
+                if time.monotonic() >= deadline:
+                    return
+                time.sleep(_POOL_POLL_S)
+
+    # ------------------------------------------------------------------ keyspace
+
+    @cached_property
+    def keyspace(self) -> str:
+        return schema.resolve_keyspace(self.metadata, self._url.database)
+
+    @property
+    def has_keyspace(self) -> bool:
+        return self.keyspace in self.metadata.keyspaces
+
+    @property
+    def replication_factor(self) -> int:
+        return schema.replication_factor(self.metadata, self.keyspace)
+
+    @property
+    def strategy(self) -> Any:
+        """The keyspace's replication strategy, or the one that kvctl would create it with."""
+        if self.has_keyspace:
+            return self.metadata.keyspaces[self.keyspace].replication_strategy
+        return NetworkTopologyStrategy(schema.default_factors(self.metadata))
+
+    def config(self, name: str) -> ClusterConfig:
+        """Describe the nodes, replication and limits. The other sections do not apply."""
+        hosts, n = self.hosts(), self.replication_factor
+        dcs = sorted({host.datacenter for host in hosts.values() if host.datacenter})
+        factors = getattr(self.strategy, "dc_replication_factors", {})
+        replicas = {dc: int(factors.get(dc, 0)) for dc in dcs} if factors and len(dcs) > 1 else {}
+        nodes = tuple(
+            NodeSpec(
+                node,
+                zone=host.rack or "",
+                host=host.endpoint.address,
+                client_port=host.endpoint.port,
+                dc=host.datacenter if replicas else "",
+            )
+            for node, host in hosts.items()
+        )
+        quorum = QuorumConfig(n, majority(n), majority(n), "strict")
+        return ClusterConfig(nodes, quorum, limits=LIMITS, replicas=replicas, name=name)
+
+
+def join_address(address: str, port: int) -> str:
+    return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+
+
+def _address_order(host: Host) -> tuple[bytes, int]:
+    return ip_address(host.endpoint.address).packed, host.endpoint.port

@@ -1,0 +1,188 @@
+"""The engine for any Cassandra cluster, given by URL.
+
+It uses CQL alone, and cannot stop, break or reconfigure nodes. The driver is optional and slow to
+import, so the modules that need it are imported on first use.
+"""
+
+# ruff: noqa: PLC0415
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from kvctl.engine.base import Engine
+from kvctl.engine.capabilities import Capability, UnsupportedError
+from kvctl.stores.registry import require_cassandra_driver
+from kvctl.stores.url import StoreUrl, parse_url, without_password
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from kvctl.cassandra.client import CassandraClient
+    from kvctl.cassandra.connection import Connection
+    from kvctl.cassandra.inspection import Inspector
+    from kvctl.cassandra.snapshot import ClusterSnapshot
+    from kvctl.cassandra.token_ring import TokenRing
+    from kvctl.client import GetResult
+    from kvctl.cluster.monitoring.models import ClusterStatus
+    from kvctl.engine.registry import EngineOptions
+    from kvctl.schemas.cluster import BeliefDocument
+    from kvctl.schemas.replication import HintFilesDocument
+    from kvctl_node.config import ClusterConfig
+
+_NEEDS_OWN_CLUSTER = frozenset(
+    capability.value
+    for capability in (
+        Capability.CLUSTER_CONTROL,
+        Capability.NODE_CONTROL,
+        Capability.MEMBERSHIP,
+        Capability.NETWORK_FAULTS,
+        Capability.REPAIR,
+        Capability.LOGS,
+    )
+)
+
+
+class CassandraEngine(Engine):
+    """A Cassandra cluster that kvctl reaches as an ordinary client.
+
+    A subclass for a cluster that kvctl runs overrides `name`, `url` and `node_name`.
+    """
+
+    label = "Cassandra"
+    capabilities = frozenset(
+        {
+            Capability.KEY_VALUE,
+            Capability.LOAD,
+            Capability.STATUS,
+            Capability.RING,
+            Capability.GOSSIP,
+            Capability.HINTS,
+            Capability.WAIT,
+        }
+    )
+
+    def __init__(self, options: EngineOptions) -> None:
+        self._options = options
+        self._connection: Connection | None = None
+        self._has_noted_keyspace = False
+
+    def unsupported(self, feature: str, usage: str = "") -> UnsupportedError:
+        if feature not in _NEEDS_OWN_CLUSTER or "://" not in self.name:
+            return super().unsupported(feature, usage)
+        return UnsupportedError(
+            f"cannot use {usage or feature}: kvctl did not start this cluster",
+            hint="use the cluster's own tools, such as nodetool, or see `kvctl help cassandra` "
+            "for how to start a local cluster",
+        )
+
+    # ------------------------------------------------------------------ identity
+
+    @property
+    def name(self) -> str:
+        return without_password(self._options.cluster or "")
+
+    @property
+    def url(self) -> StoreUrl:
+        """The contact points, credentials and keyspace."""
+        return parse_url(self._options.cluster or "")
+
+    def node_name(self, address: str, port: int) -> str | None:
+        """Return the name of the node at a CQL address, or None to name it by that address."""
+        return None
+
+    @property
+    def config(self) -> ClusterConfig:
+        return self.connection.config(self.name)
+
+    @property
+    def connection(self) -> Connection:
+        """The connection for inspection, which stays open until `close`."""
+        if self._connection is None:
+            self._connection = self._new_connection()
+        return self._connection
+
+    def _new_connection(self, dc: str | None = None) -> Connection:
+        url = self.url
+        require_cassandra_driver()
+        from kvctl.cassandra.connection import Connection
+
+        return Connection(url, self.node_name, dc=dc)
+
+    def close(self) -> None:
+        """Close the connection. The engine reconnects if it is used again."""
+        if self._connection is not None:
+            self._connection.close()
+            self._connection = None
+
+    # ------------------------------------------------------------------ data
+
+    def connect(
+        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+    ) -> CassandraClient:
+        connection = self._new_connection(dc)
+        from kvctl.cassandra.client import CassandraClient
+
+        return CassandraClient(
+            connection, self.name, timeout_s=timeout_s, level=level, note=self._note
+        )
+
+    def explain_read(self, result: GetResult) -> Sequence[str]:
+        from kvctl.cassandra.query_trace import explain_trace
+
+        return explain_trace(result)
+
+    # ------------------------------------------------------------------ inspection
+
+    def inspector(self) -> Inspector:
+        """Return a source of snapshots that uses this engine's connection."""
+        connection = self.connection
+        from kvctl.cassandra.inspection import Inspector
+
+        return Inspector(connection, self.name)
+
+    def snapshot(self, timeout_s: float = 0.0) -> ClusterSnapshot:
+        """Return a snapshot without repairs and request counts. Nodes get at least two seconds."""
+        inspector = self.inspector()
+        from kvctl.cassandra.inspection import TIMEOUT_S
+
+        return inspector.snapshot(timeout_s=max(timeout_s, TIMEOUT_S), activity=False)
+
+    def status(self, *, timeout_s: float) -> ClusterStatus:
+        from kvctl.cassandra.reports import cluster_status
+
+        status = cluster_status(self.snapshot(timeout_s))
+        self._note_missing_keyspace()
+        return status
+
+    def ring(self, *, timeout_s: float) -> TokenRing:
+        from kvctl.cassandra.token_ring import read_ring
+
+        self._note_missing_keyspace()
+        return read_ring(self.connection, self.name)
+
+    def gossip(self) -> Mapping[str, Mapping[str, BeliefDocument]]:
+        from kvctl.cassandra.reports import gossip_views
+
+        return gossip_views(self.snapshot())
+
+    def hints(self) -> HintFilesDocument:
+        from kvctl.cassandra.reports import pending_hints
+
+        return pending_hints(self.snapshot())
+
+    def wait(self, condition: str, *, timeout_s: float) -> float:
+        from kvctl.cassandra.conditions import wait_for
+
+        return wait_for(self.inspector(), condition, timeout_s=timeout_s)
+
+    def _note_missing_keyspace(self) -> None:
+        if not self._has_noted_keyspace and not self.connection.has_keyspace:
+            self._has_noted_keyspace = True
+            self._note(
+                f"keyspace {self.connection.keyspace!r} does not exist; showing the replication "
+                "that the first write would create it with"
+            )
+
+    def _note(self, message: str) -> None:
+        self._options.caller.notify(message)

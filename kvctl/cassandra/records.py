@@ -1,0 +1,228 @@
+"""The statements on the records table, which has the same schema as for `--target`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from cassandra import ConsistencyLevel
+from cassandra.cluster import NoHostAvailable
+from cassandra.policies import FallthroughRetryPolicy
+from cassandra.pool import Host
+from cassandra.query import PreparedStatement
+from cassandra.timestamps import MonotonicTimestampGenerator
+
+from kvctl.cassandra.connection import LIMITS, Connection
+from kvctl.cassandra.results import unsupported
+from kvctl.client.request_builder import as_bytes, check_key, check_timeout
+from kvctl.engine.capabilities import Capability
+from kvctl.errors import ClusterUnreachableError
+from kvctl.stores.cassandra import paging, schema
+from kvctl.stores.cassandra.connection import DRIVER_ERRORS, apply_schema, translate_error
+from kvctl.stores.cassandra.target import CONSISTENCY_LEVELS, level_for_quorum
+from kvctl_node.config.data_centers import Quorum, quorum_size
+from kvctl_node.errors import InvalidRequestError, StoreError, TooLargeError
+
+_next_timestamp_us = MonotonicTimestampGenerator(warn_on_drift=False)
+"""The clock of all clients in this process, so that a later write always wins."""
+
+
+def key_bytes(key: str | bytes) -> bytes:
+    """Validate a key and return it as bytes. Raises `InvalidRequestError`."""
+    key = as_bytes(key, "key")
+    _check_size("key", key, LIMITS.key_bytes_max)
+    check_key(key, LIMITS.key_bytes_max)
+    return key
+
+
+def value_bytes(value: str | bytes) -> bytes:
+    """Validate a value and return it as bytes. Raises `InvalidRequestError`."""
+    value = as_bytes(value, "value")
+    _check_size("value", value, LIMITS.value_bytes_max)
+    return value
+
+
+def _check_size(what: str, content: bytes, limit: int) -> None:
+    if len(content) > limit:
+        raise TooLargeError(f"{what} is too large: {len(content)} bytes (the limit is {limit})")
+
+
+def reject_options(*, mode: str | None, context: str | None = None, blind: bool = False) -> None:
+    """Raise `UnsupportedError` for request options that Cassandra would have to ignore."""
+    if mode not in (None, "strict"):
+        raise unsupported(Capability.QUORUM_MODES)
+    if context is not None or blind:
+        raise unsupported(Capability.SIBLINGS)
+
+
+class RecordTable:
+    """One client's access to the table. Requests return the driver's futures."""
+
+    def __init__(
+        self,
+        connection: Connection,
+        timeout_s: float,
+        level: str | None,
+        note: Callable[[str], None],
+    ) -> None:
+        self.closed = False
+        self._connection = connection
+        self._timeout_s = timeout_s
+        self._default_level = "QUORUM" if level is None else _named_level(level)
+        self._note = note
+        self._exists = False
+        self._has_noted_absence = False
+        self._prepared: dict[tuple[str, str], PreparedStatement] = {}
+
+    def consistency(self, option: str, quorum: Quorum | None, level: str | None = None) -> str:
+        """Return the CQL consistency level for a request's `r` or `w`, or for its `level`."""
+        if self.closed:
+            raise InvalidRequestError("the client is closed")
+        if quorum is None:
+            return self._default_level if level is None else _named_level(level)
+        if level is not None:
+            raise InvalidRequestError(f"`level` and `{option}` cannot be used together")
+        n = self._connection.replication_factor
+        if quorum_size(quorum, n) not in range(1, n + 1):
+            raise InvalidRequestError(
+                f"{option} must be between 1 and N={n}, not {quorum!r}",
+                hint=f"use a quorum no larger than the replication factor ({n})",
+            )
+        return level_for_quorum(f"-{option}", quorum, n)
+
+    # ------------------------------------------------------------------ schema
+
+    def exists(self) -> bool:
+        """Return whether the table exists. Raises `InvalidRequestError` if it is incompatible."""
+        if self._missing_schema() and not self._has_noted_absence:
+            self._has_noted_absence = True
+            self._note(f"table {self._name} does not exist; the first write creates it")
+        return self._exists
+
+    def _create(self) -> None:
+        statements = self._missing_schema()
+        for statement in statements:
+            self._note(f"{statement};")
+        apply_schema(self._connection.session, statements)
+        self._exists = True
+
+    def _missing_schema(self) -> list[str]:
+        if self._exists:
+            return []
+        connection = self._connection
+        if schema.missing_definition(connection.metadata, connection.keyspace):
+            # Another client may have just created the table, and schema events arrive late.
+            cluster, keyspace = connection.session.cluster, connection.keyspace
+            try:
+                cluster.refresh_keyspace_metadata(keyspace, max_schema_agreement_wait=0)
+                if connection.has_keyspace:
+                    cluster.refresh_table_metadata(keyspace, schema.TABLE, 0)
+            except DRIVER_ERRORS as error:
+                raise self.translate(error, None, writes=False) from error
+        statements = schema.missing_definition(connection.metadata, connection.keyspace)
+        self._exists = not statements
+        return statements
+
+    @property
+    def _name(self) -> str:
+        return schema.table_name(self._connection.keyspace)
+
+    # ------------------------------------------------------------------ requests
+
+    def read(
+        self, key: bytes, consistency: str, *, via: str | None, timeout_s: float | None, trace: bool
+    ) -> Any:
+        """Start reading a key's value and timestamp."""
+        host = self._host(via)
+        query = f"SELECT value, writetime(value) FROM {self._name} WHERE key = ?"
+        return self._send(self._prepare(query, consistency), (key,), host, timeout_s, trace=trace)
+
+    def write(
+        self,
+        key: bytes,
+        value: bytes | None,
+        consistency: str,
+        *,
+        via: str | None = None,
+        timeout_s: float | None = None,
+    ) -> tuple[Any, int]:
+        """Start writing a value, or a tombstone for None. Return the future and the timestamp."""
+        host = self._host(via)
+        self._create()
+        timestamp_us: int = _next_timestamp_us()
+        values: tuple[object, ...] = (key, value, timestamp_us)
+        query = f"INSERT INTO {self._name} (key, value) VALUES (?, ?) USING TIMESTAMP ?"
+        if value is None:
+            values = (timestamp_us, key)
+            query = f"DELETE FROM {self._name} USING TIMESTAMP ? WHERE key = ?"
+        return self._send(self._prepare(query, consistency), values, host, timeout_s), timestamp_us
+
+    def rows(self, consistency: str, *, keys_only: bool, via: str | None) -> Iterator[paging.Row]:
+        """Iterate over all keys, with each one's value and timestamp unless `keys_only` is true."""
+        columns, host = "key" if keys_only else "key, value, writetime(value)", self._host(via)
+        statement = self._prepare(f"SELECT {columns} FROM {self._name}", consistency)
+        return paging.scan(self._connection.session, statement, host=host)
+
+    def wait(self, future: Any, *, writes: bool) -> Any:
+        """Return a request's rows, or raise a `StoreError`."""
+        try:
+            return future.result()
+        except DRIVER_ERRORS as error:
+            raise self.translate(error, future, writes=writes) from error
+
+    @staticmethod
+    def translate(error: Exception, future: Any, *, writes: bool) -> StoreError:
+        """Translate a driver error, distinguishing a request that reached no node."""
+        translated = translate_error(error, future, writes=writes)
+        if isinstance(error, NoHostAvailable) and not (future and future.attempted_hosts):
+            return ClusterUnreachableError(
+                translated.message, hint="run `kvctl status` to see the state of each node"
+            )
+        return translated
+
+    def _host(self, via: str | None) -> Host | None:
+        if via is None:
+            return None
+        host = self._connection.host(via)
+        self._connection.wait_for_pools([host], self._timeout_s)
+        if host not in self._connection.session.get_pool_state():
+            raise ClusterUnreachableError(
+                f"cannot connect to {via}", hint="run `kvctl status` to see the state of each node"
+            )
+        return host
+
+    def _prepare(self, query: str, consistency: str) -> PreparedStatement:
+        if (query, consistency) not in self._prepared:
+            try:
+                statement = self._connection.session.prepare(query)
+            except DRIVER_ERRORS as error:
+                raise self.translate(error, None, writes=False) from error
+            statement.consistency_level = ConsistencyLevel.name_to_value[consistency]
+            statement.is_idempotent = True
+            self._prepared[query, consistency] = statement
+        return self._prepared[query, consistency]
+
+    def _send(
+        self,
+        statement: PreparedStatement,
+        values: tuple[object, ...],
+        host: Host | None,
+        timeout_s: float | None,
+        *,
+        trace: bool = False,
+    ) -> Any:
+        bound = statement.bind(values)
+        if host is not None or trace:  # Use exactly one coordinator.
+            bound.retry_policy, bound.is_idempotent = FallthroughRetryPolicy(), False
+        timeout_s = self._timeout_s if timeout_s is None else check_timeout(timeout_s)
+        session = self._connection.session
+        return session.execute_async(bound, trace=trace, timeout=timeout_s, host=host)
+
+
+def _named_level(level: str) -> str:
+    if level not in CONSISTENCY_LEVELS:
+        raise InvalidRequestError(
+            f"unknown consistency level {level!r}",
+            hint=f"use one of: {', '.join(CONSISTENCY_LEVELS)}",
+        )
+    return CONSISTENCY_LEVELS[level]

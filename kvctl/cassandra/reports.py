@@ -1,0 +1,105 @@
+"""The results of `kvctl status`, `gossip` and `hints`, derived from a snapshot."""
+
+from __future__ import annotations
+
+from kvctl.cassandra.snapshot import ClusterSnapshot, NodeReport
+from kvctl.cluster.monitoring.models import (
+    JOINING,
+    LEAVING,
+    STOPPED,
+    UNRESPONSIVE,
+    UP,
+    ClusterStatus,
+    NodeStatus,
+)
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.errors import ClusterUnreachableError
+from kvctl.schemas.cluster import BeliefDocument
+from kvctl.schemas.replication import HintFilesDocument, HintFilesRow
+
+
+def cluster_status(snapshot: ClusterSnapshot) -> ClusterStatus:
+    """Return the state of each node. CQL exposes no process IDs, key counts or hint counts."""
+    config, weights = snapshot.ring.config, snapshot.ring.weights()
+    shares = {owner.node: owner.share for owner in snapshot.ring.ownership().owners}
+    has_dcs = len({node.dc for node in snapshot.nodes.values()} - {None}) > 1
+    nodes = []
+    for name, node in snapshot.nodes.items():
+        state, reason = _state(snapshot, node)
+        nodes.append(
+            NodeStatus(
+                id=name,
+                node=name,
+                state=state,
+                pid=None,
+                endpoint=f"tcp://{node.endpoint}",
+                zone=node.rack or "",
+                dc=(node.dc or "") if has_dcs else "",
+                capacity=weights.get(name, 0.0),  # A joining node has no tokens in the ring yet.
+                share=shares.get(name, 0.0),
+                keys=None,
+                hints=0 if node.hints == () else None,
+                conflicts=None,
+                reason=reason,
+            )
+        )
+    return ClusterStatus(cluster=config.name, quorum=config.quorum, epoch=None, nodes=tuple(nodes))
+
+
+def _state(snapshot: ClusterSnapshot, node: NodeReport) -> tuple[str, str]:
+    """Return a node's state, and a description of its problem if it has one."""
+    newest = snapshot.newest_view(node.name)
+    status = (newest.status if newest else None) or ""
+    if status.startswith("BOOT"):
+        return JOINING, ""
+    views = snapshot.views_of(node.name)
+    observers = [name for name, view in views.items() if view.liveness == "down"]
+    marked = f"marked down by {', '.join(observers)}" if observers else ""
+    if node.problem is None:
+        return LEAVING if status in ("LEAVING", "LEFT") else UP, marked
+    if status == "shutdown":
+        return STOPPED, "announced its shutdown through gossip"
+    return UNRESPONSIVE, "; ".join(filter(None, (node.problem, marked)))
+
+
+def gossip_views(snapshot: ClusterSnapshot) -> dict[str, dict[str, BeliefDocument]]:
+    """Return each responding node's view. CQL exposes neither phi nor a heartbeat's age."""
+    require_table(snapshot, "gossip")
+    return {
+        name: {
+            member: BeliefDocument(
+                state=view.liveness, generation=view.generation, heartbeat=view.heartbeat
+            )
+            for member in snapshot.nodes
+            if (view := node.gossip.get(member))
+        }
+        for name, node in snapshot.nodes.items()
+        if node.gossip is not None
+    }
+
+
+def pending_hints(snapshot: ClusterSnapshot) -> HintFilesDocument:
+    """Return the hint files on each responding node."""
+    require_table(snapshot, "hints")
+    queues = tuple(
+        HintFilesRow(holder=name, target=hints.target, files=hints.files, oldest_ms=hints.oldest_ms)
+        for name, node in snapshot.nodes.items()
+        for hints in node.hints or ()
+    )
+    silent = tuple(name for name, node in snapshot.nodes.items() if node.hints is None)
+    return HintFilesDocument(total=None if queues else 0, queues=queues, silent=silent)
+
+
+def require_table(snapshot: ClusterSnapshot, field: str) -> None:
+    """Raise unless at least one node has reported the `gossip` or `hints` field."""
+    nodes = snapshot.nodes.values()
+    if not any(node.responded for node in nodes):
+        raise ClusterUnreachableError(
+            "no node is responding", hint="run `kvctl status` to see the state of each node"
+        )
+    if all(getattr(node, field) is None for node in nodes):
+        table = {"gossip": "gossip_info", "hints": "pending_hints"}[field]
+        raise UnsupportedError(
+            f"cannot read system_views.{table} on any node",
+            hint="use Cassandra 4.1 or later, and a role that may select from system_views",
+        )

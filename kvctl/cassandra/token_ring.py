@@ -1,0 +1,137 @@
+"""Ring ownership and key placement for a keyspace, computed from the nodes' tokens."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from hashlib import sha256
+from typing import TYPE_CHECKING, NamedTuple
+
+from msgspec import UNSET
+
+from kvctl.cluster.node_selectors import check_names
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.schemas.cluster import OwnerDocument, PlaceDocument, RingDocument, SlotDocument
+from kvctl_node.config import ClusterConfig
+from kvctl_node.ring.partition_map import PartitionMap
+
+if TYPE_CHECKING:
+    from kvctl.cassandra.connection import Connection
+
+_RING_SIZES = {"Murmur3Partitioner": 2**64, "RandomPartitioner": 2**127}
+
+
+class TokenRange(NamedTuple):
+    """The tokens after the previous range's `end`, up to and including this one's."""
+
+    end: int
+    fraction: float
+    """The range's part of the ring, from 0 to 1."""
+    owner: str
+    """The node that has the token `end`."""
+    replicas: tuple[str, ...]
+
+
+class TokenRing(NamedTuple):
+    """A ring of unequal token ranges. See `Ring` for the members."""
+
+    config: ClusterConfig
+    ranges: tuple[TokenRange, ...]
+    token_of: Callable[[bytes], int]
+    is_live: bool = True
+
+    @property
+    def replication_factor(self) -> int:
+        return self.config.quorum.n
+
+    @property
+    def partition_map(self) -> PartitionMap:
+        raise UnsupportedError("Cassandra does not support rings of equal token ranges")
+
+    def weights(self) -> dict[str, float]:
+        """Return each node's number of tokens, relative to the most common number."""
+        tokens = Counter(token_range.owner for token_range in self.ranges)
+        [(usual, _)] = Counter(tokens.values()).most_common(1)
+        return {name: tokens[name] / usual for name in self.config.names}
+
+    def ownership(self) -> RingDocument:
+        dcs = self.config.centers
+        replicas: Counter[str] = Counter()
+        primaries: Counter[str] = Counter()
+        stored = dict.fromkeys(self.config.names, 0.0)
+        for token_range in self.ranges:
+            replicas.update(token_range.replicas)
+            primaries.update(names[0] for names in _by_dc(token_range.replicas, dcs).values())
+            for name in token_range.replicas:
+                stored[name] += token_range.fraction
+        total, targets = sum(stored.values()) or 1.0, self._targets()
+        owners = [
+            OwnerDocument(
+                name,
+                replicas[name],
+                primaries[name],
+                part / total,
+                targets[name],
+                dcs.get(name, UNSET),
+            )
+            for name, part in stored.items()
+        ]
+        owners.sort(key=lambda owner: dcs.get(owner.node, ""))
+        digest = sha256(repr(self.ranges).encode()).hexdigest()[:32]
+        return RingDocument(None, digest, len(self.ranges), owners)
+
+    def _targets(self) -> dict[str, float]:
+        """Return the shares that the nodes would have if all token ranges were equally wide."""
+        counts = Counter(name for token_range in self.ranges for name in token_range.replicas)
+        return {name: counts[name] / (counts.total() or 1) for name in self.config.names}
+
+    def locate(self, key: bytes, without: Sequence[str] = ()) -> PlaceDocument:
+        """Return a key's replicas. Cassandra has no fallback nodes."""
+        check_names(self.config.names, without)
+        token = self.token_of(key)
+        index = bisect_left(self.ranges, token, key=lambda item: item.end) % len(self.ranges)
+        replicas = self.ranges[index].replicas
+        place = PlaceDocument(
+            key=key.decode(), partition=index, primaries=[*replicas], fallbacks=[], token=str(token)
+        )
+        if self.config.centers:
+            place.dcs = _by_dc(replicas, self.config.centers)
+        if without:
+            place.without = [*without]
+            place.slots = [
+                SlotDocument(name, None if name in without else name) for name in replicas
+            ]
+        return place
+
+
+def _by_dc(names: Sequence[str], dcs: Mapping[str, str]) -> dict[str, list[str]]:
+    groups: dict[str, list[str]] = {}
+    for name in names:
+        groups.setdefault(dcs.get(name, ""), []).append(name)
+    return groups
+
+
+def read_ring(connection: Connection, name: str) -> TokenRing:
+    """Compute the ring from the driver's metadata, which the driver keeps current.
+
+    Raises `UnsupportedError` for a partitioner that does not hash keys.
+    """
+    metadata, config = connection.metadata, connection.config(name)
+    partitioner = str(metadata.partitioner).rpartition(".")[2]
+    token_map = metadata.token_map
+    if partitioner not in _RING_SIZES or token_map is None:
+        raise UnsupportedError(f"cannot inspect a ring that uses {partitioner}")
+    size, tokens, owners = _RING_SIZES[partitioner], token_map.ring, token_map.token_to_host_owner
+    names = {host: node for node, host in connection.hosts().items()}
+    replicas = connection.strategy.make_token_replica_map(owners, tokens)
+    ranges = tuple(
+        TokenRange(
+            token.value,
+            ((token.value - tokens[index - 1].value) % size or size) / size,
+            names.get(owners[token]) or connection.name_of(owners[token]),
+            tuple(names[host] for host in replicas[token] if host in names),
+        )
+        for index, token in enumerate(tokens)
+    )
+    return TokenRing(config, ranges, token_map.token_class.hash_fn)
