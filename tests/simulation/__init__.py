@@ -1,14 +1,16 @@
-"""Deterministic simulation: whole clusters of the real node classes, under everything at once.
+"""Deterministic simulation of entire clusters, built from the real node classes, under faults.
 
-    python -m tests.simulation --seeds 1000            many runs
-    python -m tests.simulation --seed 42               one of them, and what was done in it
-    python -m tests.simulation --seed 42 --lab FILE    a failed one, made short for `kvctl lab`
+    python -m tests.simulation --seeds 1000            run many seeds
+    python -m tests.simulation --seed 42               run one seed and print its steps
+    python -m tests.simulation --seed 42 --lab FILE    shrink a failure for `kvctl lab`
 
-Read `seeds.py` and `simulation.py` for the course of a run, `options.py` for what a seed decides.
+`seeds.py` and `simulation.py` drive a run, and `options.py` derives its parameters from the seed.
 
-`world/` holds the clients, the faults (`nemesis.py`), and what judges them: `oracle.py` for what is
-demanded of answers and copies, `disk_oracle.py` and `map_watch.py` for what may happen to disks and
-maps, `violation.py` for the demands by number. `noted_hosts.py` tells what was done, step by step.
-`evictions.py` recognizes the one documented exception, so any failing seed is a bug.
-`in_lab/` brings a failure to the lab.
+`world/` contains the clients, the fault injector (`nemesis.py`) and the checkers. `oracle.py`
+checks responses and records, `disk_oracle.py` checks disk writes, and `topology_oracle.py` checks
+topology changes. `violation.py` lists the invariants by number, and `recording_hosts.py` records
+each step. `evictions.py` recognizes the one documented exception, so any failing seed is a bug.
+
+`lab_export/` converts a failure to a lab script, and `consensus/` simulates topology consensus on
+its own.
 """

@@ -1,7 +1,7 @@
-"""The same runs in several data centers: `python -m tests.simulation --dc`.
+"""Options for simulating multiple data centers: `python -m tests.simulation --dc`.
 
-The seed's options are kept, as far as they go together: the nodes are shared out among two or three
-centers, clients ask at all levels, and centers are cut from each other as wholes.
+The seed's options are kept where they are compatible. Nodes are divided among two or three data
+centers, clients use all consistency levels, and entire data centers are partitioned.
 """
 
 from __future__ import annotations
@@ -16,15 +16,16 @@ from tests.simulation.options import DESTRUCTIVE, Fault, Options
 
 
 def in_centers(options: Options) -> Options:
-    """The options of a seed, for a cluster of several data centers."""
+    """Adapt a seed's options to a cluster with multiple data centers."""
     rng = random.Random(f"{options.seed} centers")
     sizes = rng.choice([(3, 3), (3, 3), (2, 3), (4, 2), (3, 1), (2, 2, 2), (3, 2, 2)])
     centers = "".join(name * size for name, size in zip("abc", sizes, strict=False))
     replicas = {name: rng.randint(1, min(3, size)) for name, size in Counter(centers).items()}
     n = sum(replicas.values())
     quorum = QuorumConfig(n, majority(n), majority(n), options.quorum.mode)
-    # A center may lose fewer disks than hold what it alone has acknowledged.
-    spare = min(majority(copies) for copies in replicas.values()) - 1
+    # A data center must lose fewer disks than its local write quorum, or writes that only it
+    # acknowledged could be lost.
+    spare = min(majority(factor) for factor in replicas.values()) - 1
     names = [f"n{number}" for number in range(1, len(centers) + 1)]
     expendable = tuple(rng.sample(names, spare)) if options.expendable else ()
     faults = {
@@ -44,5 +45,5 @@ def in_centers(options: Options) -> Options:
         faults=faults,
         clock_entries=2 * n + 4 if options.clock_entries < 100 else 100,
     )
-    doors = rng.sample(names, min(len(options.doors), len(names)))
-    return replace(changed, doors=tuple(doors))
+    contact_points = rng.sample(names, min(len(options.doors), len(names)))
+    return replace(changed, doors=tuple(contact_points))

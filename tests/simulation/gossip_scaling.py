@@ -1,14 +1,16 @@
-"""How gossip scales: `python -m tests.simulation.gossip_scaling [MEMBERS ...]`.
+"""Gossip scalability benchmark: `python -m tests.simulation.gossip_scaling [MEMBERS ...]`.
 
-Clusters of the real gossip classes, without storage or requests, on a virtual clock. Every second
-each member does what a node's round does: raise its heartbeat, probe the next peers, and compare
-digests with one live peer. Messages are encoded as on the wire, and their bytes counted at the
-sender, with the frame around them, the largest trace clock included, but without ZeroMQ's and TCP's
-headers.
+The benchmark runs the real gossip classes on a simulated clock, without storage or requests. Once
+per second, each member runs a gossip round: it increments its heartbeat, probes the next peers, and
+exchanges digests with one live peer. Messages use the wire encoding and are counted at the sender.
+The count includes the frame and the largest trace clock, but not ZeroMQ or TCP headers.
 
-Reported for each size: rounds until everybody knows of one change, its median and worst over
-several changes; bytes a member sends per second; how old the oldest heartbeat is that any member
-knows of another; the detector's window, which has to be longer.
+For each cluster size, the table reports:
+
+* the median and maximum number of rounds until a change reaches every member
+* the bytes that a member sends per second
+* the age of the oldest heartbeat that any member has for a peer
+* the failure detector's window, which must exceed that age
 """
 
 from __future__ import annotations
@@ -38,7 +40,7 @@ WALL_MS = 1_700_000_000_000
 
 
 class Scaling(NamedTuple):
-    """One row of the table."""
+    """The measurements for one cluster size."""
 
     members: int
     rounds_median: float
@@ -49,7 +51,7 @@ class Scaling(NamedTuple):
 
 
 class Crowd:
-    """Members that gossip. Times in seconds; a round takes one."""
+    """A group of gossiping members. Each round takes one simulated second."""
 
     def __init__(self, members: int, seed: int) -> None:
         self._rng = random.Random(seed)
@@ -59,9 +61,9 @@ class Crowd:
         self.names = [f"n{index}" for index in range(1, members + 1)]
         self.gossips = {name: self._gossip(name) for name in self.names}
         self._orders = {name: ProbeOrder(self._rng) for name in self.names}
-        whole = [one.own.delta_since(0, 0, 0.0) for one in self.gossips.values()]
+        full_state = [peer.own.delta_since(0, 0, 0.0) for peer in self.gossips.values()]
         for name, gossip in self.gossips.items():
-            gossip.on_deltas(whole, 0.0)
+            gossip.on_deltas(full_state, 0.0)
             self._orders[name].set_peers([other for other in self.names if other != name])
 
     def _gossip(self, name: str) -> Gossip:
@@ -70,10 +72,10 @@ class Crowd:
         return Gossip(own)
 
     def round(self) -> None:
-        """Everybody's round, in random order, spread over one second."""
+        """Run every member's round in random order, spread over one second."""
         start_s = self.now_s
-        for at, name in enumerate(self._rng.sample(self.names, len(self.names))):
-            self.now_s = start_s + at / len(self.names)
+        for index, name in enumerate(self._rng.sample(self.names, len(self.names))):
+            self.now_s = start_s + index / len(self.names)
             self._round_of(name)
         self.now_s = start_s + 1
 
@@ -81,33 +83,33 @@ class Crowd:
         gossip = self.gossips[name]
         gossip.own.beat(self.now_s)
         probed = self._orders[name].take()
-        target = self._rng.choice([one for one in self.names if one != name])
+        target = self._rng.choice([other for other in self.names if other != name])
         for peer in {*probed, target}:
             self._talk(name, peer, probe=peer in probed, compare=peer == target)
 
     def _talk(self, name: str, peer: str, *, probe: bool, compare: bool) -> None:
-        """What one frame to a peer leads to: its frame back, and perhaps a third."""
+        """Simulate a frame to a peer, the peer's response, and the follow-up deltas, if any."""
         left, right, now_s = self.gossips[name], self.gossips[peer], self.now_s
-        asks: list[PeerMessage] = []
-        answers: list[PeerMessage] = []
+        requests: list[PeerMessage] = []
+        responses: list[PeerMessage] = []
         if probe:
             right.own.beat(now_s)
-            asks.append(Ping(1 << 40, left.own.generation, left.own.heartbeat, UUID))
-            answers.append(
+            requests.append(Ping(1 << 40, left.own.generation, left.own.heartbeat, UUID))
+            responses.append(
                 PingAck(1 << 40, right.own.generation, right.own.heartbeat, UUID, WALL_MS)
             )
             left.members[right.own.id].apply_heartbeat(right.own.heartbeat, now_s)
             right.members[left.own.id].apply_heartbeat(left.own.heartbeat, now_s)
         if not compare:
-            self._send(name, asks)
-            self._send(peer, answers)
+            self._send(name, requests)
+            self._send(peer, responses)
             return
         entries = left.digest()
-        asks.append(GossipDigest(entries, True, 1, 1, UUID))
-        self._send(name, asks)
+        requests.append(GossipDigest(entries, True, 1, 1, UUID))
+        self._send(name, requests)
         reply = right.on_digest(decode_digest(entries), now_s, self._rng)
-        answers.append(reply)
-        self._send(peer, answers)
+        responses.append(reply)
+        self._send(peer, responses)
         left.on_deltas(reply.deltas, now_s)
         deltas = left.on_wanted(reply.wanted, now_s, self._rng)
         if deltas is not None:
@@ -118,19 +120,20 @@ class Crowd:
         self.sent_bytes += len(encode_frame(PeerFrame(sender, 1, messages, self._clock)))
 
     def rounds_until_known(self) -> int:
-        """Change something at one member; rounds until all have it."""
+        """Change one member's state, and return the number of rounds until all members have it."""
         changed = self.gossips[self._rng.choice(self.names)].own
         changed.set(StateKey.ACTOR_EPOCH, changed.get_int(StateKey.ACTOR_EPOCH) + 1)
         for rounds in range(1, ROUNDS_MAX + 1):
             self.round()
             if all(
-                one.members[changed.id].version == changed.version for one in self.gossips.values()
+                gossip.members[changed.id].version == changed.version
+                for gossip in self.gossips.values()
             ):
                 return rounds
-        raise AssertionError(f"a change did not reach everybody in {ROUNDS_MAX} rounds")
+        raise AssertionError(f"a change did not reach every member in {ROUNDS_MAX} rounds")
 
     def age_s(self) -> float:
-        """How old the oldest heartbeat is that a member knows of another."""
+        """Return the age of the oldest heartbeat that any member has for a peer."""
         return max(
             self.now_s - member.heard_s
             for gossip in self.gossips.values()
@@ -140,7 +143,7 @@ class Crowd:
 
 
 def _trace_clock(members: int) -> bytes:
-    """What a member puts on each frame once everybody has told of some hundred events."""
+    """Return the trace clock that frames carry after each peer has logged 300 events."""
     clock = EventClock("n1")
     for index in range(2, members + 1):
         other = EventClock(f"n{index}")
@@ -151,28 +154,28 @@ def _trace_clock(members: int) -> bytes:
 
 
 def measure(members: int, *, seed: int = 1, changes: int = CHANGES) -> Scaling:
-    """Run one size to its steady state and measure it."""
-    crowd = Crowd(members, seed)
+    """Run a cluster of this size to a steady state and measure it."""
+    cluster = Crowd(members, seed)
     for _ in range(WARM_UP_ROUNDS):
-        crowd.round()
-    crowd.sent_bytes, start_s = 0, crowd.now_s
+        cluster.round()
+    cluster.sent_bytes, start_s = 0, cluster.now_s
     rounds, ages = zip(
-        *((crowd.rounds_until_known(), crowd.age_s()) for _ in range(changes)), strict=True
+        *((cluster.rounds_until_known(), cluster.age_s()) for _ in range(changes)), strict=True
     )
     return Scaling(
         members=members,
         rounds_median=statistics.median(rounds),
         rounds_worst=max(rounds),
-        bytes_per_s=crowd.sent_bytes / (crowd.now_s - start_s) / members,
+        bytes_per_s=cluster.sent_bytes / (cluster.now_s - start_s) / members,
         age_s=max(ages),
         window_s=window_ms(TimingConfig().suspect_after_ms, members) / 1000,
     )
 
 
 def main(arguments: Sequence[str]) -> None:
-    """Print the table."""
+    """Print the measurements for each cluster size."""
     print("members  rounds (worst)  bytes/s sent  oldest heartbeat  window")
-    for members in [int(one) for one in arguments] or SIZES:
+    for members in [int(argument) for argument in arguments] or SIZES:
         row = measure(members)
         print(
             f"{row.members:7d}  {row.rounds_median:6.0f} ({row.rounds_worst:5d})"

@@ -1,7 +1,7 @@
-"""Deliberately broken nodes: what the checkers are worth is what they catch of these.
+"""Mutants: deliberately broken nodes that measure how well the checkers detect bugs.
 
-Each variant replaces a few methods of the real classes by a plausible mistake, most of them made by
-some real store at some time. A simulation that lets one pass would let that mistake pass.
+Each mutant replaces a few methods of the real classes with a plausible bug, most of which have
+occurred in real stores. If the simulation misses a mutant, it would also miss the real bug.
 """
 
 from __future__ import annotations
@@ -55,18 +55,18 @@ Variant = Callable[[pytest.MonkeyPatch], None]
 
 
 def actor_without_epoch(patch: pytest.MonkeyPatch) -> None:
-    """A node mints under its bare name: after it lost copies, it counts from one again."""
+    """Use the bare node name as the actor, so that counters restart at 1 after data loss."""
     patch.setattr(NodeIdentity, "actor", property(lambda self: self.name))
     patch.setattr(NodeIdentity, "actor_for", lambda self, my_actor: my_actor or self.name)
 
 
 def copies_of_an_old_disk_keep_their_actor(patch: pytest.MonkeyPatch) -> None:
-    """A copy from a backup goes on counting where it was when the backup was made."""
+    """Let a record restored from a backup continue from the counter in the backup."""
     patch.setattr(NodeIdentity, "actor_for", lambda self, my_actor: my_actor or self.actor)
 
 
 def clock_without_detached_dots(patch: pytest.MonkeyPatch) -> None:
-    """A bare vector clock: to have seen n1:7 means to have seen n1:1 to n1:6."""
+    """Use a plain vector clock, in which seeing n1:7 implies having seen n1:1 to n1:6."""
 
     def with_dot(self: CausalContext, actor: str, counter: int, stamp_ms: int) -> CausalContext:
         return self.union(CausalContext(((actor, counter, stamp_ms),)))
@@ -75,7 +75,7 @@ def clock_without_detached_dots(patch: pytest.MonkeyPatch) -> None:
 
 
 def context_widened_around_an_existing_dot(patch: pytest.MonkeyPatch) -> None:
-    """An overwriting put covers what arrived meanwhile without minting a new dot for that."""
+    """Let an overwrite supersede versions that arrived meanwhile without creating a new dot."""
     success = PutCoordinator._success
 
     def widen(self: PutCoordinator) -> Any:
@@ -83,11 +83,13 @@ def context_widened_around_an_existing_dot(patch: pytest.MonkeyPatch) -> None:
         record = here.storage.get(self._partition, request.key)
         if request.kind == PutKind.OVERWRITE and record is not None:
             stored = decode_object(record.content)
-            mine = [
-                one for one in stored.siblings if one.request == (request.client, request.sequence)
+            own_siblings = [
+                sibling
+                for sibling in stored.siblings
+                if sibling.request == (request.client, request.sequence)
             ]
-            if mine and len(stored.siblings) > 1:
-                content = encode_object(StoredObject(stored.context, tuple(mine)))
+            if own_siblings and len(stored.siblings) > 1:
+                content = encode_object(StoredObject(stored.context, tuple(own_siblings)))
                 widened = Record(content, compute_digest(content), record.recent, record.my_actor)
                 here.storage.put(self._partition, request.key, widened)
                 here.replica.merkle.on_change(self._partition, request.key, record, widened)
@@ -97,7 +99,7 @@ def context_widened_around_an_existing_dot(patch: pytest.MonkeyPatch) -> None:
 
 
 def delete_drops_the_row(patch: pytest.MonkeyPatch) -> None:
-    """A tombstone is not stored; the key is removed instead."""
+    """Remove the key instead of storing a tombstone."""
     store = Replica.store
 
     def store_and_drop(self: Replica, partition: int, key: bytes, *rest: Any) -> None:
@@ -111,7 +113,7 @@ def delete_drops_the_row(patch: pytest.MonkeyPatch) -> None:
 
 
 def write_quorum_counts_a_node_twice(patch: pytest.MonkeyPatch) -> None:
-    """Acknowledgements are counted, not acknowledging nodes."""
+    """Count acknowledgments instead of distinct acknowledging nodes."""
 
     def add_ack(self: Quorum, node: str) -> bool:
         self.acked.append(node)
@@ -122,7 +124,7 @@ def write_quorum_counts_a_node_twice(patch: pytest.MonkeyPatch) -> None:
 
 
 def merge_keeps_one_sibling(patch: pytest.MonkeyPatch) -> None:
-    """The last writer wins: of concurrent versions the youngest stays."""
+    """Resolve concurrent versions by last-write-wins."""
     merge = merge_objects
 
     def merge_to_one(left: StoredObject, right: StoredObject, requests: Any = ()) -> StoredObject:
@@ -133,7 +135,7 @@ def merge_keeps_one_sibling(patch: pytest.MonkeyPatch) -> None:
 
 
 def answer_before_the_commit(patch: pytest.MonkeyPatch) -> None:
-    """What a turn has to say is sent before what it says is durable."""
+    """Send a turn's messages before its writes are durable."""
 
     def complete(self: SimulatedHosts, host: Host, node: Node, death: CrashPoint | None) -> None:
         self.flush(host, node)
@@ -143,21 +145,21 @@ def answer_before_the_commit(patch: pytest.MonkeyPatch) -> None:
 
 
 def retry_mints_again(patch: pytest.MonkeyPatch) -> None:
-    """A retried put is a new put."""
+    """Treat a retried put as a new put."""
 
-    def settle(self: PutCoordinator, prior: PriorRead, now: Any) -> None:
+    def write_again(self: PutCoordinator, prior: PriorRead, now: Any) -> None:
         self._write_new_version(prior, now)
 
-    patch.setattr(PutCoordinator, "_write_after_read", settle)
+    patch.setattr(PutCoordinator, "_write_after_read", write_again)
 
 
 def one_dot_of_a_request_ends_alone(patch: pytest.MonkeyPatch) -> None:
-    """Whoever supersedes a retried write has superseded only the attempt that was seen."""
+    """Supersede only the observed attempt of a retried write, and not its other dots."""
     patch.setattr(dvvset, "find_superseded_attempts", lambda *_: set())
 
 
 def requests_are_forgotten_at_once(patch: pytest.MonkeyPatch) -> None:
-    """A request is remembered until the next put, whoever else may hold another dot of it."""
+    """Discard a request ID at the next put, even if a replica may hold another of its dots."""
 
     def with_request(self: IdempotencyLog, applied: IdempotencyRecord, **_: Any) -> IdempotencyLog:
         return IdempotencyLog(0, (applied,))
@@ -166,9 +168,9 @@ def requests_are_forgotten_at_once(patch: pytest.MonkeyPatch) -> None:
 
 
 def cap_takes_the_oldest_requests(patch: pytest.MonkeyPatch) -> None:
-    """What is too much to remember goes by age, whoever may hold another dot of it."""
+    """Evict request IDs purely by age, even if a replica may hold another dot of the request."""
 
-    def younger_half(
+    def newest_half(
         floor_ms: int, applied: list[IdempotencyRecord], entries_max: int
     ) -> IdempotencyLog:
         cap = idempotency.HARD_CAP_FACTOR * entries_max
@@ -176,11 +178,11 @@ def cap_takes_the_oldest_requests(patch: pytest.MonkeyPatch) -> None:
             floor_ms, tuple(applied[-cap // 2 :] if len(applied) > cap else applied)
         )
 
-    patch.setattr(idempotency, "_apply_hard_cap", younger_half)
+    patch.setattr(idempotency, "_apply_hard_cap", newest_half)
 
 
 def cap_evicts_retried_requests(patch: pytest.MonkeyPatch) -> None:
-    """The cap raises the floor as it should, but also evicts the IDs of retried requests."""
+    """Raise the floor correctly, but also evict the IDs of retried requests."""
 
     def newest_half(
         floor_ms: int, applied: list[IdempotencyRecord], entries_max: int
@@ -195,54 +197,54 @@ def cap_evicts_retried_requests(patch: pytest.MonkeyPatch) -> None:
 
 
 def late_requests_are_served(patch: pytest.MonkeyPatch) -> None:
-    """A node that was paused acts on what its clients gave up long ago."""
-    begin = PutCoordinator.__init__
+    """Let a node that was paused apply requests whose deadlines have passed."""
+    init = PutCoordinator.__init__
 
-    def begin_anew(self: PutCoordinator, here: Any, request: Any, *rest: Any) -> None:
+    def init_with_new_deadline(self: PutCoordinator, here: Any, request: Any, *rest: Any) -> None:
         deadline_ms = rest[-1].wall_ms + here.timing.replica_timeout_ms
-        begin(self, here, msgspec.structs.replace(request, deadline_ms=deadline_ms), *rest)
+        init(self, here, msgspec.structs.replace(request, deadline_ms=deadline_ms), *rest)
 
-    check = RequestValidator.validate
+    validate = RequestValidator.validate
 
-    def check_anew(self: RequestValidator, request: Any, now: Any) -> Any:
+    def validate_with_new_deadline(self: RequestValidator, request: Any, now: Any) -> Any:
         if isinstance(request, ClientPut):
             request = msgspec.structs.replace(request, deadline_ms=now.wall_ms)
-        return check(self, request, now)
+        return validate(self, request, now)
 
-    patch.setattr(RequestValidator, "validate", check_anew)
-    patch.setattr(PutCoordinator, "__init__", begin_anew)
+    patch.setattr(RequestValidator, "validate", validate_with_new_deadline)
+    patch.setattr(PutCoordinator, "__init__", init_with_new_deadline)
 
 
 def repeated_forward_is_served_again(patch: pytest.MonkeyPatch) -> None:
-    """A message that the network repeats is a second request."""
+    """Treat a forwarded request that the network duplicated as a second request."""
     patch.setattr(RequestRouter, "_is_duplicate_forward", lambda self, sender, forward_id: False)
 
 
 def damaged_copy_counts_as_absence(patch: pytest.MonkeyPatch) -> None:
-    """A replica that cannot say what it holds is taken to hold nothing."""
+    """Treat a primary replica's non-authoritative response as "not found"."""
 
     add = GetCoordinator._add_response
 
-    def add_absent(self: GetCoordinator, node: str, state: int, *copy: bytes) -> None:
-        is_sure = state != ReplicaState.NOT_AUTHORITATIVE or node in self._plan.fallbacks
-        add(self, node, state if is_sure else ReplicaState.ABSENT, *copy)
+    def add_absent(self: GetCoordinator, node: str, state: int, *record: bytes) -> None:
+        keeps_state = state != ReplicaState.NOT_AUTHORITATIVE or node in self._plan.fallbacks
+        add(self, node, state if keeps_state else ReplicaState.ABSENT, *record)
 
     patch.setattr(GetCoordinator, "_add_response", add_absent)
 
 
 def miss_of_a_stand_in_counts_as_absence(patch: pytest.MonkeyPatch) -> None:
-    """A fallback without the key answers that the key does not exist."""
-    witness = Replica.read_for_quorum
+    """Count a fallback node's miss as evidence that the key does not exist."""
+    read_for_quorum = Replica.read_for_quorum
 
-    def say_absent(self: Replica, partition: int, key: bytes) -> tuple[Record | None, bool]:
-        record, counts = witness(self, partition, key)
+    def report_absent(self: Replica, partition: int, key: bytes) -> tuple[Record | None, bool]:
+        record, counts = read_for_quorum(self, partition, key)
         return record, counts or (record is None and partition not in self.merkle.corrupt)
 
-    patch.setattr(Replica, "read_for_quorum", say_absent)
+    patch.setattr(Replica, "read_for_quorum", report_absent)
 
 
 def hint_is_deleted_when_sent(patch: pytest.MonkeyPatch) -> None:
-    """Handoff does not wait for the acknowledgement."""
+    """Delete a hint without waiting for the acknowledgment."""
     send = HintedHandoff._send_batch
 
     def send_and_forget(self: HintedHandoff, target: str, queue: Any, now: Any) -> dict[int, Any]:
@@ -254,31 +256,31 @@ def hint_is_deleted_when_sent(patch: pytest.MonkeyPatch) -> None:
 
 
 def stand_in_keeps_no_hint(patch: pytest.MonkeyPatch) -> None:
-    """A fallback acknowledges for another node and does not remember for whom."""
-    keep = HintedHandoff.store_hints
+    """Let a fallback node acknowledge a write without storing a hint for the primary replica."""
+    store_hints = HintedHandoff.store_hints
 
-    def forget_counted(self: HintedHandoff, *place: Any, counted: bool, **more: Any) -> None:
+    def skip_counted(self: HintedHandoff, *args: Any, counted: bool, **kwargs: Any) -> None:
         if not counted:
-            keep(self, *place, counted=counted, **more)
+            store_hints(self, *args, counted=counted, **kwargs)
 
-    patch.setattr(HintedHandoff, "store_hints", forget_counted)
+    patch.setattr(HintedHandoff, "store_hints", skip_counted)
 
 
 def blocking_read_trusts_r_answers(patch: pytest.MonkeyPatch) -> None:
-    """Before it answers, a blocking read makes sure of no more replicas than any read asks."""
+    """Make a blocking read wait for only R replicas, like an ordinary read."""
     patch.setattr(GetCoordinator, "_blocking_quorum_size", lambda self: self._r)
 
 
 def replacement_without_a_mark(patch: pytest.MonkeyPatch) -> None:
-    """A second dot is a new write: whoever superseded the first has not heard of it."""
+    """Leave a replacement dot unlinked, so that superseding the original does not supersede it."""
 
     def replace_unmarked(
         stored: StoredObject, dot: Dot, known: StoredObject, *, stamp_ms: int
     ) -> tuple[StoredObject, Sibling]:
         replaced, second = replace_version(stored, dot, known, stamp_ms=stamp_ms)
         unmarked = tuple(
-            msgspec.structs.replace(one, replaces=0) if one == second else one
-            for one in replaced.siblings
+            msgspec.structs.replace(sibling, replaces=0) if sibling == second else sibling
+            for sibling in replaced.siblings
         )
         return StoredObject(replaced.context, unmarked, replaced.overtaken), second
 
@@ -286,24 +288,24 @@ def replacement_without_a_mark(patch: pytest.MonkeyPatch) -> None:
 
 
 def replacement_supersedes_for_good(patch: pytest.MonkeyPatch) -> None:
-    """Two writers that find each other and replace their dots end each other's writes."""
+    """Let two concurrent writers that both replace their dots supersede each other's writes."""
 
-    def replace_for_good(
+    def replace_permanently(
         stored: StoredObject, dot: Dot, known: StoredObject, *, stamp_ms: int
     ) -> tuple[StoredObject, Sibling]:
         replaced, second = replace_version(stored, dot, known, stamp_ms=stamp_ms)
         return StoredObject(replaced.context, replaced.siblings), second
 
-    patch.setattr(overwrite_fixups, "replace_version", replace_for_good)
+    patch.setattr(overwrite_fixups, "replace_version", replace_permanently)
 
 
 def overwrite_trusts_its_own_copy(patch: pytest.MonkeyPatch) -> None:
-    """An overwriting put does not care what the other replicas held."""
+    """Make an overwrite supersede only the versions that its coordinator has."""
     patch.setattr(ReadResolver, "has_versions_beyond", lambda self, stored: False)
 
 
 def overwrite_gives_up_asking_too_early(patch: pytest.MonkeyPatch) -> None:
-    """Where R owners cannot be asked any more, it does not matter what the others hold."""
+    """Stop waiting for an overwrite's read responses once R primary replicas are out of reach."""
 
     def suffices(self: ReadResolver, *, sloppy: bool) -> bool:
         return self.quorum.is_reached or (sloppy and self.quorum.is_missed)
@@ -312,12 +314,12 @@ def overwrite_gives_up_asking_too_early(patch: pytest.MonkeyPatch) -> None:
 
 
 def what_replaced_a_damaged_copy_counts(patch: pytest.MonkeyPatch) -> None:
-    """A copy that was put back from one replica is trusted as if it had never been damaged."""
+    """Trust a corrupt record as soon as it has been restored from a single replica."""
     patch.setattr(ReplicaAuthority, "mark_unverified", lambda self, key: None)
 
 
 def restored_backup_is_taken_for_a_crash(patch: pytest.MonkeyPatch) -> None:
-    """A copy of a directory is used as if it had been there all along."""
+    """Use a restored data directory as if the node had only restarted."""
 
     def open_regardless(storage: StorageEngine, **options: Any) -> NodeIdentity:
         return open_identity(storage, **{**options, "disk_doubt": ""})
@@ -326,50 +328,50 @@ def restored_backup_is_taken_for_a_crash(patch: pytest.MonkeyPatch) -> None:
 
 
 def old_disk_is_not_screened(patch: pytest.MonkeyPatch) -> None:
-    """What a backup holds is merged, whatever the others have forgotten since."""
+    """Merge a backup's records even if the other replicas have since reaped their tombstones."""
     patch.setattr(StaleDiskScrub, "begin", StaleDiskScrub._finish)
 
 
 def new_owner_never_heard_of_forgotten_keys(patch: pytest.MonkeyPatch) -> None:
-    """Whoever owns a key since it was forgotten has nothing against an old copy of it."""
+    """Let a replica that gained a range after tombstone GC accept stale records in that range."""
     patch.setattr(exchange, "advance_reap_watermark", lambda storage, through_ms: None)
 
 
 def batch_is_all_of_one_kind(patch: pytest.MonkeyPatch) -> None:
-    """A replica that agrees to a batch is taken to agree to every request of it."""
-    agree = RequestBatch._on_ack
+    """Treat a replica's acknowledgment of a batch as covering every request in the batch."""
+    on_ack = RequestBatch._on_ack
 
-    def agree_to_all(self: RequestBatch[Any], sender: str, except_indices: Any, now: Any) -> None:
-        agree(self, sender, (), now)
+    def ack_all(self: RequestBatch[Any], sender: str, except_indices: Any, now: Any) -> None:
+        on_ack(self, sender, (), now)
 
-    patch.setattr(RequestBatch, "_on_ack", agree_to_all)
+    patch.setattr(RequestBatch, "_on_ack", ack_all)
 
 
 def stand_in_of_another_center(patch: pytest.MonkeyPatch) -> None:
-    """Whoever is next on the circle stands in, wherever it is."""
+    """Choose the next node on the ring as the fallback, regardless of its data center."""
     patch.setattr(
         replica_plan,
         "assign_slots",
-        lambda preference, away, centers: assign_slots(preference, away),
+        lambda preference, unreachable, dcs: assign_slots(preference, unreachable),
     )
 
 
 def relay_answers_before_it_stores(patch: pytest.MonkeyPatch) -> None:
-    """What comes from another data center is acknowledged at once, and stored with what is next."""
-    late: dict[int, Any] = {}
+    """Acknowledge a put from another data center immediately, and store it with the next put."""
+    pending: dict[int, Any] = {}
 
-    def answer_first(self: ReplicaService, _: str, message: RelayedPut, now: Any) -> None:
+    def ack_first(self: ReplicaService, _: str, message: RelayedPut, now: Any) -> None:
         self._outbox.send_to_all(message.onward, RelayedPut(message.origin, message.put))
         self._outbox.send(message.origin, ReplicaPutAck(message.put.id))
-        before, late[id(self)] = late.get(id(self)), message.put
-        if isinstance(before, ReplicaPut):
-            self.on_replica_put(message.origin, before, now)
+        previous, pending[id(self)] = pending.get(id(self)), message.put
+        if isinstance(previous, ReplicaPut):
+            self.on_replica_put(message.origin, previous, now)
 
-    patch.setattr(ReplicaService, "on_relayed_put", answer_first)
+    patch.setattr(ReplicaService, "on_relayed_put", ack_first)
 
 
 def each_is_a_majority_of_all(patch: pytest.MonkeyPatch) -> None:
-    """Acknowledgements of one data center make up for those of another."""
+    """Let acknowledgments from one data center make up for those missing from another."""
 
     quorum = ReplicaPlan.quorum
 

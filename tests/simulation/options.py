@@ -1,10 +1,10 @@
-"""The options of one run, all drawn from its seed ("swarm testing": each run has its own mixture).
+"""The options of a run, all derived from its seed (swarm testing).
 
-A run that had every kind of fault at once would rarely get far enough to meet the subtle ones, so
-each draws some kinds, and some rates, and leaves the others out.
+A run with every kind of fault would rarely make enough progress to reach subtle bugs, so each run
+enables a random subset of faults at random rates.
 
-The fault budget: an acknowledged write may be lost when W disks are destroyed. So at most W - 1
-nodes of a run, chosen beforehand (`expendable`), ever have their disk wiped, put back or damaged.
+Fault budget: destroying W disks can lose an acknowledged write. Therefore, at most W - 1 nodes,
+chosen in advance (`expendable`), ever have their disks wiped, restored or corrupted.
 """
 
 from __future__ import annotations
@@ -27,28 +27,28 @@ from kvctl_node.config import (
 
 
 class Fault(Enum):
-    """What may befall a cluster."""
+    """A kind of fault that the nemesis can inject."""
 
     CUT = "one direction of one link is cut"
-    PARTITION = "two groups are cut from each other"
-    DARK = "a data center is cut off from the others"
-    BRIDGE = "two groups meet in one node only"
-    FLAPPING = "a group is cut off, and back, again and again"
-    KILL = "a process dies, at any step of a turn"
-    PAUSE = "a process is stopped for a while"
-    SLOW_NODE = "turns of a node take long"
-    BAD_LINK = "a link loses, repeats and delays"
-    DISK_FULL = "a disk takes no writes for a while"
-    MASS_RESTART = "all processes die at once"
-    REBOOT = "a machine goes down and comes up with another boot id"
-    BIT_FLIP = "a record is damaged on an expendable disk"
+    PARTITION = "the network is partitioned into two groups"
+    DARK = "a data center is partitioned from the others"
+    BRIDGE = "two groups are connected only through one node"
+    FLAPPING = "a network partition repeatedly forms and heals"
+    KILL = "a process crashes at a random step of a turn"
+    PAUSE = "a process is paused temporarily"
+    SLOW_NODE = "a node's turns are slow"
+    BAD_LINK = "a link drops, duplicates and delays messages"
+    DISK_FULL = "a disk is temporarily full"
+    MASS_RESTART = "all processes crash simultaneously"
+    REBOOT = "a host reboots and gets a new boot ID"
+    BIT_FLIP = "a record is corrupted on an expendable disk"
     WIPE = "an expendable disk is replaced by an empty one"
-    RESTORE = "an expendable disk is put back to an older state"
-    CLOCK = "a machine's wall clock is set wrong for a while, by up to a day"
-    MOVE = "nodes get other capacities, and partitions move"
-    JOIN = "a new server joins, perhaps in the place of another"
-    LEAVE = "a server leaves"
-    CANCEL = "a change of the members is taken back"
+    RESTORE = "an expendable disk is restored from a backup"
+    CLOCK = "a host's wall clock is temporarily off by up to a day"
+    MOVE = "node capacities change, which triggers a rebalance"
+    JOIN = "a node joins, possibly replacing another"
+    LEAVE = "a node is decommissioned"
+    CANCEL = "a membership change is canceled"
 
 
 MEMBERS = frozenset({Fault.MOVE, Fault.JOIN, Fault.LEAVE, Fault.CANCEL})
@@ -57,7 +57,7 @@ DESTRUCTIVE = frozenset({Fault.BIT_FLIP, Fault.WIPE, Fault.RESTORE})
 
 
 class Action(Enum):
-    """What a client may do next."""
+    """An operation that a client can perform."""
 
     GET = "get"
     BLOCKING_GET = "blocking get"
@@ -78,50 +78,50 @@ TIMING = TimingConfig(
     hint_ttl_ms=60_000,
     clock_skew_ms=100,
 )
-"""The defaults, five times as fast."""
+"""Timing settings that are about five times as fast as the defaults."""
 
 
 @dataclass(frozen=True)
 class Options:
-    """Everything about a run that its seed decides before it begins."""
+    """All the parameters of a run that its seed determines in advance."""
 
     seed: int
     nodes: int
     zones: int
-    """0: every node is a zone of its own."""
+    """The number of zones. Zero puts each node in its own zone."""
     quorum: QuorumConfig
     keys: int
     clients: int
     actions: dict[Action, int]
-    """Weights."""
+    """The relative weight of each action."""
     actions_max: int
-    """Of all clients together."""
+    """The total number of actions across all clients."""
     think_s: float
-    """Mean pause of a client between two actions."""
+    """A client's mean pause between actions."""
     timeout_s: float
     latency_s: tuple[float, float]
     links: LinkQuality
     skewed: bool
     faults: dict[Fault, int]
-    """Weights."""
+    """The relative weight of each fault."""
     fault_interval_s: float
     expendable: tuple[str, ...]
     timing: TimingConfig
     repair: RepairConfig
     clock_entries: int
     gather_s: float
-    """How long requests to one node are gathered to travel in one frame; 0: each goes alone."""
+    """How long requests to a node are collected into one frame. Zero disables batching."""
     doors: tuple[str, ...]
-    """The nodes that clients ask first."""
+    """The nodes that clients try first."""
     centers: str = ""
-    """The data center of each node in turn, a letter each; "" where there is one (`centers`)."""
+    """One data center letter per node, or empty for a single data center."""
     replicas: dict[str, int] = field(default_factory=dict)
-    """Copies in each data center."""
+    """The replication factor of each data center."""
     requests_kept: int = 32
-    """Request ids remembered per key, where they need not stay: few, so that the cap is met."""
+    """Evictable request IDs kept per key. The value is small so that runs reach the cap."""
 
     def config(self) -> ClusterConfig:
-        """The cluster's configuration."""
+        """Build and validate the cluster configuration."""
         config = ClusterConfig(
             nodes=tuple(
                 NodeSpec(
@@ -146,18 +146,19 @@ class Options:
 
     @property
     def names(self) -> list[str]:
-        """The nodes' names."""
         return [f"n{number}" for number in range(1, self.nodes + 1)]
 
     def center_of(self, name: str) -> str:
-        """The data center of a node, "" where there is one. Those who join are dealt out in turn,
-        beginning with the first."""
-        at = int(name.removeprefix("n")) - 1
-        return self.centers[at % len(self.centers)] if self.centers else ""
+        """Return a node's data center, or "" if there is only one.
+
+        Nodes that join later reuse the letters of `centers` in order.
+        """
+        index = int(name.removeprefix("n")) - 1
+        return self.centers[index % len(self.centers)] if self.centers else ""
 
 
 def draw_options(seed: int) -> Options:
-    """The options of the run with this seed."""
+    """Return the options that this seed determines."""
     rng = random.Random(seed)
     nodes = rng.choice([2, 3, 3, 3, 4, 5, 5, 6, 7])
     quorum = _draw_quorum(rng, nodes)
@@ -170,7 +171,7 @@ def draw_options(seed: int) -> Options:
     reaps = rng.random() < 0.3
     hint_ttl_ms = rng.choice([1_000, 60_000])
     timing = msgspec.structs.replace(TIMING, hint_ttl_ms=1_000 if reaps else hint_ttl_ms)
-    drawn = Options(
+    options = Options(
         seed=seed,
         nodes=nodes,
         zones=rng.choice([0, 0, 0, 2, 3]),
@@ -200,20 +201,20 @@ def draw_options(seed: int) -> Options:
         doors=tuple(names),
     )
     if random.Random(f"{seed} requests").random() < 0.3:
-        drawn = replace(drawn, requests_kept=2)
+        options = replace(options, requests_kept=2)
     if random.Random(f"{seed} clocks").random() < 0.3:
-        drawn.faults[Fault.CLOCK] = 1
+        options.faults[Fault.CLOCK] = 1
     if nodes > quorum.n and random.Random(f"{seed} moves").random() < 0.5:
-        drawn.faults[Fault.MOVE] = 2
+        options.faults[Fault.MOVE] = 2
     if random.Random(f"{seed} members").random() < 0.3:
-        drawn.faults.update({Fault.JOIN: 2, Fault.LEAVE: 2, Fault.CANCEL: 1})
-    if MEMBERS & drawn.faults.keys():
-        drawn = _spare_the_voters(drawn)
-    return _gather(rng, drawn) if rng.random() < 0.5 else drawn
+        options.faults.update({Fault.JOIN: 2, Fault.LEAVE: 2, Fault.CANCEL: 1})
+    if MEMBERS & options.faults.keys():
+        options = _spare_the_voters(options)
+    return _gather(rng, options) if rng.random() < 0.5 else options
 
 
 def _spare_the_voters(options: Options) -> Options:
-    """With half of the disks gone at once it takes a person to decide on the next map."""
+    """Limit disk faults to a minority of nodes, since losing half requires manual recovery."""
     expendable = options.expendable[: (options.nodes - 1) // 2]
     kept = {
         fault: weight
@@ -224,8 +225,8 @@ def _spare_the_voters(options: Options) -> Options:
 
 
 def _gather(rng: random.Random, options: Options) -> Options:
-    """Many clients, whose requests reach few nodes, several in one frame."""
-    doors = rng.sample(options.names, rng.choice([1, 1, 2]))
+    """Return options in which many clients send batched requests to a few nodes."""
+    contact_points = rng.sample(options.names, rng.choice([1, 1, 2]))
     return replace(
         options,
         clients=rng.randint(6, 16),
@@ -233,12 +234,12 @@ def _gather(rng: random.Random, options: Options) -> Options:
         actions_max=3 * options.actions_max,
         timeout_s=rng.choice([1.5, 4.0]),
         gather_s=rng.choice([0.01, 0.1]),
-        doors=tuple(doors),
+        doors=tuple(contact_points),
     )
 
 
 def _draw_quorum(rng: random.Random, nodes: int) -> QuorumConfig:
-    n = rng.choice([one for one in (2, 3, 3, 3, 4, 5) if one <= nodes])
+    n = rng.choice([factor for factor in (2, 3, 3, 3, 4, 5) if factor <= nodes])
     if rng.random() < 0.6:
         r = w = n // 2 + 1
     else:
@@ -256,8 +257,8 @@ def _draw_faults(rng: random.Random) -> dict[Fault, int]:
 
 
 def _draw_actions(rng: random.Random) -> dict[Action, int]:
-    chosen = {action: rng.choice([1, 3]) for action in Action if rng.random() < 0.6}
-    return chosen or {Action.READ_MODIFY_WRITE: 1}
+    weights = {action: rng.choice([1, 3]) for action in Action if rng.random() < 0.6}
+    return weights or {Action.READ_MODIFY_WRITE: 1}
 
 
 def _draw_links(rng: random.Random) -> LinkQuality:

@@ -1,8 +1,8 @@
-"""Seeds that once found something, and what it was, and a few that meet what these do not.
+"""Seeds that run in every test run: past failures, plus a few that cover what those miss.
 
-They are run with every test run. What a seed does changes when the simulation draws differently;
-so the mistake itself is kept as a scenario or a broken variant wherever that is possible. Then its
-seed goes, and so does one that passes when its mend is taken back.
+A seed's behavior changes whenever the simulation consumes random numbers differently, so prefer to
+preserve a bug as a scenario or a mutant. Remove the seed once that exists, or if the seed still
+passes with the fix reverted.
 """
 
 from __future__ import annotations
@@ -10,23 +10,23 @@ from __future__ import annotations
 from typing import Final
 
 PINNED_SEEDS: Final = {
-    910119: "a node that restarted amid a move compared other partitions than its peers did",
-    12300467: "the oracle did not let an answer cover all attempts of a write that it superseded",
-    16004646: "a vote that only a person could end was taken for a move that hangs",
+    910119: "a node that restarted during a rebalance compared different ranges than its peers",
+    12300467: "the oracle rejected a response that covered all attempts of a superseded write",
+    16004646: "a vote that needed manual recovery was mistaken for a stalled rebalance",
     30007230: "the oracle rejected the documented case of a retry whose request ID was evicted",
     20002: "R = N, and W = 1",
     20003: "two nodes",
-    20007: "members come and go while all processes die",
-    20009: "disks that are wiped and put back",
-    20012: "nearly every fault at once, in three nodes",
-    20013: "R = W = 1, and clocks that are shortened",
+    20007: "membership changes combined with full-cluster crashes",
+    20009: "wiped and restored disks",
+    20012: "nearly every fault type on three nodes",
+    20013: "R = W = 1, and vector clock pruning",
     130064: "six nodes",
 }
 
 PINNED_IN_CENTERS: Final = {
-    15000951: "the oracle thought that whoever has seen a dot also knows the id of its request",
-    15002709: "the epilogue expected five slow messages to fit into the time of four",
-    82000318: "three sloppy centers that go dark, and disks that are wiped and put back",
-    91000552: "three strict centers, with bad links and damaged records",
+    15000951: "the oracle assumed that a node that has seen a dot also has its request ID",
+    15002709: "the epilogue expected five slow messages to arrive in the time allowed for four",
+    82000318: "three data centers with sloppy quorums, outages, and wiped and restored disks",
+    91000552: "three data centers with strict quorums, lossy links and corrupt records",
 }
-"""The same for `--dc`."""
+"""Pinned seeds for `--dc`."""

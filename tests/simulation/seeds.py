@@ -1,4 +1,4 @@
-"""A seed: its run, and what became of it."""
+"""Running a single seed and summarizing the result."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from tests.simulation.world.violation import Violation
 
 @dataclass
 class RunSummary:
-    """What became of a run, as one process can tell it to another."""
+    """The result of a run, in a form that can be passed between processes."""
 
     options: Options
     violation: Violation | None
     virtual_s: float
     fingerprint: int
     puts: Counter[str]
-    """How they ended → how many."""
+    """The number of puts with each outcome."""
     reads: int
     deeds: list[Deed]
     fired: set[Fault]
@@ -33,7 +33,7 @@ Tamper = Callable[[Options], Options]
 
 
 def run_seed(seed: int, tamper: Tamper | None = None) -> RunSummary:
-    """One run."""
+    """Run the simulation for a seed, optionally overriding the options that it draws."""
     options = draw_options(seed)
     run = Simulation(options if tamper is None else tamper(options))
     run.play()
@@ -51,7 +51,7 @@ def run_seed(seed: int, tamper: Tamper | None = None) -> RunSummary:
 
 
 def explain(outcomes: RunSummary) -> str:
-    """What went wrong in a run, and what had been done to the cluster."""
-    said = f"seed {outcomes.options.seed}: {outcomes.violation or 'all is well'}"
-    deeds = [f"{deed.at_s:10.4f}  {deed.line}" for deed in outcomes.deeds]
-    return "\n".join((said, pformat(outcomes.options), *deeds))
+    """Format a run's violation, if any, followed by its options and steps."""
+    heading = f"seed {outcomes.options.seed}: {outcomes.violation or 'no violations'}"
+    steps = [f"{step.at_s:10.4f}  {step.line}" for step in outcomes.deeds]
+    return "\n".join((heading, pformat(outcomes.options), *steps))

@@ -1,11 +1,13 @@
-"""One run: a cluster, its clients and its nemesis, judged at every step; all from one seed.
+"""One simulation run: a cluster, its clients and its nemesis, checked at every step.
 
-    safety      clients work, the nemesis does what it likes, every answer and every disk is judged
-    liveness    all is healed, nobody writes; within a bounded time the primaries must agree
-    epilogue    one user alone: no siblings, no revived deletes, also after everything restarted
+A run has three phases:
 
-The same seed gives the same run, whoever watches: the options, the nemesis, each client and the
-network have generators of their own.
+    safety      clients work under faults, and every response and disk write is checked
+    liveness    faults are healed and writes stop; primary replicas must converge in bounded time
+    epilogue    a single client must see no siblings or resurrected deletes, even after a restart
+
+A seed always produces the same run, even with observers attached, because the options, the nemesis,
+the network and each client have separate random number generators.
 """
 
 from __future__ import annotations
@@ -24,14 +26,14 @@ from tests.simulation.world.violation import Violation, as_violation
 
 SAFETY_S_MAX = 20.0
 CONVERGENCE_S_MAX = 60.0
-"""Generous: many comparison rounds; what is bounded is that it ends."""
+"""A generous limit of many anti-entropy rounds. It checks that convergence happens at all."""
 STRAGGLERS_S = 1.7
-"""In this time what was sent before the healing has arrived, on the worst of links."""
+"""The time for messages sent before healing to arrive over the worst link."""
 LOOK_S = 0.25
 
 
 class Simulation(NotedHosts):
-    """A run in progress."""
+    """The state and driver of one run."""
 
     def __init__(self, options: Options) -> None:
         config = options.config()
@@ -49,7 +51,7 @@ class Simulation(NotedHosts):
         self._asked: dict[int, Client | None] = {}
         self._answers: dict[int, ClientReply] = {}
         self._gathered: dict[str, list[ClientGet | ClientPut]] = {}
-        """Node → requests that will travel to it in one frame."""
+        """The requests waiting to be sent to each node in one frame."""
         self._actions_left = options.actions_max
         self._skew_clocks()
         self.clients = [Client(number, self) for number in range(1, options.clients + 1)]
@@ -64,32 +66,32 @@ class Simulation(NotedHosts):
 
     @property
     def fingerprint(self) -> int:
-        """Depends on all that happened: two runs of a seed must agree in it."""
+        """A checksum of the run's behavior, which must be identical for every run of a seed."""
         reads = [
-            (one.ended_s, one.content) for key in self.oracle.keys.values() for one in key.reads
+            (read.ended_s, read.content) for key in self.oracle.keys.values() for read in key.reads
         ]
         return crc32(repr((self.time.time_s, reads, self.rng.getstate())).encode())
 
     def doors(self) -> list[str]:
-        """The nodes that clients ask first; some member, if these are gone."""
-        there = [name for name in self.options.doors if not self.hosts[name].retired]
-        return there or self.members()
+        """Return the nodes that clients try first, or all members if those nodes were removed."""
+        remaining = [name for name in self.options.doors if not self.hosts[name].retired]
+        return remaining or self.members()
 
     def all_keys(self) -> list[bytes]:
         return [f"k{number}".encode() for number in range(1, self.options.keys + 1)]
 
     def take_action(self) -> bool:
-        """Whether a client may do one thing more."""
+        """Consume one action from the clients' shared budget. Return False if none is left."""
         self._actions_left -= 1
         return self._actions_left >= 0
 
-    # ------------------------------------------------------------ the three acts
+    # ------------------------------------------------------------ Phases
 
     def play(self) -> None:
-        """Everything, up to a broken promise: an assertion or any other error of a node is one."""
+        """Run all phases, stopping at the first violation or exception in a node."""
         try:
             self._play()
-        except Exception as error:  # noqa: BLE001 - the top of a run
+        except Exception as error:  # noqa: BLE001 - an unexpected exception is a violation too
             self.violation = as_violation(error)
 
     def _play(self) -> None:
@@ -114,16 +116,16 @@ class Simulation(NotedHosts):
         return all(client.idle for client in self.clients)
 
     def converge(self) -> None:
-        """Wait until nothing is left to be done. Raises `Violation` if that never comes."""
-        end_s, what = self.time.time_s + CONVERGENCE_S_MAX, "all"
-        while what:
+        """Wait until the cluster converges. Raise `Violation` on timeout."""
+        deadline_s, problem = self.time.time_s + CONVERGENCE_S_MAX, "all"
+        while problem:
             self.time.run_until(lambda: False, LOOK_S)
-            key, what = self.unsettled()
-            if what and self.time.time_s >= end_s:
+            key, problem = self.unsettled()
+            if problem and self.time.time_s >= deadline_s:
                 number = 7 if key else 17
-                raise Violation(number, key, f"{what}, {CONVERGENCE_S_MAX} s after all was healed.")
+                raise Violation(number, key, f"{problem} {CONVERGENCE_S_MAX} s after healing")
 
-    # ------------------------------------------------------------ what the world tells
+    # ------------------------------------------------------------ Host callbacks
 
     def on_exit(self, name: str, reason: str) -> None:
         super().on_exit(name, reason)
@@ -141,10 +143,10 @@ class Simulation(NotedHosts):
         else:
             self.time.after(LATENCY_S, lambda: client.on_reply(reply))
 
-    # ------------------------------------------------------------ what clients do
+    # ------------------------------------------------------------ Client requests
 
     def hand_over(self, via: str, request: ClientGet | ClientPut, client: Client | None) -> None:
-        """Bring a request to a node."""
+        """Queue a request for a node. Requests within the batch window share a frame."""
         self._asked[request.id] = client
         waiting = self._gathered.setdefault(via, [])
         waiting.append(request)
@@ -157,11 +159,11 @@ class Simulation(NotedHosts):
         return "user" if client is None else f"c{client.number}"
 
     def ask(self, via: str, request: ClientGet | ClientPut) -> ClientReply | None:
-        """Ask and wait, with all the rest of the world going on; None: no answer in time."""
+        """Send a request and run the simulation until the reply arrives. Return None on timeout."""
         self.hand_over(via, request, None)
         self.time.run_until(lambda: request.id in self._answers, ASK_TIMEOUT_S)
         return self._answers.pop(request.id, None)
 
     def next_id(self) -> int:
-        """An id for a request."""
+        """Return a new request ID."""
         return next(self._ids)

@@ -67,4 +67,4 @@ def test_the_pinned_seed_fails_without_evidence_of_the_eviction(
     violation = run_seed(30007230).violation
     assert violation is not None, "the seed does not reach the documented case; pin another"
     assert violation.number == 8
-    assert "which was superseded as" in violation.what
+    assert "the write was superseded as" in violation.what

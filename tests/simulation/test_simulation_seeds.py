@@ -1,4 +1,4 @@
-"""Runs of the simulation: a few seeds that meet every fault, and those that found something."""
+"""Simulation runs of the pinned seeds, which cover past failures and every fault type."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ def first_run(seed: int, tamper: Tamper | None = None) -> RunSummary:
 
 @pytest.mark.parametrize("seed", PINNED_SEEDS)
 def test_no_promise_is_broken_in_the_run_of_a_seed(seed: int) -> None:
-    outcomes = first_run(seed)
-    assert outcomes.violation is None, explain(outcomes)
-    assert outcomes.puts or outcomes.reads, "it is idle"
+    summary = first_run(seed)
+    assert summary.violation is None, explain(summary)
+    assert summary.puts or summary.reads, "the run completed no requests"
 
 
 @pytest.mark.parametrize("seed", PINNED_IN_CENTERS)
 def test_no_promise_is_broken_in_several_data_centers(seed: int) -> None:
-    outcomes = first_run(seed, in_centers)
-    assert outcomes.violation is None, explain(outcomes)
+    summary = first_run(seed, in_centers)
+    assert summary.violation is None, explain(summary)
 
 
 def test_every_fault_takes_effect_in_a_pinned_seed() -> None:
@@ -46,13 +46,13 @@ def test_every_fault_takes_effect_in_a_pinned_seed() -> None:
 
 def test_the_pinned_seeds_cover_both_modes_and_many_cluster_sizes() -> None:
     drawn = [draw_options(seed) for seed in PINNED_SEEDS]
-    assert {one.quorum.mode for one in drawn} == {"strict", "sloppy"}
-    assert {one.nodes for one in drawn} >= {2, 3, 4, 5, 6}
+    assert {options.quorum.mode for options in drawn} == {"strict", "sloppy"}
+    assert {options.nodes for options in drawn} >= {2, 3, 4, 5, 6}
 
 
 def test_a_seed_replays_exactly_in_another_process_with_another_hash_seed() -> None:
     program = "from tests.simulation.seeds import run_seed; print(run_seed(20_003).fingerprint)"
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", program],
         env={**os.environ, "PYTHONHASHSEED": "1", "PYTHONPATH": os.pathsep.join(sys.path)},
         cwd=ROOT,
@@ -61,17 +61,17 @@ def test_a_seed_replays_exactly_in_another_process_with_another_hash_seed() -> N
         check=True,
         timeout=60,
     )
-    assert done.stdout.strip() == str(first_run(20_003).fingerprint)
+    assert result.stdout.strip() == str(first_run(20_003).fingerprint)
 
 
 def test_options_are_valid_and_vary_from_seed_to_seed() -> None:
     drawn = [draw_options(seed) for seed in range(300)]
     assert all(len(options.expendable) < options.quorum.w for options in drawn)
     assert {options.nodes for options in drawn} == {2, 3, 4, 5, 6, 7}
-    in_several = [in_centers(options) for options in drawn]
-    assert {len(options.replicas) for options in in_several} == {2, 3}
-    for options in (*drawn, *in_several):
-        options.config()  # raises if they contradict each other
+    multi_dc = [in_centers(options) for options in drawn]
+    assert {len(options.replicas) for options in multi_dc} == {2, 3}
+    for options in (*drawn, *multi_dc):
+        options.config()  # Raises if the options are inconsistent.
 
 
 @pytest.mark.parametrize("members", [10, 40])

@@ -1,12 +1,14 @@
-"""Simulation of the agreement on the cluster map alone: real votes, real maps, no data.
+"""Simulation of topology consensus in isolation, with real votes and topologies but no data.
 
-Messages are lost, doubled and delivered in any order; nodes crash between any two steps of a turn,
-are cut off, and lose their disks or get old ones back, while people add and remove servers.
+Messages are dropped, duplicated and reordered. Nodes crash between any two steps of a turn, are
+partitioned, and have their disks wiped or restored from a backup. Meanwhile, operators add and
+remove nodes.
 
-* `map_world`       machines with disks, a soup of messages, turns
-* `map_oracle`      what is demanded, after every commit
-* `map_nemesis`     what a seed does to them, and the healing at the end
-* `broken_agreement`  plausible mistakes, each of which must be caught
+* `world`: hosts, disks, in-flight messages and turns
+* `oracle`: the invariants, checked after every commit
+* `nemesis`: random faults and operator requests, followed by healing
+* `directed_schedules`: fixed schedules for situations that random runs rarely reach
+* `mutants`: plausible bugs, each of which a schedule must catch
 
-`python -m tests.simulation.consensus --seeds 1000` runs many.
+Run `python -m tests.simulation.consensus --seeds 1000` to try many seeds.
 """

@@ -1,4 +1,4 @@
-"""Many runs of the agreement on maps: `python -m tests.simulation.consensus --seeds 1000`."""
+"""Run the topology consensus simulation with a range of seeds."""
 
 from __future__ import annotations
 
@@ -11,24 +11,24 @@ from tests.simulation.consensus.nemesis import run_map_seed
 
 
 def main() -> int:
-    """Returns 1 if anything was violated."""
+    """Return 1 if any run violates an invariant, otherwise 0."""
     parser = argparse.ArgumentParser(
         prog="python -m tests.simulation.consensus", description=__doc__
     )
-    parser.add_argument("--seeds", type=int, default=100, help="how many runs")
-    parser.add_argument("--start", type=int, default=0, help="the first seed")
-    parser.add_argument("--jobs", type=int, default=1, help="processes")
+    parser.add_argument("--seeds", type=int, default=100, help="Number of seeds to run.")
+    parser.add_argument("--start", type=int, default=0, help="First seed to run.")
+    parser.add_argument("--jobs", type=int, default=1, help="Number of worker processes.")
     options = parser.parse_args()
     seeds = range(options.start, options.start + options.seeds)
-    happened: Counter[str] = Counter()
+    event_counts: Counter[str] = Counter()
     violations = 0
     with ProcessPoolExecutor(options.jobs) as pool:
-        for outcome in pool.map(run_map_seed, seeds, chunksize=8):
-            happened.update(outcome.happened)
-            if outcome.violation:
+        for summary in pool.map(run_map_seed, seeds, chunksize=8):
+            event_counts.update(summary.happened)
+            if summary.violation:
                 violations += 1
-                print(f"seed {outcome.seed}: {outcome.violation}", flush=True)
-    print(f"{len(seeds)} seeds, {violations} violations; {dict(happened)}")
+                print(f"seed {summary.seed}: {summary.violation}", flush=True)
+    print(f"{len(seeds)} seeds, {violations} violations; {dict(event_counts)}")
     return 1 if violations else 0
 
 

@@ -1,4 +1,4 @@
-"""Plausible mistakes in the agreement on maps, each as a patch of the real classes."""
+"""Plausible consensus bugs, each implemented as a patch to the real classes."""
 
 from __future__ import annotations
 
@@ -21,26 +21,26 @@ Mistake = Callable[[pytest.MonkeyPatch], None]
 
 
 def accepted_documents_ignored(patch: pytest.MonkeyPatch) -> None:
-    """A proposer puts its own document through, whatever was accepted before."""
+    """Make a proposer push its own document even if another was already accepted."""
     add_promise = Proposal.add_promise
 
-    def forgetful(self: Proposal, uuid: str, accepted: Any, document: bytes) -> bool:
+    def add_empty_promise(self: Proposal, uuid: str, accepted: Any, document: bytes) -> bool:
         return add_promise(self, uuid, None, b"")
 
-    patch.setattr(Proposal, "add_promise", forgetful)
+    patch.setattr(Proposal, "add_promise", add_empty_promise)
 
 
 def promises_in_memory_only(patch: pytest.MonkeyPatch) -> None:
-    """A crash takes back what was promised."""
+    """Keep promises in memory, so that a crash loses them."""
 
-    def remember(self: Acceptor, vote: Vote) -> None:
+    def keep_in_memory(self: Acceptor, vote: Vote) -> None:
         self.vote = vote
 
-    patch.setattr(Acceptor, "_persist", remember)
+    patch.setattr(Acceptor, "_persist", keep_in_memory)
 
 
 def map_in_force_before_its_commit(patch: pytest.MonkeyPatch) -> None:
-    """A node acts by a map that its disk does not have."""
+    """Activate a topology that is not yet on disk."""
 
     def learn(self: TopologyLog, cluster_map: ClusterMap) -> bool:
         if cluster_map.epoch <= self.newest.epoch:
@@ -52,41 +52,40 @@ def map_in_force_before_its_commit(patch: pytest.MonkeyPatch) -> None:
 
 
 def half_decides_once_the_others_are_declared_lost(patch: pytest.MonkeyPatch) -> None:
-    """The voters of the new map decide on it, instead of those of the one before."""
+    """Count the quorum among the voters of the proposed topology instead of the current one."""
     add_promise, add_accepted = Proposal.add_promise, Proposal.add_accepted
 
-    def by_its_own_voters(self: Proposal, uuids: Any) -> bool:
+    def is_quorum_of_proposed(self: Proposal, uuids: Any) -> bool:
         return is_quorum(ClusterMap.from_document(self.document or self.preferred), uuids)
 
-    def promised(self: Proposal, *arguments: Any) -> bool:
-        patch.setattr(paxos, "is_quorum", lambda _, uuids: by_its_own_voters(self, uuids))
+    def on_promise(self: Proposal, *arguments: Any) -> bool:
+        patch.setattr(paxos, "is_quorum", lambda _, uuids: is_quorum_of_proposed(self, uuids))
         return add_promise(self, *arguments)
 
-    def accepted(self: Proposal, uuid: str) -> bool:
-        patch.setattr(paxos, "is_quorum", lambda _, uuids: by_its_own_voters(self, uuids))
+    def on_accepted(self: Proposal, uuid: str) -> bool:
+        patch.setattr(paxos, "is_quorum", lambda _, uuids: is_quorum_of_proposed(self, uuids))
         return add_accepted(self, uuid)
 
-    patch.setattr(Proposal, "add_promise", promised)
-    patch.setattr(Proposal, "add_accepted", accepted)
+    patch.setattr(Proposal, "add_promise", on_promise)
+    patch.setattr(Proposal, "add_accepted", on_accepted)
 
 
 def each_data_center_decides_by_itself(patch: pytest.MonkeyPatch) -> None:
-    """A majority of one center's voters is a majority."""
+    """Treat a majority of any one data center's voters as a quorum."""
 
-    def is_quorum_somewhere(cluster_map: ClusterMap, uuids: Any) -> bool:
+    def is_quorum_in_any_dc(cluster_map: ClusterMap, uuids: Any) -> bool:
         voters = cluster_map.voters
-        agreeing = Counter(one.dc for one in voters if one.uuid in uuids)
+        agreeing = Counter(voter.dc for voter in voters if voter.uuid in uuids)
         return any(
-            2 * agreeing[center] > count
-            for center, count in Counter(one.dc for one in voters).items()
+            2 * agreeing[dc] > count for dc, count in Counter(voter.dc for voter in voters).items()
         )
 
     for module in (paxos, next_topology):
-        patch.setattr(module, "is_quorum", is_quorum_somewhere)
+        patch.setattr(module, "is_quorum", is_quorum_in_any_dc)
 
 
 def a_wiped_disk_keeps_its_vote(patch: pytest.MonkeyPatch) -> None:
-    """The vote belongs to the name: a new disk has it, without the promises."""
+    """Tie the vote to the node name, so that a new disk votes without the old disk's promises."""
     new_uuid = MapWorld.new_uuid
 
     def same_uuid(self: MapWorld, name: str) -> str:
@@ -101,7 +100,7 @@ def a_wiped_disk_keeps_its_vote(patch: pytest.MonkeyPatch) -> None:
 
 
 def a_wiped_disk_begins_with_the_founding_map(patch: pytest.MonkeyPatch) -> None:
-    """It serves at once, by the map in the configuration."""
+    """Let a wiped node serve immediately, using the topology in its configuration."""
 
     def replace_disk(self: MapWorld, name: str, image: DiskImage, known: ClusterMap) -> None:
         self.crash(name)
@@ -113,7 +112,7 @@ def a_wiped_disk_begins_with_the_founding_map(patch: pytest.MonkeyPatch) -> None
 
 
 def any_epoch_is_voted_on(patch: pytest.MonkeyPatch) -> None:
-    """An acceptor votes again on an epoch that is decided, and forgot."""
+    """Let an acceptor vote again on a decided epoch whose vote it has discarded."""
     patch.setattr(
         ConsensusCoordinator, "_may_vote", lambda self, sender, epoch, previous_hash: True
     )
@@ -121,27 +120,27 @@ def any_epoch_is_voted_on(patch: pytest.MonkeyPatch) -> None:
 
 
 def no_fence(patch: pytest.MonkeyPatch) -> None:
-    """The old rows are given up as soon as everything is moved."""
+    """Retire the old replica sets as soon as streaming finishes, without waiting for the fence."""
     patch.setattr(next_topology, "_fence_blockers", lambda current, reports, passed: iter(()))
 
 
 def lost_members_are_waited_for(patch: pytest.MonkeyPatch) -> None:
-    """Whoever is declared lost still has to pass the fence and hand everything over."""
+    """Require force-removed nodes to pass the fence and hand off their data."""
     patch.setattr(ClusterMap, "lost", frozenset())
 
 
 def new_disks_wait_for_the_end_of_the_change(patch: pytest.MonkeyPatch) -> None:
-    """A member with a new disk is admitted in a map at rest only."""
+    """Admit a member's new disk only when no topology change is in progress."""
     admit_disk = next_topology.admit_disk
 
-    def admit_at_rest(current: ClusterMap, name: str, uuid: str) -> ClusterMap | None:
+    def admit_if_stable(current: ClusterMap, name: str, uuid: str) -> ClusterMap | None:
         return admit_disk(current, name, uuid) if current.phase == Phase.STABLE else None
 
-    patch.setattr(next_topology, "admit_disk", admit_at_rest)
+    patch.setattr(next_topology, "admit_disk", admit_if_stable)
 
 
 def removed_nodes_stop_at_once(patch: pytest.MonkeyPatch) -> None:
-    """Nobody asks whether those who remain know that they do."""
+    """Stop a removed node without checking that the remaining nodes know of the removal."""
 
     def retire(self: MapNemesis) -> None:
         for host in self.world.hosts.values():

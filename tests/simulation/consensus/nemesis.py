@@ -1,7 +1,7 @@
-"""One run: what a seed does to the machines, and the healing at the end.
+"""One consensus run: random faults and operator requests, followed by healing.
 
-Disks are damaged only as long as the rest can still decide: without a quorum it takes a person, and
-nothing here would settle. Everything else happens at any time.
+A disk is destroyed only if the remaining nodes still form a quorum. Losing the quorum requires
+manual recovery, so such a run could never converge. All other faults can occur at any time.
 """
 
 from __future__ import annotations
@@ -22,13 +22,14 @@ from tests.simulation.consensus.world import MapHost, MapWorld
 
 HOSTS_MAX = 6
 SETTLES_S = 400.0
-"""Virtual seconds within which a healed cluster is at rest. The longest single wait is for a joiner
-that is gone."""
+"""Simulated seconds within which a healed cluster must converge. The longest single wait is for a
+joining node that has disappeared.
+"""
 
 
 @dataclass
 class MapRunSummary:
-    """How a run went. `happened` counts what the seeds are worth."""
+    """The result of a run. `event_counts` shows how much behavior the seed exercised."""
 
     seed: int
     violation: str = ""
@@ -36,7 +37,7 @@ class MapRunSummary:
 
 
 class MapNemesis:
-    """The course of one run."""
+    """The driver of one run."""
 
     def __init__(self, seed: int, world: MapWorld | None = None) -> None:
         self.rng = random.Random(seed)
@@ -49,7 +50,7 @@ class MapNemesis:
         self._names = (f"n{number}" for number in range(10, 1000))
 
     def run(self, steps: int) -> MapRunSummary:
-        """Unrest, then peace. Stops at the first violation."""
+        """Take `steps` random steps, then heal and converge. Stop at the first violation."""
         try:
             for _ in range(steps):
                 self.step()
@@ -59,17 +60,17 @@ class MapNemesis:
         self.outcome.happened["maps"] = len(self.world.oracle.decided)
         return self.outcome
 
-    # ------------------------------------------------------------ unrest
+    # ------------------------------------------------------------ Faults
 
     def step(self) -> None:
-        """One thing happens."""
+        """Take one random step: a fault, an operator request, a delivery or a tick."""
         world, rng = self.world, self.rng
-        dice = rng.random()
-        if dice < self.faults:
+        roll = rng.random()
+        if roll < self.faults:
             self.fault()
-        elif dice < self.faults + self.wishes:
+        elif roll < self.faults + self.wishes:
             self.wish()
-        elif dice < 0.80 and world.messages:
+        elif roll < 0.80 and world.messages:
             self._deliver()
         else:
             world.time_s += rng.expovariate(4.0)
@@ -79,39 +80,42 @@ class MapNemesis:
 
     def _deliver(self) -> None:
         world, rng = self.world, self.rng
-        at = rng.randrange(len(world.messages))
+        index = rng.randrange(len(world.messages))
         if rng.random() < self.loss:
-            world.messages.pop(at)
+            world.messages.pop(index)
             return
         if rng.random() < self.duplicates:
-            world.messages.append(world.messages[at])
-        world.deliver(at)
+            world.messages.append(world.messages[index])
+        world.deliver(index)
 
     def fault(self) -> None:
-        """A crash, a start, a cut, or a disk."""
+        """Crash or start a node, change the network partitions, or destroy a disk."""
         world, rng = self.world, self.rng
         hosts = [host for host in world.hosts.values() if not host.gone]
         host = rng.choice(hosts)
-        dice = rng.random()
+        roll = rng.random()
         if host.part is None:
             world.start(host.name)
-        elif dice < 0.35:
+        elif roll < 0.35:
             host.dies_before = rng.choice(["commit", "send"])
-        elif dice < 0.5:
+        elif roll < 0.5:
             other = rng.choice(hosts)
             world.cuts.add((host.name, other.name))
-        elif dice < 0.6:
-            side = {one.name for one in hosts if rng.random() < 0.5}
-            names = [one.name for one in hosts]
+        elif roll < 0.6:
+            side = {peer.name for peer in hosts if rng.random() < 0.5}
+            names = [peer.name for peer in hosts]
             world.cuts |= {(a, b) for a in names for b in names if (a in side) != (b in side)}
-        elif dice < 0.8:
+        elif roll < 0.8:
             world.cuts.clear()
         elif self._can_spare(host):
             self._damage_disk(host)
 
     def _can_spare(self, victim: MapHost) -> bool:
-        """Whether the others could decide on the successor of any map that somebody acts by, and
-        of the one that the change under way leads to."""
+        """Return True if the other disks form a quorum in every topology that may need a successor.
+
+        These are the topologies that any node knows or has accepted, and the results of any changes
+        in progress.
+        """
         world = self.world
         intact = {
             host.uuid
@@ -120,18 +124,27 @@ class MapNemesis:
             and not host.gone
             and (host.part is None or not host.part.topology_log.may_be_stale)
         }
-        maps = [world.oracle.latest]
+        topologies = [world.oracle.latest]
         for host in world.hosts.values():
             if host.part is not None:
-                maps.append(host.part.topology_log.newest)
+                topologies.append(host.part.topology_log.newest)
                 if host.part.acceptor.vote.document:
-                    maps.append(ClusterMap.from_document(host.part.acceptor.vote.document))
-        maps += [finish_change(one) for one in maps if one.phase == Phase.SWITCHED]
-        maps += [finish_change(switch_reads(one)) for one in maps if one.phase == Phase.PENDING]
-        return all(is_quorum(one, intact) for one in maps) and victim.name in maps[0].by_name
+                    topologies.append(ClusterMap.from_document(host.part.acceptor.vote.document))
+        topologies += [
+            finish_change(topology) for topology in topologies if topology.phase == Phase.SWITCHED
+        ]
+        topologies += [
+            finish_change(switch_reads(topology))
+            for topology in topologies
+            if topology.phase == Phase.PENDING
+        ]
+        return (
+            all(is_quorum(topology, intact) for topology in topologies)
+            and victim.name in topologies[0].by_name
+        )
 
     def _damage_disk(self, host: MapHost) -> None:
-        """It is wiped, put back to how it was a while ago, or lost for ever."""
+        """Wipe the disk, restore it from a backup, or remove the host permanently."""
         world, rng = self.world, self.rng
         kind = rng.choice(["wiped", "restored", "gone"])
         self.outcome.happened[kind] += 1
@@ -142,86 +155,90 @@ class MapNemesis:
         image = DiskImage() if kind == "wiped" or host.backup is None else host.backup
         world.replace_disk(host.name, image, world.oracle.latest)
 
-    # ------------------------------------------------------------ people
+    # ------------------------------------------------------------ Operator requests
 
     def wish(self) -> None:
-        """Somebody asks a node for a change, or makes a backup."""
+        """Back up a random node's disk, and request a topology change there if possible."""
         world, rng = self.world, self.rng
         host = rng.choice(list(world.hosts.values()))
         if host.gone:
             return
         host.backup = host.storage.image()
-        part = host.part
+        consensus = host.part
         if (
-            part is None
-            or part.topology_log.active is not part.topology_log.newest
-            or part.requested is not None
+            consensus is None
+            or consensus.topology_log.active is not consensus.topology_log.newest
+            or consensus.requested is not None
         ):
             return
-        newest = part.topology_log.newest
-        if not part.is_member or newest.epoch < world.oracle.latest.epoch - 1:
+        newest = consensus.topology_log.newest
+        if not consensus.is_member or newest.epoch < world.oracle.latest.epoch - 1:
             return
-        lost = [one.name for one in newest.members if world.hosts[one.name].gone and not one.lost]
+        lost = [
+            member.name
+            for member in newest.members
+            if world.hosts[member.name].gone and not member.lost
+        ]
         if lost:
-            if any(one.is_voter and one.name not in lost for one in newest.members):
-                part.requested = declare_lost(newest, lost)
+            if any(member.is_voter and member.name not in lost for member in newest.members):
+                consensus.requested = declare_lost(newest, lost)
         elif newest.phase == Phase.PENDING and rng.random() < 0.2:
-            part.requested = cancel_change(newest)
+            consensus.requested = cancel_change(newest)
         elif not newest.is_changing:
-            part.requested = self._change(newest)
-        if part.requested is not None:
+            consensus.requested = self._change(newest)
+        if consensus.requested is not None:
             self.outcome.happened["wishes"] += 1
 
     def _change(self, newest: ClusterMap) -> ClusterMap | None:
-        """Servers come, go, or change their weight."""
+        """Plan a change that adds or removes nodes, and occasionally changes the quorum."""
         world, rng = self.world, self.rng
-        servers = list(newest.members)
-        if len(servers) < HOSTS_MAX and rng.random() < 0.6:
+        nodes = list(newest.members)
+        if len(nodes) < HOSTS_MAX and rng.random() < 0.6:
             for _ in range(rng.choice([1, 1, 2])):
                 name = next(self._names)
                 capacity = rng.choice([1.0, 2.0])
-                servers.append(RingNode(name, world.add_host(name, newest), capacity=capacity))
-        elif len(servers) > 1:
+                nodes.append(RingNode(name, world.add_host(name, newest), capacity=capacity))
+        elif len(nodes) > 1:
             for _ in range(rng.choice([1, 1, 2])):
-                if len(servers) > 1:
-                    servers.remove(rng.choice(servers))
+                if len(nodes) > 1:
+                    nodes.remove(rng.choice(nodes))
         quorum = None
         if rng.random() < 0.1:
             n = newest.old.n
             quorum = QuorumConfig(n, rng.randint(1, n), n)
         try:
-            plan = plan_rebalance(newest, servers, quorum=quorum)
+            plan = plan_rebalance(newest, nodes, quorum=quorum)
         except ConfigError:
             return None
         return plan.first_topology if plan.goal.placement != newest.old else None
 
     def retire(self) -> None:
-        """Stop removed machines that say that they may be."""
+        """Stop the removed nodes that report that decommissioning is complete."""
         for host in self.world.hosts.values():
             if host.part is not None and host.part.is_decommission_complete():
                 self.world.crash(host.name)
                 host.gone = True
 
-    # ------------------------------------------------------------ peace
+    # ------------------------------------------------------------ Convergence
 
     def settle(self) -> None:
-        """Heal everything; in bounded time all are at rest under one map."""
+        """Heal all faults, and require all nodes to converge on one topology in bounded time."""
         world = self.world
         world.cuts.clear()
         for host in world.hosts.values():
             host.dies_before = ""
             if host.part is None and not host.gone:
                 world.start(host.name)
-        ends_s = world.time_s + SETTLES_S
+        deadline_s = world.time_s + SETTLES_S
         while not self._is_settled():
-            if world.time_s > ends_s:
-                raise MapViolation(f"does not settle: {self._state()}")
+            if world.time_s > deadline_s:
+                raise MapViolation(f"cluster did not converge: {self._state()}")
             self.beat()
             self._declare_lost()
             self.retire()
 
     def beat(self) -> None:
-        """A quarter of a second in which nothing is lost."""
+        """Advance a quarter of a second, tick every node, and deliver every message."""
         world = self.world
         world.time_s += 0.25
         for name, host in world.hosts.items():
@@ -231,14 +248,19 @@ class MapNemesis:
             world.deliver(self.rng.randrange(len(world.messages)))
 
     def _declare_lost(self) -> None:
-        """A person notices whose disk is gone, and says so to whoever is there."""
+        """Request the force-removal of destroyed hosts at any up-to-date member."""
         latest = self.world.oracle.latest
-        lost = [one.name for one in latest.members if self.world.hosts[one.name].gone]
+        lost = [member.name for member in latest.members if self.world.hosts[member.name].gone]
         lost = [name for name in lost if not latest.by_name[name].lost]
         for host in self.world.hosts.values():
-            part = host.part
-            if lost and part is not None and part.is_member and part.topology_log.active == latest:
-                part.requested = part.requested or declare_lost(latest, lost)
+            consensus = host.part
+            if (
+                lost
+                and consensus is not None
+                and consensus.is_member
+                and consensus.topology_log.active == latest
+            ):
+                consensus.requested = consensus.requested or declare_lost(latest, lost)
                 return
 
     def _is_settled(self) -> bool:
@@ -249,16 +271,25 @@ class MapNemesis:
             host = self.world.hosts[member.name]
             if host.gone and member.lost:
                 continue
-            part = host.part
-            if part is None or part.uuid != member.uuid or part.topology_log.active is None:
+            consensus = host.part
+            if (
+                consensus is None
+                or consensus.uuid != member.uuid
+                or consensus.topology_log.active is None
+            ):
                 return False
-            if part.topology_log.active.hash != latest.hash or part.acceptor.vote.document:
+            if (
+                consensus.topology_log.active.hash != latest.hash
+                or consensus.acceptor.vote.document
+            ):
                 return False
         return True
 
     def _state(self) -> str:
         latest = self.world.oracle.latest
-        members = [f"{one.uuid} {one.role.name}{' lost' * one.lost}" for one in latest.members]
+        members = [
+            f"{member.uuid} {member.role.name}{' lost' * member.lost}" for member in latest.members
+        ]
         known = {
             host.name: "gone" if host.gone else host.part and host.part.topology_log.newest.epoch
             for host in self.world.hosts.values()
@@ -267,5 +298,4 @@ class MapNemesis:
 
 
 def run_map_seed(seed: int, steps: int = 400) -> MapRunSummary:
-    """The run of one seed."""
     return MapNemesis(seed).run(steps)

@@ -1,11 +1,11 @@
-"""What must hold of maps and votes, whatever happens to the machines.
+"""Invariants of topologies and votes that must hold under any fault.
 
-1. One map for each epoch, decided by a quorum of disks that really accepted it, each a legal step
-   after the one before.
-2. Promises of a disk never fall, and one ballot stands for one document.
-3. The maps on a disk never go back.
-4. The fence: once a change is through, fewer than R of the old owners of any row can still answer
-   reads for the rows of before.
+1. Each epoch has one topology. A quorum of disks accepted it, and it is a legal transition from the
+   previous topology.
+2. A disk's promised ballot never decreases, and each ballot identifies one document.
+3. The epoch on a disk never decreases.
+4. The fence holds: after a change completes, fewer than R nodes of any old replica set can still
+   serve reads with the old placement.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ from kvctl_node.topology.transitions import transition_error
 
 
 class MapViolation(AssertionError):
-    """Something that must hold did not."""
+    """A violation of a consensus invariant."""
 
 
 class Fence(NamedTuple):
-    """Rows that nobody may read by any more."""
+    """Old replica sets that must not serve read quorums after a change completes."""
 
     rows: frozenset[ReplicaSet]
     r: int
     switched_epoch: int
-    """Whoever acts by an older map still reads them."""
+    """Nodes with an older epoch than this still read from the old replica sets."""
 
 
 class MapOracle:
-    """Sees every commit."""
+    """A checker that observes every commit."""
 
     def __init__(self) -> None:
         self.decided: dict[int, ClusterMap] = {}
@@ -50,61 +50,64 @@ class MapOracle:
 
     @property
     def latest(self) -> ClusterMap:
-        """The newest decided map."""
+        """The newest decided topology."""
         return self.decided[max(self.decided)]
 
     def begin(self, founding: ClusterMap) -> None:
-        """The first map is not decided but given."""
+        """Record the initial topology, which is configured instead of decided."""
         assert not list(founding.validation_errors())
         self.decided[founding.epoch] = founding
 
     def durable_epoch(self, storage: MemoryStorageEngine) -> int:
-        """By which epoch a machine will act when it starts again; a disk in doubt by none."""
+        """Return the epoch that a node will use when it restarts from this disk.
+
+        A disk without a trusted topology serves no reads, so it counts as up to date.
+        """
         document = storage.metadata(CLUSTER_MAP)
         if document is None or storage.metadata(TOPOLOGY_MAY_BE_STALE) == b"1":
             return max(self.decided)
         return ClusterMap.from_document(document).epoch
 
     def on_commit(self, name: str, uuid: str, part: ConsensusCoordinator) -> None:
-        """A node has made durable what it promised, accepted or learned."""
+        """Check the promise, acceptance or topology that a node has just committed."""
         self._check_vote(uuid, part)
         newest = part.topology_log.newest
         if part.topology_log.is_provisional:
             return
         if newest.epoch < self._epochs.get(uuid, 0):
-            raise MapViolation(f"{name} went back to epoch {newest.epoch}")
+            raise MapViolation(f"{name} regressed to epoch {newest.epoch}")
         self._epochs[uuid] = newest.epoch
         known = self.decided.get(newest.epoch)
         if known is None:
             self._check_decision(uuid, newest)
         elif known.hash != newest.hash:
-            raise MapViolation(f"two maps of epoch {newest.epoch}")
+            raise MapViolation(f"two topologies were decided for epoch {newest.epoch}")
 
     def _check_vote(self, uuid: str, part: ConsensusCoordinator) -> None:
         vote = part.acceptor.vote
         if vote.promised < self._promised.get((uuid, vote.epoch), vote.promised):
-            raise MapViolation(f"{uuid} took back a promise for epoch {vote.epoch}")
+            raise MapViolation(f"{uuid} lowered its promised ballot for epoch {vote.epoch}")
         self._promised[uuid, vote.epoch] = vote.promised
         if vote.accepted is not None:
             ballot = (vote.epoch, vote.accepted)
             if self._documents.setdefault(ballot, vote.document) != vote.document:
-                raise MapViolation(f"two documents under one ballot of epoch {vote.epoch}")
+                raise MapViolation(f"two documents share a ballot in epoch {vote.epoch}")
             self._accepted.setdefault(ballot, set()).add(uuid)
 
     def _check_decision(self, uuid: str, newest: ClusterMap) -> None:
-        """The first to learn a map is who counted the votes; its own counts with this commit."""
+        """Check a new decision. The first node to learn it is the proposer, whose vote counts."""
         before = self.decided.get(newest.epoch - 1)
         if before is None:
-            raise MapViolation(f"epoch {newest.epoch} was decided before the one before")
+            raise MapViolation(f"epoch {newest.epoch} was decided before its predecessor")
         reason = transition_error(before, newest)
         if reason:
-            raise MapViolation(f"the map of epoch {newest.epoch} is no legal step: {reason}")
+            raise MapViolation(f"illegal transition to epoch {newest.epoch}: {reason}")
         if not any(
             is_quorum(before, uuids | {uuid})
             for ballot, uuids in self._accepted.items()
             if self._documents[ballot] == newest.document
         ) and not is_quorum(before, {uuid}):
-            raise MapViolation(f"no quorum of disks accepted the map of epoch {newest.epoch}")
+            raise MapViolation(f"no quorum of disks accepted the topology of epoch {newest.epoch}")
         self.decided[newest.epoch] = newest
         if before.phase == Phase.SWITCHED and newest.phase == Phase.STABLE:
             assert before.new is not None
@@ -118,7 +121,7 @@ class MapOracle:
             self._fences.append(Fence(rows, before.old.r, switched))
 
     def check_fences(self, acting: Mapping[str, int]) -> None:
-        """`acting`: by which epoch each machine answers reads."""
+        """Check the fences, given the epoch with which each host serves reads."""
         if acting == self._acting:
             return
         self._acting = acting
@@ -126,4 +129,6 @@ class MapOracle:
             for row in rows:
                 behind = [name for name in row if acting.get(name, switched_epoch) < switched_epoch]
                 if len(behind) >= r:
-                    raise MapViolation(f"{behind} still read rows of before epoch {switched_epoch}")
+                    raise MapViolation(
+                        f"{behind} still serve reads from before epoch {switched_epoch}"
+                    )

@@ -1,7 +1,8 @@
-"""Machines that agree on a map: disks, processes, and messages on their way in no order.
+"""Simulated hosts for topology consensus: disks, processes and unordered in-flight messages.
 
-A turn is the runtime's: take a learned map into force, handle one thing, commit, send. A process
-can die before its commit (nothing happened), or after it and amid sending.
+A turn has the same steps as in the real runtime: activate the newest topology, handle one event,
+commit, and send. A process can crash before the commit, which discards the turn, or after the
+commit with only some of its messages sent.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ MESSAGES_MAX = 200
 
 @dataclass
 class Progress:
-    """How far a machine has come with the change it acts by: a matter of time, here."""
+    """A host's progress through the active topology change. Each stage takes a random time."""
 
     world: MapWorld
     host: MapHost
@@ -58,31 +59,31 @@ class Progress:
 
 @dataclass
 class MapHost:
-    """A machine. `part` is its process, None while that is down."""
+    """A simulated host. `consensus` is its process, or None while the process is down."""
 
     name: str
     storage: MemoryStorageEngine
     part: ConsensusCoordinator | None = None
     outbox: Outbox = field(default_factory=Outbox)
     gone: bool = False
-    """It never comes back: its disk is lost, or it was removed and stopped."""
+    """Whether the host is permanently down, because its disk is lost or it was decommissioned."""
     backup: DiskImage | None = None
-    """What its disk held a while ago."""
+    """An earlier image of the disk."""
     known: ClusterMap | None = None
-    """The map that an empty disk is given to begin with."""
+    """The topology that the node starts from if its disk is empty."""
     asleep_epoch: int = 0
-    """By which epoch it will act when it starts again, while the process is down."""
+    """The epoch that the node will use when it restarts. Meaningful only while it is down."""
     dies_before: str = ""
-    """"commit" or "send": where in its next turn the process dies."""
+    """The step of the next turn at which the process crashes: "commit" or "send"."""
 
     @property
     def uuid(self) -> str:
-        """The disk's own, whatever the process claims."""
+        """The UUID stored on the disk, regardless of what the process reports."""
         return (self.storage.metadata(UUID) or b"").decode()
 
 
 class MapWorld:
-    """All machines, and the messages between them."""
+    """All hosts and the messages in flight between them."""
 
     def __init__(
         self,
@@ -91,42 +92,43 @@ class MapWorld:
         placement: ReplicaPlacement | None = None,
         centers: str = "",
     ) -> None:
-        """`centers`: the data center of each founder in turn, a letter each; "" where there is
-        one."""
+        """`centers` has one data center letter per founding node, or is empty for a single one."""
         self.rng = rng
         self.time_s = 0.0
         self.oracle = MapOracle()
         self.messages: list[tuple[str, str, PeerMessage]] = []
         self.cuts: set[tuple[str, str]] = set()
-        """Directed links on which everything is lost."""
+        """Directed links that drop every message."""
         self._ids = count(1)
         self._uuids = count(1)
-        usual = founding_map(centers or founders, PARTITIONS)
-        self.hosts = {name: MapHost(name, MemoryStorageEngine()) for name in usual.by_name}
-        members = tuple(replace(one, uuid=self.new_uuid(one.name)) for one in usual.members)
-        self.founding = ClusterMap(members, placement or usual.old)
+        template = founding_map(centers or founders, PARTITIONS)
+        self.hosts = {name: MapHost(name, MemoryStorageEngine()) for name in template.by_name}
+        members = tuple(
+            replace(member, uuid=self.new_uuid(member.name)) for member in template.members
+        )
+        self.founding = ClusterMap(members, placement or template.old)
         self.oracle.begin(self.founding)
-        for name in usual.by_name:
+        for name in template.by_name:
             self.start(name, in_doubt=False)
 
-    # ------------------------------------------------------------ machines
+    # ------------------------------------------------------------ Hosts
 
     def new_uuid(self, name: str) -> str:
-        """Give a machine's disk a new identity."""
+        """Assign a new UUID to a host's disk, and return it."""
         uuid = f"{name}-{next(self._uuids)}"
         self.hosts[name].storage.set_metadata(UUID, uuid.encode())
         self.hosts[name].storage.commit()
         return uuid
 
     def add_host(self, name: str, known: ClusterMap) -> str:
-        """A new machine with an empty disk, which asks the members of `known`. Its uuid."""
+        """Start a host with an empty disk that contacts the given members. Return its UUID."""
         self.hosts[name] = MapHost(name, MemoryStorageEngine(), known=known)
         uuid = self.new_uuid(name)
         self.start(name, in_doubt=True)
         return uuid
 
     def start(self, name: str, *, in_doubt: bool = False) -> None:
-        """Start the process on what its disk holds."""
+        """Start the host's process from the state on its disk."""
         host = self.hosts[name]
         assert host.part is None and not host.gone
         host.outbox = Outbox(first_id=next(self._ids) << 20)
@@ -138,18 +140,21 @@ class MapWorld:
             random.Random(self.rng.random()),
             Progress(self, host),
         )
-        self.turn(host, lambda part: None)
+        self.turn(host, lambda consensus: None)
 
     def crash(self, name: str) -> None:
-        """What was not committed is gone."""
+        """Kill the process and discard its uncommitted writes."""
         host = self.hosts[name]
         host.part = None
         host.storage.crash()
         host.asleep_epoch = self.oracle.durable_epoch(host.storage)
 
     def replace_disk(self, name: str, image: DiskImage, known: ClusterMap) -> None:
-        """An empty disk or an old copy, in a machine that is started again. It is in doubt, and
-        has a new uuid: what the old one promised is forgotten."""
+        """Restart a host with an empty disk or a backup.
+
+        The disk is marked as possibly stale and gets a new UUID, because it has lost the old disk's
+        promises.
+        """
         host = self.hosts[name]
         if host.part is not None:
             self.crash(name)
@@ -158,31 +163,31 @@ class MapWorld:
         self.new_uuid(name)
         self.start(name, in_doubt=True)
 
-    # ------------------------------------------------------------ turns
+    # ------------------------------------------------------------ Turns
 
     @property
     def now(self) -> Instant:
-        """The virtual instant."""
+        """The current simulated time."""
         return Instant(self.time_s, int(self.time_s * 1000))
 
     def turn(self, host: MapHost, handle: Callable[[ConsensusCoordinator], None]) -> None:
-        """One turn, or as much of it as the process lives to see."""
-        part = host.part
-        assert part is not None
-        dies_before, host.dies_before = host.dies_before, ""
-        part.topology_log.activate_newest()
+        """Run one turn, stopping early if the process is scheduled to crash."""
+        consensus = host.part
+        assert consensus is not None
+        crash_before, host.dies_before = host.dies_before, ""
+        consensus.topology_log.activate_newest()
         try:
-            handle(part)
+            handle(consensus)
         except ProtocolError:
             self.oracle.refused += 1
-        part.check_invariants()
-        if dies_before == "commit":
+        consensus.check_invariants()
+        if crash_before == "commit":
             self.crash(host.name)
             return
         host.storage.commit()
-        self.oracle.on_commit(host.name, host.uuid, part)
-        self._send(host, half=dies_before == "send")
-        if dies_before == "send":
+        self.oracle.on_commit(host.name, host.uuid, consensus)
+        self._send(host, half=crash_before == "send")
+        if crash_before == "send":
             self.crash(host.name)
         self.oracle.check_fences(self.acting_epochs())
 
@@ -196,7 +201,7 @@ class MapWorld:
             self.messages.pop(self.rng.randrange(len(self.messages) // 2))
 
     def acting_epochs(self) -> dict[str, int]:
-        """By which epoch each machine answers, or will when it starts again."""
+        """Return the epoch that each host serves with, or will serve with after a restart."""
         epochs = {}
         for name, host in self.hosts.items():
             if host.part is not None and host.part.topology_log.active is not None:
@@ -206,38 +211,40 @@ class MapWorld:
         return epochs
 
     def reachable_from(self, name: str) -> set[str]:
-        """Who answers a node."""
+        """Return the running nodes that have a working link to `name` in both directions."""
         return {
-            one
-            for one, host in self.hosts.items()
-            if host.part is not None and not {(name, one), (one, name)} & self.cuts
+            peer
+            for peer, host in self.hosts.items()
+            if host.part is not None and not {(name, peer), (peer, name)} & self.cuts
         }
 
     def tick(self, name: str) -> None:
-        """Let a node do what has fallen due; sometimes gossip shows its epoch to somebody."""
+        """Run a node's timers, and occasionally gossip its epoch to a peer."""
         host = self.hosts[name]
         reachable = self.reachable_from(name)
-        self.turn(host, lambda part: part.on_tick(self.now, reachable))
+        self.turn(host, lambda consensus: consensus.on_tick(self.now, reachable))
         if host.part is not None and self.rng.random() < 0.2:
             epoch = host.part.topology_log.newest.epoch
             peer = self.rng.choice(sorted(reachable - {name}) or [name])
             if peer != name:
-                self.turn(self.hosts[peer], lambda part: part.on_peer_epoch(name, epoch))
+                self.turn(self.hosts[peer], lambda consensus: consensus.on_peer_epoch(name, epoch))
 
     def deliver(self, at: int) -> None:
-        """Hand over one message, if its link and its receiver are there."""
+        """Deliver a message, or drop it if its link is cut or its receiver is down."""
         sender, receiver, message = self.messages.pop(at)
         host = self.hosts.get(receiver)
         if host is None or host.part is None or (sender, receiver) in self.cuts:
             return
-        self.turn(host, lambda part: part.handlers()[type(message)](sender, message, self.now))
+        self.turn(
+            host, lambda consensus: consensus.handlers()[type(message)](sender, message, self.now)
+        )
 
     def deliver_where(self, wanted: Callable[[str, str, PeerMessage], bool]) -> None:
-        """Hand over every message like this, oldest first, and those that follow from it."""
+        """Deliver matching messages, oldest first, until none remain in flight."""
         while True:
-            for at, message in enumerate(self.messages):
+            for index, message in enumerate(self.messages):
                 if wanted(*message):
-                    self.deliver(at)
+                    self.deliver(index)
                     break
             else:
                 return

@@ -1,10 +1,10 @@
-"""From a violation that the simulation finds to a file for `kvctl lab`.
+"""Conversion of a simulation failure to a script for `kvctl lab`.
 
     python -m tests.simulation --seed 42 --lab failure.lab
-    kvctl lab failure.lab                     the right arrow takes the step that goes wrong
+    kvctl lab failure.lab                     # press the right arrow to take the failing step
 
-1. `recorded_run`: the run again, noting what reaches the nodes, and when.
-2. `judged_run`: a run of the lab under the eyes of the same oracle.
-3. `replay`: takes the same steps in the lab, as far as they have a word there.
-4. `opening`: tries that until the same promise is broken, and leaves out whatever is not needed.
+1. `recorded_run` repeats the run and records when each message arrives.
+2. `checked_session` attaches the simulation's oracle to a lab session.
+3. `replay` repeats the recorded steps in the lab, where the lab can express them.
+4. `export` varies the replay until it violates the same invariant, then shrinks the script.
 """

@@ -1,4 +1,4 @@
-"""A run of the lab under the eyes of the simulation's oracle: each step is judged as there."""
+"""A lab session in which the simulation's oracle checks every step."""
 
 from __future__ import annotations
 
@@ -13,40 +13,44 @@ from tests.simulation.world.violation import Violation, as_violation
 
 
 class JudgedCluster(JudgedHosts, SteppedCluster):
-    """Its steps raise `Violation`."""
+    """A lab cluster whose steps raise `Violation` when an invariant fails."""
 
     def __init__(self, *settings: object) -> None:
         super().__init__(*settings)  # type: ignore[arg-type]
         self.oracle.is_calm = True
 
     def build_retry(self, client: str) -> ClientPut | ClientGet | None:
-        """The oracle counts on this: a client gives a silent node its time before it asks again."""
-        asked = self.log.last_request(client)
-        if asked is not None:
-            is_early = self.wall_ms + self.config.timing.clock_skew_ms < asked.request.deadline_ms
-            if is_early and self.hosts[asked.node].paused:
-                raise StepError(f"{client} still waits for {asked.node}.")
+        """Reject early retries: the oracle assumes that clients wait out an unresponsive node."""
+        previous = self.log.last_request(client)
+        if previous is not None:
+            is_early = (
+                self.wall_ms + self.config.timing.clock_skew_ms < previous.request.deadline_ms
+            )
+            if is_early and self.hosts[previous.node].paused:
+                raise StepError(f"{client} is still waiting for {previous.node}")
         return super().build_retry(client)
 
     def settle(self, seconds: float = 0.0) -> None:
         super().settle(seconds)
-        key, what = self.unsettled()
-        if not (what or self.in_flight.flights):
+        key, problem = self.unsettled()
+        if not (problem or self.in_flight.flights):
             self.judge_settled()
-        elif what and seconds >= CONVERGENCE_S_MAX and self._may_converge():
-            raise Violation(7 if key else 17, key, f"{what}, {seconds} s after all was healed.")
+        elif problem and seconds >= CONVERGENCE_S_MAX and self._may_converge():
+            raise Violation(7 if key else 17, key, f"{problem} {seconds} s after healing")
 
     def _may_converge(self) -> bool:
-        """Else a run would be made shorter by leaving out the healing."""
+        """Return True if all faults are healed. Without this check, shrinking would drop the
+        healing steps.
+        """
         hosts = [host for host in self.hosts.values() if not host.retired]
-        is_well = all(
-            one.node and not (one.paused or one.turn_s or one.storage.full) for one in hosts
+        is_healthy = all(
+            host.node and not (host.paused or host.turn_s or host.storage.full) for host in hosts
         )
-        return is_well and not self.faults and self.config.repair.compare_interval_ms > 0
+        return is_healthy and not self.faults and self.config.repair.compare_interval_ms > 0
 
 
 class JudgedRun(Run):
-    """A run that ends with the step that breaks a promise."""
+    """A lab run that ends at the first step that violates an invariant."""
 
     violation: Violation | None = None
 
@@ -55,12 +59,12 @@ class JudgedRun(Run):
 
     def take(self, line: str) -> StepResult:
         if self.violation is not None:
-            raise StepError("the run has ended.")
+            raise StepError("the run has ended")
         try:
             return super().take(line)
         except StoreError:
             raise
-        except Exception as error:  # noqa: BLE001 - the top of a run
+        except Exception as error:  # noqa: BLE001 - an unexpected exception is a violation too
             self.violation = as_violation(error)
             self.history.append(StepResult(line, (str(self.violation),), ()))
             return self.history[-1]

@@ -1,4 +1,4 @@
-"""Brings a failed run of the simulation into the lab, and makes it short."""
+"""Reproduction of a failed simulation run as a minimal lab script."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ SEEDS = range(12)
 
 
 def open_failure(options: Options) -> str | None:
-    """The file of a run that breaks the same promise, None if the lab does not get there.
+    """Return a lab script that violates the same invariant, or None if no replay does.
 
-    It opens before the last step, which goes wrong.
+    The lab opens the script just before its last step, which is the step that fails.
     """
     recording = RecordedRun(options)
     recording.play()
@@ -43,43 +43,51 @@ def open_failure(options: Options) -> str | None:
 
 
 def _shortest(run: JudgedRun) -> JudgedRun:
-    """The fewest steps, and the fewest settings, with which the same promise is broken."""
+    """Minimize the steps and settings while preserving the violation."""
     assert run.violation is not None
-    promise = run.violation.number
+    invariant = run.violation.number
 
-    def is_broken(one: JudgedRun) -> bool:
-        return one.violation is not None and one.violation.number == promise
+    def has_same_violation(candidate: JudgedRun) -> bool:
+        return candidate.violation is not None and candidate.violation.number == invariant
 
-    def with_settings(words: Sequence[str]) -> JudgedRun | None:
+    def with_settings(assignments: Sequence[str]) -> JudgedRun | None:
         try:
-            return play_until(JudgedRun(parse_settings(words)), short.lines, is_broken)
-        except StoreError:  # they contradict each other
+            return play_until(
+                JudgedRun(parse_settings(assignments)), shrunk.lines, has_same_violation
+            )
+        except StoreError:  # The remaining settings are inconsistent.
             return None
 
-    short = shrink_run(run, is_broken)
-    words = minimize(short.settings.assignments, lambda some: with_settings(some) is not None)
-    return with_settings(words) or short
+    shrunk = shrink_run(run, has_same_violation)
+    assignments = minimize(
+        shrunk.settings.assignments, lambda subset: with_settings(subset) is not None
+    )
+    return with_settings(assignments) or shrunk
 
 
 def _text(run: JudgedRun) -> str:
     first, *steps, last = run.text.splitlines()
-    told = [f"# {line}" for line in str(run.violation).splitlines()]
-    lines = (*told, first, *steps, HERE, "# The next step goes wrong.", last)
+    header = [f"# {line}" for line in str(run.violation).splitlines()]
+    lines = (*header, first, *steps, HERE, "# The next step violates the invariant.", last)
     return "".join(f"{line}\n" for line in lines)
 
 
 def settings_of(options: Options, seed: int = 0) -> Settings:
-    """The cluster of a run, as the first line of a file has it."""
-    config, usual = options.config(), parse_settings().config
+    """Return the lab settings that describe the same cluster as `options`."""
+    config, defaults = options.config(), parse_settings().config
     quorum = msgspec.structs.asdict(config.quorum)
-    words = [f"nodes={options.nodes}", *(f"{name}={value}" for name, value in quorum.items())]
-    words += [f"seed={seed}", f"partitions={config.partitions}"]
-    zones = "".join(ascii_lowercase[int(one.zone[1:])] for one in config.nodes if one.zone)
-    words += [f"zones={zones}"] if zones else []
-    words += [f"dc={options.centers}"] if options.centers else []
-    words += [f"replicas.{center}={copies}" for center, copies in options.replicas.items()]
+    assignments = [f"nodes={options.nodes}", *(f"{name}={value}" for name, value in quorum.items())]
+    assignments += [f"seed={seed}", f"partitions={config.partitions}"]
+    zones = "".join(ascii_lowercase[int(node.zone[1:])] for node in config.nodes if node.zone)
+    assignments += [f"zones={zones}"] if zones else []
+    assignments += [f"dc={options.centers}"] if options.centers else []
+    assignments += [f"replicas.{dc}={factor}" for dc, factor in options.replicas.items()]
     for section in SECTIONS:
-        before = msgspec.structs.asdict(getattr(usual, section))
-        now = msgspec.structs.asdict(getattr(config, section))
-        words += [f"{section}.{name}={now[name]}" for name in now if now[name] != before[name]]
-    return parse_settings(words)
+        default_values = msgspec.structs.asdict(getattr(defaults, section))
+        values = msgspec.structs.asdict(getattr(config, section))
+        assignments += [
+            f"{section}.{name}={values[name]}"
+            for name in values
+            if values[name] != default_values[name]
+        ]
+    return parse_settings(assignments)

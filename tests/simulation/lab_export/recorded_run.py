@@ -1,4 +1,4 @@
-"""A run of the simulation that also notes what became of each message, for the lab."""
+"""A simulation run that records the delivery of each message, for replay in the lab."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.simulation.simulation import Simulation
 
 
 class Kind(NamedTuple):
-    """Messages that look alike in the lab."""
+    """The attributes by which the lab distinguishes messages."""
 
     sender: str
     receiver: str
@@ -22,22 +22,22 @@ class Kind(NamedTuple):
 
 
 class Fate(NamedTuple):
-    """What became of a message."""
+    """When a message was sent and when it arrived."""
 
     carries: str
     sent_s: float
     arrivals_s: list[float]
-    """When it arrived: never, once, or more than once."""
+    """Arrival times: none if the message was dropped, and several if it was duplicated."""
 
 
 class RecordedRun(Simulation):
-    """Plays as the simulation does, and listens."""
+    """A simulation that also observes the network."""
 
     def __init__(self, options: Options) -> None:
         self.fates: defaultdict[Kind, list[Fate]] = defaultdict(list)
         self._reader = MessageLabeler()
         self._last: dict[tuple[str, int], tuple[PeerMessage, Fate]] = {}
-        """(receiver, `id` of a message) → itself, and its fate."""
+        """The latest message and its delivery, by receiver and message `id()`."""
         super().__init__(options)
         self.network.observer = self._on_message
         for host in self.hosts.values():
@@ -53,11 +53,11 @@ class RecordedRun(Simulation):
         if KINDS[type(message)].group in (GOSSIP, MAP):
             return
         now_s = self.time.time_s
-        known, fate = self._last.get((receiver, id(message)), (None, None))
-        if fate is None or known is not message or fate.sent_s != now_s:
-            told = self._reader.label(sender, receiver, message)
-            fate = Fate(told.text, now_s, [])
-            self.fates[Kind(sender, receiver, told.kind.word, told.key)].append(fate)
-            self._last[receiver, id(message)] = message, fate
+        previous, delivery = self._last.get((receiver, id(message)), (None, None))
+        if delivery is None or previous is not message or delivery.sent_s != now_s:
+            label = self._reader.label(sender, receiver, message)
+            delivery = Fate(label.text, now_s, [])
+            self.fates[Kind(sender, receiver, label.kind.word, label.key)].append(delivery)
+            self._last[receiver, id(message)] = message, delivery
         if arrives_s is not None:
-            fate.arrivals_s.append(arrives_s)
+            delivery.arrivals_s.append(arrives_s)

@@ -1,7 +1,8 @@
-"""The steps of a recorded run in the lab: what happened there, in the same order.
+"""Replay of a recorded run's steps in the lab, in their original order.
 
-The lab has other chance, and its steps take time, so its nodes may send a message earlier or later,
-or another one. Each message gets the fate of the recorded one that is most like it.
+The lab uses different random numbers and its steps take time, so its nodes may send different
+messages or send them at different times. Each message is delivered in the same way as the most
+similar recorded message.
 """
 
 from __future__ import annotations
@@ -16,41 +17,41 @@ from kvctl.lab.steps.grammar import parse_step
 from kvctl.lab.steps.in_flight import InFlightMessage
 from kvctl.lab.steps.settings import Settings
 from kvctl_node.errors import StoreError
-from tests.simulation.lab_export.checked_session import JudgedRun
+from tests.simulation.lab_export.checked_session import JudgedCluster, JudgedRun
 from tests.simulation.lab_export.recorded_run import Fate, Kind, RecordedRun
 from tests.simulation.simulation import CONVERGENCE_S_MAX
 from tests.simulation.world.recording_hosts import Deed
 
 LAG_S = 0.004
-"""So far the clock of the lab may fall behind."""
+"""How far the lab's clock may lag before the replay advances it."""
 SETTLED_S = 5.0
-"""In this time a healed cluster settles, as a rule."""
+"""The time in which a healed cluster usually converges."""
 IDLE_S = 1.0
 BEHIND_S_MAX = 3.0
 SPREAD = 0.5
 SOON_S = 0.0002
-"""When a message arrives that the recording does not have."""
+"""The latency of a message that is not in the recording."""
 APART_S_MAX = 0.25
-"""So much earlier or later a timer of the lab may send the same message."""
+"""How much earlier or later than in the recording the lab may send the same message."""
 LATE_S = 1.0
-"""What the simulation was about to do is done, too: here it may take longer to go wrong."""
+"""How long the replay continues past the recording, since the lab may take longer to fail."""
 
 
 class Attempt(NamedTuple):
-    """One way to repeat a run."""
+    """The parameters of one replay attempt."""
 
     key: str = ""
-    """The only one that clients ask for; "": all."""
+    """The only key whose client requests are replayed. Empty means all keys."""
     loses_others: bool = True
-    """Whether a message about a key is lost if the recording has none like it. Else it arrives."""
+    """Whether to drop, instead of deliver, messages about a key that match no recorded message."""
     holds_pings: bool = False
-    """Whether pings take as long as they did, too. That needs many steps."""
+    """Whether pings also keep their recorded latency. This adds many steps."""
     seed: int = 0
-    """Unless it is 0, messages take a bit longer, or less long."""
+    """The seed for latency jitter. Zero disables jitter."""
 
 
 def replay(settings: Settings, recording: RecordedRun, attempt: Attempt) -> JudgedRun:
-    """The same steps in the lab, up to a broken promise. What is not possible there is left out."""
+    """Replay the recording up to the first violation, skipping steps that the lab rejects."""
     run = JudgedRun(settings)
     for line in _Replay(run, recording, attempt).lines():
         try:
@@ -63,9 +64,10 @@ def replay(settings: Settings, recording: RecordedRun, attempt: Attempt) -> Judg
 
 
 class _Replay:
-    """Finds the next step while a run goes on. It plans by the clock of the recording."""
+    """A generator of lab steps, scheduled by the recording's clock as the run progresses."""
 
     def __init__(self, run: JudgedRun, recording: RecordedRun, attempt: Attempt) -> None:
+        assert isinstance(run.cluster, JudgedCluster)
         self._cluster = run.cluster
         self._attempt = attempt
         self._rng = random.Random(attempt.seed)
@@ -74,32 +76,32 @@ class _Replay:
         self._now_s = 0.0
         self._ends_s = recording.time.time_s + LATE_S
         self._later_s = 0.0
-        """How much later all happens in the lab than planned."""
+        """How far the lab's clock runs ahead of the schedule."""
         self._met: set[InFlightMessage] = set()
-        self._fates = {kind: list(fates) for kind, fates in recording.fates.items()}
+        self._fates = {kind: list(deliveries) for kind, deliveries in recording.fates.items()}
         self._plan_deeds(recording.deeds)
-        for kind, fates in recording.fates.items():
+        for kind, deliveries in recording.fates.items():
             is_held_ping = attempt.holds_pings and kind.word == "ping"
             if is_held_ping or (kind.key and attempt.key in ("", kind.key)):
-                for fate in fates:
-                    self._plan(fate.sent_s, "")  # time stops there, in case a timer sends it
+                for delivery in deliveries:
+                    self._plan(delivery.sent_s, "")  # Stop the clock here in case a timer sends it.
 
     def _plan_deeds(self, deeds: list[Deed]) -> None:
         if self._attempt.holds_pings:
             self._plan(0.0, "hold pings")
         key = self._attempt.key
-        steps = [one for one in deeds if not one.line.startswith("#")]
-        steps = [one for one in steps if not key or one.key in ("", key)]
-        for deed, later in pairwise([*steps, Deed(0.0, "")]):
-            shares = deed.frame and deed.frame == later.frame
-            self._plan(deed.at_s, deed.line + (" --with-next" if shares else ""))
+        steps = [entry for entry in deeds if not entry.line.startswith("#")]
+        steps = [entry for entry in steps if not key or entry.key in ("", key)]
+        for step, next_step in pairwise([*steps, Deed(0.0, "")]):
+            shares_frame = step.frame and step.frame == next_step.frame
+            self._plan(step.at_s, step.line + (" --with-next" if shares_frame else ""))
 
     def _plan(self, at_s: float, line: str, flight: InFlightMessage | None = None) -> None:
         heapq.heappush(self._planned, (at_s, next(self._order), line, flight))
 
     def lines(self) -> Iterator[str]:
-        """All steps, and then whatever it takes until all has settled."""
-        air = self._cluster.in_flight
+        """Yield the recorded steps, followed by the steps that heal and converge the cluster."""
+        in_flight = self._cluster.in_flight
         while True:
             yield from self._meet()
             if not self._planned or self._planned[0][0] > self._ends_s or self._is_swamped():
@@ -107,30 +109,30 @@ class _Replay:
             at_s, _, line, flight = heapq.heappop(self._planned)
             self._now_s = max(self._now_s, at_s)
             yield from self._wait()
-            if flight in air.flights:
-                yield f"{line} {air.selector_for(flight)}"
+            if flight in in_flight.flights:
+                yield f"{line} {in_flight.selector_for(flight)}"
             elif line and flight is None:
                 yield self._possible(line)
         yield from self._settle()
 
     def _possible(self, line: str) -> str:
-        """A client that has seen nothing of a key here writes blindly."""
+        """Turn a put with a causal context into a blind put if the client has no context."""
         if " --context " not in line:
             return line
-        _, words = parse_step(line)
-        has_seen = (
-            words.options["as"],
-            words.positional[0].encode(),
+        _, arguments = parse_step(line)
+        has_context = (
+            arguments.options["as"],
+            arguments.positional[0].encode(),
         ) in self._cluster.context_tokens
-        return line if has_seen else line.replace(" --context ", " --blind ")
+        return line if has_context else line.replace(" --context ", " --blind ")
 
     def _is_swamped(self) -> bool:
-        """Whether nodes ping faster than steps can deliver it: then the lab never catches up."""
+        """Return True if nodes send pings faster than steps can deliver them."""
         behind_s = self._cluster.time_s - self._later_s - self._now_s
         return self._attempt.holds_pings and behind_s > BEHIND_S_MAX
 
     def _settle(self) -> Iterator[str]:
-        """Heal all, and wait. A node that was to crash may still do so meanwhile."""
+        """Heal all faults and wait. Try twice, because a scheduled crash may occur meanwhile."""
         cluster = self._cluster
         yield "heal"
         yield "pass pings"
@@ -146,8 +148,7 @@ class _Replay:
                 return
 
     def _wait(self) -> Iterator[str]:
-        """Let time pass. Where nothing happens for long, somebody waits for all to settle, and here
-        that may take longer."""
+        """Advance the lab's clock. A long gap is a wait for convergence, so allow extra time."""
         lag_s = self._now_s + self._later_s - self._cluster.time_s
         if lag_s > IDLE_S:
             self._later_s += lag_s / 2
@@ -156,30 +157,37 @@ class _Replay:
             yield f"time {round(lag_s * 1000)}ms"
 
     def _meet(self) -> Iterator[str]:
-        """Plan the fate of each message that was not there before."""
-        air = self._cluster.in_flight
-        for flight in [one for one in air.flights if one not in self._met]:
+        """Schedule the delivery or loss of each newly sent message."""
+        in_flight = self._cluster.in_flight
+        for flight in [message for message in in_flight.flights if message not in self._met]:
             self._met.add(flight)
-            fate = self._fate_of(flight)
-            if not fate.arrivals_s:
+            delivery = self._fate_of(flight)
+            if not delivery.arrivals_s:
                 self._plan(self._now_s, "drop", flight)
-            for place, arrives_s in enumerate(fate.arrivals_s):
-                one = flight
-                if place:
-                    yield f"duplicate {air.selector_for(flight)}"
-                    one = air.flights[air.flights.index(flight) + 1]
-                    self._met.add(one)
-                spread = self._rng.uniform(-SPREAD, SPREAD) if self._attempt.seed else 0.0
-                self._plan(arrives_s + spread * (arrives_s - fate.sent_s), "deliver", one)
+            for index, arrives_s in enumerate(delivery.arrivals_s):
+                message = flight
+                if index:
+                    yield f"duplicate {in_flight.selector_for(flight)}"
+                    message = in_flight.flights[in_flight.flights.index(flight) + 1]
+                    self._met.add(message)
+                jitter = self._rng.uniform(-SPREAD, SPREAD) if self._attempt.seed else 0.0
+                self._plan(arrives_s + jitter * (arrives_s - delivery.sent_s), "deliver", message)
 
     def _fate_of(self, flight: InFlightMessage) -> Fate:
-        """Of the recorded messages of its kind, one that carries the same, and was sent nearest."""
-        told, now_s = flight.label, self._now_s
-        left = self._fates.get(Kind(flight.sender, flight.receiver, told.kind.word, told.key), [])
-        near = [one for one in left if abs(one.sent_s - now_s) < APART_S_MAX]
-        if not near:
-            is_lost = self._attempt.loses_others and told.key
-            return Fate(told.text, now_s, [] if is_lost else [now_s + SOON_S])
-        fate = min(near, key=lambda one: (one.carries != told.text, abs(one.sent_s - now_s)))
-        left.remove(fate)
-        return fate
+        """Consume the best recorded match: same content if possible, then nearest send time."""
+        label, now_s = flight.label, self._now_s
+        unmatched = self._fates.get(
+            Kind(flight.sender, flight.receiver, label.kind.word, label.key), []
+        )
+        candidates = [
+            candidate for candidate in unmatched if abs(candidate.sent_s - now_s) < APART_S_MAX
+        ]
+        if not candidates:
+            is_lost = self._attempt.loses_others and label.key
+            return Fate(label.text, now_s, [] if is_lost else [now_s + SOON_S])
+        delivery = min(
+            candidates,
+            key=lambda candidate: (candidate.carries != label.text, abs(candidate.sent_s - now_s)),
+        )
+        unmatched.remove(delivery)
+        return delivery

@@ -1,6 +1,6 @@
-"""Machines under the oracle's eyes: every disk, every map and every event of a run is judged.
+"""Simulated hosts whose disks, topologies and responses are checked by the oracle.
 
-The simulation runs on them, and so does a failure that was brought to the lab.
+Both the simulation and its replay in the lab run on these hosts.
 """
 
 from __future__ import annotations
@@ -23,126 +23,135 @@ from tests.simulation.world.topology_oracle import MapWatch
 
 
 class JudgedHosts(SimulatedHosts):
-    """All machines of a cluster. Whatever breaks a promise raises `Violation`."""
+    """The hosts of a cluster. Any operation that violates an invariant raises `Violation`."""
 
     def __init__(self, config: ClusterConfig, *more: Any, **options: Any) -> None:
-        """What comes after the configuration is for the next class."""
+        """Pass the remaining arguments to the next class in the method resolution order."""
         self.oracle = Oracle(self, config)
         self._watch = MapWatch(self.oracle)
         self._owners: dict[tuple[bytes, bytes], tuple[str, ...]] = {}
-        """(hash of a map, key) → who owned it then."""
+        """The replica set of each key, by topology hash and key."""
         self._maps: dict[str, ClusterMap] = {}
         self._founding = initial_topology(config)
         self._centers = {spec.name: spec.dc for spec in config.nodes}
         super().__init__(config, *more, **options)
 
-    # ------------------------------------------------------------ who owns what
+    # ------------------------------------------------------------ Placement
 
     def center_of(self, name: str) -> str:
-        """The data center of a node, also of one that has left; "" where there is one."""
+        """Return the data center of a current or former node, or "" if there is only one."""
         return self._centers.get(name, "")
 
     def owners_of(self, key: bytes) -> tuple[str, ...]:
-        """Those who will own the key when what moves now has moved."""
+        """Return the key's replica set as it will be when any change in progress completes."""
         newest = self._newest_map()
-        owners = self._owners.get((newest.hash, key))
-        if owners is None:
-            rows = newest.write_placements[-1].rows  # those that remain when a change is through
-            owners = self._owners[newest.hash, key] = rows[self.partition_of(key)]
-        return owners
+        replicas = self._owners.get((newest.hash, key))
+        if replicas is None:
+            rows = newest.write_placements[-1].rows  # The last placement is the final one.
+            replicas = self._owners[newest.hash, key] = rows[self.partition_of(key)]
+        return replicas
 
     def rows_of(self, key: bytes) -> set[tuple[str, ...]]:
-        """Its owners; while it moves, the old ones and the new ones."""
+        """Return the key's replica set, or both the old and the new one during a rebalance."""
         return {self._newest_map().old.rows[self.partition_of(key)], self.owners_of(key)}
 
     def ever_owned(self, key: bytes) -> set[str]:
-        """Everybody who owns the key or did."""
-        rows = [self.owners_of(key), *(row for (_, one), row in self._owners.items() if one == key)]
+        """Return every node that is or was a replica of the key."""
+        rows = [
+            self.owners_of(key),
+            *(row for (_, row_key), row in self._owners.items() if row_key == key),
+        ]
         return set().union(*rows)
 
     def partition_of(self, key: bytes) -> int:
-        """Where the key lies on the ring."""
+        """Return the index of the key's token range."""
         return partition_of(key, self.config.partitions)
 
     def ring_at(self, name: str) -> ActiveRing:
-        """The ring by which a running node acts."""
+        """Return the active ring of a running node."""
         return self.node(name).parts.ring
 
     def members(self) -> list[str]:
-        """Those whom the newest map lists."""
+        """Return the members of the newest topology."""
         newest = self._newest_map()
         return [name for name in self.hosts if name in newest.by_name]
 
     def _newest_map(self) -> ClusterMap:
-        return max((self._map_at(name) for name in self.hosts), key=lambda one: one.epoch)
+        return max((self._map_at(name) for name in self.hosts), key=lambda topology: topology.epoch)
 
     def _can_decide(self) -> bool:
-        """Whether enough voters have their disks. If not, a vote is open until a person acts."""
+        """Return True if enough voters have their disks to decide without manual recovery."""
         disks = {host.node.identity.storage_uuid for host in self.hosts.values() if host.node}
         return is_quorum(self._newest_map(), disks)
 
     def _map_at(self, name: str) -> ClusterMap:
-        """The newest map that a node knows, running or not."""
+        """Return the newest topology that a node knows, whether or not it is running."""
         node = self.hosts[name].node
         if node is not None and not node.parts.consensus.topology_log.is_provisional:
             self._maps[name] = node.parts.consensus.topology_log.newest
         return self._maps.get(name) or self._founding
 
     def all_keys(self) -> list[bytes]:
-        """The keys that clients may ask for."""
+        """Return the keys that clients may use."""
         return list(self.oracle.keys)
 
-    # ------------------------------------------------------------ what is left in the end
+    # ------------------------------------------------------------ Convergence
 
     def unsettled(self) -> tuple[bytes, str]:
-        """(key, what is not settled), ("", "") if everything is."""
+        """Return `(key, reason)` if the cluster has not converged, or `(b"", "")` if it has."""
         members = self.members()
         for name, host in self.hosts.items():
             if host.retired:
                 continue
             if name not in members:
-                return b"", f"{name} is no member, and runs"
+                return b"", f"{name} is running but is not a member"
             if host.node is None:
                 return b"", f"{name} is down"
-            missed = set(members) - {name} - host.node.parts.membership.liveness.reachable
-            if missed:
-                return b"", f"{name} cannot reach {sorted(missed)}"
-            agreement = host.node.parts.consensus
-            is_voting = agreement.acceptor.vote.document and self._can_decide()
-            is_asked = agreement.requested is not None or is_voting
-            if is_asked or agreement.topology_log.newest.is_changing or host.node.parts.ring.moving:
-                return b"", f"partitions move, says {name}"
+            unreachable = set(members) - {name} - host.node.parts.membership.liveness.reachable
+            if unreachable:
+                return b"", f"{name} cannot reach {sorted(unreachable)}"
+            consensus = host.node.parts.consensus
+            is_voting = consensus.acceptor.vote.document and self._can_decide()
+            has_proposal = consensus.requested is not None or is_voting
+            if (
+                has_proposal
+                or consensus.topology_log.newest.is_changing
+                or host.node.parts.ring.moving
+            ):
+                return b"", f"{name} reports a topology change in progress"
             if host.node.parts.authority.rebuilding:
                 return b"", f"{name} is rebuilding"
             if host.node.parts.authority.unverified_keys:
-                return b"", f"{name} doubts some of its copies"
+                return b"", f"{name} has unverified records"
             if host.storage.stats().corrupt_sstables and self.config.quorum.n > 1:
-                return b"", f"{name} keeps damaged records"
+                return b"", f"{name} has corrupt records"
             waiting = host.storage.hints.by_key()
             if waiting:
                 key, targets = min(waiting.items())
-                return key, f"{name} keeps a hint for {', '.join(sorted(targets))}"
+                return key, f"{name} has a pending hint for {', '.join(sorted(targets))}"
         for key in self.all_keys():
-            owners = self.owners_of(key)
-            strays = [name for name in members if name not in owners and self.copy_of(name, key)]
+            replicas = self.owners_of(key)
+            strays = [name for name in members if name not in replicas and self.copy_of(name, key)]
             if strays:
-                return key, f"{strays} do not own it and hold a copy"
-            copies = {name: self.copy_of(name, key) for name in owners}
-            if len(set(copies.values())) > 1:
-                texts = [f"{name} {copy and decoded(copy)}" for name, copy in copies.items()]
-                return key, f"the primaries differ: {'; '.join(texts)}"
+                return key, f"{strays} store the key but are not its replicas"
+            contents = {name: self.copy_of(name, key) for name in replicas}
+            if len(set(contents.values())) > 1:
+                texts = [
+                    f"{name} {content and decoded(content)}" for name, content in contents.items()
+                ]
+                return key, f"the primary replicas differ: {'; '.join(texts)}"
         return b"", ""
 
     def copy_of(self, name: str, key: bytes) -> bytes:
-        """The content of a copy, readable or not; b"" if there is none."""
+        """Return a node's stored content for the key, even if corrupt, or b"" if it has none."""
         return self.oracle.disks[name].content_of(key)
 
     def judge_settled(self) -> None:
-        """Whether what is left of every key is what should be. Raises `Violation`."""
+        """Check the converged state of every key. Raise `Violation` if one is wrong."""
         for key in self.oracle.keys:
             self.oracle.judge_settled(key, self.copy_of(self.owners_of(key)[0], key))
 
-    # ------------------------------------------------------------ what the world tells
+    # ------------------------------------------------------------ Host callbacks
 
     def start(self, name: str) -> None:
         storage = self.hosts[name].storage

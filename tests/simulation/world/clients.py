@@ -1,10 +1,11 @@
-"""Simulated clients: each does one thing after another, and retries honestly.
+"""Simulated clients, which send one request at a time and retry like the client library.
 
-They behave as the client library does. A request is asked of one node; a definite refusal is taken
-to another node under the same attempt number; silence ends the attempt, whose deadline the nodes
-know, and the next attempt carries a higher number. Each client has a wall clock of its own.
-They let a node forward an overwrite at once if it does not own the key just then. So they are
-refused for that only while owners change.
+Each attempt goes to one node. After a definite rejection, the client tries another node with the
+same attempt number. After a timeout, it increments the attempt number; the nodes know each
+attempt's deadline. Each client has its own wall clock.
+
+A client allows a node to forward an overwrite if the node is not currently a replica of the key, so
+`NOT_OWNER` rejections occur only during topology changes.
 """
 
 from __future__ import annotations
@@ -51,18 +52,18 @@ _KINDS = {
 
 
 def outlives_its_node(request: ClientGet | ClientPut) -> bool:
-    """Whether this attempt can replace a later write after its node has died."""
+    """Return True if this attempt can supersede a later write after its node has crashed."""
     is_overwrite = isinstance(request, ClientPut) and request.kind == PutKind.OVERWRITE
     return is_overwrite and request.may_forward
 
 
 class Client:
-    """One client of the cluster, busy until there is nothing left to do."""
+    """A client that sends requests until the run's action budget is exhausted."""
 
     def __init__(self, number: int, cluster: Simulation) -> None:
         self.number = number
         self.idle = False
-        """Nothing is left to do."""
+        """Whether the client has finished."""
         self._cluster, self._options = cluster, cluster.options
         self._rng = random.Random(f"{self._options.seed} client {number}")
         skew_ms = self._options.timing.clock_skew_ms // 2
@@ -75,12 +76,13 @@ class Client:
         self._refused_by: list[str] = []
         self._unanswered_by = ""
         self._then: Callable[[bytes | None], None] | None = None
-        """What a finished read goes on with: the content, or None if it failed."""
+        """The callback for the current read. It receives the content, or None if the read failed.
+        """
 
-    # ------------------------------------------------------------ one action after another
+    # ------------------------------------------------------------ Actions
 
     def begin(self) -> None:
-        """Do the next thing in a while."""
+        """Schedule the next action after a random think time."""
         wait_s = self._rng.expovariate(1 / self._options.think_s)
         self._cluster.time.after(wait_s, self._act)
 
@@ -107,7 +109,7 @@ class Client:
         else:
             self._put(key, PutKind.CONTEXT, delete=False)
 
-    # ------------------------------------------------------------ requests
+    # ------------------------------------------------------------ Requests
 
     def _get(
         self, key: bytes, *, blocking: bool, then: Callable[[bytes | None], None] | None = None
@@ -162,12 +164,12 @@ class Client:
         self._attempt()
 
     def _attempt(self) -> None:
-        """Ask a node, and give it a part of the time that is left."""
+        """Send the request to a node, with a share of the remaining time as its deadline."""
         request = self._request
         assert request is not None
         now_s = self._cluster.time.time_s
-        doors = self._those_who_may_know(self._cluster.doors())
-        names = [one for one in doors if one not in self._refused_by]
+        contact_points = self._those_who_may_know(self._cluster.doors())
+        names = [name for name in contact_points if name not in self._refused_by]
         self._via = self._rng.choice(names or self._those_who_may_know(self._cluster.members()))
         left_s = self._deadline_s - now_s
         skew_s = self._options.timing.clock_skew_ms / 1000
@@ -176,7 +178,8 @@ class Client:
             attempt_s = node_s = left_s
         if isinstance(request, ClientPut) and self._via not in self._cluster.owners_of(request.key):
             request = msgspec.structs.replace(request, may_forward=True)
-        # Ids are new for each attempt only here, so that a stale answer is known for what it is.
+        # Unlike the real client, use a new ID for each attempt so that stale replies can be
+        # recognized.
         request = msgspec.structs.replace(
             request, id=self._cluster.next_id(), deadline_ms=self._wall_ms(now_s + node_s)
         )
@@ -186,12 +189,14 @@ class Client:
         self._cluster.time.at(ends_s, lambda: self._on_silence(request.id))
 
     def _those_who_may_know(self, names: list[str]) -> list[str]:
-        """A `local` put that went unanswered stays in the data center that it went to."""
-        request, silent = self._request, self._unanswered_by
-        if not (silent and isinstance(request, ClientPut) and request.w == ConsistencyLevel.LOCAL):
+        """Restrict the retry of a timed-out `local` put to the data center that received it."""
+        request, timed_out_at = self._request, self._unanswered_by
+        if not (
+            timed_out_at and isinstance(request, ClientPut) and request.w == ConsistencyLevel.LOCAL
+        ):
             return names
-        center_of = self._options.center_of
-        return [name for name in names if center_of(name) == center_of(silent)]
+        dc_of = self._options.center_of
+        return [name for name in names if dc_of(name) == dc_of(timed_out_at)]
 
     def _on_silence(self, request_id: int) -> None:
         request = self._request
@@ -206,17 +211,17 @@ class Client:
         self._attempt()
 
     def on_broken(self, name: str) -> None:
-        """The connection to a node broke: its answer will not come, another node may know."""
+        """Handle a lost connection by retrying, unless the attempt can outlive its node."""
         request = self._request
         if request is None or self._via != name:
             return
         if not outlives_its_node(request):
             self._cluster.time.after(LATENCY_S, lambda: self._on_silence(request.id))
 
-    # ------------------------------------------------------------ answers
+    # ------------------------------------------------------------ Responses
 
     def on_reply(self, reply: ClientReply) -> None:
-        """A node answered, perhaps an attempt that was given up."""
+        """Handle a reply, ignoring replies to abandoned attempts."""
         request = self._request
         if request is None or reply.id != request.id:
             return
@@ -256,8 +261,8 @@ class Client:
         self._go_on(content)
 
     def _go_on(self, content: bytes | None) -> None:
-        then, self._then = self._then, None
-        if then is None:
+        callback, self._then = self._then, None
+        if callback is None:
             self.begin()
         else:
-            then(content)
+            callback(content)

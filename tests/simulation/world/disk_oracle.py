@@ -1,7 +1,7 @@
-"""The oracle's eye on one disk: what was minted, replaced, dropped and hinted there, turn by turn.
+"""The checker for one disk, which tracks created, replaced, dropped and hinted versions.
 
-Each version becomes known here, in the turn that writes it, and is judged once that turn is
-committed; what a crash takes back was never there.
+The oracle learns of each version in the turn that writes it, and checks the version when that turn
+commits. A version that a crash discards is treated as if it had never existed.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ remembered = lru_cache(maxsize=1 << 10)(decode_idempotency_log)
 
 
 class DiskOracle:
-    """The witness of one node's disk."""
+    """An observer that checks every write to one node's disk."""
 
     def __init__(self, oracle: Oracle, name: str, storage: MemoryStorageEngine) -> None:
         self._oracle, self._world = oracle, oracle.world
@@ -40,29 +40,29 @@ class DiskOracle:
         self._judged: set[bytes] = set()
         self._present_since_s: dict[bytes, float] = {}
         self._dropped_before = 0
-        """How many hints the running node had said that it has given up."""
+        """The running node's count of dropped hints as of its previous commit."""
         self._missed: dict[int, bytes] = {}
-        """Number of a hint → the copy when the target missed it."""
+        """The content that each hint's target missed, by hint number."""
         oracle.disks[name] = self
         storage.observers.append(self)
 
     def had_all_along(self, key: bytes, since_s: float) -> bool:
-        """Whether the disk held some record of the key, readable or not, from then until now."""
+        """Return True if the disk has held a record of the key, even a corrupt one, since then."""
         present_s = self._present_since_s.get(key)
         return present_s is not None and present_s < since_s
 
     def on_start(self) -> None:
-        """A process begins on this disk."""
+        """Reset the per-process state when a process starts on this disk."""
         self._dropped_before = 0
 
     def on_replaced(self) -> None:
-        """The disk was wiped or put back to an older state."""
+        """Reset the presence times after the disk was wiped or restored from a backup."""
         self._present_since_s = {
-            place.key: self._world.time.time_s for place in self.storage.committed_positions()
+            position.key: self._world.time.time_s for position in self.storage.committed_positions()
         }
 
     def content_of(self, key: bytes) -> bytes:
-        """What the disk holds of a key, readable or not; b"" for nothing."""
+        """Return the committed content for a key, even if corrupt, or b"" if there is none."""
         record = self.storage.committed(self._world.partition_of(key), key)
         return b"" if record is None else record.content
 
@@ -72,10 +72,10 @@ class DiskOracle:
         entries = () if record is None else remembered(record.recent).applied
         return any(entry[3:5] == dot for entry in entries)
 
-    # ------------------------------------------------------------ turns
+    # ------------------------------------------------------------ Turns
 
     def on_put(self, position: Position, old: Record | None, new: Record | None) -> None:
-        """Judge a change of a copy, and learn of the versions minted by it."""
+        """Check a change to a record, and register any versions that it creates."""
         history = self._oracle.history(position.key)
         if new is None:
             if old is not None:
@@ -90,13 +90,13 @@ class DiskOracle:
             for sibling in stored.siblings:
                 if self._oracle.sibling_version(history, sibling) is None:
                     self._learn(history, sibling, stored, old)
-            self._oracle.judge_object(history, stored, f"the copy at {self._name}")
+            self._oracle.judge_object(history, stored, f"the record on {self._name}")
             self._judged.add(new.content)
         if old is None:
             return
         self._note_evictions(history, old, new)
         if not (self._oracle.truncates or includes(stored.context, decoded(old.content).context)):
-            raise Violation(1, position.key, f"the copy at {self._name} forgot what it had seen.")
+            raise Violation(1, position.key, f"the causal context on {self._name} shrank")
 
     def _note_evictions(self, history: KeyHistory, old: Record, new: Record) -> None:
         evicted = evicted_by_cap(
@@ -110,26 +110,27 @@ class DiskOracle:
     def _learn(
         self, history: KeyHistory, sibling: Sibling, stored: StoredObject, old: Record | None
     ) -> None:
-        """`stored` is the object in which a version appears first, `old` the copy it replaces."""
+        """Register a version that first appears in `stored`, which replaces the record `old`."""
         write = history.writes[sibling.request]
-        beside = {one.dot for one in stored.siblings}
+        sibling_dots = {other.dot for other in stored.siblings}
         first = Dot(sibling.actor, sibling.replaces) if sibling.replaces else None
         overtaken = frozenset(
             [Dot(*dot) for dot in stored.overtaken]
-            + [Dot(one.actor, one.replaces) for one in stored.siblings if one.replaces]
+            + [Dot(other.actor, other.replaces) for other in stored.siblings if other.replaces]
         )
-        direct = history.superseded_by(write, stored.context, beside)
+        direct = history.superseded_by(write, stored.context, sibling_dots)
         ended = history.ended_by(direct, direct - overtaken)
         seen = direct
         if first is not None and old is not None:
-            # A second name does not take over what those beside it had superseded before.
+            # A replacement dot does not inherit what its siblings had already superseded.
             before = decoded(old.content)
-            alive = {one.dot for one in before.siblings}
+            alive = {other.dot for other in before.siblings}
             seen = {dot for dot in direct if dot in alive or not before.context.covers(*dot)}
         seen_ended = set(seen)
         if write.kind is not PutKind.CONTEXT:
-            # A context may cover an overwrite without what that one superseded: a client that heard
-            # from a retry only that its write is stored knows no more. Then no more is superseded.
+            # A context may cover an overwrite without covering what the overwrite superseded,
+            # because the response to a retry says only that the write is stored. A put with such a
+            # context supersedes nothing more.
             seen_ended.update(*(history.versions[dot].seen_ended for dot in seen))
         version = Version(
             dot=sibling.dot,
@@ -149,39 +150,40 @@ class DiskOracle:
     def _on_drop(self, history: KeyHistory, place: Position, old: Record) -> None:
         stored = decoded(old.content)
         dots = {sibling.dot for sibling in stored.siblings}
-        is_forgotten = dots <= history.forgotten  # a backup brought it
+        is_reaped = dots <= history.forgotten  # Restored from a backup.
         if not self._world.ring_at(self._name).receives_writes(place.partition):
-            # It stood in for an owner in its own data center, where a majority has to have it.
-            for row, holders in [] if is_forgotten else self._rows_that_lack(place, stored):
+            # The node was a fallback for a replica in its own data center, where a majority must
+            # have the record.
+            for row, holders in [] if is_reaped else self._rows_that_lack(place, stored):
                 raise Violation(
-                    26, place.key, f"{self._name} dropped its copy; {holders} of {row} have it."
+                    26, place.key, f"{self._name} dropped a record held only by {holders} of {row}"
                 )
         elif stored.deleted:
             self._reaped.append((history, dots))
-        elif not is_forgotten:
-            raise Violation(1, place.key, f"{self._name} owns the key and dropped a live copy.")
+        elif not is_reaped:
+            raise Violation(1, place.key, f"replica {self._name} dropped a live record")
 
     def _rows_that_lack(
         self, place: Position, stored: StoredObject
     ) -> list[tuple[ReplicaSet, list[str]]]:
-        """Rows of which fewer than W owners have all of a copy, and who has it."""
+        """Return the replica sets in which fewer than W nodes have `stored`, with those nodes."""
         if self._oracle.truncates:
             return []
         ring, partition = self._world.ring_at(self._name), place.partition
         rows = [(ring.map.owners[partition], ring.read_w)]
         rows += [(ring.moving[partition], ring.moving_w)] if partition in ring.moving else []
         if ring.dc_by_node:
-            nears = [ring.in_local_dc(row) for row, _ in rows]
-            rows = [(near, majority(len(near))) for near in nears]
+            local_rows = [ring.in_local_dc(row) for row, _ in rows]
+            rows = [(local_row, majority(len(local_row))) for local_row in local_rows]
         lacking = []
         for row, w in rows:
-            holders = [one for one in row if self._has_all(one, place, stored)]
+            holders = [node for node in row if self._has_all(node, place, stored)]
             if len(holders) < w:
                 lacking.append((row, holders))
         return lacking
 
     def on_crash(self) -> None:
-        """What the turn minted has never been."""
+        """Discard the versions that the uncommitted turn created."""
         for history, version in self._minted:
             if history.versions.get(version.dot) is version:
                 del history.versions[version.dot]
@@ -193,7 +195,7 @@ class DiskOracle:
         self._judged.clear()
 
     def on_commit(self, records: dict[Position, Record | None]) -> None:
-        """The turn becomes durable."""
+        """Check the turn's changes, and record them as durable."""
         now_s = self._world.time.time_s
         for history, version in self._minted:
             version.durable = True
@@ -209,12 +211,12 @@ class DiskOracle:
             history.reaped |= dots
         for version in self._evicted:
             version.evicted_by.add(self._name)
-        for place, record in records.items():
+        for position, record in records.items():
             if record is None:
-                self._present_since_s.pop(place.key, None)
+                self._present_since_s.pop(position.key, None)
             else:
-                self._present_since_s.setdefault(place.key, now_s)
-                self._note_holder(place.key, record, now_s)
+                self._present_since_s.setdefault(position.key, now_s)
+                self._note_holder(position.key, record, now_s)
         self._minted.clear()
         self._reaped.clear()
         self._evicted.clear()
@@ -230,13 +232,13 @@ class DiskOracle:
                 continue
             if remembered(record.recent).find(*version.write.request) is not None:
                 version.remembered_by.add(self._name)
-                # In both rows of a move: it may yet be taken back.
-                knowing = map(version.remembered_by.intersection, rows)
-                if all(map(oracle.quorums.are_known_to_all, knowing)):
+                # Require both the old and new replica sets, since a rebalance can be canceled.
+                holders_by_row = map(version.remembered_by.intersection, rows)
+                if all(map(oracle.quorums.are_known_to_all, holders_by_row)):
                     version.settled_s = now_s
 
     def _judge_repetition(self, history: KeyHistory, version: Version, now_s: float) -> None:
-        """A request that every quorum knows to be applied must not be applied again."""
+        """Check that a request is not applied again once every read quorum knows its ID."""
         oracle, write = self._oracle, version.write
         if not write.strict or history.damaged:
             return
@@ -246,8 +248,8 @@ class DiskOracle:
                 raise Violation(
                     20,
                     history.key,
-                    f"{write} was at a quorum as {text_of(dot)} since {settled_s:.3f} and was "
-                    f"applied again as {text_of(version.dot)}.",
+                    f"{write} reached a quorum as {text_of(dot)} at {settled_s:.3f} but was "
+                    f"applied again as {text_of(version.dot)}",
                 )
 
     def _judge_lateness(self, history: KeyHistory, version: Version) -> None:
@@ -255,67 +257,74 @@ class DiskOracle:
         for dot in sorted(version.seen_ended):
             later = history.versions[dot].write
             if later.started_s > write.over_s:
-                what = f"{write} was over at {write.over_s:.3f}, and supersedes {later}."
-                raise Violation(22, history.key, what)
+                message = f"{write} completed at {write.over_s:.3f} but supersedes later {later}"
+                raise Violation(22, history.key, message)
 
-    # ------------------------------------------------------------ hints
+    # ------------------------------------------------------------ Hints
 
     def _judge_hints(self, records: dict[Position, Record | None]) -> None:
-        """Whoever missed a copy has it now, or others are to get it instead."""
+        """Check that each removed hint was delivered, passed on, or safely dropped and counted."""
         node = self._world.hosts[self._name].node
         dropped = 0 if node is None else node.parts.handoff.dropped
         allowance, self._dropped_before = dropped - self._dropped_before, dropped
-        for place, record in records.items():
-            old = self.storage.committed(*place)
+        for position, record in records.items():
+            old = self.storage.committed(*position)
             kept = () if record is None else record.hints
             for hint in kept:
                 assert record is not None
                 self._missed.setdefault(hint.number, record.content)
-            if old is None or self.storage.is_corrupt(place):
+            if old is None or self.storage.is_corrupt(position):
                 continue
-            left = {hint.target for hint in kept}
+            remaining_targets = {hint.target for hint in kept}
             for hint in old.hints:
                 missed = decoded(self._missed.get(hint.number, old.content))
-                if hint.target in left or self._is_passed_on(hint.target, place, missed, left):
+                if hint.target in remaining_targets or self._is_passed_on(
+                    hint.target, position, missed, remaining_targets
+                ):
                     continue
                 allowance -= 1
-                is_safe = not hint.counted or not self._rows_that_lack(place, missed)
+                is_safe = not hint.counted or not self._rows_that_lack(position, missed)
                 if allowance < 0 or not is_safe:
                     raise Violation(
                         15,
-                        place.key,
-                        f"{self._name} gave up its hint for {hint.target}, which does not have it.",
+                        position.key,
+                        f"{self._name} dropped an undelivered hint for {hint.target}",
                     )
 
     def _is_passed_on(
         self, target: str, place: Position, stored: StoredObject, kept: set[str]
     ) -> bool:
-        """Whether everybody whom the hint is for has the copy, or a hint of its own."""
+        """Return True if every target of the hint has the record or has its own hint."""
         ring = self._world.ring_at(self._name)
-        # A node that restarts sorts its hints by the map it had, and hears of the next one then.
+        # A restarted node assigns its hints using the topology on its disk, before it learns the
+        # next one.
         rows = ring.final_replicas[place.partition], ring.map.owners[place.partition]
         return any(
             all(
-                one in kept or one == self._name or self._has_all(one, place, stored)
-                for one in self._meant_by(target, row)
+                node in kept or node == self._name or self._has_all(node, place, stored)
+                for node in self._meant_by(target, row)
             )
             for row in rows
         )
 
     def _meant_by(self, target: str, row: ReplicaSet) -> ReplicaSet:
-        """Whom a hint is for: one owner, or all of a data center; all owners, if it is none."""
+        """Return the replicas that a hint is for.
+
+        The target is one replica or a data center. A target outside the replica set means all
+        replicas.
+        """
         if target[0] == DC_PREFIX:
-            centers = self._world.ring_at(self._name).dc_by_node
-            return tuple(owner for owner in row if centers[owner] == target[1:])
+            dc_by_node = self._world.ring_at(self._name).dc_by_node
+            return tuple(node for node in row if dc_by_node[node] == target[1:])
         return (target,) if target in row else row
 
     def _has_all(self, owner: str, place: Position, stored: StoredObject) -> bool:
-        """Whether the owner's disk holds all that the copy did, or did before it was damaged."""
+        """Return True if the node's disk covers `stored`, or may have before it lost data."""
         oracle = self._oracle
         if owner in oracle.destroyed:
             return True
         held = oracle.disks[owner].storage.committed(*place)
         if held is not None and includes(decoded(held.content).context, stored.context):
             return True
-        forgotten = oracle.history(place.key).forgotten
-        return held is None and all(one.dot in forgotten for one in stored.siblings)
+        reaped = oracle.history(place.key).forgotten
+        return held is None and all(sibling.dot in reaped for sibling in stored.siblings)

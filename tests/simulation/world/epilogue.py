@@ -1,12 +1,14 @@
-"""The last act of a run: one user alone on a healed cluster.
+"""The last phase of a run, in which a single client uses the healed cluster.
 
-Reads, modifies and writes each key, overwrites it; overwrites or deletes it while a node is down;
-writes it once more, deletes every other one; then all processes die and start again. One user never
-meets a sibling, and what was deleted stays so.
+The client performs a read-modify-write and an overwrite on each key. It then overwrites or deletes
+each key while a node is down, writes each key again, and deletes about half of the keys. Finally,
+all processes crash and restart. The client must never see siblings, and deleted keys must stay
+deleted.
 
-Where tombstones are reaped and disks put back, one more thing happens in between: the tombstones
-are forgotten, and then a disk goes back to a backup in which those keys were alive. Where members
-change, one leaves before that, and others take its place.
+Runs with both tombstone GC and disk restores take an extra step before the restart: after the
+tombstones are reaped, a disk is restored from a backup in which the deleted keys are live. In runs
+with membership changes, a member leaves before the restore, so that other nodes take over its
+ranges.
 """
 
 from __future__ import annotations
@@ -37,12 +39,13 @@ ASK_TIMEOUT_S = 2.0
 REAPED_S_MAX = 60.0
 READ_ATTEMPTS = 5
 HOPS_MAX = 8
-"""So many messages, one after the other, fit into the time that a coordinator has. A put that reads
-first, and is passed on in another data center, needs five."""
+"""The number of sequential messages that must fit in the coordinator's timeout. A put that reads
+first and is relayed to another data center needs five.
+"""
 
 
 class Epilogue:
-    """One user alone on a healed cluster."""
+    """A single client's workload on a healed cluster."""
 
     CLIENT = 99
 
@@ -52,11 +55,11 @@ class Epilogue:
         self._sequence = 0
 
     def play(self) -> None:
-        """Raises `Violation`."""
+        """Run the workload. Raise `Violation` if an invariant fails."""
         simulation = self._simulation
-        least_s, most_s = simulation.network.latency_s
+        min_s, max_s = simulation.network.latency_s
         hop_s = simulation.options.timing.replica_timeout_ms / 1000 / HOPS_MAX
-        simulation.network.latency_s = least_s, min(most_s, hop_s)
+        simulation.network.latency_s = min_s, min(max_s, hop_s)
         keys = sorted(simulation.oracle.keys)
         simulation.oracle.owners_only = simulation.oracle.is_calm = True
         for key in keys:
@@ -76,15 +79,16 @@ class Epilogue:
         for key in keys:
             values = self._values(key)
             if key in deleted and values:
-                raise Violation(8, key, f"{values} came back after a delete and a restart.")
+                raise Violation(8, key, f"{values} reappeared after a delete and a restart")
             if key not in deleted and len(values) != 1:
-                raise Violation(6, key, f"one user's last put reads as {values}.")
+                raise Violation(6, key, f"a single client's last put reads back as {values}")
         simulation.judge_settled()
 
     def _back_up(self) -> tuple[str, DiskImage] | None:
-        """The disk that will go back, as it is before the deletes.
+        """Back up an expendable disk before the deletes, or return None to skip the restore.
 
-        Where clocks were ahead by hours, tombstones stay for as long: then none goes back.
+        Runs with clock faults skip it, because a clock that was hours ahead delays tombstone GC
+        equally long.
         """
         options = self._simulation.options
         if Fault.RESTORE not in options.faults or not options.repair.reap_interval_ms:
@@ -92,48 +96,49 @@ class Epilogue:
         if Fault.CLOCK in options.faults:
             return None
         members = self._simulation.members()
-        expendable = [one for one in options.expendable if one in members]
+        expendable = [member for member in options.expendable if member in members]
         if not expendable:
             return None
         name = self._rng.choice(expendable)
         return name, self._simulation.snapshot_disk(name)
 
     def _put_back(self, name: str, image: DiskImage, deleted: list[bytes]) -> None:
-        """Wait until the tombstones are forgotten, and give the node its old disk."""
+        """Wait until the tombstones are reaped, then restore the node's disk from the backup."""
         simulation = self._simulation
 
-        def forgotten() -> bool:
+        def are_reaped() -> bool:
             return not any(simulation.copy_of(name, key) for key in deleted)
 
-        if not simulation.time.run_until(forgotten, REAPED_S_MAX):
-            raise Violation(17, b"", f"tombstones are there {REAPED_S_MAX} s after the deletes.")
+        if not simulation.time.run_until(are_reaped, REAPED_S_MAX):
+            raise Violation(17, b"", f"tombstones remain {REAPED_S_MAX} s after the deletes")
         simulation.time.run_until(lambda: False, 1)
         if Fault.LEAVE in simulation.options.faults:
             simulation.nemesis.members.leave(self._somebody_besides(name))
             simulation.converge()
-        # Whoever answers first must not decide alone if it was no owner at the time.
+        # The first node to respond must not decide alone if it was not a replica at the time of the
+        # reap.
         slow = self._somebody_besides(name)
         simulation.network.quality[slow, name] = LinkQuality(delay_s=0.3)
         simulation.kill(name)
         simulation.restore(name, image)
 
-        def is_screened() -> bool:
+        def is_scrubbed() -> bool:
             node = simulation.hosts[name].node
             return node is not None and not node.parts.authority.needs_scrub
 
-        simulation.time.run_until(is_screened, 5)
+        simulation.time.run_until(is_scrubbed, 5)
         simulation.network.quality.clear()
         simulation.converge()
 
     def _via(self) -> str:
         running = self._simulation.running()
-        return self._rng.choice([one for one in self._simulation.members() if one in running])
+        return self._rng.choice([name for name in self._simulation.members() if name in running])
 
     def _somebody_besides(self, name: str) -> str:
-        return self._rng.choice([one for one in self._simulation.members() if one != name])
+        return self._rng.choice([member for member in self._simulation.members() if member != name])
 
     def _read(self, key: bytes) -> bytes:
-        """R = N; the first attempts may find damaged records, which are repaired by that."""
+        """Read with R = N. Retry, since early attempts may find and repair corrupt records."""
         simulation, n = self._simulation, self._simulation.config.quorum.n
         for _ in range(READ_ATTEMPTS):
             request = ClientGet(simulation.next_id(), key, self._deadline_ms(), r=n)
@@ -141,27 +146,27 @@ class Epilogue:
             if isinstance(reply, GetDone):
                 return reply.content
             simulation.time.run_until(lambda: False, 1.0)
-        raise Violation(17, key, f"a healed cluster does not answer a get: {reply}.")
+        raise Violation(17, key, f"a get failed on a healed cluster: {reply}")
 
     def _values(self, key: bytes) -> list[bytes]:
         content = self._read(key)
         siblings = decode_object(content).siblings if content else ()
-        return [one.value for one in siblings if one.value is not None]
+        return [sibling.value for sibling in siblings if sibling.value is not None]
 
     def _deadline_ms(self) -> int:
         return self._simulation.wall_ms + int(ASK_TIMEOUT_S * 1000)
 
     def _put(self, key: bytes, value: bytes | None, kind: PutKind = PutKind.OVERWRITE) -> PutDone:
-        """W = N, and nothing in the way."""
+        """Write with W = N, which must succeed on a healed cluster."""
         reply = self._try_to_put(key, value, kind, w=self._simulation.config.quorum.n)
         if not isinstance(reply, PutDone):
-            raise Violation(17, key, f"a healed cluster does not take a put: {reply}.")
+            raise Violation(17, key, f"a put failed on a healed cluster: {reply}")
         return reply
 
     def _try_to_put(
         self, key: bytes, value: bytes | None, kind: PutKind = PutKind.OVERWRITE, *, w: int
     ) -> ClientReply | None:
-        """One with a context has that of a read."""
+        """Send a put and return the reply. A put of kind `CONTEXT` reads its context first."""
         simulation = self._simulation
         self._sequence += 1
         seen = self._read(key) if kind is PutKind.CONTEXT else b""
@@ -181,15 +186,17 @@ class Epilogue:
         return simulation.ask(self._via(), request)
 
     def _modify_twice(self, key: bytes) -> None:
-        """Read, modify, write; overwrite; each leaves exactly one value."""
+        """Check that a read-modify-write and an overwrite each leave exactly one value."""
         for value, kind in ((b"modified", PutKind.CONTEXT), (b"overwritten", PutKind.OVERWRITE)):
             done = self._put(key, value, kind)
             decode_context(done.context).check_invariants()
             if done.siblings != 1:
-                raise Violation(6, key, f"{done.siblings} siblings where one user has {value!r}.")
+                raise Violation(
+                    6, key, f"a single client's {value!r} left {done.siblings} siblings"
+                )
 
     def _write_beside_a_stopped_node(self, keys: list[bytes]) -> None:
-        """Whatever is acknowledged has taken the place of what all owners held."""
+        """Check that an acknowledged overwrite supersedes the versions that all replicas held."""
         simulation, quorum = self._simulation, self._simulation.config.quorum
         stopped = self._rng.choice(simulation.members())
         simulation.nemesis.stop(stopped)
@@ -208,4 +215,4 @@ class Epilogue:
     def _delete(self, key: bytes) -> None:
         self._put(key, None)
         if self._values(key):
-            raise Violation(8, key, "a deleted key is read.")
+            raise Violation(8, key, "a deleted key is still readable")

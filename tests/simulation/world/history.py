@@ -1,7 +1,7 @@
-"""The history of a run as its clients saw it: every request, every answer, every version.
+"""The history of a run: every request, response and version.
 
-A request is named by (client, sequence), a version by its dot. A retried request may end up with
-more than one dot, though it should not; a value that was superseded must never show again.
+A request is identified by (client, sequence), and a version by its dot. A retried request can end
+up with more than one dot, although it normally should not. A superseded value must never reappear.
 """
 
 from __future__ import annotations
@@ -15,60 +15,61 @@ from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.protocol.client_messages import PutKind
 
 Request = tuple[int, int]
-"""(client, sequence)."""
+"""A request ID: (client, sequence)."""
 
 
 class PutState(Enum):
-    """What a client may conclude about its put."""
+    """The outcome of a put, as far as its client can tell."""
 
     ACKED = "acked"
-    REFUSED = "refused"
-    """Every attempt was definitely not applied."""
+    REFUSED = "rejected"
+    """No attempt was applied."""
     UNKNOWN = "unknown"
-    """No answer yet, or none that says."""
+    """There is no response yet, or the outcome is indeterminate."""
 
 
 @dataclass
 class Write:
-    """One put or delete. Times are virtual seconds."""
+    """A put or delete. Times are in simulated seconds."""
 
     request: Request
     key: bytes
     value: bytes | None
     kind: PutKind
     seen: CausalContext
-    """What the client gave as its context; empty for the other kinds."""
+    """The causal context that the client supplied. Empty for blind puts and overwrites."""
     w: int
-    """W, or a level (`kvctl_node.config.data_centers`)."""
+    """W, or a consistency level (see `kvctl_node.config.data_centers`)."""
     strict: bool
     started_s: float
     found: frozenset[Dot] = frozenset()
-    """What it has to supersede, as all owners held it."""
+    """The versions that all replicas held when the write started."""
     ended_s: float = 0.0
     last_id: int = 0
-    """Of the attempt that came last."""
+    """The message ID of the latest attempt."""
     over_s: float = inf
-    """When that one was acknowledged: its client does not go on before."""
+    """When the latest attempt was acknowledged. The client waits until then."""
     outcome: PutState = PutState.UNKNOWN
     sent_again: bool = False
-    """An attempt was given up without an answer, and another one made."""
+    """Whether an attempt timed out and the client sent another."""
     coordinator: str = ""
-    """Who acknowledged it."""
+    """The node that acknowledged the write."""
     dots: set[Dot] = field(default_factory=set)
-    """The versions it is known to have made."""
+    """The dots of the versions that the write is known to have created."""
 
     def __str__(self) -> str:
         value = "delete" if self.value is None else self.value.decode()
-        return f"{name_of(self.request)} ({self.kind.name.lower()} {value}, {self.outcome.value})"
+        kind = self.kind.name.lower()
+        return f"{name_of(self.request)} ({kind} {value}, {self.outcome.value})"
 
 
 @dataclass
 class Read:
-    """One get that was answered."""
+    """A successful get."""
 
     key: bytes
     r: int
-    """R, or a level."""
+    """R, or a consistency level."""
     strict: bool
     blocking: bool
     started_s: float
@@ -81,96 +82,104 @@ class Read:
 
 @dataclass
 class Version:
-    """One dot: which request made it, and exactly what it superseded when it was made."""
+    """A dot, the request that created it, and the versions that it superseded at creation."""
 
     dot: Dot
     write: Write
     ended: frozenset[Dot]
-    """Itself, and every version that it rightly superseded, directly or through others."""
+    """This version and all versions that it legitimately superseded, directly or transitively."""
     seen_ended: frozenset[Dot] = frozenset()
-    """The same as far as its maker had seen it: without what second names of those ended in turn,
-    which are for their own holders to know."""
+    """The part of `superseded` that the coordinator had seen. It excludes what replacement dots
+    superseded in turn, which only the holders of those dots can know.
+    """
     holders: set[str] = field(default_factory=set)
-    """Nodes on whose disks a copy that has seen the version was ever durable."""
+    """Nodes that have ever committed a record whose context covers this version."""
     remembered_by: set[str] = field(default_factory=set)
-    """Those that had the id of its request, too. A put with a context brings only the dot."""
+    """The holders that also had the request ID. A put with a causal context carries only the dot.
+    """
     evicted_by: set[str] = field(default_factory=set)
     """Nodes on whose disks the cap evicted that ID."""
     known_attempts: frozenset[Dot] = frozenset()
     """Other dots of the request whose IDs the node had stored before it created this version."""
     settled_s: float | None = None
-    """When so many primaries had that id that every read quorum meets one of them."""
+    """When enough primary replicas had the request ID that every read quorum includes one."""
     durable: bool = False
-    """The turn that made it was committed."""
+    """Whether the turn that created this version was committed."""
     replaces: Dot | None = None
-    """The first name of the same write, where this is its second."""
+    """The original dot of the same write, if this is a replacement dot."""
     overtaken: frozenset[Dot] = frozenset()
-    """First names that are not superseded for good where this version was made."""
+    """Original dots that were only provisionally superseded when this version was created."""
     attempt: int = 0
     basis: int = 0
-    """As the sibling has them."""
+    """`attempt` and `basis` are copied from the sibling."""
 
     def goes_with(self, other: Version) -> bool:
-        """Whether who superseded `other`, a dot of the same request, has superseded this."""
+        """Return True if superseding `other`, a dot of the same request, also supersedes `self`."""
         is_tied = self.attempt < other.attempt or self.basis in (0, other.basis)
         return self.replaces is None and is_tied
 
 
 @dataclass
 class KeyHistory:
-    """Everything known about one key."""
+    """The writes, versions and reads of one key."""
 
     key: bytes
     writes: dict[Request, Write] = field(default_factory=dict)
     versions: dict[Dot, Version] = field(default_factory=dict)
     second_names: dict[Dot, Dot] = field(default_factory=dict)
-    """First name of a write → its second."""
+    """The replacement dot of each original dot that was replaced."""
     reads: list[Read] = field(default_factory=list)
     reaped: set[Dot] = field(default_factory=set)
-    """Tombstones that a primary forgot for good."""
+    """Tombstones that a primary replica has garbage-collected."""
     damaged: bool = False
-    """Some copy of the key was destroyed, in whole or in part."""
+    """Whether any record of the key may have been corrupted, wiped or rolled back."""
 
     def ended_by(self, roots: set[Dot], for_good: Set[Dot] = frozenset()) -> set[Dot]:
-        """`roots`, and every version that one of them rightly superseded, directly or not.
+        """Return `roots` and all versions that they legitimately superseded, transitively.
 
-        Whoever superseded a write for good under its first name has superseded it under its second,
-        and whatever it ended under that. `for_good`: those of `roots` that are superseded so, and
-        not alive.
+        Permanently superseding a write's original dot also supersedes its replacement dot and
+        everything that the replacement superseded. `permanent` is the subset of `roots` that is
+        itself permanently superseded instead of live.
         """
-        ended: set[Dot] = set()
-        finally_ended = set(for_good)
+        superseded: set[Dot] = set()
+        permanently_superseded = set(for_good)
         pending = roots
         while pending:
             for dot in pending:
                 version = self.versions.get(dot)
                 if version is not None:
-                    ended |= version.ended
-                    finally_ended |= version.ended - version.overtaken - {dot}
+                    superseded |= version.ended
+                    permanently_superseded |= version.ended - version.overtaken - {dot}
             pending = {
                 second
                 for first, second in self.second_names.items()
-                if first in finally_ended and second not in ended
+                if first in permanently_superseded and second not in superseded
             }
-        return ended
+        return superseded
 
     def with_other_attempts(self, ended: set[Dot]) -> set[Dot]:
-        """These, and the other dots of their requests that go with them."""
+        """Return `dots` plus the other attempts of their requests that are superseded with them."""
         versions = [self.versions[dot] for dot in ended if dot in self.versions]
         return ended | {
-            dot for one in versions for dot in one.write.dots if self.versions[dot].goes_with(one)
+            dot
+            for version in versions
+            for dot in version.write.dots
+            if self.versions[dot].goes_with(version)
         }
 
     @property
     def forgotten(self) -> set[Dot]:
-        """What had ended, or was a tombstone, when it was forgotten for good."""
+        """The reaped tombstones and all versions that they superseded."""
         return self.ended_by(self.reaped)
 
     def known_with(self, alive: set[Dot]) -> set[Dot]:
-        """All versions that whoever holds `alive` need not hold: those, and what they, or a
-        tombstone that was forgotten, rightly ended. Some went with another dot of their request."""
-        ended = self.ended_by(alive | self.reaped)
-        # Not `write.dots`, which lack what this very turn has made.
+        """Return the versions that a record with the siblings `alive` accounts for.
+
+        These are `alive`, the versions that they or a reaped tombstone legitimately superseded, and
+        the versions superseded together with another dot of the same request.
+        """
+        superseded = self.ended_by(alive | self.reaped)
+        # Do not use `write.dots`, which omits the versions created in the current turn.
         by_request: dict[Request, list[Version]] = {}
         for version in self.versions.values():
             by_request.setdefault(version.write.request, []).append(version)
@@ -181,27 +190,33 @@ class KeyHistory:
             for other in versions
             if version is not other and version.goes_with(other)
         ]
-        grown = -1
-        while grown != len(ended):
-            grown = len(ended)
+        previous_size = -1
+        while previous_size != len(superseded):
+            previous_size = len(superseded)
             for version, other in tied:
-                if other.dot in ended and other.dot not in alive:
-                    ended |= version.ended
-        return ended
+                if other.dot in superseded and other.dot not in alive:
+                    superseded |= version.ended
+        return superseded
 
     def seen_ended_by(self, dot: Dot) -> set[Dot]:
-        """What nobody who holds `dot` may hold beside it: what it had seen and superseded, under
-        whatever name."""
+        """Return the versions that `dot` saw and superseded, including their replacement dots.
+
+        None of them may be a sibling of `dot`.
+        """
         version = self.versions[dot]
-        seconds = self.second_names
-        for_good = version.seen_ended - version.overtaken
-        return {*version.seen_ended, *(seconds[one] for one in for_good if one in seconds)} - {dot}
+        replacements = self.second_names
+        permanent = version.seen_ended - version.overtaken
+        return {
+            *version.seen_ended,
+            *(replacements[original] for original in permanent if original in replacements),
+        } - {dot}
 
     def superseded_by(self, write: Write, seen_there: CausalContext, beside: set[Dot]) -> set[Dot]:
-        """What a put may supersede directly: nothing if it is blind, what its context covers if it
-        has one, and what its coordinator knew and did not leave alive if it overwrites.
+        """Return the versions that a put may supersede directly.
 
-        `seen_there` and `beside` are of the object in which the new version appears first.
+        A blind put supersedes nothing, and a put with a causal context supersedes what that context
+        covers. An overwrite supersedes what its coordinator had seen and did not keep as a sibling.
+        The last two arguments describe the object in which the new version first appears.
         """
         if write.kind is PutKind.BLIND:
             return set()
@@ -211,5 +226,4 @@ class KeyHistory:
 
 
 def name_of(request: Request) -> str:
-    """A request as people read it."""
     return f"c{request[0]}:{request[1]}"

@@ -1,7 +1,7 @@
-"""The nemesis: brings about the faults of a run, and takes all of them back in the end.
+"""The nemesis, which injects a run's faults and heals them at the end.
 
-It works until it is told to `heal`; each fault of limited length ends by itself before that. All
-its decisions come from its own generator, so that watching a run does not change it.
+The nemesis injects faults until `heal` is called. Temporary faults also expire on their own. It has
+its own random number generator, so observing a run does not change the faults.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ EFFECTS = {
 
 
 class Nemesis:
-    """Plans and executes the faults of one run."""
+    """The scheduler and injector of one run's faults."""
 
     def __init__(self, cluster: NotedHosts, options: Options, rng: random.Random) -> None:
         self._cluster = cluster
@@ -50,13 +50,13 @@ class Nemesis:
         self._rng = rng
         self._cuts: list[set[Link]] = []
         self._usual_ahead_ms: dict[str, int] = {}
-        """Machine → how far its clock is ahead when it is not set wrong."""
+        """Each host's clock offset outside of clock faults."""
         self._images: dict[str, DiskImage] = {}
         self._active = True
         self.attempts: list[tuple[float, Fault]] = []
         """When each fault was attempted. One has no effect if, say, no node is left to kill."""
         self._stays_down = ""
-        """Who is being stopped, and not started again by itself."""
+        """The node being stopped, which must not be restarted automatically."""
         self.members = MemberChanges(cluster, options, rng)
         self._deeds: dict[Fault, Callable[[], None]] = {
             Fault.CUT: self._cut_link,
@@ -86,12 +86,12 @@ class Nemesis:
         return {
             fault
             for at_s, fault in self.attempts
-            for deed in self._cluster.deeds
-            if deed.at_s == at_s and deed.line.startswith(EFFECTS[fault])
+            for step in self._cluster.deeds
+            if step.at_s == at_s and step.line.startswith(EFFECTS[fault])
         }
 
     def begin(self) -> None:
-        """Plan the first fault."""
+        """Schedule the first fault."""
         if self._options.faults:
             self._plan()
         if Fault.JOIN in self._options.faults:
@@ -109,11 +109,11 @@ class Nemesis:
         self._plan()
 
     def _later(self, delay_s: float, action: Callable[[], None]) -> None:
-        """Do something in a while, unless all is healed by then."""
+        """Schedule an action that is skipped if the cluster is healed first."""
         self._cluster.time.after(delay_s, lambda: action() if self._active else None)
 
     def heal(self) -> None:
-        """Take back everything that can be taken back; nothing new happens from now on."""
+        """Heal every reversible fault, and stop injecting new ones."""
         self._active = False
         self.members.settling = True
         cluster = self._cluster
@@ -131,13 +131,13 @@ class Nemesis:
                 cluster.resume(host.name)
             if host.node is None and not host.retired:
                 cluster.start(host.name)
-        self._cluster.note("# all is healed")
+        self._cluster.note("# all faults healed")
 
-    # ------------------------------------------------------------ links
+    # ------------------------------------------------------------ Network faults
 
     def _links(self) -> list[Link]:
         names = list(self._cluster.hosts)
-        return [(one, other) for one in names for other in names if one != other]
+        return [(sender, receiver) for sender in names for receiver in names if sender != receiver]
 
     def _two_groups(self) -> tuple[set[str], set[str]]:
         names = list(self._cluster.hosts)
@@ -146,13 +146,13 @@ class Nemesis:
         return set(names[:size]), set(names[size:])
 
     def _cut(self, links: set[Link], length_s: float) -> None:
-        def mend() -> None:
+        def restore_links() -> None:
             self._cuts.remove(links)
             self._cluster.set_cuts(set().union(*self._cuts))
 
         self._cuts.append(links)
         self._cluster.set_cuts(set().union(*self._cuts))
-        self._later(length_s, mend)
+        self._later(length_s, restore_links)
 
     def _cut_link(self) -> None:
         link = self._rng.choice(self._links())
@@ -163,11 +163,11 @@ class Nemesis:
         self._cut(self._crossing(left, right), self._rng.uniform(*CUT_S))
 
     def _darken(self) -> None:
-        """The nodes of one data center keep their links to each other."""
-        centers = {name: self._options.center_of(name) for name in self._cluster.hosts}
-        dark = self._rng.choice(sorted(set(centers.values())))
-        inside = {name for name, center in centers.items() if center == dark}
-        self._cut(self._crossing(inside, centers.keys() - inside), self._rng.uniform(*CUT_S))
+        """Partition a data center from the others, keeping its internal links."""
+        dc_by_node = {name: self._options.center_of(name) for name in self._cluster.hosts}
+        isolated = self._rng.choice(sorted(set(dc_by_node.values())))
+        inside = {name for name, dc in dc_by_node.items() if dc == isolated}
+        self._cut(self._crossing(inside, dc_by_node.keys() - inside), self._rng.uniform(*CUT_S))
 
     def _bridge(self) -> None:
         left, right = self._two_groups()
@@ -176,8 +176,8 @@ class Nemesis:
         self._cut(crossing, self._rng.uniform(*CUT_S))
 
     def _crossing(self, left: set[str], right: set[str]) -> set[Link]:
-        pairs = [(one, other) for one in sorted(left) for other in sorted(right)]
-        return {*pairs, *((other, one) for one, other in pairs)}
+        pairs = [(sender, receiver) for sender in sorted(left) for receiver in sorted(right)]
+        return {*pairs, *((receiver, sender) for sender, receiver in pairs)}
 
     def _flap(self) -> None:
         left, right = self._two_groups()
@@ -201,7 +201,7 @@ class Nemesis:
         network.quality[link] = quality
         self._later(self._rng.uniform(*CUT_S), partial(network.quality.pop, link, None))
 
-    # ------------------------------------------------------------ processes
+    # ------------------------------------------------------------ Process faults
 
     def _running(self) -> list[str]:
         return self._cluster.running()
@@ -215,7 +215,7 @@ class Nemesis:
         self._later(delay_s, start)
 
     def on_death(self, name: str) -> None:
-        """A process ended, for whatever reason: it is started again some time later."""
+        """Schedule a restart for a process that exited for any reason."""
         if self._cluster.hosts[name].retired or name == self._stays_down:
             return
         if self._active:
@@ -224,7 +224,7 @@ class Nemesis:
             self._cluster.time.after(0.01, lambda: self._cluster.start(name))
 
     def stop(self, name: str) -> None:
-        """End a process that stays down until somebody starts it."""
+        """Kill a process without scheduling a restart."""
         self._stays_down = name
         self._cluster.kill(name)
         self._stays_down = ""
@@ -240,7 +240,7 @@ class Nemesis:
             self._cluster.hosts[name].crash_point = step
 
     def _pause(self) -> None:
-        names = [one for one in self._running() if not self._cluster.hosts[one].paused]
+        names = [node for node in self._running() if not self._cluster.hosts[node].paused]
         if not names:
             return
         name = self._rng.choice(names)
@@ -260,10 +260,10 @@ class Nemesis:
 
     def _set_clock(self) -> None:
         name = self._rng.choice(list(self._cluster.hosts))
-        usual_ms = self._usual_ahead_ms.setdefault(name, self._cluster.hosts[name].wall_ahead_ms)
+        normal_ms = self._usual_ahead_ms.setdefault(name, self._cluster.hosts[name].wall_ahead_ms)
         size_ms = self._rng.choice([1_000, 60_000, DAY_MS])
         self._cluster.set_clock(name, self._rng.randint(-size_ms, size_ms))
-        self._later(self._rng.uniform(*CUT_S), partial(self._cluster.set_clock, name, usual_ms))
+        self._later(self._rng.uniform(*CUT_S), partial(self._cluster.set_clock, name, normal_ms))
 
     def _restart_all(self) -> None:
         for name in self._running():
@@ -276,7 +276,7 @@ class Nemesis:
         self._cluster.hosts[name].boots += 1
         self._cluster.kill(name)
 
-    # ------------------------------------------------------------ disks
+    # ------------------------------------------------------------ Disk faults
 
     def _fill_disk(self) -> None:
         name = self._rng.choice(list(self._cluster.hosts))
@@ -284,20 +284,20 @@ class Nemesis:
         self._later(self._rng.uniform(*CUT_S), partial(self._cluster.set_full, name, False))
 
     def _flip(self) -> None:
-        """What only expendable disks have could be damaged on all of them, and stay so for ever."""
+        """Corrupt a record that a non-expendable disk also has, so that it can be repaired."""
         expendable = self._options.expendable
         name = self._rng.choice(expendable)
         hosts = self._cluster.hosts
         storage = hosts[name].storage
         others = [host.storage for host in hosts.values() if host.name not in expendable]
-        places = [
-            place
-            for place in storage.committed_positions()
-            if any(other.committed(*place) is not None for other in others)
+        positions = [
+            position
+            for position in storage.committed_positions()
+            if any(other.committed(*position) is not None for other in others)
         ]
-        if places:
-            place = self._rng.choice(places)
-            self._cluster.corrupt_record(name, place.key)
+        if positions:
+            position = self._rng.choice(positions)
+            self._cluster.corrupt_record(name, position.key)
 
     def _wipe(self) -> None:
         name = self._rng.choice(self._options.expendable)
@@ -306,9 +306,9 @@ class Nemesis:
         self._images.pop(name, None)
 
     def _restore(self) -> None:
-        """The first time a backup is taken; then it is put back, perhaps more than once.
+        """Take a backup on the first call, and restore it on one or more later calls.
 
-        The node may have had another start in between or not.
+        The node may or may not have restarted between the backup and the restore.
         """
         name = self._rng.choice(self._options.expendable)
         image = self._images.get(name)

@@ -1,17 +1,19 @@
-"""The oracle: sees every disk and every answer, and judges them against the promises.
+"""The oracle, which checks every disk write and response against the invariants.
 
-It learns of each version when the turn that mints it writes it, with what that put was entitled to
-supersede: nothing for a blind put, what its context covers for one with a context, what its
-coordinator knew for an overwriting one. All judgements follow from this relation, and none from
-what the nodes themselves conclude:
+The oracle learns of each version in the turn that creates it, along with what the put was entitled
+to supersede. A blind put may supersede nothing, a put with a causal context what that context
+covers, and an overwrite what its coordinator had seen. Every check follows from this relation and
+not from the nodes' own conclusions. The numbers refer to `violation.py`:
 
-* an object may have seen a version only if it still has it, or has one that rightly ended it (1);
-* it may not hold two versions of which one ended the other (4, 8);
-* a put that is over supersedes nothing that began later, by whichever attempt (22);
-* an answer's context covers no more than what its client has seen or wrote (4);
-* an acknowledged version is durable on W distinct nodes by the time of the answer (19).
+* An object's context covers a version only if the object holds that version or one that
+  legitimately superseded it (1).
+* An object does not hold two versions of which one superseded the other (4, 8).
+* No attempt of a completed put supersedes a write that started later (22).
+* A response's context covers only what its client has seen or written (4).
+* An acknowledged version is durable on W distinct nodes by the time of the response (19).
 
-Requests and answers are seen at the nodes' doors: what a client no longer waited for counts, too.
+Requests and responses are observed at the nodes, so responses that arrive after the client has
+timed out are checked too.
 """
 
 from __future__ import annotations
@@ -46,61 +48,61 @@ if TYPE_CHECKING:
     from tests.simulation.world.disk_oracle import DiskOracle
 
 decoded = lru_cache(maxsize=1 << 14)(decode_object)
-"""`decode_object`, which is asked for the same bytes by every copy."""
+"""A cached `decode_object`, since every replica stores the same bytes."""
 
 
 def dots_of(content: bytes) -> set[Dot]:
-    """The versions in a copy; b"" is none."""
-    return {one.dot for one in decoded(content).siblings} if content else set()
+    """Return the dots of the siblings in encoded content, which may be empty."""
+    return {sibling.dot for sibling in decoded(content).siblings} if content else set()
 
 
 class Oracle:
-    """What is known of all keys, and the judgements on answers and on the settled state."""
+    """The history of every key, and the checks on responses and on the converged state."""
 
     def __init__(self, world: JudgedHosts, config: ClusterConfig) -> None:
         self.world = world
         self.quorums = Quorums(config, world.center_of)
         self.truncates = config.limits.clock_entries < 100
-        """Clocks may be shortened: old copies may look concurrent."""
+        """Whether vector clocks may be pruned, which can make old versions look concurrent."""
         timing = config.timing
         self.turnaround_s = (2 * timing.replica_timeout_ms + 4 * timing.clock_skew_ms) / 1000
-        """How long one request may be at work inside the cluster."""
+        """The longest time that a request can remain active inside the cluster."""
         self.keys: dict[bytes, KeyHistory] = {}
         self.disks: dict[str, DiskOracle] = {}
         self.destroyed: set[str] = set()
-        """Nodes whose disk lost something that it had acknowledged."""
+        """Nodes whose disks lost acknowledged data."""
         self.owners_only = config.quorum.mode == "strict"
-        """Whether nobody stands in for an owner: in strict mode, and while all nodes are well."""
+        """Whether no fallback nodes are in use: in strict mode, or while all nodes are healthy."""
         self.is_calm = False
-        """Whether so little is broken that an overwrite can ask some owner what it held."""
+        """Whether faults are limited enough that an overwrite can always read from some replica."""
         self._gets: dict[int, tuple[ClientGet, float]] = {}
-        """Unanswered request → when it came."""
+        """Each pending get and its arrival time, by request ID."""
         self._puts: dict[int, Write] = {}
 
     def history(self, key: bytes) -> KeyHistory:
-        """What is known of a key."""
+        """Return a key's history, creating it if needed."""
         history = self.keys.get(key)
         if history is None:
             history = self.keys[key] = KeyHistory(key)
         return history
 
-    # ------------------------------------------------------------ objects
+    # ------------------------------------------------------------ Objects
 
     def judge_object(self, history: KeyHistory, stored: StoredObject, where: str) -> None:
-        """Whether some copy, anywhere, may be what it is."""
+        """Check that an object's siblings and causal context are consistent with the history."""
         alive = {sibling.dot for sibling in stored.siblings}
-        ended = history.known_with(alive)
+        accounted = history.known_with(alive)
         for dot, version in history.versions.items():
             if (
-                dot not in ended
+                dot not in accounted
                 and stored.context.covers(*dot)
-                and not self._taken_back(version, stored, ended)
+                and not self._taken_back(version, stored, accounted)
             ):
                 raise Violation(
                     1,
                     history.key,
-                    f"{where} has seen {text_of(dot)} of {version.write} and holds neither it nor "
-                    f"anything that superseded it, but {_texts(alive)}.",
+                    f"{where} covers {text_of(dot)} of {version.write} but holds neither it nor "
+                    f"a successor, only {_texts(alive)}",
                 )
         if self.truncates:
             return
@@ -109,16 +111,21 @@ class Oracle:
                 raise Violation(
                     4,
                     history.key,
-                    f"{where} still holds {text_of(other)} beside {text_of(dot)}, "
-                    "which superseded it.",
+                    f"{where} still holds {text_of(other)} alongside {text_of(dot)}, "
+                    "which superseded it",
                 )
-        revived = alive & (history.forgotten - history.reaped)
-        if revived:
-            raise Violation(8, history.key, f"{where} holds {_texts(revived)} again, after a reap.")
+        resurrected = alive & (history.forgotten - history.reaped)
+        if resurrected:
+            raise Violation(
+                8, history.key, f"{where} holds {_texts(resurrected)} again after tombstone GC"
+            )
 
     def _taken_back(self, version: Version, stored: StoredObject, ended: set[Dot]) -> bool:
-        """Whether a second application of a request was undone, its first one being known, and all
-        that it had superseded having ended otherwise."""
+        """Return True if `version` is a duplicate application of a request that was safely undone.
+
+        Another application of the request must be accounted for, and so must every covered version
+        that the duplicate superseded.
+        """
         applied = version.write.dots - {version.dot}
         others = version.ended - {version.dot}
         return any(dot in ended for dot in applied) and all(
@@ -126,25 +133,25 @@ class Oracle:
         )
 
     def sibling_version(self, history: KeyHistory, sibling: Sibling) -> Version | None:
-        """The known version of a sibling, None for a new one. Raises `Violation`."""
+        """Check a sibling against the history, and return its version, or None if it is new."""
         request, dot = sibling.request, sibling.dot
         write = history.writes.get(request)
         if write is None:
             raise Violation(
-                21, history.key, f"{text_of(dot)} is of {name_of(request)}: unheard of."
+                21, history.key, f"{text_of(dot)} belongs to unknown request {name_of(request)}"
             )
         known = history.versions.get(dot)
         if sibling.value != write.value or (known is not None and known.write is not write):
             other = "" if known is None else f" and {known.write}"
             raise Violation(
-                2, history.key, f"{text_of(dot)} names {sibling.value!r} of {write}{other}."
+                2, history.key, f"{text_of(dot)} identifies {sibling.value!r} of {write}{other}"
             )
         return known
 
-    # ------------------------------------------------------------ what clients do
+    # ------------------------------------------------------------ Client requests
 
     def on_request(self, request: ClientGet | ClientPut) -> None:
-        """A request, or another attempt at it, comes to a node."""
+        """Record the arrival of a request or a retry at a node."""
         if isinstance(request, ClientGet):
             self._gets[request.id] = request, self.world.time.time_s
             return
@@ -176,12 +183,12 @@ class Oracle:
         )
 
     def _held_by_all(self, key: bytes) -> frozenset[Dot]:
-        """The versions of a key, if all owners hold the same."""
-        copies = {self.disks[name].content_of(key) for name in self.world.owners_of(key)}
-        return frozenset(dots_of(copies.pop()) if len(copies) == 1 else ())
+        """Return the key's versions if all replicas agree on them, or else an empty set."""
+        contents = {self.disks[name].content_of(key) for name in self.world.owners_of(key)}
+        return frozenset(dots_of(contents.pop()) if len(contents) == 1 else ())
 
     def on_reply(self, reply: ClientReply) -> None:
-        """Judge what a node answers, whether its client still waits or not. Raises `Violation`."""
+        """Check a node's response, even if its client has timed out."""
         if reply.id in self._puts:
             self._on_put_ended(self._puts.pop(reply.id), reply)
         elif reply.id in self._gets:
@@ -218,16 +225,16 @@ class Oracle:
             )
         )
 
-    # ------------------------------------------------------------ answers
+    # ------------------------------------------------------------ Responses
 
     def judge_put_done(self, write: Write, reply: PutDone) -> None:
-        """Whether a put was rightly acknowledged."""
+        """Check that an acknowledged put met its write quorum and returned a valid context."""
         history = self.keys[write.key]
         slots = {reply.hinted.get(node, node) for node in reply.acked}
         needed = self.quorums.of_write(write.w, reply.coordinator)
         if not self.quorums.is_met(needed, slots):
             raise Violation(
-                19, write.key, f"{write}: {reply.acked} are fewer than W={write.w} slots."
+                19, write.key, f"{write}: {reply.acked} cover fewer than W={write.w} replicas"
             )
         versions = [history.versions[dot] for dot in write.dots]
         durable_on = max((version.holders for version in versions), key=len, default=set())
@@ -235,7 +242,7 @@ class Oracle:
             raise Violation(
                 19,
                 write.key,
-                f"{write}: acknowledged with W={write.w}, durable on {sorted(durable_on)}.",
+                f"{write}: acknowledged with W={write.w}, but durable only on {sorted(durable_on)}",
             )
         context = decode_context(reply.context)
         if write.kind is PutKind.OVERWRITE:
@@ -247,12 +254,12 @@ class Oracle:
                 raise Violation(
                     4,
                     write.key,
-                    f"the answer to {write} claims to have seen {text_of(dot)} of {version.write}, "
-                    "which its client has not.",
+                    f"the response to {write} covers {text_of(dot)} of {version.write}, "
+                    "which its client has not seen",
                 )
 
     def judge_read(self, read: Read) -> None:
-        """Whether a get was rightly answered."""
+        """Check a successful get, and add it to the history."""
         history = self.history(read.key)
         if read.content:
             self._judge_content(history, read)
@@ -269,83 +276,87 @@ class Oracle:
             version = self.sibling_version(history, sibling)
             if version is None or not version.durable:
                 raise Violation(
-                    19, read.key, f"{text_of(sibling.dot)} was read and is on no disk at all."
+                    19, read.key, f"{text_of(sibling.dot)} was read but is not on any disk"
                 )
-        self.judge_object(history, stored, "an answer to a get")
+        self.judge_object(history, stored, "a get response")
 
     def _judge_absence(self, read: Read) -> None:
-        owners = self.world.ever_owned(read.key)
-        liars = [
+        replicas = self.world.ever_owned(read.key)
+        invalid_witnesses = [
             node
             for node in read.replied
-            if node not in owners or self.disks[node].had_all_along(read.key, read.started_s)
+            if node not in replicas or self.disks[node].had_all_along(read.key, read.started_s)
         ]
-        if liars:
+        if invalid_witnesses:
             raise Violation(
-                10, read.key, f'"not found" on the word of {liars}, which held it or own it not.'
+                10,
+                read.key,
+                f'"not found" relies on {invalid_witnesses}, which had the key or are not replicas',
             )
 
     def _judge_freshness(self, history: KeyHistory, read: Read) -> None:
         known = history.known_with(dots_of(read.content))
         quorums = self.quorums
-        answered = quorums.of_read(read.r, read.coordinator)
+        read_quorum = quorums.of_read(read.r, read.coordinator)
         for write in history.writes.values():
-            due = write.outcome is PutState.ACKED and write.ended_s < read.started_s
-            if not (due and write.strict):
+            precedes_read = write.outcome is PutState.ACKED and write.ended_s < read.started_s
+            if not (precedes_read and write.strict):
                 continue
-            if not quorums.must_meet(quorums.of_write(write.w, write.coordinator), answered):
+            if not quorums.must_meet(quorums.of_write(write.w, write.coordinator), read_quorum):
                 continue
             if not known & write.dots:
                 raise Violation(
                     10,
                     read.key,
-                    f"{write} was acknowledged at {write.ended_s:.3f} with W={write.w}, and the "
-                    f"read that began at {read.started_s:.3f} with R={read.r} missed it.",
+                    f"{write} was acknowledged at {write.ended_s:.3f} with W={write.w}, but the "
+                    f"read that began at {read.started_s:.3f} with R={read.r} missed it",
                 )
 
     def _judge_monotony(self, history: KeyHistory, read: Read) -> None:
         if not read.blocking or self.truncates:
             return
-        forgotten = history.forgotten
-        answered = self.quorums.of_read(read.r, read.coordinator)
+        reaped = history.forgotten
+        read_quorum = self.quorums.of_read(read.r, read.coordinator)
         for earlier in history.reads:
             if not (earlier.blocking and earlier.strict and earlier.ended_s < read.started_s):
                 continue
             if earlier.r >= 0 and len(self.destroyed) > self.quorums.n - earlier.r:
-                continue  # it made sure of N - R + 1 copies, and as many disks were destroyed
+                continue  # All N - R + 1 replicas that the earlier read repaired may be lost.
             for dot in history.versions:
                 if earlier.r >= 0 and read.r >= 0:
-                    is_promised = earlier.r <= read.r
+                    is_guaranteed = earlier.r <= read.r
                 else:
-                    before = self.quorums.of_read(earlier.r, earlier.coordinator)
-                    is_promised = before == answered
-                seen_then = is_promised and earlier.context.covers(*dot)
-                if seen_then and not read.context.covers(*dot) and dot not in forgotten:
+                    earlier_quorum = self.quorums.of_read(earlier.r, earlier.coordinator)
+                    is_guaranteed = earlier_quorum == read_quorum
+                seen_then = is_guaranteed and earlier.context.covers(*dot)
+                if seen_then and not read.context.covers(*dot) and dot not in reaped:
                     raise Violation(
                         11,
                         read.key,
                         f"{text_of(dot)} was seen by the blocking read that ended at "
-                        f"{earlier.ended_s:.3f} and not by the one at {read.started_s:.3f}.",
+                        f"{earlier.ended_s:.3f} but not by the one at {read.started_s:.3f}",
                     )
 
-    # ------------------------------------------------------------ the settled state
+    # ------------------------------------------------------------ Converged state
 
     def judge_settled(self, key: bytes, content: bytes) -> None:
-        """Whether what all primaries agree on is what should be left of the key's history."""
+        """Check the content that all primary replicas converged on against the key's history."""
         history, alive = self.history(key), dots_of(content)
         self._judge_one_write(history, alive)
         for write in history.writes.values():
             is_acked = write.outcome is PutState.ACKED
             if is_acked and write.kind is PutKind.OVERWRITE and write.found & alive:
-                raise Violation(8, key, f"{write} has left what all owners held before.")
+                raise Violation(
+                    8, key, f"{write} did not supersede a version that all replicas held"
+                )
             durable = [dot for dot in write.dots if history.versions[dot].durable]
             if write.outcome is PutState.REFUSED and durable:
-                raise Violation(21, key, f"{write} is stored as {_texts(durable)}.")
+                raise Violation(21, key, f"{write} is stored as {_texts(durable)}")
             if is_acked and not self.truncates:
                 self._judge_end_of(history, write, alive)
 
     def _judge_one_write(self, history: KeyHistory, alive: set[Dot]) -> None:
-        """What was superseded under one dot is not there under another."""
+        """Check that a write superseded under one dot does not survive under another."""
         if self.truncates or history.damaged:
             return
         superseded: set[Dot] = set()
@@ -360,8 +371,8 @@ class Oracle:
                     raise Violation(
                         8,
                         history.key,
-                        f"{text_of(dot)} of {version.write} is there, which was superseded "
-                        f"as {text_of(other)}.",
+                        f"{text_of(dot)} of {version.write} survives, "
+                        f"but the write was superseded as {text_of(other)}",
                     )
 
     def _lost_to_the_cap(self, retry: Version, first: Version) -> bool:
@@ -372,12 +383,12 @@ class Oracle:
         )
 
     def _judge_end_of(self, history: KeyHistory, write: Write, alive: set[Dot]) -> None:
-        """What an acknowledged put superseded is gone for good, whatever name it got since."""
+        """Check that no write that an acknowledged put superseded survives under any dot."""
         for other in history.writes.values():
-            # A request that was sent twice may have been applied twice, under unrelated names.
-            is_twice = other.sent_again or other.outcome is PutState.UNKNOWN
-            names = alive & other.dots
-            if names and other is not write and not is_twice:
+            # A retried request may have been applied twice, under unrelated dots.
+            may_be_duplicated = other.sent_again or other.outcome is PutState.UNKNOWN
+            live_dots = alive & other.dots
+            if live_dots and other is not write and not may_be_duplicated:
                 if write.kind is PutKind.CONTEXT:
                     superseded = any(write.seen.covers(*dot) for dot in other.dots)
                 else:
@@ -386,11 +397,11 @@ class Oracle:
                     raise Violation(
                         8,
                         history.key,
-                        f"{_texts(names)} of {other} is there, which {write} had superseded.",
+                        f"{_texts(live_dots)} of {other} survives, but {write} superseded it",
                     )
 
     def _should_overwrite(self, history: KeyHistory, write: Write, other: Write) -> bool:
-        """Whether every read quorum of an overwriting put must have met the other one."""
+        """Return True if every possible read quorum of the overwrite must have seen `other`."""
         quorums = self.quorums
         return (
             write.kind is PutKind.OVERWRITE
@@ -406,7 +417,6 @@ class Oracle:
 
 
 def text_of(dot: Dot) -> str:
-    """A dot as people read it."""
     return f"{dot.actor}:{dot.counter}"
 
 

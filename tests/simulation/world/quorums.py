@@ -1,8 +1,8 @@
-"""Whose answers a request waited for, and whether two requests must have had one in common.
+"""Quorum arithmetic: which responses a request needed, and whether two quorums must overlap.
 
-A request waits for so many owners, wherever they are, or for so many in each of some data centers
-(`kvctl_node.config.data_centers`). What its client may count on follows from the sets alone: two
-requests meet if there is no way to choose their owners apart from each other.
+A request waits either for a number of replicas anywhere, or for a number in each of certain data
+centers (see `kvctl_node.config.data_centers`). A client's guarantees follow from these requirements
+alone: two quorums overlap if no disjoint sets of replicas can satisfy both.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from kvctl_node.config.data_centers import ConsistencyLevel, majority
 
 @dataclass(frozen=True)
 class Demand:
-    """So many owners of all, or, where it names data centers, so many in each of them."""
+    """The number of replicas required overall, or in each named data center."""
 
     anywhere: int
     in_center: Mapping[str, int] = field(default_factory=dict)
 
 
 class Quorums:
-    """What R, W and the levels of a cluster come to."""
+    """The quorum requirements that a cluster's R, W and consistency levels imply."""
 
     def __init__(self, config: ClusterConfig, center_of: Callable[[str], str]) -> None:
         self.config = config
@@ -33,41 +33,44 @@ class Quorums:
         self._center_of = center_of
 
     def of_write(self, w: int, coordinator: str) -> Demand:
-        """Who has stored it when it is acknowledged; `w` may be a level."""
+        """Return the replicas required to acknowledge a write. `w` may be a consistency level."""
         if w >= 0:
             return Demand(w)
-        own = self._center_of(coordinator)
-        centers = self._replicas if w == ConsistencyLevel.EACH else (own,)
-        return Demand(0, {center: majority(self._replicas[center]) for center in centers})
+        local_dc = self._center_of(coordinator)
+        dcs = self._replicas if w == ConsistencyLevel.EACH else (local_dc,)
+        return Demand(0, {dc: majority(self._replicas[dc]) for dc in dcs})
 
     def of_read(self, r: int, coordinator: str) -> Demand:
-        """Who has answered it."""
+        """Return the replicas required to complete a read. `r` may be a consistency level."""
         return Demand(r) if r >= 0 else self.of_write(ConsistencyLevel.LOCAL, coordinator)
 
     def of_overwrite(self, w: int, coordinator: str) -> Demand:
-        """Who has said what it supersedes."""
+        """Return the replicas that an overwrite must read to determine what it supersedes."""
         return Demand(self._r) if w >= 0 else self.of_write(w, coordinator)
 
     def is_met(self, demand: Demand, nodes: Collection[str]) -> bool:
-        """Whether these are enough."""
-        there = Counter(map(self._center_of, nodes))
+        """Return True if these nodes satisfy the requirement."""
+        nodes_per_dc = Counter(map(self._center_of, nodes))
         return len(nodes) >= demand.anywhere and all(
-            there[center] >= needed for center, needed in demand.in_center.items()
+            nodes_per_dc[dc] >= needed for dc, needed in demand.in_center.items()
         )
 
     def must_meet(self, one: Demand, other: Demand) -> bool:
-        """Whether some owner was in both."""
+        """Return True if any two sets of replicas that satisfy these requirements intersect."""
         if any(
-            needed + other.in_center.get(center, 0) > self._replicas[center]
-            for center, needed in one.in_center.items()
+            needed + other.in_center.get(dc, 0) > self._replicas[dc]
+            for dc, needed in one.in_center.items()
         ):
             return True
-        least = [max(it.anywhere, sum(it.in_center.values())) for it in (one, other)]
-        return sum(least) > self.n
+        sizes = [
+            max(requirement.anywhere, sum(requirement.in_center.values()))
+            for requirement in (one, other)
+        ]
+        return sum(sizes) > self.n
 
     def are_known_to_all(self, primaries: Collection[str]) -> bool:
-        """Whether every read, of whatever level, meets one of them."""
-        there = Counter(map(self._center_of, primaries))
+        """Return True if the read quorum of every consistency level includes one of these nodes."""
+        nodes_per_dc = Counter(map(self._center_of, primaries))
         return len(primaries) > self.n - self._r and all(
-            there[center] > n - majority(n) for center, n in self._replicas.items()
+            nodes_per_dc[dc] > n - majority(n) for dc, n in self._replicas.items()
         )

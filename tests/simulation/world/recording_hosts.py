@@ -1,6 +1,6 @@
-"""Machines that note what is done to them, and what is asked of them, as steps of the lab.
+"""Simulated hosts that record faults and client requests as lab steps.
 
-People read them beside a violation, and the lab repeats them (`in_lab`).
+The steps are printed with a violation, and `lab_export` replays them.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ JUST_BEFORE_S = 1e-6
 
 
 class Deed(NamedTuple):
-    """Something that was done."""
+    """A fault, operator action or client request, and when it occurred."""
 
     at_s: float
     line: str
-    """The step of the lab."""
+    """The step in lab syntax."""
     key: str = ""
-    """What a client asked for."""
+    """The key, if the step is a client request."""
     frame: int = 0
-    """The number of the frame in which a request came."""
+    """The number of the frame that carried the request."""
 
 
 class NotedHosts(JudgedHosts):
-    """All machines of a cluster, and what befell them."""
+    """The hosts of a cluster, with a log of the steps applied to them."""
 
     def __init__(self, config: ClusterConfig, *more: Any, **options: Any) -> None:
         self.deeds: list[Deed] = []
@@ -45,27 +45,27 @@ class NotedHosts(JudgedHosts):
         super().__init__(config, *more, **options)
 
     def note(self, line: str, *, ago_s: float = 0.0, key: str = "") -> None:
-        """Note a step, or what the lab has no step for, after a #."""
+        """Record a step. Events that have no lab step are recorded as `#` comments."""
         self.deeds.append(Deed(self.time.time_s - ago_s, line, key, self._frames if key else 0))
 
     def who_asked(self, request_id: int) -> str:
-        """The name of a client."""
+        """Return the name of the client that sent a request."""
         raise NotImplementedError
 
-    # ------------------------------------------------------------ what clients do
+    # ------------------------------------------------------------ Client requests
 
     def send(self, via: str, *requests: ClientRequest) -> None:
         self._frames += 1
         for request in requests if self.hosts[via].node is not None else ():
             if isinstance(request, ClientPut | ClientGet):
                 left_ms = max(1, request.deadline_ms - self.wall_ms)
-                who = f"--via {via} --as {self.who_asked(request.id)}"
-                line = f"{self._step_of(request)} {who} --timeout {left_ms}ms"
+                flags = f"--via {via} --as {self.who_asked(request.id)}"
+                line = f"{self._step_of(request)} {flags} --timeout {left_ms}ms"
                 self.note(line, key=request.key.decode())
         super().send(via, *requests)
 
     def _step_of(self, request: ClientPut | ClientGet) -> str:
-        """A request as somebody would type it."""
+        """Format a request as a lab step."""
         key = quote_arg(request.key.decode())
         if isinstance(request, ClientGet):
             repair = " --repair blocking" if request.repair else ""
@@ -73,37 +73,41 @@ class NotedHosts(JudgedHosts):
         if (request.client, request.sequence) in self._attempted:
             return "retry"
         self._attempted.add((request.client, request.sequence))
-        what = (
+        command = (
             f"del {key}"
             if request.value is None
             else f"put {key} {quote_arg(request.value.decode())}"
         )
         if request.kind == PutKind.CONTEXT:
             seen = decode_token(request.context, cluster_id="simulation", key=request.key)
-            what += " --blind" if seen == EMPTY_CONTEXT else " --context"
+            command += " --blind" if seen == EMPTY_CONTEXT else " --context"
         elif request.kind == PutKind.BLIND:
-            what += " --blind"
-        return f"{what} -w {_count(request.w)}"
+            command += " --blind"
+        return f"{command} -w {_count(request.w)}"
 
-    # ------------------------------------------------------------ what the nemesis does
+    # ------------------------------------------------------------ Faults
 
     def set_cuts(self, links: set[Link]) -> None:
-        """Lose all that is sent on these links from now on, and on no others."""
+        """Cut exactly these links, and heal all others."""
         if links != self.network.cut:
             self.note("heal")
             if links:
-                self.note(f"cut {' '.join(f'{one}>{other}' for one, other in sorted(links))}")
+                self.note(
+                    f"cut {' '.join(f'{sender}>{receiver}' for sender, receiver in sorted(links))}"
+                )
         self.network.cut.clear()
         self.network.cut.update(links)
 
     def on_change(self, joining: Collection[NewMember], leaving: Collection[str]) -> None:
-        """The members are asked to change, by one node or by one for another."""
+        """Record a request to add, remove or replace a node."""
         if leaving:
             for name in leaving:
                 self.note(f"{'replace' if joining else 'remove'} {name}")
         else:
-            for one in joining:
-                self.note(f"add {one.name}" + (f" --dc {one.center}" if one.center else ""))
+            for member in joining:
+                self.note(
+                    f"add {member.name}" + (f" --dc {member.center}" if member.center else "")
+                )
 
     def start(self, name: str) -> None:
         boots = self.hosts[name].boots
@@ -125,14 +129,14 @@ class NotedHosts(JudgedHosts):
         super().restore(name, image)
 
     def set_full(self, name: str, is_full: bool) -> None:
-        """A disk takes no writes, or has room again."""
+        """Mark a disk as full, or free it again."""
         storage = self.hosts[name].storage
         if storage.full != is_full:
             storage.full = is_full
             self.note(f"disk {name} {'full' if is_full else 'free'}")
 
     def set_clock(self, name: str, ahead_ms: int) -> None:
-        """The wall clock of a machine is so far off."""
+        """Set the offset of a host's wall clock."""
         host = self.hosts[name]
         if host.wall_ahead_ms != ahead_ms:
             host.wall_ahead_ms = ahead_ms
@@ -140,7 +144,7 @@ class NotedHosts(JudgedHosts):
             self.note(f"clock {name}{offset}{' --behind' if ahead_ms < 0 else ''}")
 
     def set_slow(self, name: str, turn_s: float) -> None:
-        """Each turn of a node takes so long."""
+        """Set the duration of each of a node's turns."""
         host = self.hosts[name]
         if host.turn_s != turn_s:
             host.turn_s = turn_s
@@ -159,9 +163,9 @@ class NotedHosts(JudgedHosts):
         super().resume(name)
 
     def on_exit(self, name: str, reason: str) -> None:
-        """Who dies in a turn was told so before what began that turn."""
-        moment = next((word for said, word in _MOMENTS.items() if said in reason), "")
-        self.note(f"crash {name} {moment}".rstrip(), ago_s=JUST_BEFORE_S if moment else 0.0)
+        """Record a crash. A mid-turn crash is backdated to precede the step that began the turn."""
+        crash_flag = next((flag for fragment, flag in _MOMENTS.items() if fragment in reason), "")
+        self.note(f"crash {name} {crash_flag}".rstrip(), ago_s=JUST_BEFORE_S if crash_flag else 0.0)
         super().on_exit(name, reason)
 
 
@@ -171,9 +175,9 @@ _MOMENTS = {
     "before sending": "--before-answer",
     "amid sending": "--before-answer",
 }
-"""When a node died → how the lab says it. Who dies amid sending has told nobody there."""
+"""The lab flag for each exit reason. The lab approximates a partial send by sending nothing."""
 
 
 def _count(number: int) -> str:
-    """R or W, which may be a level."""
+    """Format R or W, which may be a consistency level."""
     return str(number) if number >= 0 else ConsistencyLevel(number).name.lower()

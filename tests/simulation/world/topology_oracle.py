@@ -1,12 +1,14 @@
-"""What must hold of maps and of the copies under them, judged whenever a node learns one.
+"""Invariants of topologies and data placement, checked whenever a node learns a topology.
 
-* One map for each epoch, each a legal step after the one before, and none goes back on a disk.
-* **Readable**: whoever could still answer reads by some ring together has every acknowledged write:
-  of the owners that act by it and are authoritative, fewer than R lack any of them.
-* **Moved**: when reads go over to new rows, W disks of each have what was acknowledged before.
+* Each epoch has one topology, each is a legal transition from the previous one, and the epoch on a
+  disk never decreases.
+* **Readable**: every possible read quorum has every acknowledged write. Among the authoritative
+  replicas that use the same ring, fewer than R lack any such write.
+* **Streamed**: when reads switch to new replica sets, W disks in each set have every write that was
+  acknowledged earlier.
 
-The last two look at every copy, so they are not judged with every message, but whenever a node acts
-by another ring: nothing else changes who is asked.
+The last two checks examine every record, so they do not run on each message. They run when a node
+activates another ring, which is the only event that changes where reads go.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ from tests.simulation.world.violation import Violation
 
 
 class MapWatch:
-    """The witness of all maps of a run."""
+    """A checker that observes every topology in a run."""
 
     def __init__(self, oracle: Oracle) -> None:
         self._oracle, self._world = oracle, oracle.world
@@ -31,15 +33,15 @@ class MapWatch:
         self._r, self._w = quorum.r, quorum.w
         self._decided: dict[int, ClusterMap] = {}
         self._newest: dict[str, ClusterMap] = {}
-        """Disk → the newest map it was seen to have."""
+        """The newest topology seen on each disk, by UUID."""
         self._rings: dict[str, tuple[int, int]] = {}
-        """Node → its life, and the ring it acted by."""
+        """Each node's start count and the epoch of its active ring."""
 
     def on_turn(self, host: Host, node: Node) -> None:
-        """Judge what a turn has changed; nothing, as a rule."""
-        chain, uuid = node.parts.consensus.topology_log, node.identity.storage_uuid
-        newest = chain.newest
-        if self._newest.get(uuid) is not newest and not chain.is_provisional:
+        """Check any topology or ring change that the turn made."""
+        log, uuid = node.parts.consensus.topology_log, node.identity.storage_uuid
+        newest = log.newest
+        if self._newest.get(uuid) is not newest and not log.is_provisional:
             self._judge_map(host.name, uuid, newest)
         ring = (host.start_count, node.parts.ring.map.epoch)
         if self._rings.get(host.name) != ring:
@@ -51,28 +53,28 @@ class MapWatch:
         before, self._newest[uuid] = self._newest.get(uuid), newest
         if before is not None and newest.epoch < before.epoch:
             raise Violation(
-                23, b"", f"{name} went back from epoch {before.epoch} to {newest.epoch}."
+                23, b"", f"{name} regressed from epoch {before.epoch} to {newest.epoch}"
             )
         known = self._decided.get(newest.epoch)
         if known is None:
             self._decided[newest.epoch] = newest
             self._judge_step(newest)
         elif known.hash != newest.hash:
-            raise Violation(23, b"", f"{name} knows another map of epoch {newest.epoch}.")
+            raise Violation(23, b"", f"{name} has a different topology for epoch {newest.epoch}")
 
     def _judge_step(self, newest: ClusterMap) -> None:
         before = self._decided.get(newest.epoch - 1)
         reason = "" if before is None else transition_error(before, newest)
         if reason:
-            raise Violation(23, b"", f"epoch {newest.epoch} was decided: {reason}.")
+            raise Violation(23, b"", f"illegal transition to epoch {newest.epoch}: {reason}")
         if newest.phase == Phase.SWITCHED and newest.ring_epoch == newest.epoch:
             for key, history in self._oracle.keys.items():
                 self._judge_moved(newest, key, history)
 
-    # ------------------------------------------------------------ copies
+    # ------------------------------------------------------------ Records
 
     def _judge_readable(self, key: bytes, history: KeyHistory) -> None:
-        """Per ring in force: fewer than R owners that would be believed lack any write."""
+        """Check that, in each active ring, fewer than R authoritative replicas lack any write."""
         by_ring: dict[int, list[str]] = {}
         for name, host in self._world.hosts.items():
             node = host.node
@@ -82,15 +84,15 @@ class MapWatch:
             partition = ring.map.partition_of(key)
             if ring.owns(partition) and node.parts.replica.read_for_quorum(partition, key)[1]:
                 by_ring.setdefault(ring.map.epoch, []).append(name)
-        for epoch, owners in by_ring.items():
-            if len(owners) < self._r:
+        for epoch, replicas in by_ring.items():
+            if len(replicas) < self._r:
                 continue
-            for write, lacking in self._lacking(history, owners):
+            for write, lacking in self._lacking(history, replicas):
                 if len(lacking) >= self._r:
                     raise Violation(
                         24,
                         key,
-                        f"{write} is lacking at {lacking}, who answer reads by epoch {epoch}.",
+                        f"{write} is missing on {lacking}, which serve reads in epoch {epoch}",
                     )
 
     def _judge_moved(self, switched: ClusterMap, key: bytes, history: KeyHistory) -> None:
@@ -102,15 +104,14 @@ class MapWatch:
                 raise Violation(
                     25,
                     key,
-                    f"{write} is lacking at {lacking} of {row}, who answer reads from "
-                    f"epoch {switched.epoch} on.",
+                    f"{write} is missing on {lacking} of {row}, which serve reads from "
+                    f"epoch {switched.epoch} onward",
                 )
 
     def _lacking(
         self, history: KeyHistory, names: Sequence[str]
     ) -> Iterator[tuple[Write, list[str]]]:
-        """Each write that reads have to meet, and who of these has neither it nor what rightly
-        came after it."""
+        """Yield each write that reads must see, with the nodes that lack it and any successor."""
         disks = self._oracle.disks
         known = {
             name: history.known_with(dots_of(disks[name].content_of(history.key))) for name in names

@@ -1,4 +1,4 @@
-"""A broken promise, and the promises by number."""
+"""The numbered invariants, and the exception that reports a violation."""
 
 from __future__ import annotations
 
@@ -6,30 +6,30 @@ import traceback
 from typing import Final
 
 PROMISES: Final = {
-    0: "no node breaks an assertion of its own",
+    0: "no node fails an assertion or raises an unexpected exception",
     1: "an acknowledged write is present or causally covered",
-    2: "no dot names two values",
+    2: "a dot identifies exactly one value",
     4: "a put dominates exactly its context",
-    6: "read-modify-write never grows siblings",
-    7: "quiesced primaries are identical",
-    8: "the deleted never revive",
-    10: "reads with R + W > N see acknowledged writes; absence needs evidence",
+    6: "read-modify-write never adds siblings",
+    7: "primary replicas converge",
+    8: "deleted and superseded values never reappear",
+    10: "reads with R + W > N see acknowledged writes; 'not found' requires evidence",
     11: "blocking reads are monotonic",
-    15: "a hint that is gone is covered by its target, or was dropped and counted",
+    15: "a hint is removed only if its target has the write or it is counted as dropped",
     17: "a healed cluster converges in bounded time",
-    19: "what is acknowledged is durable on W nodes",
-    20: "one request id, one visible value",
-    21: "what was refused as unavailable is never read",
-    22: "a request that is over supersedes no write that began later",
-    23: "one map for each epoch, by legal steps, and none goes back on a disk",
-    24: "whoever together answers reads has every acknowledged write",
-    25: "reads go to new owners when W of them have what was acknowledged",
-    26: "a copy that belongs elsewhere is dropped when W owners have it",
+    19: "an acknowledged write is durable on W nodes",
+    20: "a request ID yields at most one visible value",
+    21: "a write that was rejected as unavailable is never read",
+    22: "a completed request never supersedes a write that started later",
+    23: "each epoch has one topology, transitions are legal, and a disk's epoch never decreases",
+    24: "every read quorum has every acknowledged write",
+    25: "reads switch to new replicas only after W of them have every acknowledged write",
+    26: "a non-replica drops a record only after W replicas have it",
 }
 
 
 class Violation(AssertionError):
-    """A promise was broken. `key` is the key concerned, b"" if there is none."""
+    """A violation of an invariant. `key` is the affected key, or b"" if none applies."""
 
     def __init__(self, number: int, key: bytes, what: str) -> None:
         self.number = number
@@ -38,12 +38,13 @@ class Violation(AssertionError):
         super().__init__(f"invariant {number} ({PROMISES[number]}): {key.decode()}: {what}")
 
     def __reduce__(self) -> tuple[type[Violation], tuple[int, bytes, str]]:
-        # It travels between processes; exceptions are rebuilt from their one message otherwise.
+        # Violations are pickled between processes. By default, unpickling would pass only the
+        # message to `__init__`.
         return Violation, (self.number, self.key, self.what)
 
 
 def as_violation(error: Exception) -> Violation:
-    """Whatever a node raises is a finding, too."""
+    """Convert any exception to a `Violation`. Unexpected exceptions violate invariant 0."""
     if isinstance(error, Violation):
         return error
     text = "".join(traceback.format_exception(error)[-6:])
