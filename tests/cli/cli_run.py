@@ -1,4 +1,4 @@
-"""Running the command line inside the test's process, and looking at what came out."""
+"""Helpers that run the CLI in the test process and capture its output."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from kvctl.cli.app import main
 
 
 class CommandResult(NamedTuple):
-    """What a command left behind."""
+    """A command's exit code and output."""
 
     code: int
     stdout: bytes
@@ -45,14 +45,14 @@ class CommandResult(NamedTuple):
 
 
 def without_reader() -> TextIO:
-    """A stream into a pipe whose reader is gone."""
+    """Return the write end of a pipe whose read end is closed."""
     reader, writer = os.pipe()
     os.close(reader)
     return os.fdopen(writer, "w")
 
 
 class _Stream(io.TextIOWrapper):
-    """A standard stream that is, or is not, a terminal."""
+    """An in-memory standard stream that can pretend to be a terminal."""
 
     def __init__(self, content: bytes = b"", *, terminal: bool = False) -> None:
         self.bytes = io.BytesIO(content)
@@ -64,7 +64,7 @@ class _Stream(io.TextIOWrapper):
 
 
 class Command:
-    """`kvctl(...)`: runs one command line with the given standard streams."""
+    """A callable that runs a kvctl command line with captured standard streams."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self._monkeypatch = monkeypatch
@@ -77,8 +77,11 @@ class Command:
         terminal: bool = False,
         closed: Sequence[str] = (),
     ) -> CommandResult:
-        """`stdin` None: a terminal on which somebody types `typed`. `terminal`: is stdout one?
-        `closed` names streams ("stdout", "stderr") whose reader is gone.
+        """Run the command and return its result.
+
+        If `stdin` is None, standard input is a terminal that supplies `typed`. `terminal` makes
+        stdout a terminal. `closed` names the streams ("stdout", "stderr") to replace with a broken
+        pipe.
         """
         out, err = _Stream(terminal=terminal), _Stream()
         with self._monkeypatch.context() as patch, ExitStack() as stack:

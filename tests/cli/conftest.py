@@ -1,4 +1,4 @@
-"""Every test has a home of its own, so none can see or touch the clusters of whoever runs it."""
+"""CLI fixtures. Each test gets its own KVCTL_HOME, so it cannot touch the user's clusters."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.fixture
 def kvctl(monkeypatch: pytest.MonkeyPatch) -> Command:
-    """Runs a command line in this process."""
+    """A callable that runs a command line in this process."""
     return Command(monkeypatch)
 
 
 @pytest.fixture
 def store(monkeypatch: pytest.MonkeyPatch) -> FakeClient:
-    """A scripted client in the place of the real one."""
+    """A fake client that `kvctl.connect` returns instead of the real one."""
     client = FakeClient()
     monkeypatch.setattr(package, "connect", client.connect)
     return client
@@ -42,5 +42,5 @@ def store(monkeypatch: pytest.MonkeyPatch) -> FakeClient:
 
 @pytest.fixture
 def shop(home: Path) -> ClusterDirectory:
-    """A cluster of five nodes that does not run."""
+    """A stopped five-node cluster named "shop"."""
     return make_cluster()

@@ -1,4 +1,4 @@
-"""A client whose answers the test wrote down; it remembers what it was asked."""
+"""An in-memory client with scripted failures, which records every call."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ OnDone = Callable[[Any], None]
 
 
 def stored(*values: bytes | None, actor: str = "n1#1") -> StoredObject:
-    """An object whose versions were all written blindly: as many siblings as values."""
-    made = EMPTY_OBJECT
+    """Return an object with one sibling per value, as if each had been written blindly."""
+    result = EMPTY_OBJECT
     for value in values:
-        made = put_version(made, value, actor=actor, seen=NOTHING, stamp_ms=1)[0]
-    return made
+        result = put_version(result, value, actor=actor, seen=NOTHING, stamp_ms=1)[0]
+    return result
 
 
 VALUE_BYTES_MAX = 1024 * 1024
@@ -37,13 +37,13 @@ REPLICAS = 3
 
 
 class FakeClient:
-    """Keeps objects by key; failures by key are raised instead."""
+    """An in-memory store. Requests for a key in `failures` raise that key's error."""
 
     def __init__(self) -> None:
         self.objects: dict[str, StoredObject] = {}
         self.failures: dict[str, StoreError] = {}
         self.away: dict[str, str] = {}
-        """Owner that is away → who keeps its hint, as each write is answered."""
+        """The hint holder for each unreachable replica, included in every write response."""
         self.refused_values: dict[bytes, StoreError] = {}
         self.calls: list[tuple[str, str, dict[str, Any]]] = []
         self.connected: dict[str, Any] = {}
@@ -116,7 +116,7 @@ class FakeClient:
         return FakeBatch(self)
 
     def of(self, call: str) -> list[tuple[str, dict[str, Any]]]:
-        """(key, options) of every call of one kind, in order."""
+        """Return the (key, options) of each call to a method, in order."""
         return [(key, options) for name, key, options in self.calls if name == call]
 
     def _record(self, call: str, key: str | bytes, options: dict[str, Any]) -> str:
@@ -128,7 +128,7 @@ class FakeClient:
 
 
 class FakeBatch:
-    """Does at once what a batch does some time."""
+    """A batch that executes each request immediately."""
 
     def __init__(self, client: FakeClient) -> None:
         self._client = client

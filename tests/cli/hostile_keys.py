@@ -1,13 +1,13 @@
-"""Keys that try to be more than keys."""
+"""Keys that contain terminal escapes, markup or shell syntax."""
 
 from __future__ import annotations
 
 from tests.cli.cli_run import CommandResult
 
 ESCAPES = "a\x1b[2J\x1b]0;pwned\x07"
-"""Clears the screen and sets the title of the window."""
+"""Escape sequences that clear the screen and set the window title."""
 EIGHT_BIT = "b\x9b31m"
-"""The same with one character for ESC and [."""
+"""An escape sequence that uses the 8-bit CSI character instead of ESC and [."""
 NEW_LINE = "c\nerror: all is lost"
 OVERWRITING = "d\rgood"
 RIGHT_TO_LEFT = "e\u202egnp.exe"
@@ -40,6 +40,6 @@ UNPRINTABLE = "-" + "".join(key for key in HOSTILE_KEYS if not key.isprintable()
 
 def assert_harmless(outcome: CommandResult) -> None:
     for text in (outcome.text, outcome.stderr):
-        driving = {one for one in text if not one.isprintable() and one not in "\n\t"}
-        assert not driving, text
+        unprintable = {char for char in text if not char.isprintable() and char not in "\n\t"}
+        assert not unprintable, text
     assert "internal error" not in outcome.stderr

@@ -1,9 +1,9 @@
-"""Finding the command lines that messages, help and examples show, and parsing them as kvctl would.
+"""Extraction and validation of the command lines in messages, help text and examples.
 
 A command in backticks extends to the closing backtick. Any other command begins with `kvctl` and
 ends at the first word that cannot be an argument.
 
-What stands in for a value in the source (`{name}`) becomes a word of its own.
+An f-string field in the source, such as `{name}`, is replaced by a placeholder word.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from kvctl_node.errors import InvalidRequestError
 ROOT = Path(__file__).parents[2]
 FILLED_IN = "FILLED-IN"
 OF_NODES = frozenset({"start", "stop", "restart", "kill", "pause", "resume", "wipe"})
-"""Commands that want nodes, or `--all`."""
+"""Commands that require node names or `--all`."""
 
 IN_BACKTICKS = re.compile(rf"`(kvctl\s(?:{QUOTED}|[^`])*+)`")
 """A command in backticks. Its quoted arguments may contain backticks of their own."""
@@ -40,12 +40,12 @@ _ENDS = re.compile(r"""[.,;:)`]+$""")
 
 
 class Shown(NamedTuple):
-    """One command that is shown."""
+    """A command line that appears in user-facing text."""
 
     source: str
     text: str
     words: list[str]
-    """Those after `kvctl`."""
+    """The arguments after `kvctl`."""
     is_reference: bool = False
     """True if the text only refers to the command, so its arguments may be left out."""
 
@@ -81,18 +81,18 @@ def commands_in_text(source: str, text: str) -> Iterator[Shown]:
 
 
 def _texts_in(packages: Iterable[str]) -> Iterator[tuple[str, str]]:
-    """Every text in the code that somebody may see: no docstrings."""
+    """Yield the location and text of each string literal, except docstrings."""
     for path in (path for package in packages for path in (ROOT / package).rglob("*.py")):
         source = path.read_text()
         nodes = list(ast.walk(ast.parse(source))) if "kvctl " in source else []
-        unseen = {id(one.value) for one in nodes if isinstance(one, ast.Expr)}
+        skipped = {id(statement.value) for statement in nodes if isinstance(statement, ast.Expr)}
         for node in nodes:
-            place = f"{path.relative_to(ROOT)}:{getattr(node, 'lineno', 0)}"
+            location = f"{path.relative_to(ROOT)}:{getattr(node, 'lineno', 0)}"
             if isinstance(node, ast.JoinedStr):
-                unseen.update(map(id, node.values))
-                yield place, "".join(map(_part, node.values))
-            elif isinstance(node, ast.Constant) and id(node) not in unseen:
-                yield place, str(node.value)
+                skipped.update(map(id, node.values))
+                yield location, "".join(map(_part, node.values))
+            elif isinstance(node, ast.Constant) and id(node) not in skipped:
+                yield location, str(node.value)
 
 
 def _part(part: ast.expr) -> str:
@@ -100,7 +100,7 @@ def _part(part: ast.expr) -> str:
 
 
 def command_words(text: str) -> Iterator[list[str]]:
-    """The words of each command in a text, as far as they can belong to it."""
+    """Yield the arguments of each command in a text."""
     yield from map(_words_of_example, IN_BACKTICKS.findall(text))
     for line in IN_BACKTICKS.sub("COMMAND", text).splitlines():
         if line.lstrip().startswith("kvctl ") and not line.endswith((".", ",", ":")):
@@ -112,31 +112,31 @@ def command_words(text: str) -> Iterator[list[str]]:
 
 
 def _words_of_example(line: str) -> list[str]:
-    """A line that is a command as a whole, up to where its output goes."""
+    """Return the arguments of a complete command line, up to any pipe or redirection."""
     lexer = shlex.shlex(line, posix=True, punctuation_chars="|<>&")
     lexer.whitespace_split = True
     return list(takewhile(lambda word: word not in ("|", "<", ">", "&&"), lexer))[1:]
 
 
 def _words_in_prose(text: str) -> Iterator[str]:
-    """A command within a sentence ends at the first word that can only be the sentence's."""
-    names, before = True, ""
+    """Yield the arguments of a command in a sentence, stopping where the prose resumes."""
+    expects_name, previous = True, ""
     for word in text.split():
         bare = _ENDS.sub("", word)
-        if names and before != "-c" and re.fullmatch(r"[a-z]+", bare):
+        if expects_name and previous != "-c" and re.fullmatch(r"[a-z]+", bare):
             yield bare
-            names = bare in COMMANDS and COMMANDS[bare].is_group
-        elif bare and (before.startswith("-") or _ARGUMENT.fullmatch(bare)):
+            expects_name = bare in COMMANDS and COMMANDS[bare].is_group
+        elif bare and (previous.startswith("-") or _ARGUMENT.fullmatch(bare)):
             yield bare
         else:
             return
         if bare != word:
             return
-        before = bare
+        previous = bare
 
 
 def problem_of(words: list[str]) -> str:
-    """What is wrong with a shown command: "" if kvctl has it, its options and its arguments."""
+    """Return why a command line is invalid, or "" if it is valid."""
     rest = list(words)
     while rest[:1] == ["-c"]:
         rest = rest[2:]
@@ -152,11 +152,15 @@ def problem_of(words: list[str]) -> str:
         rest = command.parse_options(rest, given)
     except InvalidRequestError as error:
         return error.message
-    needed = [one for one in command.parameters if one.default is Parameter.empty]
-    lacking = [str(one) for one in needed if one.flags and one.name not in given]
-    lacking += [str(one) for one in needed if not one.flags][len(rest) :]
-    if lacking and "help" not in given:
-        return f"{command.path} lacks {lacking[0]}"
+    required = [
+        parameter for parameter in command.parameters if parameter.default is Parameter.empty
+    ]
+    missing = [
+        str(parameter) for parameter in required if parameter.flags and parameter.name not in given
+    ]
+    missing += [str(parameter) for parameter in required if not parameter.flags][len(rest) :]
+    if missing and "help" not in given:
+        return f"{command.path} lacks {missing[0]}"
     if command.path in OF_NODES and not (rest or "everyone" in given or "help" in given):
         return f"{command.path} names no node"
     return ""

@@ -1,4 +1,4 @@
-"""A cluster that exists on disk and does not run: enough for commands that only read files."""
+"""A cluster that exists only on disk, for testing commands that only read files."""
 
 from __future__ import annotations
 
@@ -13,8 +13,7 @@ USUAL = QuorumConfig(3, 2, 2)
 def make_cluster(
     name: str = "shop", quorum: QuorumConfig = USUAL, dc: str = ""
 ) -> ClusterDirectory:
-    """Make a cluster of five nodes, n1 to n5, in KVCTL_HOME. `dc`: the data center of each, a
-    letter."""
+    """Create a five-node cluster in KVCTL_HOME. `dc` has one data center letter per node."""
     directory = cluster_directory(name)
     make_private_directory(directory.path)
     nodes = tuple(

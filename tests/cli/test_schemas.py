@@ -1,4 +1,4 @@
-"""What commands print is what their schemas promise: no field more, none less."""
+"""Tests that JSON output matches its schema, with no extra or missing fields."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ demos            demo
 schemas          schema
 down             down
 """
-"""Schema and command, played in this order on one cluster."""
+"""Schema names and commands, which run in this order on one cluster."""
 
 
 def test_every_command_prints_what_its_schema_says(
@@ -77,10 +77,10 @@ def test_every_command_prints_what_its_schema_says(
     monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
     records = tmp_path / "records.jsonl"
     records.write_text('{"key": "loaded", "value": "v"}\n')
-    places = {"RECORDS": str(records), "DIR": str(tmp_path / "backup")}
+    paths = {"RECORDS": str(records), "DIR": str(tmp_path / "backup")}
     for line in COMMANDS.strip().splitlines():
         name, *words = line.split()
-        outcome = kvctl(*(places.get(word, word) for word in words), "-o", "json")
+        outcome = kvctl(*(paths.get(word, word) for word in words), "-o", "json")
         assert outcome.lines, (words, outcome.stderr)
         for document in outcome.lines:
             if document == []:  # an empty list
@@ -109,13 +109,13 @@ STATUS: dict[str, Any] = {
 
 def test_a_field_that_is_not_in_the_schema_or_is_missing_is_an_error() -> None:
     jsonschema.validate(STATUS, build_schema("status"))
-    more, less, wrong = (copy.deepcopy(STATUS) for _ in range(3))
-    more["nodes"][0]["moons"] = 2
-    del less["nodes"][0]["keys"]
-    wrong["nodes"][0]["state"] = "asleep"
-    for broken in (more, less, wrong):
+    extra, missing, invalid = (copy.deepcopy(STATUS) for _ in range(3))
+    extra["nodes"][0]["moons"] = 2
+    del missing["nodes"][0]["keys"]
+    invalid["nodes"][0]["state"] = "asleep"
+    for document in (extra, missing, invalid):
         with pytest.raises(jsonschema.ValidationError):
-            jsonschema.validate(broken, build_schema("status"))
+            jsonschema.validate(document, build_schema("status"))
 
 
 def test_every_schema_is_one_and_is_printed(kvctl: Command) -> None:
@@ -123,9 +123,9 @@ def test_every_schema_is_one_and_is_printed(kvctl: Command) -> None:
         printed = kvctl("schema", name)
         assert printed.document == json.loads(json.dumps(build_schema(name)))
         jsonschema.Draft202012Validator.check_schema(printed.document)
-    assert build_schema("node changes") == build_schema("node-changes"), "as its command is called"
-    refused = kvctl("schema", "moons")
-    assert refused.code == 2 and "status" in refused.stderr
+    assert build_schema("node changes") == build_schema("node-changes"), "command names also work"
+    rejected = kvctl("schema", "moons")
+    assert rejected.code == 2 and "status" in rejected.stderr
 
 
 def test_a_history_is_what_its_schema_says_and_every_field_is_explained() -> None:

@@ -18,8 +18,8 @@ def test_cleanup_prints_a_sentence_on_a_terminal(
 ) -> None:
     monkeypatch.setattr(bench, "connect", MagicMock())
     monkeypatch.setattr(bench, "remove_keys", Mock(return_value=removed))
-    shown = kvctl("bench", "--cleanup", terminal=True)
-    assert (shown.text, shown.stderr) == ("", f"{sentence}\n")
+    outcome = kvctl("bench", "--cleanup", terminal=True)
+    assert (outcome.text, outcome.stderr) == ("", f"{sentence}\n")
     assert kvctl("bench", "--cleanup", "-q", terminal=True).stderr == ""
     assert int(kvctl("bench", "--cleanup").text) == removed
     assert kvctl("bench", "--cleanup", "-o", "json", terminal=True).document == {"removed": removed}

@@ -1,4 +1,4 @@
-"""`kvctl check` on histories that were recorded before, and ctrl-c while one is recorded."""
+"""Tests for `kvctl check` on recorded histories, and for Ctrl-C during a run."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ STALE = ("0 invoke write a", "0 ok write a", "1 invoke read -", "1 ok read -")
 
 @pytest.fixture(autouse=True)
 def without_reports(monkeypatch: pytest.MonkeyPatch) -> None:
-    """As without `kvctl[report]`: each takes a second."""
+    """Disable HTML reports, which take a second each, as if `kvctl[report]` were not installed."""
     monkeypatch.setitem(sys.modules, "matplotlib", None)
 
 
 @pytest.fixture
 def recorded(tmp_path: Path) -> Path:
-    """A run whose store promised no recency, and gave none."""
+    """A recorded run with a stale read, from a store that does not guarantee recency."""
     directory = RunDirectory(tmp_path / "run")
     directory.create(Plan(workload="register", seed=1))
     history = told(*STALE, "1 invoke read -", "1 ok read a")
@@ -52,8 +52,8 @@ def test_a_history_of_jepsen_is_judged_by_what_it_shows(kvctl: Command, tmp_path
         assert kvctl("check", "--import", str(path)).code == code
     outcome = kvctl("check", "--import", str(path), "--out", str(tmp_path / "kept"))
     assert outcome.code == 1
-    kept = json.loads((tmp_path / "kept" / "verdict.json").read_bytes())
-    assert kept["why"].startswith("recency was violated: process 1 read nothing after")
+    verdict = json.loads((tmp_path / "kept" / "verdict.json").read_bytes())
+    assert verdict["why"].startswith("recency was violated: process 1 read nothing after")
     without_plan = kvctl("check", "--analyse", str(tmp_path / "kept"))
     assert f"--import {tmp_path}/kept/history.jsonl" in without_plan.stderr
 
@@ -148,8 +148,8 @@ def test_a_damaged_verdict_is_told(kvctl: Command, recorded: Path, damage: str) 
 def test_a_recorded_run_takes_no_options_of_another(
     kvctl: Command, recorded: Path, option: tuple[str, str]
 ) -> None:
-    for way in ("--replay", "--analyse"):
-        outcome = kvctl("check", way, str(recorded), *option)
+    for flag in ("--replay", "--analyse"):
+        outcome = kvctl("check", flag, str(recorded), *option)
         assert (outcome.code, outcome.stdout) == (2, b"")
 
 
@@ -174,7 +174,7 @@ def test_an_option_that_would_do_nothing_is_refused(
 
 def test_the_first_interrupt_under_load_waits_for_the_verdict_and_all_others_are_raised() -> None:
     with GracefulInterrupt() as interrupt:
-        with pytest.raises(KeyboardInterrupt):  # nothing has been done yet
+        with pytest.raises(KeyboardInterrupt):  # The workload has not started yet.
             signal.raise_signal(signal.SIGINT)
         assert not interrupt.should_stop()
         signal.raise_signal(signal.SIGINT)

@@ -1,4 +1,4 @@
-"""config check, show, set and explain, and the sample configurations."""
+"""Tests for the `kvctl config` commands and the sample configurations."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_every_sample_configuration_is_valid_and_says_what_it_is(name: str, kvct
     nodes, quorum = EXPECTED[name]
     config = load_config(path)
     assert (len(config.nodes), config.quorum) == (nodes, quorum)
-    assert path.read_text().startswith("# "), "a sample begins by saying what it is for"
+    assert path.read_text().startswith("# "), "a sample must start with a description"
     assert f"kvctl up --config sample_configs/{name}.toml" in path.read_text()
     document = kvctl("config", "check", str(path), "-o", "json").document
     assert document["valid"] is True
@@ -71,7 +71,7 @@ def test_explain_needs_no_cluster_and_names_what_holds(kvctl: Command) -> None:
     document = outcome.document
     assert (document["n"], document["r"], document["w"], document["mode"]) == (3, 1, 1, "strict")
     assert (document["read_failures_tolerated"], document["write_failures_tolerated"]) == (2, 2)
-    holds = {each["name"]: each["holds"] for each in document["guarantees"]}
+    holds = {guarantee["name"]: guarantee["holds"] for guarantee in document["guarantees"]}
     assert holds["read_your_writes"] is False
     assert "R+W = 2 <= N = 3" in kvctl("config", "explain", "r=1", "w=1").text
 
@@ -83,7 +83,7 @@ def test_explain_takes_what_is_not_said_from_the_cluster(kvctl: Command) -> None
 
 
 def test_explain_says_at_which_level_the_guarantees_hold(kvctl: Command) -> None:
-    """At the level `local` an acknowledged write is on fewer disks than W."""
+    """At consistency level `local`, an acknowledged write can be on fewer than W disks."""
     make_cluster("far", QuorumConfig(5, 3, 3), dc="aaabb")
     first, *others = kvctl("config", "explain").text.splitlines()
     assert first.endswith("; at --level quorum:")
@@ -127,7 +127,7 @@ def test_what_is_promised_follows_from_the_numbers(quorum: QuorumConfig, durabil
     explanation = explain(quorum, durability)
     assert explanation.read_failures_tolerated == quorum.n - quorum.r
     assert explanation.write_failures_tolerated == quorum.n - quorum.w
-    holds = {each.name: each.holds for each in explanation.guarantees}
+    holds = {guarantee.name: guarantee.holds for guarantee in explanation.guarantees}
     overlap = quorum.r + quorum.w > quorum.n
     assert holds["read_your_writes"] == (overlap and quorum.mode == "strict")
     assert holds["one_side_writes"] == (quorum.mode == "strict" and 2 * quorum.w > quorum.n)
@@ -165,12 +165,12 @@ def test_set_passes_r_w_and_mode_on_and_reports_who_confirmed(
     [
         (QuorumConfig(3, 2, 2), QuorumConfig(3, 1, 3), True),
         (QuorumConfig(3, 2, 1), QuorumConfig(3, 2, 2), True),
-        (QuorumConfig(3, 2, 3), QuorumConfig(3, 1, 3), True),  # W may have been 2 before that
+        (QuorumConfig(3, 2, 3), QuorumConfig(3, 1, 3), True),  # W may have been 2 earlier.
         (QuorumConfig(3, 2, 2, "sloppy"), QuorumConfig(3, 2, 2, "strict"), True),
         (QuorumConfig(3, 2, 2, "strict"), QuorumConfig(3, 2, 2, "sloppy"), False),
         (QuorumConfig(3, 2, 2), QuorumConfig(3, 2, 3), False),
         (QuorumConfig(3, 2, 2), QuorumConfig(3, 3, 1), False),
-        (QuorumConfig(3, 2, 2), QuorumConfig(3, 1, 1), False),  # which promises nothing
+        (QuorumConfig(3, 2, 2), QuorumConfig(3, 1, 1), False),  # No read guarantee applies.
     ],
 )
 def test_a_promise_about_reads_may_leave_out_earlier_writes(
@@ -199,14 +199,14 @@ def test_what_nodes_read_at_their_start_is_written_down_if_all_else_is_right(
 
 def test_what_no_node_reads_is_in_use_at_once(kvctl: Command) -> None:
     make_cluster()
-    done = kvctl("config", "set", "autoscale.max=9")
-    assert "autoscale.max changed from 8 to 9\n" in done.stderr
-    assert "restart" not in done.stderr
+    outcome = kvctl("config", "set", "autoscale.max=9")
+    assert "autoscale.max changed from 8 to 9\n" in outcome.stderr
+    assert "restart" not in outcome.stderr
 
 
 @pytest.fixture
 def editor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The settings are what is in this file, whatever the editor was given."""
+    """The path of a file that a fake editor copies over the file it is asked to edit."""
     saved, program = tmp_path / "saved", tmp_path / "editor"
     program.write_text(f'#!/bin/sh\ncp {saved} "$1"\n')
     program.chmod(0o700)
@@ -241,9 +241,9 @@ def test_what_an_editor_wrote_and_was_refused_is_kept(
     kvctl: Command, editor: Path, content: bytes, code: int, told: str
 ) -> None:
     editor.write_bytes(content)
-    refused = kvctl("config", "edit")
-    assert refused.code == code and told in refused.stderr
+    rejected = kvctl("config", "edit")
+    assert rejected.code == code and told in rejected.stderr
     [kept] = editor.parent.glob("kvctl-*/settings.conf")
-    assert str(kept) in refused.stderr and kept.read_bytes() == content
-    editor.unlink()  # so that the editor fails
+    assert str(kept) in rejected.stderr and kept.read_bytes() == content
+    editor.unlink()  # Make the editor fail.
     assert kvctl("config", "edit").code == 74

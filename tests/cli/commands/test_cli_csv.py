@@ -1,4 +1,4 @@
-"""CSV and TSV: a table is loaded correctly or rejected with its cause, and dumps round-trip."""
+"""Tests for CSV and TSV: input is loaded correctly or rejected with a reason; dumps round-trip."""
 
 from __future__ import annotations
 

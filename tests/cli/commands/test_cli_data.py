@@ -1,4 +1,4 @@
-"""put, get, del, scan, conflicts and resolve: streams, formats and exit codes."""
+"""Tests for the output and exit codes of put, get, del, scan, conflicts and resolve."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ def test_a_person_is_told_what_a_script_sees_in_the_exit_code(
 def test_a_value_is_its_bytes_and_json_is_printed_whatever_was_found(
     kvctl: Command, store: FakeClient
 ) -> None:
-    """The fields of the document are told in `tests/unit/client/test_results.py`."""
+    """The document's fields are tested in `tests/unit/client/test_results.py`."""
     value = bytes(range(256))
     store.objects.update(k=stored(value), two=stored(b"\xff", b"text", None))
     assert kvctl("get", "k") == (0, value, "")
@@ -148,8 +148,13 @@ def test_a_put_and_a_delete_have_the_promised_fields(kvctl: Command, store: Fake
     make_cluster()
     document = kvctl("put", "k", "v", "-o", "json").document
     assert {"key", "context", "coordinator", "degraded"} <= set(document)
-    told = {"version": [["n1", 1]], "siblings": 1, "acked": ["n1", "n2"], "hinted": {"n4": "n3"}}
-    assert document.items() >= told.items()
+    expected = {
+        "version": [["n1", 1]],
+        "siblings": 1,
+        "acked": ["n1", "n2"],
+        "hinted": {"n4": "n3"},
+    }
+    assert document.items() >= expected.items()
     assert "found" not in kvctl("del", "k", "-o", "json").document
     assert kvctl("del", "nosuch", "-o", "json").document["found"] is False
     store.objects["n5"] = stored(b"v")
@@ -161,10 +166,10 @@ def test_a_put_names_the_owners_that_are_away_and_who_keeps_their_hints(
     kvctl: Command, store: FakeClient
 ) -> None:
     store.away = {"n3": "n4", "n6": "n1", "n7": "n1"}
-    told = kvctl("put", "k", "v", terminal=True).stderr
-    assert "fallback node n4 stored a hint for n3" in told
-    assert "n6, n7 are unreachable; n1 will store a hint for them" in told
-    assert "n3 is unreachable" not in told, "that has been said"
+    stderr = kvctl("put", "k", "v", terminal=True).stderr
+    assert "fallback node n4 stored a hint for n3" in stderr
+    assert "n6, n7 are unreachable; n1 will store a hint for them" in stderr
+    assert "n3 is unreachable" not in stderr, "n3 should be reported only once"
     assert kvctl("put", "k", "v", "-q", terminal=True).stderr == ""
 
 
@@ -197,7 +202,7 @@ def test_lists_in_json_are_lines(kvctl: Command, store: FakeClient) -> None:
     assert [line["key"] for line in scanned.lines] == ["a:1", "a:2", "gone", "two"]
     gone, two = kvctl("conflicts", "-o", "jsonl").lines
     assert (gone["key"], two["key"]) == ("gone", "two")
-    assert [each["dot"] for each in two["siblings"]] == [["n1", 1], ["n1", 2]]
+    assert [sibling["dot"] for sibling in two["siblings"]] == [["n1", 1], ["n1", 2]]
 
 
 VERSIONS = "import sys,json; print([json.loads(l)['value'] for l in sys.stdin], end='')"
@@ -233,28 +238,28 @@ def test_whatever_reads_or_writes_keys_takes_a_level_and_a_data_center(
         "conflicts": 0,
         "resolve k": 0,
         f"backup {tmp_path}/made": 0,
-        f"restore {tmp_path}/made": 2,  # the cluster is not empty
+        f"restore {tmp_path}/made": 2,  # The cluster is not empty.
     }.items():
         store.connected = {}
         assert kvctl(*line.split(), "--level", "local", "--dc", "b").code == code
         assert (store.connected["level"], store.connected["dc"]) == ("local", "b")
-    assert store.of("scan")[1][1]["r"] is None, "the level says how many"
+    assert store.of("scan")[1][1]["r"] is None, "the consistency level should determine R"
     assert kvctl("backup", str(tmp_path / "x"), "--level", "each", "-r", "2").code == 2
 
 
-# ------------------------------------------------------------------ why a read returned that
+# ------------------------------------------------------------ get --explain
 
 
 def explained(quorum: QuorumConfig | None = None, **explanation: Any) -> list[str]:
-    known = {"partition": 7, "primaries": ["n1", "n2", "n3"], "r": 2, **explanation}
-    result = GetResult(b"k", b"", cluster_id="c", coordinator="n1", explanation=known)
+    fields = {"partition": 7, "primaries": ["n1", "n2", "n3"], "r": 2, **explanation}
+    result = GetResult(b"k", b"", cluster_id="c", coordinator="n1", explanation=fields)
     return list(explain_read(result, quorum))
 
 
 def test_explain_tells_who_answered_with_what() -> None:
-    newest, none = {"version": [["n1", 2]], "current": True}, {"version": None, "current": False}
-    away = {"unreachable": ["n3"], "silent": ["n3"]}
-    assert explained(answers={"n1": newest, "n2": none}, **away) == [
+    newest, absent = {"version": [["n1", 2]], "current": True}, {"version": None, "current": False}
+    unreachable = {"unreachable": ["n3"], "silent": ["n3"]}
+    assert explained(answers={"n1": newest, "n2": absent}, **unreachable) == [
         "The key is in token range 7, replicated on n1, n2 and n3.",
         "n1 coordinated the read and waited for R=2 responses.",
         "n3 could not be reached.",
@@ -262,16 +267,20 @@ def test_explain_tells_who_answered_with_what() -> None:
         "n2 has no record of the key.",
         "The key was deleted: a tombstone supersedes all earlier versions.",
     ]
-    assert explained(answers={"n1": none})[-1].startswith("No responding node has the key")
+    assert explained(answers={"n1": absent})[-1].startswith("No responding node has the key")
 
 
 def test_explain_tells_a_stand_in_from_an_owner_and_what_its_answer_is_worth() -> None:
-    """R + W > N is about owners: with fewer than R of them it does not decide the read."""
-    answer, quorum = {"version": [["n1", 1]], "current": True}, QuorumConfig()
-    stand_ins = {"n5": "n3", "n4": "n2"}
-    told = " ".join(explained(quorum, answers={"n1": answer, "n5": answer}, stand_ins=stand_ins))
-    assert "n5, the fallback node for n3, returned version {n1:1}" in told
-    assert "it counts primary replicas, and only n1 responded in time" in told
-    assert describe_overlap(3, 2, 2, quorum.mode) not in told
-    told = " ".join(explained(quorum, answers={"n1": answer, "n2": answer}, stand_ins=stand_ins))
-    assert describe_overlap(3, 2, 2, quorum.mode) in told
+    """R + W > N counts primary replicas, so it does not apply if fewer than R of them respond."""
+    response, quorum = {"version": [["n1", 1]], "current": True}, QuorumConfig()
+    fallbacks = {"n5": "n3", "n4": "n2"}
+    text = " ".join(
+        explained(quorum, answers={"n1": response, "n5": response}, stand_ins=fallbacks)
+    )
+    assert "n5, the fallback node for n3, returned version {n1:1}" in text
+    assert "it counts primary replicas, and only n1 responded in time" in text
+    assert describe_overlap(3, 2, 2, quorum.mode) not in text
+    text = " ".join(
+        explained(quorum, answers={"n1": response, "n2": response}, stand_ins=fallbacks)
+    )
+    assert describe_overlap(3, 2, 2, quorum.mode) in text

@@ -1,4 +1,4 @@
-"""`kvctl exec` becomes another program, which finds the cluster in its environment."""
+"""Tests for `kvctl exec`, which runs a program with the cluster in its environment."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ print(*(os.environ.get(name) for name in ("KVCTL_CLUSTER", "KVCTL_HOME", "REDIS_
 """
 
 
-def execute(*words: str) -> subprocess.CompletedProcess[str]:
-    command = [sys.executable, "-m", "kvctl", "-c", "shop", "exec", "--", *words]
+def execute(*arguments: str) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-m", "kvctl", "-c", "shop", "exec", "--", *arguments]
     return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
@@ -78,5 +78,5 @@ def test_a_program_that_is_not_there_is_named(kvctl: Command, shop: ClusterDirec
 
 
 def test_without_a_cluster_nothing_runs(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(os, "execvpe", lambda *_: pytest.fail("it ran"))
+    monkeypatch.setattr(os, "execvpe", lambda *_: pytest.fail("the program was executed"))
     assert kvctl("exec", "--", "true").code == 5

@@ -1,4 +1,4 @@
-"""JSON that other programs wrote is loaded correctly or rejected with a hint that works."""
+"""Tests that JSON from other programs is loaded correctly or rejected with a useful hint."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.cli.fake_client import FakeClient
 
 
 def test_one_record_that_cannot_be_read_is_one_refusal(kvctl: Command, store: FakeClient) -> None:
-    deep = b"[" * 300_000 + b"]" * 300_000  # more levels than a stack of 8 MiB has room for
+    deep = b"[" * 300_000 + b"]" * 300_000  # Deep enough to overflow an 8 MiB stack.
     lines = (
         b'{"key":"a","value":"1"}\n'
         b'{"key":"deep","value":"1","more":' + deep + b"}\n" + deep + b"\n"
@@ -24,10 +24,10 @@ def test_one_record_that_cannot_be_read_is_one_refusal(kvctl: Command, store: Fa
     )
     outcome = kvctl("load", stdin=lines)
     assert outcome.code == 1
-    *refusals, hint, mend, summary = outcome.stderr.splitlines()
+    *rejections, hint, encoding_hint, summary = outcome.stderr.splitlines()
     assert hint == 'hint: write each record as {"key": "...", "value": "..."}'
-    assert "--encoding windows-1252" in mend
-    assert refusals == [
+    assert "--encoding windows-1252" in encoding_hint
+    assert rejections == [
         "line 2: invalid record: the input is nested too deeply",
         "line 3: invalid record: Expected `object`, got `array`",
         "line 4: invalid record: a string contains an unpaired Unicode surrogate",
@@ -185,15 +185,15 @@ def test_a_file_that_is_no_json_at_all_is_one_sentence_and_the_way_to_load_it(
 ) -> None:
     file = tmp_path / "it's.jsonl"
     file.write_bytes(content * 100)
-    for outcome, named in (
+    for outcome, quoted_path in (
         (kvctl("load", str(file)), shell_quote(str(file))),
         (kvctl("load", stdin=content * 100), ""),
     ):
-        told, hint = outcome.stderr.splitlines()
-        assert (outcome.code, told) == (2, f"error: the input {what}")
+        error, hint = outcome.stderr.splitlines()
+        assert (outcome.code, error) == (2, f"error: the input {what}")
         assert (
             hint.startswith(f"hint: decompress it first: `{way}")
-            and f"{named} | kvctl load" in hint
+            and f"{quoted_path} | kvctl load" in hint
         )
     assert store.objects == {}
 
@@ -221,6 +221,6 @@ def test_what_was_dumped_can_be_loaded_after_other_tools_had_it(
     texts = [json.dumps(records, **layout)] if array else [json.dumps(r, **layout) for r in records]
     outcome = kvctl("load", stdin="\r\n".join(texts).encode(encoding))
     assert outcome.code == 0, outcome.stderr
-    assert {key: one.siblings for key, one in store.objects.items()} == {
-        key: one.siblings for key, one in expected.items()
+    assert {key: stored.siblings for key, stored in store.objects.items()} == {
+        key: stored.siblings for key, stored in expected.items()
     }

@@ -1,4 +1,4 @@
-"""logs and events: merged by time, filtered, followed over rotation."""
+"""Tests for `kvctl logs` and `kvctl events`: merging, filtering and following across rotation."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def event(at: int, node: str, kind: str, **fields: object) -> bytes:
 
 @pytest.fixture
 def nodes(shop: ClusterDirectory) -> Path:
-    """The directories of a cluster's nodes, with nothing in them."""
+    """The parent of a cluster's empty node directories."""
     for name in shop.load().names:
         shop.node(name).mkdir(parents=True)
     return shop.path / "nodes"
@@ -54,7 +54,7 @@ def test_events_of_several_nodes_are_merged_by_time_and_filtered(
     assert kinds("-n", "1") == kinds("--key", "other") == ["member_down"]
     assert kinds("--key", "nobody's") == []
     assert kvctl("events", "--node", "n9").code == 2
-    assert kvctl("events", "--key", "").code == 2  # a variable that is not set
+    assert kvctl("events", "--key", "").code == 2  # Such as an unset shell variable.
 
 
 def test_a_terminal_leaves_out_comparisons_that_found_nothing_unless_they_are_asked_for(
@@ -69,8 +69,8 @@ def test_a_terminal_leaves_out_comparisons_that_found_nothing_unless_they_are_as
     (nodes / "n1" / "events.jsonl").write_bytes(b"".join(rounds))
     assert len(kvctl("events", terminal=True).text.splitlines()) == 2
     assert len(kvctl("events").text.splitlines()) == 3
-    asked = kvctl("events", "--kind", "merkle_round", terminal=True)
-    assert len(asked.text.splitlines()) == 3
+    requested = kvctl("events", "--kind", "merkle_round", terminal=True)
+    assert len(requested.text.splitlines()) == 3
 
 
 def test_logs_and_events_show_one_time_zone(
@@ -116,8 +116,8 @@ def test_a_look_back_may_begin_so_long_ago(
     stamps = ("00:00:30.000", "00:00:41.500")
     lines = "".join(f"2026-01-01T{stamp}Z at {stamp}\n" for stamp in stamps)
     (nodes / "n1" / "node.log").write_text(lines)
-    told = [event(at, "n1", "node_started") for at in (1_767_225_630_000, 1_767_225_641_500)]
-    (nodes / "n1" / "events.jsonl").write_bytes(b"".join(told))
+    events = [event(at, "n1", "node_started") for at in (1_767_225_630_000, 1_767_225_641_500)]
+    (nodes / "n1" / "events.jsonl").write_bytes(b"".join(events))
     for command in ("logs", "events"):
         assert len(kvctl(command, "--since", "1m").text.splitlines()) == 1, command
         assert len(kvctl(command, "--since", "2m").text.splitlines()) == 2, command
@@ -133,13 +133,15 @@ def test_no_file_is_left_open(
     warnings.simplefilter("always")
     kvctl(*command)
     gc.collect()
-    assert [str(one.message) for one in recwarn if one.category is ResourceWarning] == []
+    assert [
+        str(warning.message) for warning in recwarn if warning.category is ResourceWarning
+    ] == []
 
 
 def test_a_data_center_names_all_its_nodes(kvctl: Command) -> None:
-    far = make_cluster("far", QuorumConfig(5, 3, 3), dc="aaabb")
+    cluster = make_cluster("far", QuorumConfig(5, 3, 3), dc="aaabb")
     for name in ("n3", "n4", "n5"):
-        directory = far.node(name)
+        directory = cluster.node(name)
         directory.mkdir(parents=True)
         (directory / "events.jsonl").write_bytes(event(int(name[1]), name, "member_down"))
     lines = kvctl("events", "--node", "@b", "-o", "jsonl").lines
@@ -173,14 +175,14 @@ def test_following_prints_what_comes_until_it_is_interrupted(
     path.write_bytes(event(10, "n1", "old"))
     steps = iter((event(20, "n1", "new"), event(30, "n1", "newer")))
 
-    def instead_of_sleeping(seconds: float) -> None:
+    def append_next_event(seconds: float) -> None:
         following = next(steps, None)
         if following is None:
             raise KeyboardInterrupt
         with path.open("ab") as file:
             file.write(following)
 
-    monkeypatch.setattr(logs, "sleep_while_stdout_open", instead_of_sleeping)
+    monkeypatch.setattr(logs, "sleep_while_stdout_open", append_next_event)
     outcome = kvctl("events", "-f", "--tail", "0", "-o", "jsonl")
     assert outcome.code == 130
     assert [line["kind"] for line in outcome.lines] == ["new", "newer"]

@@ -1,4 +1,4 @@
-"""What Prometheus and Grafana are given: the text, the page it is fetched from, panels, alarms."""
+"""Tests for the metrics text formats, the scrape endpoint, Grafana panels and alert rules."""
 
 from __future__ import annotations
 
@@ -52,16 +52,18 @@ STATUS = ClusterStatus(
     quorum=QuorumConfig(3, 2, 2),
     epoch=1,
     nodes=tuple(
-        node_status(name, state, snapshot=seen)
-        for name, state, seen in (("n1", "up", SNAPSHOT), ("n2", "dead", None))
+        node_status(name, state, snapshot=snapshot)
+        for name, state, snapshot in (("n1", "up", SNAPSHOT), ("n2", "dead", None))
     ),
 )
-SAMPLES = {f"{one.name}_total" if one.kind == COUNTER else one.name for one in NODE_METRICS}
+SAMPLES = {
+    f"{metric.name}_total" if metric.kind == COUNTER else metric.name for metric in NODE_METRICS
+}
 SAMPLES |= set(CLUSTER_METRICS)
 
 
 OLDER_TYPES = {"counter", "gauge", "histogram", "summary", "untyped"}
-"""Readers of the older format refuse a text with any other."""
+"""The only metric types that parsers of the Prometheus text format accept."""
 
 
 @pytest.mark.parametrize(
@@ -74,8 +76,8 @@ OLDER_TYPES = {"counter", "gauge", "histogram", "summary", "untyped"}
 def test_the_parsers_of_prometheus_accept_the_text(form: TextFormat, parser_name: str) -> None:
     parser = pytest.importorskip(parser_name, reason="a dev dependency: pip install -e .[dev]")
     text = format_metrics(STATUS, form)
-    families = {one.name: one for one in parser.text_string_to_metric_families(text)}
-    assert families.keys() == {one.name for one in NODE_METRICS} | set(CLUSTER_METRICS)
+    families = {metric.name: metric for metric in parser.text_string_to_metric_families(text)}
+    assert families.keys() == {metric.name for metric in NODE_METRICS} | set(CLUSTER_METRICS)
     [keys] = families["kvctl_keys"].samples
     assert (keys.value, keys.labels) == (3, {"cluster": 'a "shop"\\', "node": "n1"})
     declared = dict(re.findall(r"^# TYPE (\S+) (\S+)$", text, re.MULTILINE))
@@ -103,20 +105,20 @@ def test_each_reader_gets_the_format_it_asks_for(accept: str, form: TextFormat) 
 
 def test_an_address_that_is_not_ours_is_refused(kvctl: Command) -> None:
     make_cluster()
-    refused = kvctl("metrics", "--listen", "a..b:0")
-    assert refused.code == 2 and "not a local address" in refused.stderr
+    outcome = kvctl("metrics", "--listen", "a..b:0")
+    assert outcome.code == 2 and "not a local address" in outcome.stderr
 
 
 def test_every_metric_has_a_panel_and_no_panel_lies_on_another(kvctl: Command) -> None:
     panels = kvctl("metrics", "--grafana").document["panels"]
-    shown = " ".join(panel["targets"][0]["expr"] for panel in panels)
-    assert set(re.findall(r"kvctl_\w+", shown)) == SAMPLES
+    queries = " ".join(panel["targets"][0]["expr"] for panel in panels)
+    assert set(re.findall(r"kvctl_\w+", queries)) == SAMPLES
     assert len({panel["id"] for panel in panels}) == len(panels)
-    for one, other in combinations([panel["gridPos"] for panel in panels], 2):
+    for first, second in combinations([panel["gridPos"] for panel in panels], 2):
         assert (
-            one["y"] + one["h"] <= other["y"]
-            or one["x"] + one["w"] <= other["x"]
-            or other["x"] + other["w"] <= one["x"]
+            first["y"] + first["h"] <= second["y"]
+            or first["x"] + first["w"] <= second["x"]
+            or second["x"] + second["w"] <= first["x"]
         )
 
 
@@ -129,7 +131,7 @@ def test_alarms_are_about_metrics_that_there_are(kvctl: Command) -> None:
 
 @pytest.fixture
 def serve() -> Iterator[Serve]:
-    """Serves what a function returns, on a free port."""
+    """A function that serves a collector's output on a free port."""
     with ExitStack() as stack:
 
         def start(collect: Collect) -> ScrapeServer:
@@ -154,8 +156,8 @@ def test_a_scrape_gets_the_figures_of_that_moment(serve: Serve) -> None:
     texts = iter(("first", "second"))
     server = serve(lambda form, _: f"{next(texts)} in {form}")
     for text, form in (("first", TextFormat.OPEN_METRICS), ("second", TextFormat.PROMETHEUS)):
-        response, figures = fetch(server, Accept=form)
-        assert (response.status, figures) == (200, f"{text} in {form}")
+        response, body = fetch(server, Accept=form)
+        assert (response.status, body) == (200, f"{text} in {form}")
         assert response.headers["Content-Type"] == form
     assert fetch(server, "/other")[0].status == 404
 
@@ -172,7 +174,7 @@ def test_nodes_take_less_time_than_prometheus_waits(
 def test_a_head_has_all_but_the_text(serve: Serve) -> None:
     server = serve(lambda *_: "the figures")
     with closing(HTTPConnection("127.0.0.1", server.server_address[1], timeout=10)) as connection:
-        for method, text in (("HEAD", b""), ("GET", b"the figures")):  # one after the other
+        for method, text in (("HEAD", b""), ("GET", b"the figures")):  # On the same connection.
             connection.request(method, "/metrics")
             response = connection.getresponse()
             length = response.headers["Content-Length"]
@@ -205,14 +207,14 @@ def test_pages_of_other_sites_and_bad_requests_learn_nothing(
     for name, value in (("Origin", "http://evil.example"), ("Host", "evil.example:9464")):
         response, text = fetch(server, **{name: value})
         assert (response.status, "secret" in text) == (403, False)
-    with socket.create_connection(server.server_address[:2]) as stranger:
-        stranger.sendall(b"\x16\x03\x01\x02\r\n\r\n")
-        assert "400" in stranger.makefile().read()
+    with socket.create_connection(server.server_address[:2]) as connection:
+        connection.sendall(b"\x16\x03\x01\x02\r\n\r\n")
+        assert "400" in connection.makefile().read()
     assert reserve_connection_fds(2 * CROWD, 100) == 2 * CROWD
-    with ExitStack() as crowd:
-        for _ in range(CROWD // 50):  # who finds the backlog full tries again only after a second
+    with ExitStack() as stack:
+        for _ in range(CROWD // 50):  # Use batches: a full backlog delays a connect by 1 s.
             for _ in range(50):
-                crowd.enter_context(socket.create_connection(server.server_address[:2]))
+                stack.enter_context(socket.create_connection(server.server_address[:2]))
             assert fetch(server)[1] == "secret"
     assert capfd.readouterr().err == ""
 
@@ -238,6 +240,6 @@ def test_an_address_may_leave_out_the_host() -> None:
     assert parse_address(":9464") == parse_address("9464") == ("127.0.0.1", 9464)
     assert parse_address("0.0.0.0:1") == ("0.0.0.0", 1)
     assert parse_address("[::1]:9464") == ("::1", 9464)
-    for wrong in ("", ":", "host", ":65536", ":-1", f":{'9' * 5000}"):
+    for invalid in ("", ":", "host", ":65536", ":-1", f":{'9' * 5000}"):
         with pytest.raises(InvalidRequestError, match="invalid listen address"):
-            parse_address(wrong)
+            parse_address(invalid)

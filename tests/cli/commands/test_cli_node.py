@@ -1,4 +1,4 @@
-"""What `kvctl node` prints, and the exit code that says what is pending."""
+"""Tests for the output and exit codes of the `kvctl node` commands."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ pytestmark = pytest.mark.usefixtures("shop")
 
 @pytest.fixture
 def answers(monkeypatch: pytest.MonkeyPatch) -> dict[str, ChangesAnswer]:
-    """What the nodes of a cluster say, to be changed."""
-    said = {name: answer(name) for name in NAMES}
+    """Each node's mocked response to a query for changes. Tests may modify the dictionary."""
+    responses = {name: answer(name) for name in NAMES}
     commands = "kvctl.cluster.monitoring.admin_client"
     monkeypatch.setattr(f"{commands}.AdminConnections", lambda *_: StringIO())
-    monkeypatch.setattr(f"{commands}.NodeCommands.ask_all", lambda *_: said)
-    return said
+    monkeypatch.setattr(f"{commands}.AdminClient.query_all", lambda *_: responses)
+    return responses
 
 
 def test_something_pending_exits_with_one_and_names_who_holds_it_up(
@@ -33,7 +33,7 @@ def test_something_pending_exits_with_one_and_names_who_holds_it_up(
     answers["n2"] = answer("n2", uuid="new")
     outcome = kvctl("node", "changes", "-o", "json")
     assert outcome.code == 1
-    assert [one["node"] for one in outcome.document["blocked_by"]] == ["n2"]
+    assert [blocker["node"] for blocker in outcome.document["blocked_by"]] == ["n2"]
 
 
 def test_what_a_silent_node_lacks_is_unknown(
@@ -71,7 +71,7 @@ GIVE_UP = ("node", "rm", "n1", "n3", "--lost")
 
 @pytest.fixture
 def begun(monkeypatch: pytest.MonkeyPatch) -> list[str | None]:
-    """The changes that began, by the version asked for; giving members up costs the last copies."""
+    """The plan version of each change that was started. A force-removal would lose data."""
     versions: list[str | None] = []
 
     def begin(_: Members, __: object, *, version: str | None, timeout_s: float) -> PlanAnswer:
@@ -125,17 +125,17 @@ def test_a_person_is_asked_before_the_last_copies_are_given_up(
         assert kvctl(*GIVE_UP, "--force", typed=typed, terminal=True).code == 1
     assert begun == []
     assert kvctl(*GIVE_UP, typed=b"yes\n", terminal=True).code == 0
-    seen = kvctl(*GIVE_UP, "--force", "--commit", "1-a", terminal=True)
-    assert (seen.code, begun) == (0, [None, "1-a"])
+    committed = kvctl(*GIVE_UP, "--force", "--commit", "1-a", terminal=True)
+    assert (committed.code, begun) == (0, [None, "1-a"])
 
 
 def test_a_node_that_runs_is_given_up_only_by_force(
     begun: list[str | None], kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Members, "cost", lambda *_: DataLossEstimate(running=("n1",)))
-    refused = kvctl(*GIVE_UP)
-    assert refused.code == 2
-    assert "n1 is still running; without --lost, its data would be streamed" in refused.stderr
+    rejected = kvctl(*GIVE_UP)
+    assert rejected.code == 2
+    assert "n1 is still running; without --lost, its data would be streamed" in rejected.stderr
     replace = ("node", "replace", "n1", "--lost")
     assert kvctl(*replace).code == 2
     assert begun == []
@@ -163,6 +163,6 @@ def test_what_a_killed_command_left_is_tidied_up_before_its_name_is_refused(
 ) -> None:
     monkeypatch.setattr(Members, "resume", resume := Mock())
     assert kvctl("node", "add", "n5", "--plan").code == 2
-    assert not resume.called, "a plan changes nothing"
+    assert not resume.called, "--plan must not change anything"
     assert kvctl("node", "add", "n5").code == 2
     assert resume.called

@@ -1,4 +1,4 @@
-"""The command line on real nodes, as far as the pages of the manual do not show it already."""
+"""CLI tests against real nodes, for behavior that the manual's examples do not cover."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ KVCTL = (sys.executable, "-m", "kvctl")
 
 @pytest.fixture(autouse=True)
 def cluster(three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch) -> Cluster:
-    """The one that is meant. Tests leave all of its nodes up."""
+    """The cluster that commands use by default. Tests must leave all of its nodes running."""
     monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
     return three_nodes
 
@@ -41,7 +41,7 @@ def test_a_traced_request_leaves_the_spans_of_all_who_took_part(
     kvctl: Command, tmp_path: Path
 ) -> None:
     file = tmp_path / "traces.jsonl"
-    began_ns = time.time_ns()
+    started_ns = time.time_ns()
     assert kvctl("put", "traced", "x", "--trace", str(file)).code == 0
     assert kvctl("get", "traced", "traced", "--trace", str(file)).text.count("x") == 2
     traces = [spans_of(json.loads(line)) for line in file.read_text().splitlines()]
@@ -58,18 +58,18 @@ def test_a_traced_request_leaves_the_spans_of_all_who_took_part(
         (get["get"], get["coordinate get"]),
     ):
         assert coordinated["parentSpanId"] == root["spanId"]
-        # How long, and not when: on a machine whose clock is set after its start, the clocks of
-        # older processes may be a millisecond off.
+        # Compare durations instead of timestamps. If the host's clock was set after boot, the
+        # clocks of older processes may be off by a millisecond.
         assert duration_ns(coordinated) < duration_ns(root)
     for span in (span for spans in traces for found in spans.values() for span in found):
         assert re.fullmatch("[0-9a-f]{32}", span["traceId"])
         assert re.fullmatch("[0-9a-f]{16}", span["spanId"])
         assert duration_ns(span) > 0
-        assert began_ns - 1e9 < int(span["startTimeUnixNano"]) < time.time_ns() + 1e9
+        assert started_ns - 1e9 < int(span["startTimeUnixNano"]) < time.time_ns() + 1e9
 
 
 def spans_of(request: dict[str, Any]) -> dict[str, list[dict[str, Any]]]:
-    """The spans of an `ExportTraceServiceRequest`, by name."""
+    """Group the spans of an `ExportTraceServiceRequest` by name."""
     found: dict[str, list[dict[str, Any]]] = {}
     for resource in request["resourceSpans"]:
         for span in resource["scopeSpans"][0]["spans"]:
@@ -84,11 +84,11 @@ def duration_ns(span: dict[str, Any]) -> int:
 def test_a_trace_that_cannot_be_written_does_not_hide_what_became_of_the_request(
     kvctl: Command, tmp_path: Path
 ) -> None:
-    done = kvctl("put", "untraced", "x", "--trace", "/dev/full")
-    assert done.code == 0 and "warning: cannot write the trace" in done.stderr
+    outcome = kvctl("put", "untraced", "x", "--trace", "/dev/full")
+    assert outcome.code == 0 and "warning: cannot write the trace" in outcome.stderr
     for file, code in ((tmp_path / "no" / "file", 74), ("-", 2)):
         assert kvctl("put", "untraced", "y", "--trace", str(file)).code == code
-    assert kvctl("get", "untraced").text == "x", "the others were refused before the request"
+    assert kvctl("get", "untraced").text == "x", "the other puts should not have been sent"
 
 
 def test_a_dump_loads_into_another_prefix_with_all_bytes_and_siblings(kvctl: Command) -> None:
@@ -100,22 +100,24 @@ def test_a_dump_loads_into_another_prefix_with_all_bytes_and_siblings(kvctl: Com
     assert loaded.code == 0, loaded.stderr
     lines = {line["key"]: line for line in kvctl("dump", "dst:").lines}
     assert lines["dst:1"] == {"key": "dst:1", "value": "AP8K", "enc": "base64"}
-    assert sorted(each["value"] for each in lines["dst:2"]["siblings"]) == ["a", "b"]
+    assert sorted(sibling["value"] for sibling in lines["dst:2"]["siblings"]) == ["a", "b"]
 
 
 def test_a_dry_run_takes_a_link_that_loses_everything_for_cut(kvctl: Command) -> None:
-    foreseen = []
+    predictions = []
     for effect in ("--drop", "--loss=100%"):
         kvctl("link", "n2<>n3", effect)
-        foreseen.append(kvctl("isolate", "n1", "--dry-run", "-o", "json").document["sides"])
+        predictions.append(kvctl("isolate", "n1", "--dry-run", "-o", "json").document["sides"])
         kvctl("heal")
     kvctl("wait", "ready")
-    assert len(foreseen[0]) == 3
-    assert foreseen[1] == foreseen[0]
+    assert len(predictions[0]) == 3
+    assert predictions[1] == predictions[0]
 
 
 def test_who_holds_hints_back_is_told_so_even_if_there_are_none(kvctl: Command) -> None:
-    held, released = (kvctl("hints", word, "-o", "table").stderr for word in ("hold", "release"))
+    held, released = (
+        kvctl("hints", action, "-o", "table").stderr for action in ("hold", "release")
+    )
     assert (
         held == "no pending hints\npaused hint delivery; run `kvctl hints release` to resume it\n"
     )
@@ -143,14 +145,14 @@ def test_the_echoes_of_a_short_benchmark_take_no_longer_than_it(
     monkeypatch.setattr(runner, "measure_echo", echo := Mock(wraps=runner.measure_echo))
     measured = kvctl("bench", "--keys", "200", "--time", "200ms", "--yardstick", "-o", "json")
     assert measured.document["echo_per_s"] > 0
-    assert echo.call_args_list == [call(0.05)] * 2  # before and after, each at two depths
+    assert echo.call_args_list == [call(0.05)] * 2  # Before and after, at two depths each.
 
 
 def test_a_benchmark_tells_its_figures_though_its_keys_cannot_be_removed(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with monkeypatch.context() as broken:
-        broken.setattr(runner, "remove_keys", Mock(side_effect=UnavailableError("too few.")))
+    with monkeypatch.context() as patch:
+        patch.setattr(runner, "remove_keys", Mock(side_effect=UnavailableError("too few.")))
         measured = kvctl("bench", "--keys", "2", "--time", "50ms", "-o", "json")
     assert int(kvctl("bench", "--cleanup").text) == 2
     assert (measured.code, json.loads(measured.stdout)["errors"]) == (3, 0)
@@ -161,17 +163,17 @@ def test_a_benchmark_removes_its_keys_and_an_interrupted_one_says_what_it_measur
     kvctl: Command,
 ) -> None:
     measure = ("bench", "--keys", "200", "-o", "json", "--time")
-    assert kvctl(*measure, "200ms").document["in_flight"] == 100  # one at a time goes to a key
+    assert kvctl(*measure, "200ms").document["in_flight"] == 100  # At most one request per key.
     assert kvctl("scan", "bench/", "--keys-only").text == ""
-    started = subprocess.Popen(
+    process = subprocess.Popen(
         [*KVCTL, *measure, "1m"], stdout=subprocess.PIPE, stderr=subprocess.PIPE
     )
     deadline_s = time.monotonic() + DEADLINE_S
     while not kvctl("scan", "bench/", "--keys-only", "--limit", "1").text:
         assert time.monotonic() < deadline_s
-    started.send_signal(signal.SIGINT)
-    out, err = started.communicate(timeout=DEADLINE_S)
-    assert started.returncode == 130
+    process.send_signal(signal.SIGINT)
+    out, err = process.communicate(timeout=DEADLINE_S)
+    assert process.returncode == 130
     assert json.loads(out)["errors"] == 0
     assert b"kvctl bench --cleanup" in err
     assert int(kvctl("bench", "--cleanup").text) == 200

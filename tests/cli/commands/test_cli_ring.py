@@ -1,4 +1,4 @@
-"""ring and where: ownership, with and without a cluster that runs."""
+"""Tests for `kvctl ring` and `kvctl where`, computed from the cluster's configuration."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from tests.cli.hostile_keys import ESCAPES, NEW_LINE, assert_harmless
 
 @pytest.fixture(autouse=True)
 def unanswering(shop: object, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A cluster of five nodes of which none answers."""
-    refusal = ClusterUnreachableError("no node answers.")
-    monkeypatch.setattr("kvctl.connect", Mock(side_effect=refusal))
+    """Provide a five-node cluster in which no node responds."""
+    error = ClusterUnreachableError("no node answers.")
+    monkeypatch.setattr("kvctl.connect", Mock(side_effect=error))
 
 
 def test_ring_shares_add_up_and_meet_their_targets(kvctl: Command) -> None:
@@ -33,24 +33,24 @@ def test_where_names_owners_then_fallbacks_in_the_promised_form(kvctl: Command) 
     document = kvctl("where", "user:1", "-o", "json").document
     assert set(document) == {"key", "partition", "primaries", "fallbacks"}
     assert len(document["primaries"]) == 3
-    everyone = {*document["primaries"], *document["fallbacks"]}
-    assert everyone == {"n1", "n2", "n3", "n4", "n5"}
+    all_nodes = {*document["primaries"], *document["fallbacks"]}
+    assert all_nodes == {"n1", "n2", "n3", "n4", "n5"}
 
 
 def test_without_binds_each_stand_in_to_the_owner_it_stands_for(kvctl: Command) -> None:
     plain = kvctl("where", "user:1", "-o", "json").document
-    gone, stays, last = plain["primaries"]
+    missing, second, last = plain["primaries"]
     first_fallback = plain["fallbacks"][0]
-    document = kvctl("where", "user:1", "--without", f"{gone},n9"[:2], "-o", "json").document
+    document = kvctl("where", "user:1", "--without", f"{missing},n9"[:2], "-o", "json").document
     assert document["slots"] == [
-        {"primary": gone, "node": first_fallback},
-        {"primary": stays, "node": stays},
+        {"primary": missing, "node": first_fallback},
+        {"primary": second, "node": second},
         {"primary": last, "node": last},
     ]
-    text = kvctl("where", "user:1", "--without", gone).text
-    assert text.rstrip().endswith(f"{first_fallback} (for {gone}),{stays},{last}")
-    drawn = kvctl("where", "user:1", "--without", gone, "-o", "table").text
-    assert drawn.rstrip().endswith(f"{first_fallback} (for {gone}), {stays}, {last}")
+    text = kvctl("where", "user:1", "--without", missing).text
+    assert text.rstrip().endswith(f"{first_fallback} (for {missing}),{second},{last}")
+    table = kvctl("where", "user:1", "--without", missing, "-o", "table").text
+    assert table.rstrip().endswith(f"{first_fallback} (for {missing}), {second}, {last}")
 
 
 def test_several_keys_are_one_line_each_whatever_is_in_them(kvctl: Command) -> None:
@@ -72,8 +72,11 @@ def test_a_node_nobody_has_is_refused(kvctl: Command) -> None:
 
 def test_where_explains_the_preference_list_by_that_name(kvctl: Command) -> None:
     document = kvctl("where", "user:1", "-o", "json").document
-    told = kvctl("where", "user:1", "--explain").stderr
-    owners, others = ", ".join(document["primaries"]), ", ".join(document["fallbacks"])
-    assert f"preference list for range {document['partition']} is {owners}, then {others}." in told
-    assert "primary replicas, the first N=3 on the list" in told
-    assert "Ranges are assigned in advance" in told
+    stderr = kvctl("where", "user:1", "--explain").stderr
+    primaries, fallbacks = ", ".join(document["primaries"]), ", ".join(document["fallbacks"])
+    assert (
+        f"preference list for range {document['partition']} is {primaries}, then {fallbacks}."
+        in stderr
+    )
+    assert "the first N=3 nodes on the list (its primary replicas)" in stderr
+    assert "Ranges are assigned in advance" in stderr

@@ -1,4 +1,4 @@
-"""load and dump: every byte round trips, bad records are named, siblings stay siblings."""
+"""Tests for `kvctl load` and `kvctl dump`: bytes and siblings round-trip; errors are reported."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_what_was_dumped_has_the_promised_fields_and_loads_siblings_included(
     a, b, c = dumped.lines
     assert a == {"key": "a", "value": "text", "enc": "utf-8"}
     assert b == {"key": "b", "value": "/w==", "enc": "base64"}
-    assert [each["deleted"] for each in c["siblings"]] == [False, False, True]
+    assert [sibling["deleted"] for sibling in c["siblings"]] == [False, False, True]
     store.objects.clear()
     loaded = kvctl("load", "-", stdin=dumped.stdout)
     assert loaded.code == 0 and loaded.stderr.startswith("3 records loaded in ")
@@ -74,7 +74,9 @@ def test_load_asks_for_order_per_key_and_keeps_many_in_flight(
     kvctl("load", "-w", "3", stdin=records("k"))
     kvctl("load", "--in-flight", "7", stdin=b"")
     batches = [options for _, options in store.of("batch")]
-    assert batches == [{"in_flight": one, "ordered": True} for one in (store.usual_in_flight, 7)]
+    assert batches == [
+        {"in_flight": limit, "ordered": True} for limit in (store.usual_in_flight, 7)
+    ]
     ((_, options),) = store.of("put")
     assert options["w"] == 3
 
@@ -88,11 +90,11 @@ def test_a_file_is_stored_in_the_order_of_the_ring_and_lines_of_a_key_in_their_o
     file.write_bytes(lines)
     assert kvctl("load", str(file)).code == 0
     written = [(key, options["value"]) for key, options in store.of("put")]
-    expected = sorted(enumerate(keys), key=lambda one: partition_of(one[1].encode(), 2**20))
+    expected = sorted(enumerate(keys), key=lambda pair: partition_of(pair[1].encode(), 2**20))
     assert written == [(key, b"%d" % number) for number, key in expected]
 
     store.calls.clear()
-    assert kvctl("load", stdin=lines).code == 0  # a pipe may keep one waiting
+    assert kvctl("load", stdin=lines).code == 0  # A pipe may block, so it is not reordered.
     assert [key for key, _ in store.of("put")] == keys
 
 
@@ -127,8 +129,8 @@ def test_load_names_refused_records_goes_on_and_exits_with_1(
     assert store.objects.keys() == {"a", "z"}
 
     as_json = kvctl("load", "-o", "json", stdin=records("a", "down"))
-    told = {"code": 3, "kind": "unavailable", "message": "too few replicas.", "hint": "wait."}
-    assert as_json.error == {**told, "line": 2, "key": "down"}
+    expected = {"code": 3, "kind": "unavailable", "message": "too few replicas.", "hint": "wait."}
+    assert as_json.error == {**expected, "line": 2, "key": "down"}
     assert as_json.document.items() >= {"loaded": 1, "refused": 1}.items()
 
 
@@ -151,7 +153,7 @@ def test_each_cause_is_reported_once_with_its_first_lines(
 ) -> None:
     keys = [f"k{number}" for number in range(1, 51)]
     store.failures.update({key: InvalidRequestError(f"{key} is too large") for key in keys})
-    file = tmp_path / "records.jsonl"  # a file is stored in token order, not line order
+    file = tmp_path / "records.jsonl"  # A file is loaded in token order, not line order.
     file.write_bytes(records(*keys) + b'{"key":"x"}\n{"key":"y"}\n')
     assert [line for line in kvctl("load", str(file)).stderr.splitlines() if "line" in line] == [
         "2 lines (51, 52): the record has no value (at key 'x')",
@@ -168,7 +170,7 @@ def test_a_write_of_unknown_fate_alone_gives_exit_code_4(kvctl: Command, store: 
 
 
 def test_load_stops_when_no_node_answers_any_more(kvctl: Command, store: FakeClient) -> None:
-    """Of the writes under way nobody knows: that is 4, and the counts are there all the same."""
+    """In-flight writes are indeterminate, so the exit code is 4. The counts are still printed."""
     store.failures["e"] = ClusterUnreachableError("no node answers.")
     outcome = kvctl("load", stdin=records(*"aef"))
     assert outcome.code == 5 and "error: no node answers." in outcome.stderr
@@ -177,14 +179,14 @@ def test_load_stops_when_no_node_answers_any_more(kvctl: Command, store: FakeCli
     outcome = kvctl("load", "-o", "json", stdin=records(*"abcdef"))
     assert outcome.code == 4
     assert outcome.document.items() >= {"loaded": 1, "refused": 1, "indeterminate": 3}.items()
-    assert outcome.stderr.count("no answer in time") == 1  # said once, not for each record
+    assert outcome.stderr.count("no answer in time") == 1  # Once, not per record.
     assert "3 records may or may not have been stored" in outcome.stderr
 
 
 def test_load_stops_when_the_nodes_are_there_and_acknowledge_nothing(
     kvctl: Command, store: FakeClient
 ) -> None:
-    """Frozen nodes take the time of a whole request each time: a large file would take hours."""
+    """Each write to paused nodes waits for the full timeout, so a large file would take hours."""
     keys = [f"k{number}" for number in range(100)]
     store.failures.update(dict.fromkeys(keys[1:], IndeterminateError("no answer in time.")))
     outcome = kvctl("load", "--in-flight", "2", stdin=records(*keys))
@@ -196,7 +198,7 @@ def test_load_stops_when_the_nodes_are_there_and_acknowledge_nothing(
     outcome = kvctl("load", "--in-flight", "2", stdin=records(*keys[:20]))
     assert (
         "stopped acknowledging" not in outcome.stderr
-    )  # one answer in between shows that they live
+    )  # One acknowledgment shows that the nodes are alive.
 
 
 @pytest.mark.parametrize(
@@ -209,16 +211,16 @@ def test_load_stops_when_the_nodes_are_there_and_acknowledge_nothing(
 def test_siblings_are_restored_by_one_overwrite_and_others_that_join_it(
     refused: bytes, code: int, told: str, sent: list[bytes], kvctl: Command, store: FakeClient
 ) -> None:
-    """Nothing joins what was there when the first failed; what was restored in part is told."""
+    """No blind puts follow a failed overwrite, and a partial restore is reported."""
     store.refused_values[refused] = UnavailableError("1 of W=2 replicas can be reached.")
-    done = kvctl("load", stdin=siblings(*"abc"))
-    assert done.code == code and told in done.stderr
+    outcome = kvctl("load", stdin=siblings(*"abc"))
+    assert outcome.code == code and told in outcome.stderr
     assert [options["value"] for _, options in store.of("put")] == sent
     store.refused_values.clear()
     store.calls.clear()
     assert kvctl("load", stdin=siblings(*"abc")).code == 0
     assert [options["blind"] for _, options in store.of("put")] == [False, True, True]
-    assert [one.value for one in store.get("k").siblings] == [b"a", b"b", b"c"]
+    assert [sibling.value for sibling in store.get("k").siblings] == [b"a", b"b", b"c"]
 
 
 def test_a_dump_can_be_sorted_to_be_compared(

@@ -1,4 +1,4 @@
-"""A watch whose cluster loses a node: what the node told last is read, or its loss is told."""
+"""Tests that a watch either reads a departed node's last events or reports that they are lost."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from kvctl_node.config.node_layout import EVENT_FILE
 
 
 class Told:
-    """A cluster on disk, without processes."""
+    """A cluster directory with event logs but no processes."""
 
     def __init__(self, path: Path) -> None:
         self.directory = ClusterDirectory(path)
         self.directory.write_format()
 
     def have(self, *names: str) -> None:
-        """These are the nodes now; the directories of others are gone."""
+        """Set the cluster's nodes, and delete the directories of all other nodes."""
         specs = tuple(NodeSpec(name) for name in names)
         self.directory.save(ClusterConfig(specs, QuorumConfig(1, 1, 1)))
         for node in self.directory.path.glob("nodes/*"):
@@ -54,11 +54,13 @@ def test_a_watch_that_goes_on_does_not_pass_over_a_node_that_has_left(told: Told
     told.tell("n1", 1, 2)
     told.tell("n2", 1, 2)
     after = parse_position("n1:1:1,n2:1:1")
-    assert [one.seq for one in islice(ChangeFeed(told.directory, after).events(), 2)] == [2, 2]
+    assert [event.seq for event in islice(ChangeFeed(told.directory, after).events(), 2)] == [2, 2]
 
-    begun = ChangeFeed(told.directory, after)
+    open_feed = ChangeFeed(told.directory, after)
     told.have("n1")
-    assert [one.seq for one in islice(begun.events(), 2)] == [2, 2], "its files were open already"
+    assert [event.seq for event in islice(open_feed.events(), 2)] == [2, 2], (
+        "the logs were already open"
+    )
     with pytest.raises(MissedChangesError, match="n2 has left the cluster"):
         ChangeFeed(told.directory, after)
 

@@ -1,4 +1,4 @@
-"""What `--explain` says of tables that are easily misread."""
+"""Tests for the `--explain` text that accompanies easily misread tables."""
 
 from __future__ import annotations
 
@@ -49,22 +49,22 @@ from tests.node_statuses import node_status
 def test_a_silent_node_is_never_said_to_be_there(
     seen: LivenessState, silent: tuple[str, ...], last: str
 ) -> None:
-    belief = BeliefDocument(state=seen, generation=1)
-    told = list(explain_gossip(GossipDocument(views={"n1": {"n3": belief}}), 4000, silent))
-    assert "\n".join(told[-len(last.splitlines()) :]).startswith(last)
+    liveness = BeliefDocument(state=seen, generation=1)
+    lines = list(explain_gossip(GossipDocument(views={"n1": {"n3": liveness}}), 4000, silent))
+    assert "\n".join(lines[-len(last.splitlines()) :]).startswith(last)
 
 
 def test_a_cluster_without_fallback_nodes_stores_hints_on_its_replicas() -> None:
     document = GossipDocument(views={"n1": {"n3": BeliefDocument(state="down", generation=1)}})
-    told = list(explain_gossip(document, 4000, uses_fallbacks=False))
-    assert told[-1] == "The remaining replicas store hints for writes missed by n3."
-    assert "fallback" not in " ".join(told).lower()
+    lines = list(explain_gossip(document, 4000, uses_fallbacks=False))
+    assert lines[-1] == "The remaining replicas store hints for writes missed by n3."
+    assert "fallback" not in " ".join(lines).lower()
 
 
 def test_a_suspicion_says_since_when_and_what_kvctl_sees_of_the_reason() -> None:
     cluster = cluster_directory("shop")
     cluster.node("n1").mkdir(parents=True)
-    told = [
+    timeline = [
         ("member_suspected", 1_000, {"because": "long ago"}),
         ("member_alive", 2_000, {}),
         ("member_suspected", 3_000, {"because": "no direct contact"}),
@@ -72,7 +72,7 @@ def test_a_suspicion_says_since_when_and_what_kvctl_sees_of_the_reason() -> None
     ]
     events = [
         NodeEvent(at_ms, "n1", 1, number, kind, {"member": "n3", **fields})
-        for number, (kind, at_ms, fields) in enumerate(told, 1)
+        for number, (kind, at_ms, fields) in enumerate(timeline, 1)
     ]
     lines = b"".join(event.to_line() + b"\n" for event in events)
     (cluster.node("n1") / "events.jsonl").write_bytes(lines)
@@ -123,7 +123,7 @@ def test_overlap_is_said_for_the_setting_in_force(r: int, w: int, mode: str, tol
 
 def test_data_centers_that_stop_the_same_requests_are_named_together() -> None:
     config, _ = new_config("shop", UpOptions(dc={"eu": 3, "us": 3}))
-    quorum = next(one for one in explain_levels(config) if one.level == "quorum")
+    quorum = next(level for level in explain_levels(config) if level.level == "quorum")
     assert quorum.dark == "If data center eu or us is unreachable, writes and reads fail."
 
 
@@ -133,19 +133,23 @@ def test_the_numbers_of_a_clock_and_the_ring_are_read_out() -> None:
     )
     assert describe_dot("n1:3") == "version n1:3 is the 3rd write to its key coordinated by n1"
     owners = [OwnerDocument("n1", 20, 7, 0.41, 0.4), OwnerDocument("n2", 28, 9, 0.59, 0.6)]
-    told = list(explain_ring(RingDocument(4, "ab", 16, owners), 3))
-    assert "16 equal token ranges" in told[0] and "48 range replicas" in told[2]
-    assert "n1 is furthest above its target, with 20 replicas: 41.00% instead of 40.00%." in told
+    lines = list(explain_ring(RingDocument(4, "ab", 16, owners), 3))
+    assert "16 equal token ranges" in lines[0] and "48 range replicas" in lines[2]
+    assert "n1 is furthest above its target, with 20 replicas: 41.00% instead of 40.00%." in lines
     even = [OwnerDocument(node, 16, 8, 0.5, 0.5) for node in ("n1", "n2")]
-    told = list(explain_ring(RingDocument(4, "ab", 16, even), 2))
-    assert "No node in this cluster holds more than its target share." in told
+    lines = list(explain_ring(RingDocument(4, "ab", 16, even), 2))
+    assert "No node in this cluster holds more than its target share." in lines
 
 
 def test_siblings_are_named_with_the_command_that_tells_their_story() -> None:
-    *_, told, more, way_out, _ = explain_siblings({"my cart": ["n1:3", "n2:1", "n3:1"]}, 4)
+    *_, description, more, resolve_hint, _ = explain_siblings(
+        {"my cart": ["n1:3", "n2:1", "n3:1"]}, 4
+    )
     assert more.startswith("4 other keys listed above")
-    assert "concurrent versions n1:3, n2:1 and n3:1" in told and "why 'my cart'" in told
-    assert "kvctl resolve KEY" in way_out
+    assert (
+        "concurrent versions n1:3, n2:1 and n3:1" in description and "why 'my cart'" in description
+    )
+    assert "kvctl resolve KEY" in resolve_hint
     assert list(explain_siblings({}, 0))[-1] == "No keys in this cluster have siblings."
 
 
@@ -162,7 +166,13 @@ PAIR = ComparisonRow(
         ("different", 2, 3, 0, "differ on 3 keys in 2 leaves; nothing was repaired."),
         ("different", 2, 3, 0, "90 bytes of hashes and keys"),
         ("repaired", 2, 1, 0, "differed on 1 key, but a concurrent repair"),
-        ("repaired", 2, 3, 1, "repaired 1. A concurrent repair had already fixed the rest."),
+        (
+            "repaired",
+            2,
+            3,
+            1,
+            "repaired 1. A concurrent repair had already fixed the remaining keys.",
+        ),
         ("repaired", 2, 3, 3, "repaired 3. n1 and n2 exchanged 90 bytes of hashes, keys and rec"),
     ],
 )
@@ -170,9 +180,9 @@ def test_a_pair_says_who_mended_what_differed(
     state: str, leaves: int, keys: int, repaired: int, expected: str
 ) -> None:
     differing = {"leaves_differing": leaves, "keys_differing": keys, "keys_repaired": repaired}
-    told = " ".join(explain_exchanges([replace(PAIR, state=state, **differing)]))
-    assert expected in told
-    assert told.endswith("99.1% less than a full copy (10,000 bytes).")
+    text = " ".join(explain_exchanges([replace(PAIR, state=state, **differing)]))
+    assert expected in text
+    assert text.endswith("99.1% less than a full copy (10,000 bytes).")
 
 
 @pytest.mark.parametrize(
@@ -189,8 +199,10 @@ def test_a_few_small_keys_that_cost_much_are_explained(
     keys: int, size_bytes: int, full_copy_bytes: int, explained: bool
 ) -> None:
     row = replace(PAIR, leaves_differing=keys, keys_differing=keys)
-    *_, told = explain_exchanges([replace(row, bytes=size_bytes, full_copy_bytes=full_copy_bytes)])
-    assert told.startswith("Finding one differing leaf takes") == explained
+    *_, last_line = explain_exchanges(
+        [replace(row, bytes=size_bytes, full_copy_bytes=full_copy_bytes)]
+    )
+    assert last_line.startswith("Finding one differing leaf takes") == explained
 
 
 @pytest.mark.parametrize(
@@ -198,7 +210,9 @@ def test_a_few_small_keys_that_cost_much_are_explained(
 )
 def test_a_place_in_a_data_center_is_taken_by_a_node_of_the_same(level: str, waits: str) -> None:
     config, _ = new_config("far", UpOptions(dc={"a": 3, "b": 3}, replicas=2, level=level))
-    told = list(explain_placement(initial_topology(config).ring, b"k", config.quorum, config.level))
-    steps = {line[0]: line for line in told}
+    lines = list(
+        explain_placement(initial_topology(config).ring, b"k", config.quorum, config.level)
+    )
+    steps = {line[0]: line for line in lines}
     assert waits in steps["5"]
     assert "the first fallback node in its data center takes its place" in steps["6"]

@@ -1,4 +1,4 @@
-"""Completion in the shell: commands, options, nodes and clusters."""
+"""Tests for shell completion of commands, options, nodes and clusters."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ pytestmark = pytest.mark.usefixtures("shop")
 
 @pytest.fixture
 def completed(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> Callable[[str], CommandResult]:
-    """kvctl, asked as bash asks at the end of a line."""
+    """A function that requests completions for the end of a line, as bash does."""
 
-    def ask(line: str) -> CommandResult:
+    def complete(line: str) -> CommandResult:
         monkeypatch.setenv("_KVCTL_COMPLETE", "complete_bash")
         monkeypatch.setenv("COMP_WORDS", line)
         monkeypatch.setenv("COMP_CWORD", str(len(line.split(" ")) - 1))
         return kvctl()
 
-    return ask
+    return complete
 
 
 @pytest.mark.parametrize("line", ["kvctl kill n", "kvctl status -c s"])
@@ -66,8 +66,8 @@ def test_whatever_is_wrong_the_prompt_is_left_alone(
 def test_the_shell_is_offered_what_fits(
     line: str, offered: list[str], completed: Callable[[str], CommandResult]
 ) -> None:
-    done = completed(line)
-    assert (done.code, done.text.split()) == (0, offered)
+    outcome = completed(line)
+    assert (outcome.code, outcome.text.split()) == (0, offered)
 
 
 @pytest.mark.skipif(shutil.which("bash") is None, reason="needs bash")
@@ -93,10 +93,10 @@ def test_bash_inserts_what_is_missing_and_a_blank_only_where_a_word_ends(
         'COMP_LINE=$1 COMP_POINT=${#1}\n_kvctl_completion "$2"\n'
         'for one in "${COMPREPLY[@]}"; do printf "%s%s" "$one" "$blank"; done\n'
     )
-    done = subprocess.run(
+    process = subprocess.run(
         ["bash", "-c", script, "bash", line, program], capture_output=True, text=True, check=True
     )
-    assert (done.stdout, done.stderr) == (inserted, "")
+    assert (process.stdout, process.stderr) == (inserted, "")
 
 
 def test_a_user_without_a_home_is_told_how_to_have_completion(
@@ -140,7 +140,7 @@ def test_there_is_a_script_for_each_shell_and_it_is_installed_once(
 def test_each_shell_is_answered_in_its_own_way(
     shell: str, typed: str, printed: str, code: int, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Also by the names that the scripts of earlier versions use."""
+    """Also check the environment variable that the scripts of earlier releases set."""
     monkeypatch.setenv("_KVCTL_COMPLETE", f"complete_{shell}")
     for name in ("_TYPER_COMPLETE_ARGS", "KVCTL_TYPED"):
         monkeypatch.setenv(name, typed)
@@ -154,13 +154,13 @@ FREE = {
     *("URL", "[HOST]:PORT", "POSITION", "VERSION", "LINK", "N", "Z", "DC=K,...", "NODE=X,..."),
     *("NODE=Z,...", "[NAME]", "CLAIM", "FILE", "DIR", "FIELD", "CHAR", "CHARSET"),
 }
-"""What no list can hold, by the name that stands for it in the help."""
+"""The metavars of parameters whose values cannot be enumerated."""
 
 
 def test_where_only_certain_words_fit_no_files_are_offered() -> None:
-    """The shell completes files wherever the command offers nothing."""
+    """Without a completer, the shell would offer file names."""
     for command in all_commands():
-        for one in command.parameters:
-            is_text = one.kind in (str, bytes, list[str], list[bytes], tuple[str, ...])
-            if is_text and one.metavar not in FREE and command.path != "node add":
-                assert one.completer, (command.path, one.name)
+        for parameter in command.parameters:
+            is_text = parameter.kind in (str, bytes, list[str], list[bytes], tuple[str, ...])
+            if is_text and parameter.metavar not in FREE and command.path != "node add":
+                assert parameter.completer, (command.path, parameter.name)

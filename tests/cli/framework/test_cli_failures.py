@@ -1,4 +1,4 @@
-"""A command that fails: one sentence, a hint, and its exit code."""
+"""Tests that a failing command prints a one-line error and a hint, and sets its exit code."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from tests.cli.fake_client import FakeClient
 
 
 def test_a_failure_is_told_with_its_exit_code_and_kind(kvctl: Command, store: FakeClient) -> None:
-    """Which ones each error has is told in `tests/unit/test_errors.py`."""
+    """The code and kind of each error class are tested in `tests/unit/test_errors.py`."""
     store.failures["k"] = IndeterminateError("nobody knows.")
     assert kvctl("put", "k", "v") == (4, b"", "error: nobody knows.\n")
     as_json = kvctl("-o", "jsonl", "put", "k", "v")
-    told = {"code": 4, "kind": "indeterminate", "message": "nobody knows.", "hint": ""}
-    assert (as_json.code, as_json.error) == (4, told)
+    expected = {"code": 4, "kind": "indeterminate", "message": "nobody knows.", "hint": ""}
+    assert (as_json.code, as_json.error) == (4, expected)
 
 
 def test_no_cluster_is_exit_code_5_with_a_hint(kvctl: Command) -> None:
-    told = "error: no cluster exists yet\nhint: run `kvctl up` to create one\n"
-    assert kvctl("get", "k") == (5, b"", told)
+    expected = "error: no cluster exists yet\nhint: run `kvctl up` to create one\n"
+    assert kvctl("get", "k") == (5, b"", expected)
     assert kvctl("get", "k", "-c", "shop", "-o", "json").error["kind"] == "no_such_cluster"
 
 
@@ -60,9 +60,9 @@ def test_an_unreachable_node_that_is_stopped_is_recognized_in_any_wording(
 def test_a_full_disk_behind_stdout_is_a_sentence() -> None:
     command = [sys.executable, "-m", "kvctl", "config", "explain", "r=1"]
     with Path("/dev/full").open("wb") as full:
-        done = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, check=False)
-    assert done.returncode == 74
-    assert done.stderr == b"error: cannot write to standard output: No space left on device\n"
+        process = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, check=False)
+    assert process.returncode == 74
+    assert process.stderr == b"error: cannot write to standard output: No space left on device\n"
 
 
 WHILE_A_STRING_IS_EVALUATED = """
@@ -87,7 +87,7 @@ def run():
     "run", [WHILE_A_STRING_IS_EVALUATED, IN_A_FINALIZER], ids=["string", "finalizer"]
 )
 def test_an_interrupt_ends_with_130_wherever_it_comes(run: str, tmp_path: Path) -> None:
-    """CPython would die of the signal after the first, and go on after the second."""
+    """By default, CPython dies of the signal in the first case and ignores it in the second."""
     (tmp_path / "interrupted.py").write_text(
         "import signal, time\n"
         "from kvctl import __main__\n"
@@ -96,10 +96,10 @@ def test_an_interrupt_ends_with_130_wherever_it_comes(run: str, tmp_path: Path) 
         "app.main = run\n"
         "__main__.main()\n"
     )
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-m", "interrupted"], cwd=tmp_path, capture_output=True, check=False
     )
-    assert (done.returncode, done.stderr) == (130, b"")
+    assert (process.returncode, process.stderr) == (130, b"")
 
 
 DEFECT = "error: internal error: RuntimeError: Boom\n"

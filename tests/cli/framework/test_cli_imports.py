@@ -1,4 +1,4 @@
-"""What a quick command loads: a get in a shell loop pays for every import."""
+"""Tests that quick commands import little, since a get in a shell loop pays for every import."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ print(json.dumps([code, sorted(sys.modules)]), file=sys.stderr)
 
 
 def modules_loaded_by(*arguments: str) -> tuple[int, set[str]]:
-    """Exit code and modules of a whole process that runs one command line."""
+    """Run a command line in a new process, and return its exit code and imported modules."""
     command = [sys.executable, "-c", PROBE, *arguments]
-    done = subprocess.run(command, capture_output=True, check=True, stdin=subprocess.DEVNULL)
-    code, modules = json.loads(done.stderr.splitlines()[-1])
+    process = subprocess.run(command, capture_output=True, check=True, stdin=subprocess.DEVNULL)
+    code, modules = json.loads(process.stderr.splitlines()[-1])
     return code, set(modules)
 
 
@@ -35,13 +35,13 @@ def modules_loaded_by(*arguments: str) -> tuple[int, set[str]]:
 )
 def test_a_data_command_loads_nothing_it_does_not_need(arguments: tuple[str, ...]) -> None:
     code, modules = modules_loaded_by(*arguments)
-    assert code == 5, "there is no cluster"
+    assert code == 5, "no cluster should exist"
     assert "kvctl.client" in modules, "the probe must get as far as the client"
     assert "kvctl.cli.render.trace" not in modules
     roots = {module.split(".")[0] for module in modules}
     assert roots.isdisjoint({*HEAVY, "pydantic"})
     loaded = {entry.module for entry in COMMANDS.values()} & modules
-    assert loaded == {COMMANDS[arguments[0]].module}, "other commands are none of its business"
+    assert loaded == {COMMANDS[arguments[0]].module}, "other commands must not be imported"
 
 
 @pytest.mark.parametrize("arguments", [("--help",), ("get", "--help")], ids=lambda a: a[0])

@@ -1,4 +1,4 @@
-"""Every command that is shown exists, and pasted into a shell it does what was said."""
+"""Tests that every command in messages and help exists, and works when pasted into a shell."""
 
 from __future__ import annotations
 
@@ -26,10 +26,12 @@ BASH = shutil.which("bash")
 
 def test_every_shown_command_exists_with_its_options_and_arguments() -> None:
     shown = list(shown_commands("kvctl", "node"))
-    names = {one.words[0] for one in shown if one.words}
-    assert names >= set(COMMANDS) - CLUSTERLESS_COMMANDS, "the search finds nothing any more"
-    problems = [(one, one.problem) for one in shown]
-    assert [f"{one.source}: {why}: {one.text!r}" for one, why in problems if why] == []
+    names = {command.words[0] for command in shown if command.words}
+    assert names >= set(COMMANDS) - CLUSTERLESS_COMMANDS, "the search missed some commands"
+    problems = [(command, command.problem) for command in shown]
+    assert [
+        f"{command.source}: {problem}: {command.text!r}" for command, problem in problems if problem
+    ] == []
 
 
 @pytest.mark.parametrize(
@@ -67,15 +69,15 @@ def test_only_a_command_to_run_needs_its_arguments(text: str, problems: list[str
 
 
 def pasted(line: str) -> list[str]:
-    """What a shell calls kvctl with."""
+    """Return the arguments that bash would pass to kvctl for this line."""
     assert BASH is not None
     script = f'kvctl() {{ printf "%s\\0" "$@"; }}\n{line}'
-    done = subprocess.run([BASH, "-c", script], capture_output=True, check=True)
-    assert done.stderr == b""
-    return done.stdout.decode().split("\0")[:-1]
+    process = subprocess.run([BASH, "-c", script], capture_output=True, check=True)
+    assert process.stderr == b""
+    return process.stdout.decode().split("\0")[:-1]
 
 
-@pytest.mark.skipif(BASH is None, reason="no bash here to paste into")
+@pytest.mark.skipif(BASH is None, reason="needs bash")
 @pytest.mark.parametrize("cluster", [(), ("-c", "shop")], ids=["one", "named"])
 @pytest.mark.parametrize("key", HOSTILE_KEYS, ids=ascii)
 def test_a_hint_about_any_key_pasted_does_what_it_says(
@@ -94,7 +96,7 @@ def test_a_hint_about_any_key_pasted_does_what_it_says(
         assert store.connected["cluster"] == (cluster[1] if cluster else None)
         assert store.of("get")[-1][0] == key
         if command[0] == "put":
-            assert again.code == 6, "it shows the versions, and chooses none"
+            assert again.code == 6, "the hint should list the siblings without resolving them"
         else:
             assert again.code == 0
             assert store.get(key).value == b"a"

@@ -1,4 +1,4 @@
-"""What is stored is shown, and drives no terminal; what goes to a pipe goes as it is."""
+"""Tests that stored data is escaped on a terminal and passed through unchanged to a pipe."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ LARGE = 1_000_000
 def test_quiet_leaves_out_what_a_command_did_at_a_terminal_only(
     kvctl: Command, shop: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A script reads it in a pipe."""
+    """Scripts rely on the piped result."""
     healed = Healed((LinkFault(id="f1", kind="link", links=()),), ())
     monkeypatch.setattr(Cluster, "kill", lambda *_, **__: ("n1",))
     monkeypatch.setattr(Network, "heal", lambda *_: healed)
@@ -85,8 +85,8 @@ def test_titles_columns_and_cells_are_text(capsys: pytest.CaptureFixture[str]) -
 def test_logs_and_events_drive_no_terminal(kvctl: Command, shop: ClusterDirectory) -> None:
     directory = shop.node("n1")
     directory.mkdir(parents=True)
-    place = {"at": 1, "node": ESCAPES, "generation": 1, "seq": 1, "clock": {}}
-    event = {**place, "kind": "x\u202e", "\x1b[2J": [ESCAPES]}
+    envelope = {"at": 1, "node": ESCAPES, "generation": 1, "seq": 1, "clock": {}}
+    event = {**envelope, "kind": "x\u202e", "\x1b[2J": [ESCAPES]}
     (directory / "events.jsonl").write_text(json.dumps(event, ensure_ascii=False) + "\n")
     (directory / "node.log").write_text(f"2026-01-01T00:00:01.000Z \u202e{ESCAPES}\n")
     for name in ("events", "logs"):
@@ -123,9 +123,9 @@ def test_a_list_on_a_terminal_shortens_large_values_and_says_how_to_see_them(
 ) -> None:
     store.objects = {"k": stored(b"a" * LARGE, "\u00fc".encode() * LARGE)}
     store.objects["one"] = stored(b"c" * LARGE)
-    shown = kvctl(*line.split(), terminal=True)
-    assert len(shown.text) < 4000
-    assert "truncated; use -o jsonl or a pipe to get the full output\n" in shown.stderr
+    outcome = kvctl(*line.split(), terminal=True)
+    assert len(outcome.text) < 4000
+    assert "truncated; use -o jsonl or a pipe to get the full output\n" in outcome.stderr
     assert len(kvctl(*line.split(), "-o", "json", terminal=True).text) > LARGE
 
 
@@ -138,9 +138,9 @@ def test_a_conflict_goes_whole_into_a_pipe(kvctl: Command, store: FakeClient) ->
 def test_a_shortened_value_holds_whole_characters(
     letter: str, kvctl: Command, store: FakeClient
 ) -> None:
-    for more, end in ((1, "...("), (0, "kn1:2")):
-        store.objects = {"k": stored(letter.encode() * (VALUE_PREVIEW_CHARS + more), b"b")}
-        cells = "".join(kvctl("conflicts", terminal=True).text.split())  # a long cell is folded
+    for extra, end in ((1, "...("), (0, "kn1:2")):
+        store.objects = {"k": stored(letter.encode() * (VALUE_PREVIEW_CHARS + extra), b"b")}
+        cells = "".join(kvctl("conflicts", terminal=True).text.split())  # Long cells wrap.
         assert f"n1:1{letter * VALUE_PREVIEW_CHARS}{end}" in cells
 
 
@@ -150,6 +150,6 @@ def test_what_resolve_replaces_is_shortened_where_it_is_read(
 ) -> None:
     store.objects = {"k": stored(b"a" * LARGE, b"b")}
     monkeypatch.setattr("tests.cli.cli_run._Stream.isatty", lambda _: is_terminal)
-    said = kvctl("resolve", "k", "--pick", "n1:2").stderr
-    assert said.startswith("replacing n1:1=aaaa")
-    assert (len(said) > LARGE) is not is_terminal
+    stderr = kvctl("resolve", "k", "--pick", "n1:2").stderr
+    assert stderr.startswith("replacing n1:1=aaaa")
+    assert (len(stderr) > LARGE) is not is_terminal

@@ -1,4 +1,4 @@
-"""The form of the command line itself: options, help, errors, exit codes."""
+"""Tests for command-line syntax: options, help, usage errors and suggestions."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ def test_every_command_explains_itself_and_each_of_its_options(kvctl: Command) -
         outcome = kvctl(*command.path.split(), "--help")
         assert outcome.code == 0 and f"Usage: kvctl {command.path}" in outcome.text
         assert "<class" not in outcome.text, "a required option has no default to show"
-        assert [one.name for one in command.parameters if not one.help] == []
-        for one in set(command.parameters) - set(group_parameters(GlobalOptions)):
-            assert not one.flags or ", ".join(one.flags) in outcome.text
-    summaries = {one.path: one.summary for one in found if " " not in one.path}
+        assert [parameter.name for parameter in command.parameters if not parameter.help] == []
+        for parameter in set(command.parameters) - set(group_parameters(GlobalOptions)):
+            assert not parameter.flags or ", ".join(parameter.flags) in outcome.text
+    summaries = {entry.path: entry.summary for entry in found if " " not in entry.path}
     assert summaries == {
         name: entry.summary for name, entry in COMMANDS.items() if not entry.is_group
     }
@@ -61,7 +61,7 @@ def test_diagram_formats_are_listed_only_where_they_apply(kvctl: Command) -> Non
 @pytest.mark.parametrize("name", ["get", "put", "del", "up", "check"])
 def test_the_help_explains_each_quorum_mode_by_name(name: str, kvctl: Command) -> None:
     text = " ".join(kvctl(name, "--help").text.split())
-    assert re.search(r"sloppy[^:.]*: fallback nodes [^.]*\. `?strict`?: only primary", text)
+    assert re.search(r"`sloppy`[^.]* counts fallback nodes [^.]*`strict` counts only primary", text)
 
 
 def test_help_lists_every_command_with_its_summary(kvctl: Command) -> None:
@@ -70,7 +70,7 @@ def test_help_lists_every_command_with_its_summary(kvctl: Command) -> None:
     for name, entry in COMMANDS.items():
         assert re.search(rf"^  {name} +{re.escape(entry.summary)}$", outcome.text, re.M), name
     assert kvctl("help", "node").text == kvctl("node", "--help").text
-    assert "run.lab" in kvctl("lab", "--help").text, "the examples of the usual command"
+    assert "run.lab" in kvctl("lab", "--help").text, "the default command's examples"
 
 
 @pytest.mark.parametrize("line", [(), ("config",), ("-o", "json", "node")])
@@ -188,15 +188,15 @@ def test_what_is_mistaken_for_something_else_leads_to_the_right_command(
     for name in ("people.csv", "backup.json"):
         (tmp_path / name).write_text("id,name\n")
     make_cluster()
-    for word, place in {"FILE": tmp_path / "people.csv", "DIR": tmp_path}.items():
-        line, hint = line.replace(word, str(place)), hint.replace(word, str(place))
+    for placeholder, path in {"FILE": tmp_path / "people.csv", "DIR": tmp_path}.items():
+        line, hint = line.replace(placeholder, str(path)), hint.replace(placeholder, str(path))
     outcome = kvctl(*line.split())
     assert outcome.code == 2
     assert outcome.stderr.splitlines()[1] == f"hint: {hint}"
 
 
 def test_every_command_that_is_suggested_for_a_habit_exists() -> None:
-    cells = {here for _, here in equivalents()}
+    cells = {equivalent for _, equivalent in equivalents()}
     suggested = [cell.strip("`").split() for cell in cells if re.fullmatch("`[a-z][^`]*`", cell)]
     suggested += [words for cell in cells for words in command_words(cell)]
     assert len(suggested) > 50
@@ -238,15 +238,15 @@ def test_a_suggestion_is_given_only_when_it_is_plausible(
     ("wrong", "hint"),
     [
         ("statsu", "did you mean `status`?"),
-        ("strat", "did you mean `start`?"),  # a slip of the finger may change something
+        ("strat", "did you mean `start`?"),  # A typo may suggest a mutating command.
         ("pput", "did you mean `put`?"),
-        ("stat", "did you mean `status`?"),  # and not start
-        ("heap", "did you mean `help`?"),  # and not heal
-        ("top", "did you mean `status --watch`?"),  # and not stop
-        ("partitions", "did you mean `ring`?"),  # and not partition
+        ("stat", "did you mean `status`?"),  # Not `start`.
+        ("heap", "did you mean `help`?"),  # Not `heal`.
+        ("top", "did you mean `status --watch`?"),  # Not `stop`.
+        ("partitions", "did you mean `ring`?"),  # Not `partition`.
         ("partion", "did you mean `partition`?"),
         ("show", NO_SUGGESTION),
-        ("write", "did you mean `put`?"),  # and not wait
+        ("write", "did you mean `put`?"),  # Not `wait`.
     ],
 )
 def test_a_suggestion_never_leads_from_reading_to_changing(wrong: str, hint: str) -> None:
@@ -254,8 +254,8 @@ def test_a_suggestion_never_leads_from_reading_to_changing(wrong: str, hint: str
 
 
 def test_help_knows_topics_before_commands_then_words_and_commands(kvctl: Command) -> None:
-    for asked, told in {
-        "events": "| `hint_stored` |",  # errors point there
+    for query, expected in {
+        "events": "| `hint_stored` |",  # Error hints refer to this topic.
         "config explain": "Usage: kvctl config explain",
         "rm": "Usage: kvctl del",
         "merkle tree": "$ kvctl ",
@@ -264,7 +264,7 @@ def test_help_knows_topics_before_commands_then_words_and_commands(kvctl: Comman
         "3": "code 3**: Unavailable: the request failed",
         "vector clock": "**vector clock** (also: version vector",
     }.items():
-        assert told in kvctl("help", *asked.split()).text, asked
+        assert expected in kvctl("help", *query.split()).text, query
     assert "did you mean `kvctl help exit-codes`?" in kvctl("help", "exit").stderr
     assert kvctl("help", "99").code == kvctl("help", "moon").code == 2
     assert "kvctl help keys" in kvctl("help", "context", "-o", "json").document["text"]
@@ -272,12 +272,12 @@ def test_help_knows_topics_before_commands_then_words_and_commands(kvctl: Comman
 
 
 def test_words_of_other_tools_that_mean_the_same_work(kvctl: Command, store: FakeClient) -> None:
-    for word in ("rm", "delete"):
+    for alias in ("rm", "delete"):
         store.put("k", "v")
-        assert kvctl(word, "k").code == 0
+        assert kvctl(alias, "k").code == 0
         assert not store.get("k").found
     assert kvctl("list").code == 0
-    assert kvctl("health").code == 5  # there is no cluster
+    assert kvctl("health").code == 5  # No cluster exists.
     assert all(words[0] in COMMANDS for words in ALIASES.values())
     assert not ALIASES.keys() & COMMANDS.keys()
 

@@ -1,4 +1,4 @@
-"""How words are read: bytes that are no UTF-8, thousands of digits, nothing at all."""
+"""Tests for argument parsing, including invalid UTF-8, huge numbers and empty strings."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
 
 NOT_UTF_8 = "\udcff"
-"""The byte 0xff, as Python hands it over."""
+"""The byte 0xff as it appears in `sys.argv`."""
 DIGITS = "9" * 5000
 
 
@@ -35,7 +35,7 @@ DIGITS = "9" * 5000
         (int, ["7"], 7),
         (Path, ["a/b"], Path("a/b")),
         (bytes, [f"a{NOT_UTF_8}"], b"a\xff"),
-        (Literal["a", "b"], ["a", "b"], "b"),  # the later one wins
+        (Literal["a", "b"], ["a", "b"], "b"),  # The last value wins.
         (Seconds, ["200ms"], 0.2),
         (Seconds, ["5"], 5.0),
         (Seconds, ["1.5s"], 1.5),
@@ -82,16 +82,16 @@ def test_a_formatted_duration_parses_to_itself(seconds: int) -> None:
 
 
 def test_no_parameter_takes_an_empty_text_unless_that_means_something() -> None:
-    """It is what a shell variable leaves that is not set."""
-    refused = 0
-    for one in (one for command in all_commands() for one in command.parameters):
-        if one.kind is bool or one.name in MAY_BE_EMPTY:
-            one.parse([""])
+    """An empty argument usually comes from an unset shell variable."""
+    rejected = 0
+    for parameter in (parameter for command in all_commands() for parameter in command.parameters):
+        if parameter.kind is bool or parameter.name in MAY_BE_EMPTY:
+            parameter.parse([""])
             continue
         with pytest.raises(InvalidRequestError, match="must not be empty"):
-            one.parse([""])
-        refused += 1
-    assert refused > 200
+            parameter.parse([""])
+        rejected += 1
+    assert rejected > 200
 
 
 @pytest.mark.parametrize(
@@ -112,7 +112,7 @@ def test_an_empty_argument_is_named(line: tuple[str, ...], named: str, kvctl: Co
 
 @pytest.fixture
 def stopped(shop: object, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """A cluster that does not run and cannot be started, for a user who has nothing."""
+    """Provide a stopped cluster that cannot start, and an empty home directory."""
 
     spawn = Mock(side_effect=NodeStartError("nothing is started here."))
     monkeypatch.setattr("kvctl.cluster.processes.spawn.spawn_detached", spawn)
@@ -122,27 +122,31 @@ def stopped(shop: object, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> No
 
 
 def every_place() -> Iterator[tuple[str, ...]]:
-    """The words that come before each argument and option of each command; global ones once."""
+    """Yield the command-line prefix for every argument and option. Global options appear once."""
     for command in all_commands():
         path, parameters = command.path.split(), command.parameters
-        required = [one for one in parameters if not one.flags and one.default is Signature.empty]
+        required = [
+            parameter
+            for parameter in parameters
+            if not parameter.flags and parameter.default is Signature.empty
+        ]
         for count in range(len(required) + 1):
             yield (*path, *["n1"] * count)
-        for one in parameters:
-            is_new = one.name not in GlobalOptions.__struct_fields__ or path == ["status"]
-            if one.flags and one.kind is not bool and is_new:
-                yield (*path, *["n1"] * len(required), one.flags[-1])
+        for parameter in parameters:
+            is_new = parameter.name not in GlobalOptions.__struct_fields__ or path == ["status"]
+            if parameter.flags and parameter.kind is not bool and is_new:
+                yield (*path, *["n1"] * len(required), parameter.flags[-1])
 
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("stopped")
 def test_no_argument_is_ever_a_defect(kvctl: Command) -> None:
-    for before in every_place():
+    for prefix in every_place():
         outcome = kvctl(
-            *before, f"{NOT_UTF_8}\x1b[2J\n", "--timeout", "50ms", "-o", "json", stdin=b""
+            *prefix, f"{NOT_UTF_8}\x1b[2J\n", "--timeout", "50ms", "-o", "json", stdin=b""
         )
-        assert "internal error" not in outcome.stderr, before
-        assert outcome.text == "" or outcome.lines, before
+        assert "internal error" not in outcome.stderr, prefix
+        assert outcome.text == "" or outcome.lines, prefix
 
 
 @pytest.mark.parametrize(
@@ -199,7 +203,7 @@ def test_a_home_whose_name_is_no_text_is_refused_before_anything_is_made(
     assert not home.exists()
 
 
-# ------------------------------------------------------------------ values as lines of text
+# ------------------------------------------------------------ Escaping values
 
 
 @given(st.binary())
@@ -210,14 +214,14 @@ def test_a_value_on_a_line_can_be_read_back_and_breaks_nothing(value: bytes) -> 
         mark = match[1]
         return bytes.fromhex(mark[1:].decode()) if mark.startswith(b"x") else letters[mark]
 
-    shown = escape_line(value)
-    assert not any(ord(c) < 0x20 or 0x7F <= ord(c) < 0xA0 for c in shown)
-    assert re.sub(rb"\\(x[0-9a-f]{2}|[tnr\\])", unescape, shown.encode("utf-8")) == value
+    escaped = escape_line(value)
+    assert not any(ord(c) < 0x20 or 0x7F <= ord(c) < 0xA0 for c in escaped)
+    assert re.sub(rb"\\(x[0-9a-f]{2}|[tnr\\])", unescape, escaped.encode("utf-8")) == value
 
 
 def test_ordinary_text_stays_and_controls_are_shown_as_in_messages() -> None:
     assert escape_line("grüße, 世界 🙂".encode()) == "grüße, 世界 🙂"
     controls = [chr(code) for code in (*range(0x20), *range(0x7F, 0xA0))]
-    assert [escape_line(one.encode()) for one in controls] == [
-        escape_unprintable(one) for one in controls
+    assert [escape_line(char.encode()) for char in controls] == [
+        escape_unprintable(char) for char in controls
     ]
