@@ -1,4 +1,4 @@
-"""The command line as a process of its own."""
+"""A helper that runs the CLI in a subprocess."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ from typing import Any
 
 
 def start_kvctl(home: Path, *arguments: str, **options: Any) -> subprocess.Popen[str]:
-    """It keeps all in this home, temporary clusters too. `options` are those of `Popen`."""
+    """Start kvctl with all files, including temporary clusters, under `home`.
+
+    `options` are passed to `Popen`.
+    """
     environment = {**os.environ, "KVCTL_HOME": str(home), "TMPDIR": str(home)}
     for name in ("KVCTL_CLUSTER", "NO_COLOR"):
         environment.pop(name, None)

@@ -1,4 +1,4 @@
-"""Real processes."""
+"""Fixtures for tests that use real node processes."""
 
 from __future__ import annotations
 
@@ -14,24 +14,25 @@ DEADLINE_S = 60.0
 
 @pytest.fixture(scope="module")
 def two_nodes() -> Iterator[Cluster]:
-    """As `three_nodes`, where a node needs only one beside it. Each request needs both."""
+    """Like `three_nodes`, for tests that need only one peer. Every request needs both nodes."""
     with Cluster(nodes=2) as cluster:
         yield cluster
 
 
 @pytest.fixture
 def eventually() -> Callable[[Callable[[], object]], None]:
-    """Waits for a condition, with a deadline: `eventually(lambda: state() == "up")`.
+    """A function that polls until a condition holds: `eventually(lambda: state() == "up")`.
 
-    A look at all processes takes long: most of the time is left to those that are waited for.
+    Scanning all processes is slow, so it sleeps three times as long as each poll took. That leaves
+    most of the CPU to the processes under test.
     """
 
     def wait(condition: Callable[[], object]) -> None:
         deadline_s = time.monotonic() + DEADLINE_S
-        began_s = time.monotonic()
+        poll_started_s = time.monotonic()
         while not condition():
-            assert time.monotonic() < deadline_s, "the condition did not come true in time"
-            time.sleep(max(0.02, 3 * (time.monotonic() - began_s)))
-            began_s = time.monotonic()
+            assert time.monotonic() < deadline_s, "the condition was not met in time"
+            time.sleep(max(0.02, 3 * (time.monotonic() - poll_started_s)))
+            poll_started_s = time.monotonic()
 
     return wait

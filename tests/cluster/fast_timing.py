@@ -1,4 +1,4 @@
-"""Configurations of clusters that notice things four times as fast, and move few partitions."""
+"""Cluster configurations with four times faster timing and few token ranges."""
 
 from __future__ import annotations
 
@@ -10,6 +10,6 @@ from kvctl_node.config import ClusterConfig
 
 
 def quick(options: UpOptions) -> ClusterConfig:
-    """What `kvctl up` makes of the options, with short intervals and 64 partitions."""
+    """Return the configuration that `kvctl up` would use, with short intervals and 64 ranges."""
     config, _ = new_config("", options)
     return replace(config, timing=fast_timing(config.timing), partitions=64)

@@ -1,14 +1,14 @@
-"""Real nodes of Apache Cassandra, for tests and by hand.
+"""Real Apache Cassandra nodes, for tests and manual experiments.
 
-    python -m tests.cluster.check.cassandra_nodes --install     Maven brings the server, once
-    python -m tests.cluster.check.cassandra_nodes --nodes 3     start three, print their URL
+    python -m tests.cluster.check.cassandra_nodes --install     download Cassandra with Maven
+    python -m tests.cluster.check.cassandra_nodes --nodes 3     start three nodes, print the URL
 
-They need Java 17. Each has an address of its own, 127.0.0.1 and up, and all have the same ports.
-They end with Ctrl-C, or when the standard input is closed.
+The nodes need Java 17. Each has its own address, starting at 127.0.0.1, and all use the same ports.
+They stop on Ctrl-C or when standard input is closed.
 
-The options for Java are those of the server's own `conf/jvm17-server.options`, without what makes
-large heaps quick. Nodes of tests start sooner, since Java translates them less carefully and they
-leave out what no client sees: that is not for measuring (`quick`).
+The JVM options come from Cassandra's `conf/jvm17-server.options`, without the tuning for large
+heaps. Tests use `quick` mode, which starts faster by limiting JIT compilation and disabling
+features that clients cannot observe. Do not use that mode for benchmarks.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from tests.cluster.check.external_stores import free_ports, listens, servers_in,
 JARS = Path(
     os.environ.get("KVCTL_TEST_CASSANDRA") or user_cache_path("kvctl-tests") / "cassandra-5.0.9"
 )
-"""Where Maven puts the server, and tests look for it."""
+"""The directory where Maven installs Cassandra and where tests look for it."""
 OPENED = """
 java.base/java.io java.base/java.lang java.base/java.lang.module java.base/java.lang.reflect
 java.base/java.math java.base/java.nio java.base/java.util java.base/java.util.concurrent
@@ -55,27 +55,25 @@ LOG = """
 
 
 def why_none() -> str:
-    """Why no node can start here; "" if one can."""
+    """Return why Cassandra cannot run on this host, or "" if it can."""
     if not shutil.which("java"):
-        return "there is no Java here"
+        return "Java is not installed"
     if not any(JARS.glob("cassandra-all-*.jar")):
-        return (
-            "there is no Cassandra here (python -m tests.cluster.check.cassandra_nodes --install)"
-        )
+        return "Cassandra is missing; run `python -m tests.cluster.check.cassandra_nodes --install`"
     return ""
 
 
 def install() -> None:
-    """Have Maven bring the server and all that it needs, unless it is there."""
+    """Download Cassandra and its dependencies with Maven, unless they are already installed."""
     if JARS.exists():
         return
-    definition = Path(__file__).with_name("cassandra_jars.xml")
+    pom = Path(__file__).with_name("cassandra_jars.xml")
     JARS.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=JARS.parent) as place:
-        whole = Path(place) / "jars"
-        goal = f"dependency:copy-dependencies -DoutputDirectory={whole} -DincludeScope=runtime"
-        subprocess.run(["mvn", "-q", "-B", "-f", str(definition), *goal.split()], check=True)
-        whole.rename(JARS)
+    with tempfile.TemporaryDirectory(dir=JARS.parent) as staging:
+        jars = Path(staging) / "jars"
+        goal = f"dependency:copy-dependencies -DoutputDirectory={jars} -DincludeScope=runtime"
+        subprocess.run(["mvn", "-q", "-B", "-f", str(pom), *goal.split()], check=True)
+        jars.rename(JARS)
 
 
 @contextmanager
@@ -88,10 +86,10 @@ def cassandra_cluster(
     quick: bool = True,
     settings: Mapping[str, object] = {},
 ) -> Iterator[str]:
-    """Its URL for `--target`. `settings`: more lines of `cassandra.yaml`."""
+    """Run a cluster and yield its `--target` URL. `settings` adds to `cassandra.yaml`."""
     hosts = [f"127.0.0.{number + 1}" for number in range(nodes)]
-    storage_port, free = free_ports(2)
-    port = port or free
+    storage_port, free_port = free_ports(2)
+    port = port or free_port
     directory.mkdir(parents=True)
     log = directory / "logback.xml"
     log.write_text(LOG)
@@ -113,9 +111,9 @@ def cassandra_cluster(
         commands.append([*_java(heap_mb, quick=quick), *_where(config, log), DAEMON])
 
     def are_up() -> bool:
-        for said, java in servers.items():
+        for log_path, java in servers.items():
             code = java.poll()
-            assert code is None, f"Java has ended with {code}:\n{said.read_text()[-2000:]}"
+            assert code is None, f"Java exited with code {code}:\n{log_path.read_text()[-2000:]}"
         return all(listens(host, port) for host in hosts)
 
     with servers_in(directory, commands) as servers:
@@ -124,7 +122,7 @@ def cassandra_cluster(
 
 
 START_TIMEOUT_S = 600.0
-"""A node needs ten seconds of processor time to start, which others may want, too."""
+"""A node needs about ten seconds of CPU time to start, which takes far longer on a busy host."""
 DAEMON = "org.apache.cassandra.service.CassandraDaemon"
 USUAL = {
     "cluster_name": "test",
@@ -136,8 +134,9 @@ USUAL = {
     "commitlog_sync_period": "10000ms",
     "hints_flush_period": "500ms",
 }
-"""An acknowledged write is in the log, and the system writes that to the disk: so a killed process
-loses nothing, as with kvctl's durability `os`."""
+"""Acknowledged writes are in the commit log, and the operating system flushes it. A killed process
+therefore loses nothing, as with kvctl's `os` durability.
+"""
 QUICK = (
     "-XX:TieredStopAtLevel=1",
     "-XX:+UseSerialGC",
@@ -149,7 +148,7 @@ QUICK = (
     "-Dcassandra.test.flush_local_schema_changes=false",
     "-Dcassandra.auth_bcrypt_gensalt_log2_rounds=4",
 )
-"""No figures for JMX, no table written for each change of the schema, a cheap hash of passwords."""
+"""JVM options that disable JMX metrics and schema flushes, and use cheap password hashes."""
 
 
 def _java(heap_mb: int, *, quick: bool) -> list[str]:
@@ -182,22 +181,26 @@ def _where(config: Path, log: Path) -> list[str]:
 
 
 def main() -> None:
-    """Start nodes for somebody who tries something by hand."""
-    options = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
-    options.add_argument("--install", action="store_true", help="have Maven bring the server")
-    options.add_argument("--nodes", type=int, default=1)
-    options.add_argument("--port", type=int, default=9042)
-    options.add_argument("--heap", type=int, default=256, help="megabytes for each node")
-    options.add_argument("--quick", action="store_true", help="start sooner, work slower")
-    given = options.parse_args()
-    if given.install:
+    """Install Cassandra, or run nodes for manual experiments."""
+    parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
+    parser.add_argument("--install", action="store_true", help="Download Cassandra with Maven.")
+    parser.add_argument("--nodes", type=int, default=1)
+    parser.add_argument("--port", type=int, default=9042)
+    parser.add_argument("--heap", type=int, default=256, help="Heap size per node in megabytes.")
+    parser.add_argument("--quick", action="store_true", help="Start faster but run slower.")
+    arguments = parser.parse_args()
+    if arguments.install:
         install()
         return
     if why_none():
         sys.exit(why_none())
-    place = Path(tempfile.mkdtemp(prefix="cassandra-")) / "nodes"
+    directory = Path(tempfile.mkdtemp(prefix="cassandra-")) / "nodes"
     nodes = cassandra_cluster(
-        place, given.nodes, port=given.port, heap_mb=given.heap, quick=given.quick
+        directory,
+        arguments.nodes,
+        port=arguments.port,
+        heap_mb=arguments.heap,
+        quick=arguments.quick,
     )
     with nodes as url:
         print(url, flush=True)

@@ -1,4 +1,4 @@
-"""Clusters of etcd and Redis for tests: real servers on free ports, ended with the test."""
+"""Real etcd and Redis servers for tests, which run on free ports and stop with the test."""
 
 from __future__ import annotations
 
@@ -21,14 +21,17 @@ START_TIMEOUT_S = 30.0
 def servers_in(
     directory: Path, commands: Sequence[Sequence[str]]
 ) -> Iterator[dict[Path, subprocess.Popen[bytes]]]:
-    """Processes that work in a directory, by their log; whoever works there at the end is ended."""
+    """Run each command in its own subdirectory, and yield the processes by log path.
+
+    On exit, kill every process whose working directory is under `directory`.
+    """
     servers = {}
     for number, command in enumerate(commands):
-        place = directory / f"server{number}"
-        place.mkdir(parents=True)
-        with (place / "log").open("wb") as log:
-            servers[place / "log"] = subprocess.Popen(
-                command, cwd=place, stdout=log, stderr=log, start_new_session=True
+        server_dir = directory / f"server{number}"
+        server_dir.mkdir(parents=True)
+        with (server_dir / "log").open("wb") as log:
+            servers[server_dir / "log"] = subprocess.Popen(
+                command, cwd=server_dir, stdout=log, stderr=log, start_new_session=True
             )
     try:
         yield servers
@@ -39,22 +42,25 @@ def servers_in(
 
 
 def working_in(directory: Path) -> Iterator[psutil.Process]:
-    """Who works there. Servers that a fault started again are no children of ours."""
+    """Yield the processes whose working directory is under `directory`.
+
+    Servers that a fault restarted are not children of the test process.
+    """
     for process in psutil.process_iter(["cwd"]):
         if (process.info["cwd"] or "").startswith(str(directory)):
             yield process
 
 
 def wait_until(condition: Callable[[], bool], timeout_s: float = START_TIMEOUT_S) -> None:
-    """With a deadline."""
-    give_up_s = time.monotonic() + timeout_s
+    """Poll a condition until it holds, and fail on timeout."""
+    deadline_s = time.monotonic() + timeout_s
     while not condition():
-        assert time.monotonic() < give_up_s, "the servers did not come up"
+        assert time.monotonic() < deadline_s, "the servers did not come up"
         time.sleep(0.05)
 
 
 def listens(host: str, port: int) -> bool:
-    """Whether somebody takes connections there."""
+    """Return True if the port accepts TCP connections."""
     try:
         socket.create_connection((host, port)).close()
     except OSError:
@@ -64,7 +70,7 @@ def listens(host: str, port: int) -> bool:
 
 @contextmanager
 def redis_server(directory: Path, options: str = "") -> Iterator[str]:
-    """The URL of a single server."""
+    """Run a single Redis server and yield its URL."""
     [port] = free_ports(1)
     command = f"redis-server --port {port} --bind 127.0.0.1 {options} --save"
     with servers_in(directory, [command.split()]):
@@ -74,10 +80,10 @@ def redis_server(directory: Path, options: str = "") -> Iterator[str]:
 
 @contextmanager
 def etcd_cluster(directory: Path, members: int = 3) -> Iterator[str]:
-    """Its URL for `--target`."""
+    """Run an etcd cluster and yield its `--target` URL."""
     ports = free_ports(2 * members)
     clients, peers = ports[:members], ports[members:]
-    everybody = ",".join(f"m{n}=http://127.0.0.1:{port}" for n, port in enumerate(peers))
+    initial_cluster = ",".join(f"m{n}=http://127.0.0.1:{port}" for n, port in enumerate(peers))
     commands = [
         [
             "etcd",
@@ -87,7 +93,7 @@ def etcd_cluster(directory: Path, members: int = 3) -> Iterator[str]:
             f"--advertise-client-urls=http://127.0.0.1:{client}",
             f"--listen-peer-urls=http://127.0.0.1:{peer}",
             f"--initial-advertise-peer-urls=http://127.0.0.1:{peer}",
-            f"--initial-cluster={everybody}",
+            f"--initial-cluster={initial_cluster}",
         ]
         for number, (client, peer) in enumerate(zip(clients, peers, strict=True))
     ]
@@ -111,9 +117,10 @@ def etcd_cluster(directory: Path, members: int = 3) -> Iterator[str]:
 
 @contextmanager
 def redis_cluster(directory: Path, masters: int = 3) -> Iterator[str]:
-    """Its URL for `--target`; a master is replaced half a second after it was seen last.
+    """Run a Redis Cluster with a 500 ms failover timeout, and yield its `--target` URL.
 
-    The first servers, by port, are the masters, and the others follow them in the same order.
+    In port order, the first servers are the masters, and the rest are their replicas in the same
+    order.
     """
     ports = free_ports(4 * masters)
     clients, buses = sorted(ports[: 2 * masters]), ports[2 * masters :]
@@ -130,23 +137,23 @@ def redis_cluster(directory: Path, masters: int = 3) -> Iterator[str]:
 
 
 def _join(ports: Sequence[int], buses: Sequence[int]) -> None:
-    """Make one cluster of servers that know nobody yet."""
+    """Join new, unconnected servers into one cluster."""
     from redis import Redis
     from redis.exceptions import RedisError
 
     servers = [Redis(port=port) for port in ports]
     masters, replicas = servers[: len(servers) // 2], servers[len(servers) // 2 :]
 
-    def answers(server: Redis) -> bool:
+    def responds(server: Redis) -> bool:
         try:
             return bool(server.ping())
         except RedisError:
             return False
 
-    def knows_all(server: Redis) -> bool:
+    def knows_all_nodes(server: Redis) -> bool:
         return int(server.cluster("INFO")["cluster_known_nodes"]) == len(servers)
 
-    wait_until(lambda: all(map(answers, servers)))
+    wait_until(lambda: all(map(responds, servers)))
     share = 16384 // len(masters) + 1
     for number, server in enumerate(servers):
         server.execute_command("CLUSTER SET-CONFIG-EPOCH", number + 1)
@@ -155,7 +162,7 @@ def _join(ports: Sequence[int], buses: Sequence[int]) -> None:
         if server in masters:
             last = min(16383, (number + 1) * share - 1)
             server.execute_command("CLUSTER ADDSLOTSRANGE", number * share, last)
-    wait_until(lambda: all(map(knows_all, servers)))
+    wait_until(lambda: all(map(knows_all_nodes, servers)))
     for master, replica in zip(masters, replicas, strict=True):
         replica.execute_command("CLUSTER REPLICATE", master.execute_command("CLUSTER MYID"))
 

@@ -1,7 +1,7 @@
-"""Nodes with a bug: real processes in which one of the simulation's broken variants is switched on.
+"""Real node processes that run with a mutant enabled.
 
-Python runs a `sitecustomize` module wherever it finds one on its path. The one written here patches
-node processes as they start, and nothing else. A bug that no longer fits the code ends the node.
+Python imports any `sitecustomize` module on its path at startup. The one written here patches node
+processes and no others. If the mutant no longer applies to the code, the node exits.
 """
 
 from __future__ import annotations
@@ -31,13 +31,16 @@ if "kvctl_node" in sys.orig_argv:
 
 
 def reads_ask_one_replica(patch: pytest.MonkeyPatch) -> None:
-    """Whatever R is, the first answer will do."""
+    """Complete every read after the first response, regardless of R."""
     first = property(lambda self: 1, lambda self, r: None)
-    patch.setattr(GetCoordinator, "_r", first, raising=False)  # usually it is of each instance
+    patch.setattr(GetCoordinator, "_r", first, raising=False)  # Normally an instance attribute.
 
 
 def hints_are_deleted_when_sent(patch: pytest.MonkeyPatch) -> None:
-    """...and the copies beside them with them, which alone would lose nothing."""
+    """Delete hints when they are sent, and drop the fallback node's records too.
+
+    Deleting only the hints would lose no data.
+    """
 
     def drop_copy(self: StrayCleanup, partition: int, key: bytes) -> None:
         self._replica.drop(partition, key)
@@ -49,7 +52,7 @@ def hints_are_deleted_when_sent(patch: pytest.MonkeyPatch) -> None:
 def plant(
     bug: Callable[[pytest.MonkeyPatch], None], place: Path, patch: pytest.MonkeyPatch
 ) -> None:
-    """Nodes that are started from now on have the bug; `place` is a directory for the hook."""
+    """Enable a mutant in all nodes that start later. The hook is written to `directory`."""
     place.mkdir(parents=True)
     hook = AS_A_NODE_STARTS.format(module=bug.__module__, name=bug.__name__)
     (place / "sitecustomize.py").write_text(hook)

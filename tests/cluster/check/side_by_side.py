@@ -1,14 +1,14 @@
-"""kvctl and Cassandra under the same load, in turn, on this machine.
+"""Compare kvctl and Cassandra by running the same load against each in turn.
 
     python -m tests.cluster.check.side_by_side --rounds 3 --time 10
 
-Three nodes of each, three copies of each key, quorums of two. An acknowledged write is in the log
-of two nodes, and the system writes that to the disk (kvctl's durability `os`, Cassandra's
-`commitlog_sync: periodic`). The client is `kvctl bench` with values of 100 bytes, with 256 requests
-under way and with one. Java gets time to warm up before.
+Each store runs three nodes with N = 3 and R = W = 2. An acknowledged write is in the commit log of
+two nodes, and the operating system flushes it to disk (kvctl's `os` durability, Cassandra's
+`commitlog_sync: periodic`). The client is `kvctl bench` with 100-byte values, and with either 256
+requests or one request in flight. The JVMs are warmed up first.
 
-On a busy machine the rates say little, and the processor time of an operation says more: that of
-all nodes and of the client.
+On a busy host, throughput is unreliable. CPU time per operation, summed over all nodes and the
+client, is the better measure.
 """
 
 from __future__ import annotations
@@ -38,25 +38,25 @@ LOADS = [("put", 256), ("get", 256), ("put", 1), ("get", 1)]
 
 
 class Figures(NamedTuple):
-    """What one run has shown."""
+    """The results of one run."""
 
     rate: float
-    """Operations a second."""
+    """Operations per second."""
     latency_ms: float
-    """Of the median operation."""
+    """The median latency."""
     processor_ms: float
-    """For one operation, in all nodes and the client."""
+    """CPU time per operation, summed over all nodes and the client."""
 
 
 class Side(NamedTuple):
-    """One of the two stores."""
+    """A store's client and node processes."""
 
     name: str
     client: Client
     nodes: list[psutil.Process]
 
     def measure(self, workload: str, in_flight: int, seconds: float, run: int) -> Figures:
-        """Put the load on it, and take its keys away again."""
+        """Run a workload against the store, then delete the workload's keys."""
         options = WorkloadOptions(
             workload=workload,
             in_flight=in_flight,
@@ -78,52 +78,52 @@ class Side(NamedTuple):
         )
 
     def _processor_s(self) -> float:
-        return sum(sum(one.cpu_times()[:2]) for one in (psutil.Process(), *self.nodes))
+        return sum(sum(process.cpu_times()[:2]) for process in (psutil.Process(), *self.nodes))
 
 
 def main() -> None:
-    """Measure, and print the medians."""
-    options = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
-    options.add_argument("--rounds", type=int, default=3)
-    options.add_argument("--time", type=float, default=10.0, help="seconds of a run")
-    options.add_argument("--warm-up", type=float, default=20.0, help="seconds of each load before")
-    options.add_argument("--heap", type=int, default=512, help="megabytes for each Java")
-    given = options.parse_args()
+    """Run the benchmarks and print the medians."""
+    parser = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
+    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--time", type=float, default=10.0, help="Duration of each run in seconds.")
+    parser.add_argument("--warm-up", type=float, default=20.0, help="Warm-up seconds per workload.")
+    parser.add_argument("--heap", type=int, default=512, help="Heap size per JVM in megabytes.")
+    arguments = parser.parse_args()
     with ExitStack() as stack:
-        sides = started(stack, given.heap)
+        stores = started(stack, arguments.heap)
         number = count(1)
         for workload, in_flight in LOADS:
-            sides[1].measure(workload, in_flight, given.warm_up, next(number))
-        found: dict[tuple[str, int, str], list[Figures]] = {}
-        for turn in range(given.rounds):
+            stores[1].measure(workload, in_flight, arguments.warm_up, next(number))
+        results: dict[tuple[str, int, str], list[Figures]] = {}
+        for round_number in range(arguments.rounds):
             for workload, in_flight in LOADS:
-                for side in sides if turn % 2 == 0 else reversed(sides):
-                    one = side.measure(workload, in_flight, given.time, next(number))
-                    found.setdefault((workload, in_flight, side.name), []).append(one)
-                    busy = os.getloadavg()[0]
-                    told = f"# {turn} {side.name} {workload} {in_flight}: {one}, load {busy:.1f}"
-                    print(told, flush=True)
-    print("| load | under way | store | a second | median | processor time |")
+                for store in stores if round_number % 2 == 0 else reversed(stores):
+                    result = store.measure(workload, in_flight, arguments.time, next(number))
+                    results.setdefault((workload, in_flight, store.name), []).append(result)
+                    load_average = os.getloadavg()[0]
+                    label = f"{round_number} {store.name} {workload} {in_flight}"
+                    print(f"# {label}: {result}, load {load_average:.1f}", flush=True)
+    print("| workload | in flight | store | ops/s | median latency | CPU time per op |")
     print("| --- | --- | --- | --- | --- | --- |")
-    for (workload, in_flight, name), runs in found.items():
-        rate, latency_ms, processor_ms = (median(column) for column in zip(*runs, strict=True))
+    for (workload, in_flight, name), runs in results.items():
+        rate, latency_ms, cpu_ms = (median(column) for column in zip(*runs, strict=True))
         print(
             f"| {workload} | {in_flight} | {name} | {rate:,.0f} | {latency_ms:.2f} ms "
-            f"| {processor_ms:.3f} ms |"
+            f"| {cpu_ms:.3f} ms |"
         )
 
 
 def started(stack: ExitStack, heap_mb: int) -> list[Side]:
-    """kvctl and Cassandra, three nodes each, until the stack is closed."""
+    """Start three nodes each of kvctl and Cassandra, which run until `stack` is closed."""
     cluster = stack.enter_context(Cluster(nodes=3))
     client = stack.enter_context(cluster.client(timeout_s=30.0))
-    place = Path(tempfile.mkdtemp(prefix="side-by-side-")) / "nodes"
-    url = stack.enter_context(cassandra_cluster(place, 3, heap_mb=heap_mb, quick=False))
-    other = stack.enter_context(connect_external(url))
-    cast(StoreClient, other).target.create_schema()
+    directory = Path(tempfile.mkdtemp(prefix="side-by-side-")) / "nodes"
+    url = stack.enter_context(cassandra_cluster(directory, 3, heap_mb=heap_mb, quick=False))
+    cassandra = stack.enter_context(connect_external(url))
+    cast(StoreClient, cassandra).target.create_schema()
     return [
         Side("kvctl", client, [psutil.Process(pid) for pid in cluster.running_pids().values()]),
-        Side("Cassandra", other, list(working_in(place))),
+        Side("Cassandra", cassandra, list(working_in(directory))),
     ]
 
 

@@ -1,4 +1,4 @@
-"""Cassandra as a target, on a real node that asks for a password and encrypts its connections."""
+"""Tests for Cassandra as a target, on a real node with password authentication and TLS."""
 
 from __future__ import annotations
 
@@ -23,35 +23,35 @@ from tests.cluster.check.cassandra_nodes import cassandra_cluster, why_none
 pytestmark = pytest.mark.slow
 
 PASSWORD = "cassandra"
-"""Of the user `cassandra`, whom every new cluster has."""
+"""The password of `cassandra`, the default superuser of a new cluster."""
 
 
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Path]]:
-    """The URL of a node that the tests share, and its certificate."""
+    """The URL and certificate of a node that the tests share."""
     if why_none():
         pytest.skip(why_none())
-    place = tmp_path_factory.mktemp("stores")
-    store, certificate = place / "keys.p12", place / "node.pem"
-    for words in (
+    directory = tmp_path_factory.mktemp("stores")
+    keystore, certificate = directory / "keys.p12", directory / "node.pem"
+    for arguments in (
         "-genkeypair -keyalg EC -dname CN=node -storetype PKCS12",
         f"-exportcert -rfc -file {certificate}",
     ):
-        command = f"keytool {words} -alias node -keystore {store} -storepass keysecret"
+        command = f"keytool {arguments} -alias node -keystore {keystore} -storepass keysecret"
         subprocess.run(command.split(), check=True, capture_output=True)
     settings = {
         "authenticator": "PasswordAuthenticator",
         "authorizer": "CassandraAuthorizer",
-        "client_encryption_options": f"{{enabled: true, keystore: '{store}', "
+        "client_encryption_options": f"{{enabled: true, keystore: '{keystore}', "
         "keystore_password: keysecret, store_type: PKCS12}",
     }
-    with cassandra_cluster(place / "cassandra", settings=settings) as url:
+    with cassandra_cluster(directory / "cassandra", settings=settings) as url:
         yield url, certificate
 
 
 @pytest.fixture
 def url(node: tuple[str, Path], monkeypatch: pytest.MonkeyPatch) -> str:
-    """Its URL, for somebody who may log in."""
+    """The shared node's URL, with its credentials set in the environment."""
     monkeypatch.setenv("CASSANDRA_USERNAME", "cassandra")
     monkeypatch.setenv("CASSANDRA_PASSWORD", PASSWORD)
     monkeypatch.setenv("SSL_CERTFILE", str(node[1]))
@@ -61,26 +61,26 @@ def url(node: tuple[str, Path], monkeypatch: pytest.MonkeyPatch) -> str:
 @pytest.mark.skipif(bool(why_none()), reason=why_none())
 def test_a_node_whose_java_ends_is_not_waited_for(tmp_path: Path) -> None:
     without_memory = cassandra_cluster(tmp_path / "cassandra", heap_mb=1)
-    with pytest.raises(AssertionError, match="Java has ended with 1"), without_memory:
+    with pytest.raises(AssertionError, match="Java exited with code 1"), without_memory:
         pass
 
 
 def test_records_move_there_and_back_and_the_table_is_told_before_it_is_made(
     url: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    kvctl, there = Command(monkeypatch), f"{url}/moved"
+    kvctl, target = Command(monkeypatch), f"{url}/moved"
     lines = [{"key": f"k{number:03}", "value": "é", "enc": "utf-8"} for number in range(300)]
     lines += [{"key_base64": "/wA=", "value": "/wA=", "enc": "base64"}]
     records = tmp_path / "records.jsonl"
     records.write_text("".join(json.dumps(line) + "\n" for line in lines))
-    planned = kvctl("load", "--dry-run", "--target", there)
+    planned = kvctl("load", "--dry-run", "--target", target)
     assert b"CREATE TABLE IF NOT EXISTS moved.records" in planned.stdout
-    nothing = kvctl("dump", "--target", there)
-    assert (nothing.code, "table moved.records does not exist" in nothing.stderr) == (2, True)
+    missing = kvctl("dump", "--target", target)
+    assert (missing.code, "table moved.records does not exist" in missing.stderr) == (2, True)
     for _ in range(2):
-        loaded = kvctl("load", str(records), "--target", there)
+        loaded = kvctl("load", str(records), "--target", target)
         assert (loaded.code, "verified 301 keys" in loaded.stderr) == (0, True)
-    dumped = kvctl("dump", "--sort", "--target", there)
+    dumped = kvctl("dump", "--sort", "--target", target)
     assert (dumped.code, dumped.lines) == (0, lines)
 
 
@@ -88,11 +88,11 @@ def test_siblings_are_refused_by_key_or_decided_by_a_rule(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kvctl = Command(monkeypatch)
-    torn = b'{"key":"a cart","siblings":[{"value":"x"},{"value":"y"}]}'
-    refused = kvctl("load", "--target", url, stdin=torn)
-    assert refused.code == 1
-    assert "kvctl resolve 'a cart'" in refused.stderr
-    assert kvctl("load", "--target", url, "--merge", "wc -l", stdin=torn).code == 0
+    conflict = b'{"key":"a cart","siblings":[{"value":"x"},{"value":"y"}]}'
+    rejected = kvctl("load", "--target", url, stdin=conflict)
+    assert rejected.code == 1
+    assert "kvctl resolve 'a cart'" in rejected.stderr
+    assert kvctl("load", "--target", url, "--merge", "wc -l", stdin=conflict).code == 0
     [line] = kvctl("dump", "a cart", "--target", url).lines
     assert line["value"].strip() == "2"
 
@@ -101,7 +101,7 @@ def test_a_value_that_a_clock_ahead_has_written_is_named_after_a_load(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with connect_external(f"{url}/ahead") as client:
-        client.target.define()
+        client.target.create_schema()
         client.target.session.execute(
             "INSERT INTO ahead.records (key, value) VALUES (0x61, 0x62) "
             "USING TIMESTAMP 9000000000000000"
@@ -122,16 +122,16 @@ def test_a_value_that_a_clock_ahead_has_written_is_named_after_a_load(
 def test_what_is_over_a_limit_is_refused(
     record: dict[str, str], code: int, told: str, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    refused = Command(monkeypatch)("load", "--target", url, stdin=json.dumps(record).encode())
-    assert (refused.code, told in refused.stderr) == (code, True), refused.stderr
+    rejected = Command(monkeypatch)("load", "--target", url, stdin=json.dumps(record).encode())
+    assert (rejected.code, told in rejected.stderr) == (code, True), rejected.stderr
 
 
 def test_a_wrong_password_is_told_and_not_shown(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("CASSANDRA_PASSWORD", "s3cret")
-    refused = Command(monkeypatch)("dump", "--target", url)
-    assert refused.code == 3
-    assert "kvctl help cassandra" in refused.stderr
-    assert "s3cret" not in refused.stderr
+    rejected = Command(monkeypatch)("dump", "--target", url)
+    assert rejected.code == 3
+    assert "kvctl help cassandra" in rejected.stderr
+    assert "s3cret" not in rejected.stderr
 
 
 @pytest.mark.parametrize(
@@ -150,7 +150,7 @@ def test_a_check_shows_what_the_last_writer_costs(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    if result is Result.INVALID:  # a single node has no hints: it is enough to wait for them once
+    if result is Result.INVALID:  # A single node has no hints, so wait for them in only one case.
         monkeypatch.setattr("kvctl.stores.cassandra.target.HINT_SETTINGS", {})
     plan = Plan(
         workload=workload,
@@ -192,8 +192,8 @@ def test_a_keyspace_can_have_capitals_or_a_reserved_name(
 
 
 def test_a_system_keyspace_is_rejected(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    refused = Command(monkeypatch)("load", "--target", f"{url}/system", stdin=RECORD)
-    assert (refused.code, "is reserved" in refused.stderr) == (2, True), refused.stderr
+    rejected = Command(monkeypatch)("load", "--target", f"{url}/system", stdin=RECORD)
+    assert (rejected.code, "is reserved" in rejected.stderr) == (2, True), rejected.stderr
 
 
 def test_a_table_without_a_value_column_is_rejected(
@@ -205,8 +205,8 @@ def test_a_table_without_a_value_column_is_rejected(
             "WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}"
         )
         client.target.session.execute('CREATE TABLE "Shop".records (key blob PRIMARY KEY)')
-    refused = Command(monkeypatch)("load", "--target", f"{url}/Shop", stdin=RECORD)
-    assert (refused.code, "column 'value' is missing" in refused.stderr) == (2, True)
+    rejected = Command(monkeypatch)("load", "--target", f"{url}/Shop", stdin=RECORD)
+    assert (rejected.code, "column 'value' is missing" in rejected.stderr) == (2, True)
 
 
 def test_cqlshrc_alone_is_enough_to_log_in_over_tls(

@@ -1,4 +1,4 @@
-"""`kvctl check` on real processes, and its pytest fixture: a verdict, and files that show it."""
+"""Tests for `kvctl check` and its pytest fixture against real processes."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ TIMEOUT_S = 120
 
 @pytest.fixture(autouse=True)
 def without_reports(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As without `kvctl[report]`: each takes seconds, and the manual has one drawn."""
+    """Disable HTML reports, which take seconds each. The manual's examples render one."""
     (tmp_path / "sitecustomize.py").write_text('import sys\nsys.modules["matplotlib"] = None\n')
     monkeypatch.setenv("PYTHONPATH", str(tmp_path))
     monkeypatch.setitem(sys.modules, "matplotlib", None)
@@ -33,23 +33,25 @@ def without_reports(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_the_files_of_a_run_say_the_same_as_its_verdict(
     three_nodes: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The README has a cluster of its own checked, whose nodes are also killed."""
+    """The README's example covers a check that creates its own cluster and kills nodes."""
     monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
     kvctl, run = Command(monkeypatch), str(tmp_path / "run")
     options = ("--time", "2s", "--rate", "200", "--faults", "partition", "--seed", "5", "--edn")
-    done = kvctl("check", "set", "-c", three_nodes.name, *options, "--out", run, "-o", "json")
-    verdict = done.document
-    assert (verdict["verdict"], done.code) == ("valid", 0), verdict["why"]
+    outcome = kvctl("check", "set", "-c", three_nodes.name, *options, "--out", run, "-o", "json")
+    verdict = outcome.document
+    assert (verdict["verdict"], outcome.code) == ("valid", 0), verdict["why"]
     assert verdict["operations"]["ok"] > 50
-    assert {one["kind"]: one["hits"] > 0 for one in verdict["faults"]} == {"partition": True}
+    assert {entry["kind"]: entry["hits"] > 0 for entry in verdict["faults"]} == {"partition": True}
     again = kvctl("check", "--analyse", run, "-o", "json")
     assert (again.document, again.code) == (verdict, 0)
     lines = map(json.loads, (tmp_path / "run" / "history.jsonl").read_text().splitlines())
-    last_reader = 8  # of single replicas
+    last_reader = 8  # This process reads single replicas.
     replicas = [
-        one["replicas"] for one in lines if one["type"] == "ok" and one["process"] != last_reader
+        entry["replicas"]
+        for entry in lines
+        if entry["type"] == "ok" and entry["process"] != last_reader
     ]
-    assert {len(some) for some in replicas} <= {2, 3}, "R and W are 2, N is 3"
+    assert {len(nodes) for nodes in replicas} <= {2, 3}, "R and W are 2, N is 3"
     written = str(tmp_path / "run" / "history.edn")
     imported = kvctl("check", "set", "--import", written, "--demand", "recency", "-o", "json")
     assert imported.document["operations"] == verdict["operations"]
@@ -59,7 +61,8 @@ def test_an_interrupt_ends_the_load_and_still_gives_the_verdict(tmp_path: Path) 
     history = tmp_path / "run" / "history.jsonl"
     options = ("--nodes", "1", "--faults", "none", "--rate", "400", "--out", str(history.parent))
     process = start_kvctl(tmp_path, "check", "register", *options, "-o", "json")
-    # The file is written in blocks: the first one is there once some operations are done.
+    # The history is written in blocks, so a nonempty file means that some operations have
+    # completed.
     while not (history.exists() and history.stat().st_size):
         with pytest.raises(subprocess.TimeoutExpired):
             process.wait(timeout=0.1)
@@ -74,8 +77,12 @@ def test_a_running_cluster_is_checked_with_c_and_left_running(
 ) -> None:
     options = ("--time", "500ms", "--rate", "200", "-c", three_nodes.name)
     monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
-    done = Command(monkeypatch)("check", "counter", *options, "-o", "json")
-    assert (done.document["verdict"], done.document["faults"], done.code) == ("valid", [], 0)
+    outcome = Command(monkeypatch)("check", "counter", *options, "-o", "json")
+    assert (outcome.document["verdict"], outcome.document["faults"], outcome.code) == (
+        "valid",
+        [],
+        0,
+    )
     assert three_nodes.status().healthy
 
 
@@ -95,7 +102,7 @@ def test_a_node_whose_disk_forgot_its_last_writes_has_them_again(three_nodes: Cl
     fault = PlannedFault(4, FaultKind.DISK, 0.0, 1.0, ("n2",), disk_fault=DiskFault.TAIL)
     assert [*fault_lifecycle(three_nodes, fault)] == [0, 1]
     three_nodes.wait("converged")
-    assert client.status("n2").actor_epoch > 1, "its disk was not doubted"
+    assert client.status("n2").actor_epoch > 1, "the data loss was not detected"
     for key in keys:
         assert client.get(key, via="n2", r=1).value
 
@@ -119,10 +126,10 @@ def test_the_fixture_passes_a_store_that_keeps_its_promises_and_keeps_the_files(
     for _ in range(2):
         verdict = kvctl_check("cart", time="500ms", faults="none", cluster=three_nodes, rate_hz=200)
         assert verdict.result is Result.VALID
-    places = [tmp_path / name for name in ("check-cart-0", "check-cart-0-2")]
-    assert all((place / "history.jsonl").stat().st_size for place in places)
-    assert request.node.user_properties == [("kvctl_check", str(place)) for place in places]
-    assert "record_property" not in request.fixturenames, "it warns when there is a JUnit report"
+    run_dirs = [tmp_path / name for name in ("check-cart-0", "check-cart-0-2")]
+    assert all((run_dir / "history.jsonl").stat().st_size for run_dir in run_dirs)
+    assert request.node.user_properties == [("kvctl_check", str(run_dir)) for run_dir in run_dirs]
+    assert "record_property" not in request.fixturenames, "it warns with JUnit reports"
 
 
 def test_the_fixture_fails_on_a_broken_promise_with_the_first_lines_of_the_report(
@@ -145,11 +152,13 @@ def test_the_fixture_fails_on_a_broken_promise_with_the_first_lines_of_the_repor
 def test_a_pause_ends_though_another_fault_has_killed_one_of_its_nodes(
     three_nodes: Cluster,
 ) -> None:
-    """Damage is always done to the same disk, whatever else befalls its node."""
+    """Faults can overlap: disk faults always target the same node, even while it is paused."""
     three_nodes.reset()
-    course = fault_lifecycle(three_nodes, PlannedFault(0, FaultKind.PAUSE, 0.0, 1.0, ("n1", "n2")))
-    next(course)
+    lifecycle = fault_lifecycle(
+        three_nodes, PlannedFault(0, FaultKind.PAUSE, 0.0, 1.0, ("n1", "n2"))
+    )
+    next(lifecycle)
     three_nodes.kill("n1")
-    assert next(course) == 2
+    assert next(lifecycle) == 2
     assert three_nodes.status().node("n2").state != "paused"
     three_nodes.start("n1")

@@ -1,4 +1,4 @@
-"""etcd and Redis as targets: they are checked, measured, loaded and dumped like kvctl."""
+"""Tests for etcd and Redis as targets of check, bench, load and dump."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
 from tests.cluster.check.external_stores import etcd_cluster, free_ports, redis_server, wait_until
 
-ETCD = pytest.mark.skipif(not shutil.which("etcd"), reason="there is no etcd here")
-REDIS = pytest.mark.skipif(not shutil.which("redis-server"), reason="there is no Redis here")
+ETCD = pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed")
+REDIS = pytest.mark.skipif(not shutil.which("redis-server"), reason="Redis is not installed")
 
 
 @pytest.fixture(scope="module")
@@ -67,7 +67,7 @@ def test_a_single_redis_that_nobody_breaks_is_valid(tmp_path: Path) -> None:
 
 @REDIS
 def test_a_redis_that_hides_how_it_was_started_is_not_killed(tmp_path: Path) -> None:
-    """It would never come back. A title instead of the command line is Redis' default."""
+    """It could not be restarted. By default, Redis replaces its command line with a title."""
     with redis_server(tmp_path / "redis") as url:
         plan = Plan(workload="register", seed=1, seconds=1, faults=(FaultKind.KILL,), target=url)
         verdict = run_check(plan, out=tmp_path / "run").verdict
@@ -78,7 +78,7 @@ def test_a_redis_that_hides_how_it_was_started_is_not_killed(tmp_path: Path) -> 
 
 @pytest.fixture(params=[pytest.param("etcd", marks=ETCD), pytest.param("redis", marks=REDIS)])
 def url(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
-    """Of each store in turn."""
+    """The URL of each external store in turn."""
     if request.param == "etcd":
         yield request.getfixturevalue("etcd")
         return
@@ -100,10 +100,10 @@ def test_what_is_dumped_can_be_loaded_into_another_store_and_back(
     assert kvctl_command("load", "--target", url, stdin=b'{"key":"b","value":"x"}').code == 0
     dumped = kvctl_command("dump", "a*[", "--sort", "--target", url)
     assert dumped.lines == lines
-    torn = b'{"key":"torn","siblings":[{"value":"x"},{"value":"y"}]}'
-    refused = kvctl_command("load", "--target", url, stdin=torn)
-    assert refused.code == 1
-    assert "siblings" in refused.stderr
+    conflict = b'{"key":"torn","siblings":[{"value":"x"},{"value":"y"}]}'
+    rejected = kvctl_command("load", "--target", url, stdin=conflict)
+    assert rejected.code == 1
+    assert "siblings" in rejected.stderr
 
 
 def test_another_store_is_measured_by_the_same_load_and_left_as_it_was(url: str) -> None:
@@ -132,17 +132,17 @@ def test_a_redis_cluster_of_one_server_is_a_target(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     [bus] = free_ports(1)
-    alone = f"--cluster-enabled yes --cluster-port {bus}"
-    with redis_server(tmp_path / "redis", alone) as server:
+    options = f"--cluster-enabled yes --cluster-port {bus}"
+    with redis_server(tmp_path / "redis", options) as server:
         url = f"{server}/0"
         kvctl_command = Command(monkeypatch)
-        refused = kvctl_command("load", "--target", url, stdin=b'{"key":"a","value":"1"}')
-        assert (refused.code, "internal error" in refused.stderr) == (1, False)  # it has no slots
+        rejected = kvctl_command("load", "--target", url, stdin=b'{"key":"a","value":"1"}')
+        assert (rejected.code, "internal error" in rejected.stderr) == (1, False)  # No slots yet.
         with redis.from_url(url) as client:
             client.execute_command("CLUSTER ADDSLOTSRANGE", 0, 16383)
             wait_until(lambda: client.cluster("INFO")["cluster_state"] == "ok")
         assert kvctl_command("load", "--target", url, stdin=b'{"key":"a","value":"1"}').code == 0
-        assert [one["key"] for one in kvctl_command("dump", "--target", url).lines] == ["a"]
+        assert [line["key"] for line in kvctl_command("dump", "--target", url).lines] == ["a"]
 
 
 @REDIS
@@ -156,13 +156,13 @@ def test_what_a_dump_of_redis_lacks_is_told(
             client.set("brief", 1, ex=1000)
             client.rpush("list", 1)
         dumped = Command(monkeypatch)("dump", "--sort", "--target", url)
-    keys = [next(iter(one.values())) for one in dumped.lines]
+    keys = [next(iter(line.values())) for line in dumped.lines]
     assert (dumped.code, keys) == (1, ["a", "brief", "/w=="])
-    for told in (
+    for message in (
         "the expiry time of 1 key",
         "1 key of a non-string type",
     ):
-        assert told in dumped.stderr
+        assert message in dumped.stderr
 
 
 @REDIS

@@ -1,6 +1,6 @@
-"""Faults of the network between real nodes: what the store does, and that healing is complete.
+"""Tests for network faults between real nodes, and for healing them.
 
-The tests share a cluster and leave it healed, with every node up.
+The tests share a cluster, and must leave it healed with every node up.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ QUICK = TimingConfig(
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """Nodes that notice a cut within half a second. Nothing is repaired in the background."""
+    """A cluster that detects a cut link within half a second and has no background repair."""
     config = ClusterConfig(
         nodes=tuple(NodeSpec(f"n{number}") for number in range(1, 4)),
         quorum=QuorumConfig(3, 2, 2),
@@ -50,7 +50,7 @@ def client(cluster: Cluster) -> Client:
 
 @pytest.fixture
 def kvctl(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Command:
-    """`kvctl("faults", "-o", "json")`: a command line on the cluster, in this process."""
+    """A callable that runs a command line against the cluster in this process."""
     monkeypatch.setenv("KVCTL_HOME", str(cluster.home))
     return Command(monkeypatch)
 
@@ -63,7 +63,7 @@ def healed_afterwards(cluster: Cluster) -> Iterator[None]:
 
 
 def transport(cluster: Cluster, node: str, figure: str) -> Any:
-    """What a node says of its sockets, None if it does not answer."""
+    """Return a field of a node's transport snapshot, or None if the node does not respond."""
     snapshot = cluster.status().node(node).snapshot
     return None if snapshot is None else getattr(snapshot.transport, figure)
 
@@ -73,14 +73,14 @@ def sees(client: Client, observer: str, peer: str) -> bool:
 
 
 def apart(client: Client, *groups: tuple[str, ...]) -> bool:
-    """Whether nobody reaches anybody of another group any more."""
+    """Return True if no node can reach any node in another group."""
     return not any(
-        sees(client, one, other)
+        sees(client, observer, peer)
         for group in groups
-        for one in group
-        for another in groups
-        if another is not group
-        for other in another
+        for observer in group
+        for other_group in groups
+        if other_group is not group
+        for peer in other_group
     )
 
 
@@ -104,8 +104,8 @@ def test_a_fault_outlives_kill_and_restart_and_the_start_does_not_wait_for_the_c
 def test_a_fault_ends_by_itself_with_no_kvctl_left_to_end_it(
     cluster: Cluster, client: Client, eventually: Eventually, kvctl: Command
 ) -> None:
-    done = kvctl("isolate", "n2", "--out", "--for", "800ms", "-o", "json")
-    (fault,) = documents(done)
+    outcome = kvctl("isolate", "n2", "--out", "--for", "800ms", "-o", "json")
+    (fault,) = documents(outcome)
     assert {receiver for _, receiver in fault["links"]} == {"n1", "n3"}
     assert {sender for sender, _ in fault["links"]} == {"n2"}
     eventually(lambda: all(transport(cluster, node, "faults") == () for node in cluster.nodes))
@@ -176,14 +176,14 @@ def test_healing_does_not_wait_for_a_command_that_holds_the_cluster(cluster: Clu
 def test_what_makes_no_sense_is_a_usage_error_and_changes_nothing(
     cluster: Cluster, arguments: tuple[str, ...], kvctl: Command
 ) -> None:
-    done = kvctl(*arguments, "-o", "json")
-    assert (done.code, done.stdout) == (2, b"")
-    assert done.error["message"]
-    assert done.error["hint"] or arguments[0] == "merkle"
+    outcome = kvctl(*arguments, "-o", "json")
+    assert (outcome.code, outcome.stdout) == (2, b"")
+    assert outcome.error["message"]
+    assert outcome.error["hint"] or arguments[0] == "merkle"
     assert cluster.faults() == ()
 
 
-# ------------------------------------------------------------------ what heals
+# ------------------------------------------------------------ Hinted handoff
 
 
 def test_hints_wait_while_held_and_go_home_when_told(
@@ -199,10 +199,10 @@ def test_hints_wait_while_held_and_go_home_when_told(
     assert held.code == 1
     assert held.document["total"] > 0
     assert "(held)" in held.stderr
-    vain = kvctl("wait", "hints=0", "--timeout", "1s")
-    assert vain.code == 124
-    assert " for n3" in vain.stderr
+    timed_out = kvctl("wait", "hints=0", "--timeout", "1s")
+    assert timed_out.code == 124
+    assert " for n3" in timed_out.stderr
     kvctl("hints", "release")
-    (done,) = documents(kvctl("handoff", "-o", "json"))
-    assert done == {"total": 0, "queues": [], "dropped": 0, "silent": []}
+    (delivered,) = documents(kvctl("handoff", "-o", "json"))
+    assert delivered == {"total": 0, "queues": [], "dropped": 0, "silent": []}
     cluster.wait("converged")

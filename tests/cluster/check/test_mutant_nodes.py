@@ -1,7 +1,7 @@
-"""What `kvctl check` is worth: nodes with a bug are found out.
+"""Tests that `kvctl check` detects nodes with bugs.
 
-The bugs are plausible ones, and each breaks a promise only while something else is broken, too. So
-that seconds are enough, that is broken on purpose: messages of one kind, on one link.
+Each mutant violates a guarantee only in combination with a fault. To keep the runs short, the tests
+inject exactly that fault: the loss of one kind of message on chosen links.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from tests.cluster.check.mutant_nodes import (
 
 KEYS = 40
 HINTS_LOST = 10
-"""At most, of about 20: each node is home to half of the keys."""
+"""The maximum number to drop, out of about 20. Each node is the replica for half of the keys."""
 QUICK = TimingConfig(
     gossip_interval_ms=250, link_dead_after_ms=750, suspect_after_ms=1500, handoff_interval_ms=250
 )
@@ -32,7 +32,7 @@ QUICK = TimingConfig(
 
 @pytest.fixture(autouse=True)
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Evidence goes there."""
+    """Use a temporary KVCTL_HOME, which receives the artifacts of failed checks."""
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path / "home"))
 
 
@@ -54,12 +54,12 @@ def test_a_quorum_that_is_none_shows_as_reads_that_are_not_recent(
         cluster.link("*>n3", loss=1.0, messages="put")
         verdict = verdict_on(cluster)
     assert verdict.result is Result.INVALID, verdict.why
-    assert Guarantee.RECENCY in {one.guarantee for one in verdict.violations}
+    assert Guarantee.RECENCY in {violation.guarantee for violation in verdict.violations}
     assert len(verdict.violations[0].operations) == 2
 
 
 def written_while_its_home_is_gone(cluster: Cluster) -> Verdict:
-    """There is one copy of each key. For those of n1 there is a hint at n2, and some get lost."""
+    """Check the cluster with N = 1 while n1 is down, and drop some of n2's hints for n1."""
     cluster.heal()
     cluster.link("n2>n1", loss=1.0, messages="hint", first=HINTS_LOST)
     cluster.kill("n1")

@@ -1,4 +1,4 @@
-"""Redis Cluster under the same check as kvctl: it loses writes, and the check finds that out."""
+"""Tests that the check detects Redis Cluster losing acknowledged writes."""
 
 from __future__ import annotations
 
@@ -17,26 +17,27 @@ from kvctl.stores.process_faults import ExternalTarget
 from tests.cluster.check.external_stores import redis_cluster, wait_until
 
 A_REPLICA_RETURNS_WHILE_ITS_MASTER_IS_GONE = 38356
-"""With this seed the replicas are stopped, writes go on, and then the first master is killed just
-before the replicas return: one of them takes over with what it knew."""
+"""With this seed, the replicas are stopped while writes continue. The first master is killed just
+before they return, so a stale replica takes over.
+"""
 
 
-@pytest.mark.skipif(not shutil.which("redis-server"), reason="there is no Redis here")
+@pytest.mark.skipif(not shutil.which("redis-server"), reason="Redis is not installed")
 def test_redis_cluster_loses_acknowledged_writes_when_a_master_is_killed_at_the_wrong_moment(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    course_of = ExternalTarget.fault_lifecycle
+    fault_lifecycle = ExternalTarget.fault_lifecycle
 
-    def until_replaced(target: ExternalTarget, fault: PlannedFault) -> Iterator[int]:
-        """On a busy machine the master would be back before its replica has taken over."""
-        course = course_of(target, fault)
-        yield next(course)
+    def wait_for_failover(target: ExternalTarget, fault: PlannedFault) -> Iterator[int]:
+        """Keep the master down until failover, which can be slow on a busy host."""
+        lifecycle = fault_lifecycle(target, fault)
+        yield next(lifecycle)
         if fault.kind is FaultKind.KILL:
             with redis.Redis.from_url(f"redis://{sorted(target.nodes)[3]}") as replica:
                 wait_until(lambda: replica.info("replication")["role"] == "master")
-        yield from course
+        yield from lifecycle
 
-    monkeypatch.setattr(ExternalTarget, "fault_lifecycle", until_replaced)
+    monkeypatch.setattr(ExternalTarget, "fault_lifecycle", wait_for_failover)
     with redis_cluster(tmp_path / "redis") as url:
         plan = Plan(
             workload="set",

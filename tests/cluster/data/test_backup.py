@@ -1,4 +1,4 @@
-"""A backup brings back what was there, here or in another cluster, or it is refused."""
+"""Tests for restoring a backup to the same or another cluster, and for rejected restores."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ def kvctl_command(monkeypatch: pytest.MonkeyPatch) -> Command:
 
 
 def records(command: Command, cluster: Cluster) -> dict[str, Any]:
-    """Key → its values; clocks left out, which count on where a key had been written before."""
+    """Return the values of each key. Clocks are omitted, since rewriting a key advances them."""
     lines = map(json.loads, command("dump", "-c", cluster.name).stdout.splitlines())
     return {
-        one["key"]: sorted(
-            (str(each["value"]), each["enc"]) for each in one.get("siblings", (one,))
+        record["key"]: sorted(
+            (str(version["value"]), version["enc"]) for version in record.get("siblings", (record,))
         )
-        for one in lines
+        for record in lines
     }
 
 
@@ -46,41 +46,44 @@ def test_a_backup_fills_any_cluster_with_what_was_there(
         before = records(kvctl_command, two_nodes)
         dump_before = kvctl_command("dump", "--sort", "-c", two_nodes.name).stdout
         assert len(before["torn"]) == 2
-        place = tmp_path / "new" / "backup"
-        said = kvctl_command("backup", str(place), "-o", "json").document
-        assert (said["keys"], said["siblings"]) == (201, 1)
-        assert kvctl_command("backup", str(place)).code == 2, "it is not overwritten"
+        backup_dir = tmp_path / "new" / "backup"
+        summary = kvctl_command("backup", str(backup_dir), "-o", "json").document
+        assert (summary["keys"], summary["siblings"]) == (201, 1)
+        assert kvctl_command("backup", str(backup_dir)).code == 2, "must not overwrite a backup"
 
         client.put("k1", "changed")
         client.delete("k2")
         client.put("later", "new")
         changed = records(kvctl_command, two_nodes)
 
-        broken = tmp_path / "broken"
-        shutil.copytree(place, broken)
-        content = bytearray((broken / "records.jsonl.gz").read_bytes())
+        corrupt_dir = tmp_path / "broken"
+        shutil.copytree(backup_dir, corrupt_dir)
+        content = bytearray((corrupt_dir / "records.jsonl.gz").read_bytes())
         content[len(content) // 2] ^= 1
-        (broken / "records.jsonl.gz").write_bytes(content)
+        (corrupt_dir / "records.jsonl.gz").write_bytes(content)
         for directory, reason in (
-            (broken, "corrupt"),
+            (corrupt_dir, "corrupt"),
             (tmp_path, "does not contain a complete backup"),
-            (place, "not empty"),
+            (backup_dir, "not empty"),
         ):
-            options = () if directory == place else ("--replace",)
+            options = () if directory == backup_dir else ("--replace",)
             outcome = kvctl_command("restore", str(directory), *options)
             assert outcome.code == 2
             assert reason in outcome.stderr
         assert records(kvctl_command, two_nodes) == changed
 
-        assert kvctl_command("restore", str(place), "--replace").code == 0
+        assert kvctl_command("restore", str(backup_dir), "--replace").code == 0
         assert records(kvctl_command, two_nodes) == before
 
     with Cluster(nodes=1) as other:
         monkeypatch.setenv("KVCTL_HOME", str(other.home))
-        for options in ((), ("--replace",)):  # the second time, as after an interruption
-            assert kvctl_command("restore", str(place), *options).code == 0
+        for options in (
+            (),
+            ("--replace",),
+        ):  # The second restore simulates a retry after an interruption.
+            assert kvctl_command("restore", str(backup_dir), *options).code == 0
             dump = kvctl_command("dump", "--sort", "-c", other.name).stdout
-            assert dump == dump_before, "clocks and the order of siblings included"
+            assert dump == dump_before, "clocks and sibling order must match too"
         assert other.backup(tmp_path / "by a program").keys == 201
         other.client().put("later", "new")
         with pytest.raises(InvalidRequestError, match="not empty"):

@@ -1,6 +1,6 @@
-"""A client and real time: a clock that stands still, and when a lost connection is known.
+"""Tests for the client in real time: frozen clocks, and the detection of lost connections.
 
-What versions and quorums promise is tested in scenarios, on pure classes and in simulation.
+Versioning and quorum guarantees are covered by the scenario, unit and simulation tests.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def test_a_client_whose_clock_stands_still_is_served_and_gives_up_in_time(
     with client.batch(16) as batch:
         for number in range(100):
             batch.put(f"batch{number}", "v")
-    assert sum(one.key.startswith(b"batch") for one in client.scan()) == 100
+    assert sum(result.key.startswith(b"batch") for result in client.scan()) == 100
     monkeypatch.undo()
     three_nodes.pause("n1", "n2", "n3")
     try:
@@ -56,10 +56,10 @@ def test_a_strict_put_without_its_quorum_is_indefinite_until_the_dead_are_known_
     client.put("ledger", "balanced")
     three_nodes.kill("n2", "n3")
     try:
-        # A closed connection is known at once; what a put may say before that is "may be".
+        # A closed connection is detected quickly. Until then, a put may be indeterminate.
         with pytest.raises((IndeterminateError, UnavailableError)):
             client.put("ledger", "early", mode="strict", via="n1", timeout_s=1.0)
-        eventually(lambda: not any(one.reachable for one in client.status("n1").peers.values()))
+        eventually(lambda: not any(peer.reachable for peer in client.status("n1").peers.values()))
         for number in range(20):
             with pytest.raises(UnavailableError):
                 client.put("ledger", f"refused {number}", mode="strict", via="n1")

@@ -1,6 +1,6 @@
-"""A node whose `data.sqlite` is damaged: what it says, where it is seen, and the way out.
+"""Tests for how a corrupt `data.sqlite` is reported and recovered from.
 
-`tests/unit/node/storage/test_storage_recovery.py` damages it in many places.
+`tests/unit/node/storage/test_storage_recovery.py` covers corruption at many offsets.
 """
 
 from __future__ import annotations
@@ -34,18 +34,20 @@ def test_a_damaged_database_is_said_wherever_one_looks_and_the_way_out_works(
             batch.put(key, value, w=2)
     two_nodes.stop("n1")
     flip(two_nodes.directory.node("n1") / "data.sqlite", place=4099)
-    with pytest.raises(NodeStartError, match="is corrupt") as refusal:
+    with pytest.raises(NodeStartError, match="is corrupt") as caught:
         two_nodes.start("n1")
-    way_out = f"kvctl -c {two_nodes.name} wipe n1"
-    assert f"`{way_out}`" in refusal.value.hint
-    seen = two_nodes.status().node("n1")
-    assert seen.state == "dead"
-    assert way_out in seen.reason
-    found = Home(two_nodes.home).doctor()
-    assert [way_out in one.fix for one in found if one.kind == "ended_by_itself"] == [True]
+    recovery = f"kvctl -c {two_nodes.name} wipe n1"
+    assert f"`{recovery}`" in caught.value.hint
+    status = two_nodes.status().node("n1")
+    assert status.state == "dead"
+    assert recovery in status.reason
+    findings = Home(two_nodes.home).doctor()
+    assert [
+        recovery in finding.fix for finding in findings if finding.kind == "ended_by_itself"
+    ] == [True]
     monkeypatch.setenv("KVCTL_HOME", str(two_nodes.home))
-    assert Command(monkeypatch)(*way_out.split()[1:]).code == 0
+    assert Command(monkeypatch)(*recovery.split()[1:]).code == 0
     eventually(lambda: not client.status("n1").rebuilding)
     two_nodes.kill("n2")
     for key, value in expected.items():
-        assert client.get(key, via="n1", r=1).value == value.encode(), "from its own disk"
+        assert client.get(key, via="n1", r=1).value == value.encode(), "n1 has the data"

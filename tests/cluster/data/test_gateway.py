@@ -1,4 +1,4 @@
-"""Clients of Redis as people have them, on a running cluster."""
+"""Tests for the Redis gateway with real Redis clients and a running cluster."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from kvctl_node.runtime.fd_limits import reserve_connection_fds
 from tests.ports import free_ports
 
 CONNECTIONS = 1100
-"""More than `select` can watch, and than a process may usually open."""
+"""More than `select` can watch, and more than the usual limit on open files."""
 PASSWORD = "a secret"
 AUTH = b"*2\r\n$4\r\nAUTH\r\n$8\r\na secret\r\n"
 
 
 @pytest.fixture(scope="module")
 def port(two_nodes: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
-    """Of a gateway that asks for the password."""
+    """The port of a gateway that requires a password."""
     secret = tmp_path_factory.mktemp("gateway") / "password"
     secret.write_text(f"{PASSWORD}\n")
     [free] = free_ports(1)
@@ -52,7 +52,7 @@ def test_clients_of_redis_work_unchanged(client: redis.Redis) -> None:
     for number in range(300):
         pipeline.set(f"user:{number}", b"\r\n%d" % number)
         pipeline.get(f"user:{number}")
-    assert pipeline.execute() == [one for n in range(300) for one in (True, b"\r\n%d" % n)]
+    assert pipeline.execute() == [reply for n in range(300) for reply in (True, b"\r\n%d" % n)]
     assert client.mget("user:1", "nobody") == [b"\r\n1", None]
     assert len(set(client.scan_iter("user:1*", count=7))) == 111
     assert client.delete("user:1", "nobody") == 1
@@ -75,18 +75,18 @@ def test_siblings_are_refused_until_they_are_resolved(
 
 
 def test_who_has_said_all_still_gets_every_answer(port: int) -> None:
-    with socket.create_connection(("127.0.0.1", port)) as piped:
-        piped.sendall(AUTH + b"GET nobody\r\n")
-        piped.shutdown(socket.SHUT_WR)
-        assert piped.makefile("rb").read() == b"+OK\r\n$-1\r\n"
-    with socket.create_connection(("127.0.0.1", port)) as piped:
-        piped.sendall(AUTH)
-        assert piped.recv(5, socket.MSG_WAITALL) == b"+OK\r\n"
-        answer = b"$8000000\r\n%s\r\n" % (b"x" * 8_000_000)
-        piped.sendall(b"*2\r\n$4\r\nECHO\r\n" + answer)
-        assert piped.recv(1) == b"$"  # the rest is on its way, and waits for a reader
-        piped.shutdown(socket.SHUT_WR)
-        assert len(piped.makefile("rb").read()) == len(answer) - 1
+    with socket.create_connection(("127.0.0.1", port)) as connection:
+        connection.sendall(AUTH + b"GET nobody\r\n")
+        connection.shutdown(socket.SHUT_WR)
+        assert connection.makefile("rb").read() == b"+OK\r\n$-1\r\n"
+    with socket.create_connection(("127.0.0.1", port)) as connection:
+        connection.sendall(AUTH)
+        assert connection.recv(5, socket.MSG_WAITALL) == b"+OK\r\n"
+        response = b"$8000000\r\n%s\r\n" % (b"x" * 8_000_000)
+        connection.sendall(b"*2\r\n$4\r\nECHO\r\n" + response)
+        assert connection.recv(1) == b"$"  # The rest of the response is still buffered.
+        connection.shutdown(socket.SHUT_WR)
+        assert len(connection.makefile("rb").read()) == len(response) - 1
 
 
 def test_a_crowd_of_strangers_reads_nothing_and_writes_nothing(
@@ -94,13 +94,13 @@ def test_a_crowd_of_strangers_reads_nothing_and_writes_nothing(
 ) -> None:
     client.set("mine", "kept")
     assert reserve_connection_fds(CONNECTIONS, 200) == CONNECTIONS
-    with ExitStack() as crowd:
+    with ExitStack() as stack:
         for _ in range(CONNECTIONS):
-            stranger = crowd.enter_context(socket.create_connection(("127.0.0.1", port)))
-            stranger.settimeout(10)
-        stranger.sendall(b"POST / HTTP/1.1\r\nHost: here\r\n\r\nSET mine stolen\r\n")
+            connection = stack.enter_context(socket.create_connection(("127.0.0.1", port)))
+            connection.settimeout(10)
+        connection.sendall(b"POST / HTTP/1.1\r\nHost: here\r\n\r\nSET mine stolen\r\n")
         assert (
-            stranger.recv(200)
+            connection.recv(200)
             == b"-ERR Protocol error: received an HTTP request on the Redis port\r\n"
         )
         assert client.get("mine") == b"kept"
@@ -111,11 +111,11 @@ def test_a_crowd_of_strangers_reads_nothing_and_writes_nothing(
 @pytest.mark.skipif(not shutil.which("redis-cli"), reason="redis-cli is not installed")
 def test_redis_cli_works_and_is_told_what_is_refused(port: int) -> None:
     command = ["redis-cli", "-p", str(port), "-a", PASSWORD, "--no-auth-warning"]
-    done = subprocess.run(
+    process = subprocess.run(
         command, input=b"set k v\nget k\nincr k\n", capture_output=True, check=False
     )
-    assert done.stdout.splitlines()[:2] == [b"OK", b"v"]
-    assert b"INCR is not supported" in done.stdout
+    assert process.stdout.splitlines()[:2] == [b"OK", b"v"]
+    assert b"INCR is not supported" in process.stdout
 
 
 def test_a_port_that_is_taken_is_named_and_the_gateway_stays_where_it_was(
@@ -153,6 +153,6 @@ def test_a_gateway_that_died_is_missed_by_doctor_and_brought_back_by_up(
     killed = psutil.Process(process.pid)
     killed.kill()
     killed.wait()
-    assert any("gateway" in one.message for one in Home(two_nodes.home).doctor())
+    assert any("gateway" in finding.message for finding in Home(two_nodes.home).doctor())
     assert two_nodes.up().warnings == ()
     assert redis.Redis(port=port, password=PASSWORD).get("before") == b"its end"

@@ -1,4 +1,4 @@
-"""Records of many large siblings: what would not fit into a frame is refused, not stored."""
+"""Tests for records with many large siblings. A put that would overflow a frame is rejected."""
 
 from __future__ import annotations
 
@@ -11,44 +11,44 @@ from kvctl_node.errors import OverloadedError, TooLargeError
 
 LIMITS = LimitsConfig(value_bytes_max=200_000, frame_bytes_max=400_000)
 VALUE_BYTES = {"n1": LIMITS.value_bytes_max, **dict.fromkeys(("n2", "n3", "n4", "n5"), 90_000)}
-"""What is written through each node: one value as large as allowed, or several smaller ones."""
+"""The value size to write through each node: either the maximum, or a size of which several fit."""
 NODES = tuple(VALUE_BYTES)
 
 
 def fill(client: Client, via: str) -> list[bytes]:
-    """Concurrent puts through a node until it refuses one; the values that it took."""
-    taken: list[bytes] = []
+    """Write siblings through a node until it rejects one, and return the accepted values."""
+    accepted: list[bytes] = []
     for number in range(LIMITS.siblings_max):
         value = f"{via} {number} ".encode().ljust(VALUE_BYTES[via], b".")
         try:
             client.put("k", value, via=via, blind=True, w=1)
         except OverloadedError as error:
             assert "siblings would total" in error.message
-            return taken
-        taken.append(value)
-    raise AssertionError("no record is too large")
+            return accepted
+        accepted.append(value)
+    raise AssertionError("no put was rejected")
 
 
 def test_what_five_sides_of_a_partition_filled_is_read_and_repaired_after_it() -> None:
-    """Together it is more than a frame of several messages, and than three full records."""
+    """The merged record is larger than a multi-message frame, and than three full records."""
     config = ClusterConfig(
         nodes=tuple(map(NodeSpec, NODES)), quorum=QuorumConfig(5, 1, 1), partitions=8, limits=LIMITS
     )
     with Cluster(config=config) as cluster:
         client = cluster.client()
         cluster.partition(*NODES)
-        taken = [value for via in NODES for value in fill(client, via)]
-        assert sum(map(len, taken)) > 3 * LIMITS.record_bytes_max
+        accepted = [value for via in NODES for value in fill(client, via)]
+        assert sum(map(len, accepted)) > 3 * LIMITS.record_bytes_max
         cluster.heal()
         cluster.wait("converged")
         for via in NODES:
-            assert len(client.get("k", via=via, r=5).siblings) == len(taken)
+            assert len(client.get("k", via=via, r=5).siblings) == len(accepted)
         cluster.wipe("n1")
         cluster.wait("converged")
-        assert len(client.get("k", r=5).siblings) == len(taken)
+        assert len(client.get("k", r=5).siblings) == len(accepted)
         with pytest.raises(OverloadedError):
             client.put("k", b"more", via="n1", blind=True)
         client.put("k", b"settled", via="n2", w=5)
         assert client.get("k", r=5).value == b"settled"
         with pytest.raises(TooLargeError):
-            client.batch().check_siblings(taken)
+            client.batch().check_siblings(accepted)

@@ -34,18 +34,18 @@ def test_partial_listings_show_the_larger_side_and_report_the_gaps(
 ) -> None:
     command = Command(monkeypatch)
     cluster.partition(["n1", "n2"], ["n3", "n4", "n5"])
-    for words in (("conflicts",), ("scan", "--keys-only")):
-        failed = command(*words, "--via", "n3")
+    for arguments in (("conflicts",), ("scan", "--keys-only")):
+        failed = command(*arguments, "--via", "n3")
         assert failed.code == 3 and "add --partial" in failed.stderr
-        listed = command(*words, "--partial", "-q", "-o", "jsonl")
+        listed = command(*arguments, "--partial", "-q", "-o", "jsonl")
         assert (listed.code, sorted(line["key"] for line in listed.lines)) == (0, KEYS)
         assert "cannot reach n1, n2)" in listed.stderr
     minority = command("scan", "--partial", "--via", "n1")
     assert minority.code == 6 and "otherwise complete" not in minority.stderr
     assert "(n1 cannot reach n3, n4, n5)" in minority.stderr
-    seen = Lookups(cluster).conflicts()
-    assert [conflict.key for conflict in seen.keys] == KEYS
-    assert "cannot reach n1, n2" in seen.gaps
+    scan = Lookups(cluster).conflicts()
+    assert [conflict.key for conflict in scan.keys] == KEYS
+    assert "cannot reach n1, n2" in scan.gaps
 
     cluster.heal()
     cluster.wait("converged")

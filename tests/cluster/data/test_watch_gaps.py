@@ -27,14 +27,14 @@ def test_records_and_missed_writes_add_up(restart: bool, monkeypatch: pytest.Mon
                 batch.put_all((f"k{number}", b"v") for number in range(BATCHED))
             for number in range(SINGLE):
                 client.put(f"single{number}", "v")
-        if not restart:  # an idle node reports the end of the gap without another write
+        if not restart:  # An idle node reports the end of the gap without another write.
             events, total = feed.events(), 0
             while total < BATCHED + SINGLE:
                 event = next(events)
                 total += event.kind == "key_written"
                 total += event.fields["count"] if event.kind == "writes_skipped" else 0
         feed.close()
-        cluster.restart("n1")  # also refills the sampling budget, so the next write is recorded
+        cluster.restart("n1")  # Also refills the sampling budget, so the next write is recorded.
         with cluster.client() as client:
             client.put("last", "v")
         recorded = (cluster.directory.node("n1") / EVENT_FILE).read_text().count('"key_written"')

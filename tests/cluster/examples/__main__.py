@@ -1,8 +1,8 @@
-"""Write the pages anew: `python -m tests.cluster.examples [PAGE...]`, all if none is named.
+"""Regenerate manual pages: `python -m tests.cluster.examples [PAGE...]` (default: all pages).
 
-Renews the tables that are made from the code, and what the commands print. An output that somebody
-shortened with `...` stays as long as it is true. A new example needs only its command, and a `?` in
-the place of the output.
+This updates the tables that are generated from the code and the output of the example commands.
+Output that was abbreviated with `...` is kept as long as it still matches. To add an example, write
+its command and put a `?` where the output goes.
 """
 
 from __future__ import annotations
@@ -23,25 +23,25 @@ PAGES = {README: ROOT / "README.md"} | {
 
 
 def with_outputs(page: str, shared: kvctl.Cluster) -> str:
-    """The page, with what its commands print now."""
+    """Return the page with the current output of its commands."""
     lines = page.splitlines()
-    shown = shown_commands(page)
+    examples = shown_commands(page)
     printed = []
     with tempfile.TemporaryDirectory() as folder, reader_of(page, shared, Path(folder)) as reader:
-        for one in shown:
-            text, code = reader.type(one)
+        for example in examples:
+            text, code = reader.type(example)
             printed.append(text)
-            print(f"  {one.command}: {code}")
-    for one, text in reversed(list(zip(shown, printed, strict=True))):
-        if one.output and not ("..." in one.output and one.matches(text)):
-            lines[one.begin : one.end] = [
-                f"{one.indentation}{line}".rstrip() for line in text.splitlines()
+            print(f"  {example.command}: {code}")
+    for example, text in reversed(list(zip(examples, printed, strict=True))):
+        if example.output and not ("..." in example.output and example.matches(text)):
+            lines[example.begin : example.end] = [
+                f"{example.indentation}{line}".rstrip() for line in text.splitlines()
             ]
     return "\n".join(lines) + "\n"
 
 
 def main() -> None:
-    """Write them."""
+    """Regenerate the pages named on the command line."""
     with kvctl.Cluster(nodes=3) as shared:
         for name in sys.argv[1:] or PAGES:
             print(name)

@@ -1,19 +1,19 @@
-"""The commands that a page shows, run at a terminal, and what they printed held against the page.
+"""Run a page's example commands in a terminal, and compare their output with the page.
 
 A line of code that begins with `$ ` is a command, and the lines below it are its output. A command
 in an `sh` block continues while its lines end with `&&`. It is typed starting at `kvctl up`, and
 the next `text` block is its output.
 
 * Line wrapping and values that vary between runs may differ (see `masking`); the rest must match.
-* `...` stands for any text.
-* A command ends with 0, unless its output has an error.
-* The output of a command may be left out, except after `-q`, which promises that there is none.
-* `^C` at the end means that a reader presses Ctrl-C there.
-* The dashboard is left with q.
-* A load is made light, and the faults of a check are the same in every run.
+* `...` matches any text.
+* A command must exit with code 0 unless its output shows an error.
+* A command's output may be omitted. After `-q`, omitted output means that there must be none.
+* A trailing `^C` means that the reader presses Ctrl-C at that point.
+* The dashboard is closed by pressing q.
+* Workloads are scaled down, and checks use a fixed seed so that their faults are reproducible.
 
-A `toml` block is the reader's file `mine.toml`. `python` blocks are run at the end: those that have
-tests by pytest, together.
+A `toml` block is saved as `mine.toml`. `python` blocks run last, and those that contain tests run
+together under pytest.
 """
 
 from __future__ import annotations
@@ -35,19 +35,20 @@ from tests.dashboard.end_to_end.terminal import Terminal
 from tests.ports import free_ports
 
 COLUMNS, ROWS = 96, 120
-"""So few columns that an output, four further in on its page, fits where `kvctl help` draws it on
-100; so many rows that nothing is paged, nor scrolls away."""
+"""Narrow enough that output, indented by four columns on its page, fits in the 100 columns of
+`kvctl help`. Tall enough that nothing is paged or scrolls off.
+"""
 DEADLINE_S = 120.0
 _PROMPT = "$ "
 _CODE = "    "
 _PORT = "6380"
-"""The one that pages name. A free one is taken in its place."""
+"""The gateway port that pages show. Tests substitute a free port."""
 _LIGHTER = {
     "kvctl check ": " --rate 100 --seed 5",
-    "kvctl check set ": " --nodes 3 --time 6s",  # that of the README has its full size
+    "kvctl check set ": " --nodes 3 --time 6s",  # The README's check runs at full size.
     "kvctl bench ": " --time 300ms --keys 1000",
 }
-"""How a command begins → what is typed behind it. Of an option given twice, the later counts."""
+"""Options to append, by command prefix. If an option is repeated, the last value wins."""
 _STARTING = ("kvctl up", "kvctl check", "kvctl run")
 _INTERRUPT = "^C"
 _LEFT_EARLY = 130
@@ -56,14 +57,14 @@ _TOML = re.compile(r"```toml\n(.*?)```", re.DOTALL)
 
 
 class ShownCommand(NamedTuple):
-    """A command of a page, and where its output stands."""
+    """An example command on a page, and the location of its output."""
 
     command: str
     output: str = ""
-    """Without the indentation; empty if the page shows none."""
+    """The output without indentation. Empty if the page shows none."""
     begin: int = 0
     end: int = 0
-    """The lines of the output, counted from 0; `end` is the first one after it."""
+    """The zero-based line range of the output. `end` is exclusive."""
     indentation: str = ""
 
     def matches(self, printed: str) -> bool:
@@ -72,36 +73,38 @@ class ShownCommand(NamedTuple):
 
 
 def shown_commands(text: str) -> list[ShownCommand]:
-    """All commands of a page, in their order."""
+    """Return the example commands of a page, in order."""
     lines = text.splitlines()
     found: list[ShownCommand] = []
     fence = ""
-    place = 0
-    while place < len(lines):
-        line = lines[place]
-        place += 1
+    index = 0
+    while index < len(lines):
+        line = lines[index]
+        index += 1
         if line.startswith("```"):
             fence = line.removeprefix("```")
             if fence == "text":
-                begin, place = place, lines.index("```", place)
-                output = "\n".join(lines[begin:place])
-                found[-1] = found[-1]._replace(output=output, begin=begin, end=place)
+                begin, index = index, lines.index("```", index)
+                output = "\n".join(lines[begin:index])
+                found[-1] = found[-1]._replace(output=output, begin=begin, end=index)
             continue
         indentation = "" if fence else _CODE
         while fence == "sh" and line.endswith("&&"):
-            line += " " + lines[place].strip()
-            place += 1
+            line += " " + lines[index].strip()
+            index += 1
         if fence == "sh" and "kvctl up" in line:
             found.append(ShownCommand(line[line.index("kvctl up") :]))
         elif line.startswith(indentation + _PROMPT):
-            begin = place
-            while place < len(lines) and _is_output(lines[place], indentation):
-                place += 1
-            while place > begin and not lines[place - 1].strip():
-                place -= 1
-            output = "\n".join(one.removeprefix(indentation) for one in lines[begin:place])
+            begin = index
+            while index < len(lines) and _is_output(lines[index], indentation):
+                index += 1
+            while index > begin and not lines[index - 1].strip():
+                index -= 1
+            output = "\n".join(
+                output_line.removeprefix(indentation) for output_line in lines[begin:index]
+            )
             command = line.strip().removeprefix(_PROMPT)
-            found.append(ShownCommand(command, output, begin, place, indentation))
+            found.append(ShownCommand(command, output, begin, index, indentation))
     return found
 
 
@@ -112,10 +115,10 @@ def _is_output(line: str, indentation: str) -> bool:
 
 
 class Reader:
-    """Somebody who types what a page shows."""
+    """A simulated reader who types a page's commands into a terminal."""
 
     def __init__(self, home: Path, folder: Path, cluster: str = "") -> None:
-        """`cluster`: the one in this home that has the name `default` for all other readers."""
+        """`cluster` is the name of the test cluster, which appears as `default` in the output."""
         script = folder / "kvctl"
         script.write_text(f'#!/bin/sh\nexec {sys.executable} -m kvctl "$@"\n')
         script.chmod(0o700)
@@ -131,9 +134,9 @@ class Reader:
         }
 
     def type(self, shown: ShownCommand) -> tuple[str, int]:
-        """Type it at a terminal. Returns what the screen shows at the end, and the exit code."""
+        """Run a command in a terminal, and return the final screen and the exit code."""
         line = shown.command.replace(_PORT, self._port)
-        line += "".join(more for begin, more in _LIGHTER.items() if line.startswith(begin))
+        line += "".join(options for prefix, options in _LIGHTER.items() if line.startswith(prefix))
         with Terminal(
             [line],
             columns=COLUMNS,
@@ -142,7 +145,7 @@ class Reader:
             program=("bash", "-o", "pipefail", "-c"),
             folder=self._folder,
         ) as terminal:
-            leaves_early = True
+            is_interrupted = True
             if shown.output.endswith(_INTERRUPT):
                 terminal.until(lambda text: shown.matches(self._seen(text)))
                 os.killpg(terminal.process.pid, signal.SIGINT)
@@ -150,9 +153,9 @@ class Reader:
                 terminal.until(lambda text: "help" in text)
                 terminal.press("q")
             else:
-                leaves_early = False
+                is_interrupted = False
             code = terminal.until_ended(within_s=DEADLINE_S)
-            return self._seen(terminal.text), 0 if leaves_early and code == _LEFT_EARLY else code
+            return self._seen(terminal.text), 0 if is_interrupted and code == _LEFT_EARLY else code
 
     def _seen(self, screen: str) -> str:
         text = screen.rstrip().replace(self._port, _PORT.rjust(len(self._port)))
@@ -160,15 +163,18 @@ class Reader:
 
 
 def has_own_cluster(page: str) -> bool:
-    """Whether its first command starts one."""
+    """Return True if the page's first command creates a cluster."""
     commands = shown_commands(page)
     return bool(commands) and commands[0].command.startswith(_STARTING)
 
 
 @contextmanager
 def reader_of(page: str, shared: Cluster, folder: Path) -> Iterator[Reader]:
-    """A page that starts a cluster of its own is read on a machine without clusters, all others
-    with the shared one, which is made as new."""
+    """Yield a reader for the page.
+
+    A page that creates its own cluster gets an empty home. Other pages use the shared cluster,
+    which is reset first.
+    """
     for file in _TOML.findall(page):
         (folder / "mine.toml").write_text(file, encoding="utf-8")
     if not has_own_cluster(page):
@@ -179,29 +185,31 @@ def reader_of(page: str, shared: Cluster, folder: Path) -> Iterator[Reader]:
     try:
         yield Reader(home, folder)
     finally:
-        for left in Home(home).clusters():
-            Cluster(name=left.name, home=home).down(purge=True)
+        for leftover in Home(home).clusters():
+            Cluster(name=leftover.name, home=home).down(purge=True)
 
 
 def has_examples(page: str) -> bool:
-    """Whether there is anything to type, or to run."""
+    """Return True if the page has commands or Python code to run."""
     return bool(shown_commands(page) or _PYTHON.search(page))
 
 
 def check_page(page: str, shared: Cluster, folder: Path, *, seen_in: str = "") -> None:
-    """Do all that a page shows, its Python at the end. Fails where the page is wrong.
+    """Run a page's commands and then its Python blocks, and fail if the page is wrong.
 
-    `seen_in`: another page, whose Python is run there.
+    Python blocks that also appear in the page `seen_in` are skipped, because they run there.
     """
     with reader_of(page, shared, folder) as reader:
         for shown in shown_commands(page):
             printed, code = reader.type(shown)
-            is_told = shown.output or shown.command.endswith(" -q")  # then nothing is to be seen
-            assert not is_told or shown.matches(printed), (shown.command, printed)
+            checks_output = shown.output or shown.command.endswith(" -q")  # -q must be silent.
+            assert not checks_output or shown.matches(printed), (shown.command, printed)
             fails = "error:" in shown.output and "echo $?" not in shown.command
             assert (code != 0) == fails, (shown.command, code, printed)
             assert "internal error" not in printed, (shown.command, printed)
-        programs = [one for one in _PYTHON.findall(page) if one not in _PYTHON.findall(seen_in)]
+        programs = [
+            block for block in _PYTHON.findall(page) if block not in _PYTHON.findall(seen_in)
+        ]
         tests = []
         for number, program in enumerate(programs):
             file = folder / f"test_{number}.py"
@@ -215,7 +223,7 @@ def check_page(page: str, shared: Cluster, folder: Path, *, seen_in: str = "") -
 
 
 def _run_python(reader: Reader, folder: Path, *arguments: str | Path) -> None:
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, *arguments],
         cwd=folder,
         env=reader.environment,
@@ -224,4 +232,4 @@ def _run_python(reader: Reader, folder: Path, *arguments: str | Path) -> None:
         timeout=DEADLINE_S,
         check=False,
     )
-    assert done.returncode == 0, (done.stdout, done.stderr)
+    assert process.returncode == 0, (process.stdout, process.stderr)

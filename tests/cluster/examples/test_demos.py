@@ -1,7 +1,7 @@
-"""Demos on real processes: they hold, and leave nothing behind.
+"""Tests that demos pass on real processes and leave nothing behind.
 
-Every demo holds in the lab (`tests/unit/demos/test_lab_backend.py`). These together run the
-commands that no page of the manual shows on real nodes.
+`tests/unit/demos/test_lab_backend.py` runs every demo in the lab. The demos here cover the commands
+that no manual page runs against real nodes.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ PLAYED = ("merkle", "partition", "quorums", "replace")
 
 
 def left_in(home: Path) -> list[str]:
-    """Processes that work in this home, and what lies in it."""
+    """Return the processes and temporary clusters that remain in this home."""
     processes = [
-        " ".join(one.info["cmdline"])
-        for one in psutil.process_iter(["cmdline"])
-        if any(str(home) in word for word in one.info["cmdline"] or ())
+        " ".join(process.info["cmdline"])
+        for process in psutil.process_iter(["cmdline"])
+        if any(str(home) in argument for argument in process.info["cmdline"] or ())
     ]
     return processes + [str(path) for path in home.glob("kvctl-*")]
 
 
 def played(home: Path, *arguments: str) -> tuple[dict[str, Any], int]:
-    """The result of a play, and the exit code; nothing may be left when it is over."""
+    """Run a demo, check that it cleaned up, and return its result and exit code."""
     process = start_kvctl(home, *arguments, "-o", "json")
     out, err = process.communicate(timeout=PLAY_TIMEOUT_S)
     assert out, err
@@ -52,7 +52,7 @@ def test_an_interrupted_demo_leaves_nothing_behind(tmp_path: Path) -> None:
     for line in process.stdout:
         if line.startswith("3/"):
             break
-    assert len(left_in(tmp_path)) > 4, "the cluster must be there to be left behind"
+    assert len(left_in(tmp_path)) > 4, "the cluster should be running at this point"
     process.send_signal(signal.SIGINT)
     _, err = process.communicate(timeout=PLAY_TIMEOUT_S)
     assert (process.returncode, err) == (130, "")

@@ -31,13 +31,17 @@ def untouched():
 """
 WITH_FIXTURE = """
 import os, subprocess, sys
+from http.client import HTTPConnection
 import psutil, redis
 
 def test_every_interface_reaches_the_test_cluster(app, kvctl_client, kvctl_env):
     subprocess.run([sys.executable, "-m", "kvctl", "put", "cli", "x"], check=True)
     redis.from_url(os.environ["REDIS_URL"]).set("redis", "x")
-    assert {found.key for found in kvctl_client.scan()} == {b"seed", b"cli", b"redis"}
-    assert set(kvctl_env) == {"KVCTL_HOME", "KVCTL_CLUSTER", "REDIS_URL"}
+    http = HTTPConnection(os.environ["KVCTL_HTTP_URL"].removeprefix("http://"))
+    http.request("PUT", "/kv/http", "x")
+    assert http.getresponse().status == 200
+    assert {found.key for found in kvctl_client.scan()} == {b"seed", b"cli", b"redis", b"http"}
+    assert set(kvctl_env) == {"KVCTL_HOME", "KVCTL_CLUSTER", "REDIS_URL", "KVCTL_HTTP_URL"}
 
 def test_other_tests_keep_their_environment(kvctl_proc, kvctl_client, untouched):
     kvctl_client.put("left behind", "x")

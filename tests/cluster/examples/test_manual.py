@@ -1,6 +1,6 @@
-"""What the pages of the manual invite to type does what they say, on real nodes.
+"""Tests that the manual's examples work on real nodes.
 
-These pages share a cluster. Those that start one are in `test_manual_from_nothing.py`.
+These pages share a cluster. `test_manual_from_nothing.py` covers the pages that create their own.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def test_commands_and_their_outputs_are_found_in_both_kinds_of_code() -> None:
         "    $ kvctl ls\n    none\n\n    yet\n\ntext\n```console\n$ a\nb\n$ c\n```\n"
         "```sh\npip install . && kvctl up\n```\nsays\n```text\n5 nodes\n```\n"
     )
-    assert [(one.command, one.output) for one in shown_commands(page)] == [
+    assert [(example.command, example.output) for example in shown_commands(page)] == [
         ("kvctl ls", "none\n\nyet"),
         ("a", "b"),
         ("c", ""),
@@ -44,6 +44,6 @@ def test_commands_and_their_outputs_are_found_in_both_kinds_of_code() -> None:
 
 def test_a_shell_command_can_span_several_lines() -> None:
     page = "```sh\npip install . &&\n  kvctl up &&\n  kvctl get k\nls\n```\n```text\nv\n```\n"
-    assert [(one.command, one.output) for one in shown_commands(page)] == [
+    assert [(example.command, example.output) for example in shown_commands(page)] == [
         ("kvctl up && kvctl get k", "v")
     ]

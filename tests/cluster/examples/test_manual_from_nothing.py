@@ -1,4 +1,4 @@
-"""Pages of the manual that start a cluster do what they say, on a machine that has none."""
+"""Tests for the manual pages that create their own cluster, starting from an empty home."""
 
 from __future__ import annotations
 

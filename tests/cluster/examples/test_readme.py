@@ -1,4 +1,4 @@
-"""What the README invites to type does what it says, on real nodes."""
+"""Tests that the README's examples work on real nodes."""
 
 from __future__ import annotations
 

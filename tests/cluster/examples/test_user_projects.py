@@ -1,4 +1,4 @@
-"""kvctl beside a project of a user: it takes no name and loads nothing that was not asked for."""
+"""Tests that kvctl shadows no module in a user's project and imports nothing until it is used."""
 
 from __future__ import annotations
 
@@ -20,10 +20,10 @@ COMMON_NAMES = (
     "admin", "bench", "cli", "client", "cluster", "config", "demos", "errors", "node", "protocol",
     "ring", "runtime", "storage", "tests", "text", "tui", "view",
 )  # fmt: skip
-"""Names of packages that users have, each of which names something of ours, too."""
+"""Common package names in user projects that are also names within kvctl."""
 OURS = ("kvctl", "kvctl_node")
 DEPENDENCIES = ("mmh3", "msgspec", "psutil", "sqlitedict", "textual", "zmq")
-"""Not platformdirs, which brings a plugin of its own."""
+"""platformdirs is omitted because it has its own pytest plugin."""
 
 USES_ITS_OWN_MODULES = """
 import importlib
@@ -56,19 +56,19 @@ from kvctl.pytest_plugin import factories
 
 kvctl_proc = factories.kvctl_proc(nodes=1)
 
-def test_that_fails(kvctl_client, kvctl_proc):
-    assert kvctl_proc.nodes == ("n1",), "the argument comes before the command line"
-    assert kvctl_proc.config.quorum.mode == "strict", "the command line comes before the ini file"
+def test_fails_after_breaking_the_cluster(kvctl_client, kvctl_proc):
+    assert kvctl_proc.nodes == ("n1",), "the argument overrides the command line"
+    assert kvctl_proc.config.quorum.mode == "strict", "the command line overrides the ini file"
     kvctl_client.put("left behind", "by the first")
     kvctl_proc.set_quorum(mode="sloppy")
     kvctl_proc.kill("n1")
     assert not "reached"
 
-def test_that_begins_afresh(kvctl_client, kvctl_proc):
+def test_cluster_is_reset(kvctl_client, kvctl_proc):
     assert not kvctl_client.get("left behind").found
     assert kvctl_proc.config.quorum.mode == "strict"
 
-def test_that_names_the_client_alone(kvctl_client):
+def test_fails_with_only_the_client_fixture(kvctl_client):
     kvctl_client.put("alone", "x")
     assert not "alone"
 """
@@ -81,15 +81,15 @@ def put(cluster, key):
 
 def keys(cluster):
     with cluster.client() as client:
-        return [one.key for one in client.scan()]
+        return [result.key for result in client.scan()]
 
-def test_that_breaks_it(kvctl_proc):
+def test_breaks_the_cluster(kvctl_proc):
     put(kvctl_proc, "left behind")
     kvctl_proc.partition("n1", "n2")
     kvctl_proc.pause("n2")
     kvctl_proc.kill("n3")
 
-def test_that_finds_it_whole(kvctl_proc):
+def test_cluster_is_healthy_again(kvctl_proc):
     assert [node.state for node in kvctl_proc.status().nodes] == ["up"] * 3
     assert not kvctl_proc.faults()
     assert not keys(kvctl_proc)
@@ -98,27 +98,27 @@ def test_that_finds_it_whole(kvctl_proc):
 def order(kvctl_proc):
     put(kvctl_proc, "order")
 
-def test_that_finds_what_its_fixture_put_there(order, kvctl_proc):
+def test_fixture_data_is_visible(order, kvctl_proc):
     assert keys(kvctl_proc) == [b"order"]
 
-def test_whose_client_comes_last_and_empties_it(order, kvctl_client):
+def test_client_requested_last_empties_the_cluster(order, kvctl_client):
     assert not kvctl_client.get("order").found
 
-class TestOfAClass:
+class TestClassScope:
     @pytest.fixture(scope="class")
     def catalogue(self, kvctl_proc):
         assert not keys(kvctl_proc)
         put(kvctl_proc, "catalogue")
 
     @pytest.mark.parametrize("time", [1, 2])
-    def test_that_finds_what_the_class_put_there(self, catalogue, kvctl_proc, time):
+    def test_class_fixture_data_is_visible(self, catalogue, kvctl_proc, time):
         assert keys(kvctl_proc) == [b"catalogue"]
 
-def test_that_finds_nothing_of_the_class(kvctl_proc):
+def test_class_fixture_data_is_gone(kvctl_proc):
     assert not keys(kvctl_proc)
 
 @pytest.mark.parametrize("end", ["down", "remove", "down"])
-def test_that_ends_it(kvctl_proc, end):
+def test_cluster_recovers_from_down_and_remove(kvctl_proc, end):
     assert len(kvctl_proc.nodes) == 3 and not keys(kvctl_proc)
     getattr(kvctl_proc, end)()
 """
@@ -127,14 +127,14 @@ from kvctl.pytest_plugin import factories
 
 kvctl_proc = factories.kvctl_proc(nodes=1)
 
-def test_it(kvctl_proc):
+def test_fails_on_its_own_cluster(kvctl_proc):
     assert kvctl_proc.nodes == ("n1",)
     assert not "reached"
 """
 
 
 class Project:
-    """A directory with packages and tests of a user."""
+    """A directory that contains a user's packages and tests."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -147,7 +147,7 @@ class Project:
         file.write_text(text)
 
     def python(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """Python as the user runs it there."""
+        """Run Python in the project, as the user would."""
         return subprocess.run(
             [sys.executable, *arguments],
             cwd=self.directory,
@@ -163,10 +163,10 @@ class Project:
         )
 
     def pytest(self, *files: str) -> tuple[int, str]:
-        """With temporary files of its own, or it would clear away those of all earlier runs."""
-        own = f"--basetemp={self.directory / 'tmp'}"
-        done = self.python("-m", "pytest", "-q", "-p", "no:hypothesispytest", own, *files)
-        return done.returncode, done.stdout + done.stderr
+        """Run pytest with its own temporary directory, so it deletes no other run's files."""
+        basetemp = f"--basetemp={self.directory / 'tmp'}"
+        process = self.python("-m", "pytest", "-q", "-p", "no:hypothesispytest", basetemp, *files)
+        return process.returncode, process.stdout + process.stderr
 
 
 @pytest.fixture
@@ -175,7 +175,7 @@ def project(tmp_path: Path) -> Project:
 
 
 def test_the_plugin_is_loaded_by_its_entry_point() -> None:
-    [plugin] = [one for one in distribution("kvctl").entry_points if one.group == "pytest11"]
+    [plugin] = [entry for entry in distribution("kvctl").entry_points if entry.group == "pytest11"]
     assert plugin.value == "kvctl.pytest_plugin"
 
 
@@ -193,7 +193,7 @@ def test_modules_of_common_names_do_not_disturb_the_commands(project: Project) -
     for name in ("node", "tests", "cli"):
         (project.directory / name / "__init__.py").unlink()
         (project.directory / name).rmdir()
-        project.write(f"{name}.py", "raise RuntimeError('imported by somebody else than the user')")
+        project.write(f"{name}.py", "raise RuntimeError('kvctl imported a user module')")
     up = project.python("-m", "kvctl", "-c", "beside", "up", "-n", "1")
     try:
         assert up.returncode == 0, up.stderr
@@ -223,7 +223,7 @@ def test_tests_of_a_worker_share_a_cluster_and_a_failure_tells_of_it(project: Pr
     code, output = project.pytest("--kvctl-nodes", "3", "--kvctl-mode", "strict", "-n", "1")
     assert code == 1
     assert "3 failed, 1 passed" in output, output
-    assert output.count("kvctl_proc: events") == 2, "each module tells of its own"
+    assert output.count("kvctl_proc: events") == 2, "expected one report per module"
     assert "reached" in output
     assert "put left behind 'by the first': acknowledged by n1" in output
     for section in ("kvctl_proc: last requests", "kvctl_proc: faults", "kvctl_proc: events"):

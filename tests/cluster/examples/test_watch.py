@@ -1,4 +1,4 @@
-"""Where nodes tell of every write, `watch` hears of all, and `why` has the whole story of a key."""
+"""Tests for `watch` and `why` with sampling off, so that nodes log every write."""
 
 from __future__ import annotations
 
@@ -38,24 +38,26 @@ def test_every_write_is_told_once_over_restarts_of_nodes_and_watches(
     command = Command(monkeypatch)
 
     def watch(after: str, count: int, *options: str) -> list[dict[str, object]]:
-        words = ("watch", "--after", after, "--limit", str(count), "-o", "jsonl", *options)
-        return command(*words).lines
+        arguments = ("watch", "--after", after, "--limit", str(count), "-o", "jsonl", *options)
+        return command(*arguments).lines
 
-    began = ChangeFeed(cluster.directory, None).position
+    start = ChangeFeed(cluster.directory, None).position
     with cluster.client() as client:
         with client.batch() as batch:
             batch.put_all((f"k{number}", b"v") for number in range(FLOOD))
         client.put("user:1", "alice")
         client.delete("k7")
-        told = watch(began, FLOOD // 2, "--keys-only")
-        told += watch(str(told[-1]["position"]), FLOOD - len(told), "--keys-only")
-        assert sorted(str(one["key"]) for one in told) == sorted(f"k{n}" for n in range(FLOOD))
+        changes = watch(start, FLOOD // 2, "--keys-only")
+        changes += watch(str(changes[-1]["position"]), FLOOD - len(changes), "--keys-only")
+        assert sorted(str(change["key"]) for change in changes) == sorted(
+            f"k{n}" for n in range(FLOOD)
+        )
 
         cluster.restart("n1")
         client.put("user:2", "\tbob")
-    after = str(told[-1]["position"])
+    after = str(changes[-1]["position"])
     users = watch(after, 2, "user:")
-    assert [(one["key"], one["op"], one["sure"]) for one in users] == [
+    assert [(change["key"], change["op"], change["sure"]) for change in users] == [
         ("user:1", "put", True),
         ("user:2", "put", True),
     ]
@@ -78,9 +80,9 @@ def test_why_tells_how_siblings_came_and_went_and_what_is_left_of_a_deleted_key(
     command = Command(monkeypatch)
     for value in ("milk", "bread"):
         assert command("put", "biography", value, "--blind").code == 0
-    told = command("why", "biography").text
-    assert "both are kept as siblings" in told
-    assert told.splitlines()[-1].startswith("now           The key has 2 siblings: ")
+    history = command("why", "biography").text
+    assert "both are kept as siblings" in history
+    assert history.splitlines()[-1].startswith("now           The key has 2 siblings: ")
     assert command("del", "biography").code == 0
     last = command("why", "biography").text.splitlines()[-1]
     assert "its replicas hold a tombstone" in last

@@ -1,4 +1,4 @@
-"""A home with one cluster, which may be copied, moved or removed."""
+"""A test helper for copying, moving and removing a kvctl home."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from kvctl.cluster.processes.discovery import NodeProcess, find_nodes
 
 
 class Home:
-    """In its place others may come to lie."""
+    """A home directory with a cluster named "shop". Tests may replace the directory's contents."""
 
     def __init__(self, path: Path, nodes: int) -> None:
         self.path = path
@@ -20,20 +20,20 @@ class Home:
         self.cluster = path / "clusters" / "shop"
 
     def up(self) -> tuple[str, ...]:
-        """What it announces."""
+        """Start the cluster and return its announcements."""
         return self.shop.up(UpOptions(nodes=self.nodes)).announcements
 
     def connect(self) -> Client:
         return connect("shop", home=self.path)
 
     def processes(self) -> list[NodeProcess]:
-        """Those that were started for this place."""
+        """Return the node processes that were started for this cluster directory."""
         return [node for node in find_nodes() if node.directory == self.cluster]
 
     def states(self) -> list[str]:
         return [node.state for node in self.shop.status().nodes]
 
     def rebuilds(self) -> int:
-        """How many there were so far."""
+        """Return the number of rebuilds that the nodes have started."""
         logs = self.cluster.glob("nodes/*/events.jsonl")
         return sum(log.read_text().count('"rebuild_started"') for log in logs)

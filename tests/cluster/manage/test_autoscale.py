@@ -1,4 +1,4 @@
-"""Autoscaling on real servers, which come and go with the load."""
+"""Tests that the autoscaler adds and removes real nodes as the load changes."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ Eventually = Callable[[Callable[[], object]], None]
 
 @pytest.fixture
 def hurried(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The law with seconds for minutes, on a machine that is never too busy."""
+    """Shorten the policy's intervals from minutes to seconds, and ignore the host's load."""
     monkeypatch.setattr(policy, "HALF_LIFE_S", 0.3)
     monkeypatch.setattr(policy, "WINDOW_S", 0.1)
     monkeypatch.setattr(policy, "WINDOWS_OUT", 2)
@@ -36,26 +36,26 @@ def hurried(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @contextmanager
 def autoscaling(cluster: kvctl.Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """A worker as its watcher starts it, in a thread."""
-    ended = threading.Event()
-    monkeypatch.setattr(daemon, "is_enabled", lambda *_: not ended.is_set())
+    """Run the autoscaler's worker in a thread instead of under its watchdog."""
+    stop = threading.Event()
+    monkeypatch.setattr(daemon, "is_enabled", lambda *_: not stop.is_set())
     thread = threading.Thread(target=Worker(cluster).run)
     thread.start()
     try:
         yield
     finally:
-        ended.set()
+        stop.set()
         thread.join()
 
 
 @contextmanager
 def load(cluster: kvctl.Cluster) -> Iterator[None]:
-    """One client that writes up to 500 keys a second, several times what the servers are to do."""
-    ended = threading.Event()
+    """Write up to 500 keys per second, which is several times the nodes' target rate."""
+    stop = threading.Event()
 
     def work() -> None:
         with cluster.client() as client:
-            while not ended.wait(0.1):
+            while not stop.wait(0.1):
                 with client.batch() as batch:
                     batch.put_all((f"k{number}", b"v") for number in range(50))
 
@@ -64,7 +64,7 @@ def load(cluster: kvctl.Cluster) -> Iterator[None]:
     try:
         yield
     finally:
-        ended.set()
+        stop.set()
         thread.join()
 
 
@@ -86,8 +86,8 @@ def test_a_server_is_added_under_load_and_goes_when_it_is_quiet(
 
 
 def _be_killed_amid_adding(cluster: kvctl.Cluster) -> None:
-    """What a worker leaves behind that has started a server, and not asked the members yet."""
+    """Leave the state of a worker that was killed after starting a node but before adding it."""
     write_state(cluster.directory, AutoscaleState(added=("n4",)))
     with hold_lock(cluster.directory.lock_path, wait_s=10):
-        held = LockedState(cluster.directory, cluster.config)
-        start_new_nodes(held, bootstrap_request(cluster.config).joining, timeout_s=30)
+        state = LockedState(cluster.directory, cluster.config)
+        start_new_nodes(state, bootstrap_request(cluster.config).joining, timeout_s=30)

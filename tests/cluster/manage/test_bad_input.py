@@ -1,4 +1,4 @@
-"""Hostile bytes, damaged files, full disks, closed streams: one sentence each, and nothing lost."""
+"""Tests that malformed input, full disks and closed streams cause clear errors and no data loss."""
 
 from __future__ import annotations
 
@@ -36,28 +36,28 @@ def client(two_nodes: Cluster) -> Client:
     return two_nodes.client()
 
 
-# ---------------------------------------------------------------------- bytes on sockets
+# ------------------------------------------------------------ Malformed network input
 
 
 @pytest.fixture
 def dealer() -> Iterator[Callable[[str, CurveKey | None, CurveKey | None], zmq.Socket[bytes]]]:
-    """Makes a socket connected to an endpoint: with the server's key and one's own, or neither."""
+    """A function that connects a DEALER socket, with both CURVE keys or with neither."""
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
 
     def connect(
         endpoint: str, server: CurveKey | None = None, own: CurveKey | None = None
     ) -> zmq.Socket[bytes]:
-        made = context.socket(zmq.DEALER)
-        made.linger = 0
+        sock = context.socket(zmq.DEALER)
+        sock.linger = 0
         if server is not None and own is not None:
-            made.curve_serverkey = server.public.encode()
-            made.curve_publickey = own.public.encode()
-            made.curve_secretkey = own.secret.encode()
-        made.connect(endpoint)
-        kept.append(made)  # collected, it would be closed before its handshake is over
-        return made
+            sock.curve_serverkey = server.public.encode()
+            sock.curve_publickey = own.public.encode()
+            sock.curve_secretkey = own.secret.encode()
+        sock.connect(endpoint)
+        sockets.append(sock)  # Garbage collection would close it in mid-handshake.
+        return sock
 
-    kept: list[zmq.Socket[bytes]] = []
+    sockets: list[zmq.Socket[bytes]] = []
     yield connect
     context.destroy(linger=0)
 
@@ -76,7 +76,7 @@ def test_a_node_serves_on_whatever_arrives_at_its_sockets_and_counts_it(
     spec = two_nodes.config.node("n1")
     keys = two_nodes.directory.keys
     server = load_public_key(key_path(keys, "n1"))
-    ours = load_key(key_path(keys, CLIENT_KEY_NAME))
+    client_key = load_key(key_path(keys, CLIENT_KEY_NAME))
 
     def transport() -> TransportSnapshot:
         return client.status("n1").transport
@@ -90,35 +90,35 @@ def test_a_node_serves_on_whatever_arrives_at_its_sockets_and_counts_it(
             try:
                 connection.sendall(noise)
             except OSError:
-                pass  # the node hung up in the middle of it: as it should
+                pass  # The node closed the connection early, as it should.
     for endpoint in (spec.client_endpoint, spec.peer_endpoint):
         dealer(endpoint).send(b"no key at all")
         dealer(endpoint, server, stranger()).send(b"a stranger's key")
-    # Peers are known by their own keys: that of the clients opens the clients' door only.
-    dealer(spec.peer_endpoint, server, ours).send(b"not a peer")
+    # Peers authenticate with their own keys, so the client key is valid only on the client port.
+    dealer(spec.peer_endpoint, server, client_key).send(b"not a peer")
     eventually(lambda: transport().handshakes_refused >= before.handshakes_refused + 3)
 
-    friend = dealer(spec.client_endpoint, server, ours)
+    authenticated = dealer(spec.client_endpoint, server, client_key)
     for garbage in (b"", b"\x00", b"\x02\xc1", b"\x02" + os.urandom(300), b"\x09\x90"):
-        friend.send(garbage)
-    friend.send_multipart([b"several", b"parts"])
+        authenticated.send(garbage)
+    authenticated.send_multipart([b"several", b"parts"])
     malformed = sum(before.clients.malformed.values())
     eventually(lambda: sum(transport().clients.malformed.values()) >= malformed + 5)
-    friend.send(b"\x02" * (two_nodes.config.limits.message_bytes_max + 4096))
+    authenticated.send(b"\x02" * (two_nodes.config.limits.message_bytes_max + 4096))
     client.put("after the noise", "fine", via="n1")
     assert client.get("after the noise", via="n1").value == b"fine"
     for connection in plain:
         connection.close()
 
 
-# ---------------------------------------------------------------------- processes and directories
+# ------------------------------------------------------------ Processes and directories
 
 
 def test_a_second_process_on_a_data_directory_is_refused_and_leaves_no_word_of_its_own(
     two_nodes: Cluster, client: Client
 ) -> None:
     directory = two_nodes.directory
-    intruder = subprocess.run(
+    second = subprocess.run(
         [
             *(sys.executable, "-P", "-m", "kvctl_node"),
             *("--directory", str(directory.path), "--name", "n2", "--nonce", "feed"),
@@ -127,8 +127,8 @@ def test_a_second_process_on_a_data_directory_is_refused_and_leaves_no_word_of_i
         timeout=20,
         check=False,
     )
-    assert intruder.returncode == 73
-    assert b"in use by process" in intruder.stderr
+    assert second.returncode == 73
+    assert b"in use by process" in second.stderr
     client.put("undisturbed", "yes", via="n2")
     two_nodes.kill("n2")
     try:
@@ -137,7 +137,7 @@ def test_a_second_process_on_a_data_directory_is_refused_and_leaves_no_word_of_i
         two_nodes.start("n2")
 
 
-# ---------------------------------------------------------------------- disks
+# ------------------------------------------------------------ Disks
 
 
 def test_a_reserve_that_the_disk_does_not_have_refuses_writes_definitely() -> None:
@@ -153,11 +153,11 @@ def test_a_reserve_that_the_disk_does_not_have_refuses_writes_definitely() -> No
         assert not client.get("k").found
         assert "rejecting writes" in cluster.status().node("n1").reason
         assert "n1 is rejecting writes" in cluster.up().warnings[0]
-        findings = {one.kind: one.subject for one in Home(cluster.home).doctor()}
+        findings = {finding.kind: finding.subject for finding in Home(cluster.home).doctor()}
         assert findings["no_writes"] == "n1"
 
 
-# ---------------------------------------------------------------------- streams of the command line
+# ------------------------------------------------------------ Standard streams
 
 
 def test_closed_standard_streams_are_refused_rather_than_mistaken_for_empty_ones(

@@ -1,4 +1,4 @@
-"""A home that was copied, moved or put back, with real processes."""
+"""Tests for homes that were copied, moved or restored, with real processes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ KEYS = [f"k{number}" for number in range(20)]
 
 @pytest.fixture
 def homes(tmp_path: Path) -> Iterator[tuple[Home, Home]]:
-    """A home with a cluster that is down and holds the keys; and a copy of it."""
+    """A home with a stopped cluster that stores `KEYS`, and a copy of that home."""
     first, copy = (Home(tmp_path / name, nodes=2) for name in ("first", "copy"))
     try:
         first.up()
@@ -40,24 +40,24 @@ def test_a_copied_home_is_a_cluster_of_its_own(homes: tuple[Home, Home]) -> None
         open_cluster("shop", copy.path)
     [announcement] = copy.up()
     assert "new encryption keys and ports" in announcement
-    copy.shop.kill("n2")  # the other has all that was copied
+    copy.shop.kill("n2")  # n1 alone has all of the copied data.
     with copy.connect() as client:
         assert [client.get(key, r=1).value for key in KEYS] == [b"first"] * len(KEYS)
     with first.connect() as client, pytest.raises(kvctl.ClusterUnreachableError):
         client.put("k0", "nowhere")
     first.up()
-    with first.connect() as one, copy.connect() as other:
-        token = one.get("k0").context
-        one.put("k0", "one")
-        assert other.get("k0", r=1).value == b"first"
+    with first.connect() as first_client, copy.connect() as copy_client:
+        token = first_client.get("k0").context
+        first_client.put("k0", "one")
+        assert copy_client.get("k0", r=1).value == b"first"
         with pytest.raises(kvctl.InvalidRequestError):
-            other.put("k0", "other", context=token)
+            copy_client.put("k0", "other", context=token)
     assert copy.rebuilds() == 0
 
     copy.shop.down()
     shutil.rmtree(copy.path)
     shutil.copytree(first.path, copy.path, copy_function=shutil.copy2)
-    for change in (copy.shop.down, copy.up):  # of a copy that names the processes of the first
+    for change in (copy.shop.down, copy.up):  # This copy's registry lists the original's processes.
         change()
         assert {node.state for node in first.shop.status().nodes} == {"up"}
 
@@ -77,7 +77,7 @@ def test_a_moved_home_is_the_same_cluster_and_one_put_back_file_by_file_is_rebui
             if path.is_file():
                 shutil.copy2(path, moved.cluster / path.relative_to(backup.cluster))
         moved.up()
-        assert moved.rebuilds() == 2, "all its disks are old"
+        assert moved.rebuilds() == 2, "both disks are stale"
         with moved.connect() as client:
             assert [client.get(key).value for key in KEYS] == [b"first"] * len(KEYS)
     finally:

@@ -1,4 +1,4 @@
-"""Clusters of their own: made, started on taken ports, ended by their time or with their owner."""
+"""Tests for creating and removing clusters: port conflicts, TTLs and owner process exit."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ Eventually = Callable[[Callable[[], object]], None]
 
 
 def process_count(directory: Path) -> int:
-    """Processes of a cluster, helpers included."""
+    """Return the number of a cluster's processes, including background helpers."""
     nodes = [node for node in find_nodes() if node.directory == directory]
     return len(nodes) + len(find_background_processes(directory))
 
 
 @pytest.fixture
 def shop(tmp_path: Path) -> Iterator[Cluster]:
-    """It is not made yet, and removed after the test."""
+    """A cluster that has not been created yet. It is removed after the test."""
     cluster = Cluster(name="shop", home=tmp_path / "home")
     yield cluster
     cluster.remove()
@@ -48,7 +48,7 @@ def test_down_leaves_no_process_and_purge_no_file(shop: Cluster) -> None:
     shop.up(UpOptions(nodes=1))
     shop.pause("n1", for_s=60)
     assert process_count(directory.path) == 2
-    # Nothing that kvctl wrote down is needed to find them.
+    # Finding the processes must not depend on the registry or the configuration.
     Registry(shop.home).delete("shop")
     config = directory.config_path.read_bytes()
     directory.config_path.write_bytes(b"{")
@@ -57,7 +57,7 @@ def test_down_leaves_no_process_and_purge_no_file(shop: Cluster) -> None:
     directory.config_path.write_bytes(config)
     assert process_count(directory.path) == 0
     assert shop.down().stopped == []
-    assert [one.state for one in shop.status().nodes] == ["stopped"]
+    assert [node.state for node in shop.status().nodes] == ["stopped"]
     shop.down(purge=True)
     assert not directory.path.exists()
     assert Home(shop.home).clusters() == []
@@ -115,7 +115,7 @@ def test_a_port_that_kvctl_chose_and_that_was_taken_meanwhile_is_given_up(
         client.put("k", "v")
     shop.down()
     taken = config.nodes[0].peer_port
-    # The check before a start may come too early to see it: then the node's own bind does.
+    # The port check before startup can miss a conflict, which the node's own bind then detects.
     monkeypatch.setattr(single_nodes, "check_ports", lambda nodes: None)
     with socket.create_server(("127.0.0.1", taken)):
         [announcement] = shop.up().announcements
@@ -132,14 +132,14 @@ with kvctl.Cluster(nodes=1) as cluster:
     client.put("k", "v")
     if os.fork() == 0:
         client.put("k", "child")
-        sys.exit()  # which leaves the block
+        sys.exit()  # Exits the with block in the child.
     os.wait()
     second = kvctl.Cluster(nodes=1, name="second", home=cluster.home)
     second.start_all()
-    second.pause()  # so it does not end by itself when its directory is gone
+    second.pause()  # Otherwise, the node would exit when its directory is removed.
     print(cluster.home, client.get("k").value.decode(), flush=True)
     if os.fork() == 0:
-        os.read(0, 1)  # lives on
+        os.read(0, 1)  # Outlive the parent.
         os._exit(0)
     os.kill(os.getpid(), signal.SIGKILL)
 """

@@ -1,4 +1,4 @@
-"""Settling a conflict from the dashboard, and undoing that, on a real node."""
+"""Tests for resolving siblings from the dashboard and undoing the resolution, on a real node."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ def test_the_versions_of_a_settled_key_come_back_unless_it_was_written_since(
         for value in ("red", "blue"):
             client.put(key, value, blind=True)
         client.delete(key, blind=True)
-        shown = client.get(key).siblings
-        dots = [version.dot for version in shown]
-        settled = resolve_siblings(cluster, key, dots, lambda _: chosen)
+        siblings = client.get(key).siblings
+        dots = [version.dot for version in siblings]
+        resolution = resolve_siblings(cluster, key, dots, lambda _: chosen)
         assert client.get(key).value == chosen
 
-        restore_siblings(cluster, key, settled)
-        again = client.get(key).siblings
-        assert {version.value for version in again} == {b"red", b"blue", None}
+        restore_siblings(cluster, key, resolution)
+        restored = client.get(key).siblings
+        assert {version.value for version in restored} == {b"red", b"blue", None}
 
         with pytest.raises(ChangedMeanwhileError, match="nothing was undone"):
-            restore_siblings(cluster, key, settled)
-        assert client.get(key).siblings == again
+            restore_siblings(cluster, key, resolution)
+        assert client.get(key).siblings == restored

@@ -1,6 +1,6 @@
-"""Real processes on what an earlier version wrote: it opens whole, or nothing is changed.
+"""Tests that real nodes migrate an earlier release's data completely or change nothing.
 
-`tests/unit/node/storage/test_migrations.py` opens the stores of all earlier versions.
+`tests/unit/node/storage/test_migrations.py` covers the storage formats of all earlier releases.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.old_formats.stores import expected, unpack
 
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """A home whose cluster the first version left, killed under a partition."""
+    """A home with a cluster from the first release, killed during a network partition."""
     path = unpack(4, tmp_path)
     monkeypatch.setenv("KVCTL_HOME", str(path))
     yield path
@@ -29,15 +29,15 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 
 def test_a_store_killed_under_a_partition_opens_whole(home: Path) -> None:
-    """Its machine went down since, so its nodes are rebuilt: that ends only after the healing."""
-    told: list[str] = []
-    cluster = Cluster(name="shop", home=home, caller=Caller(notify=told.append))
+    """The host has rebooted since, so the nodes rebuild, which finishes only after healing."""
+    messages: list[str] = []
+    cluster = Cluster(name="shop", home=home, caller=Caller(notify=messages.append))
     report = cluster.up()
-    # On a slow machine notes of its progress stand before the last.
-    assert told[-1] == (
+    # On a slow host, progress messages precede the final one.
+    assert messages[-1] == (
         f"upgraded the data on n1, n2, n3, n4 from storage format 4 to {FORMAT_VERSION}"
     )
-    notes = list(told)
+    messages_after_upgrade = list(messages)
     assert (report.config.quorum.r, report.config.quorum.w) == (1, 2)
     assert [(fault.id, fault.kind) for fault in cluster.faults()] == [
         ("f1", "link"),
@@ -46,12 +46,12 @@ def test_a_store_killed_under_a_partition_opens_whole(home: Path) -> None:
     cluster.heal()
     cluster.wait("converged")
     with connect("shop") as client:
-        found = {one.text: sorted(map(bytes.decode, one.values)) for one in client.scan()}
+        found = {result.text: sorted(map(bytes.decode, result.values)) for result in client.scan()}
         known = expected(home)
         assert found == {key: values for key, values in known.items() if values}
         assert not any(client.get(key, r=3).found for key, values in known.items() if not values)
     assert cluster.up().announcements == ()
-    assert told == notes, "it is brought to the present format once"
+    assert messages == messages_after_upgrade, "the migration should run only once"
 
 
 @pytest.mark.parametrize("command", [Cluster.up, Cluster.restart])

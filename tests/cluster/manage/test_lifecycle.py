@@ -1,4 +1,4 @@
-"""A cluster of real processes: its nodes started, broken, observed, each step done on return."""
+"""Tests for the lifecycle of real nodes. Each operation must be complete when it returns."""
 
 from __future__ import annotations
 
@@ -104,10 +104,10 @@ def test_a_killed_node_is_dead_and_serves_again_after_a_start(three_nodes: Clust
 
 def test_a_paused_node_stands_still_until_it_is_resumed(three_nodes: Cluster) -> None:
     three_nodes.pause("n1")
-    began_s = time.monotonic()
+    started_s = time.monotonic()
     status = three_nodes.status(timeout_s=600)
     assert [node.state for node in status.nodes] == ["paused", "up", "up"]
-    assert time.monotonic() - began_s < 300, "a paused node is known as such, not waited for"
+    assert time.monotonic() - started_s < 300, "status must not wait for a paused node"
     with pytest.raises(ContradictionError, match="paused, not stopped"):
         three_nodes.start("n1")
     three_nodes.resume("n1")
@@ -136,12 +136,12 @@ def test_what_was_deferred_is_off_when_another_command_came_first(
 
 def test_only_the_action_that_was_deferred_last_is_done(three_nodes: Cluster) -> None:
     three_nodes.kill("n2", for_s=600)
-    meant = Registry(three_nodes.home).read("local").node("n2").deferred
-    assert meant is not None
+    action = Registry(three_nodes.home).read("local").node("n2").deferred
+    assert action is not None
     three_nodes.run_scheduled_action("an earlier one")
     assert states(three_nodes)["n2"] == "dead"
-    three_nodes.run_scheduled_action(meant.id)
-    assert three_nodes.start("n2") == (), "it was started already"
+    three_nodes.run_scheduled_action(action.id)
+    assert three_nodes.start("n2") == (), "n2 should already be running"
     terminate_processes(find_background_processes(three_nodes.directory.path), grace_s=5)
 
 
@@ -151,10 +151,10 @@ def test_a_node_that_is_away_for_a_time_returns_though_that_was_asked_for_twice(
 ) -> None:
     assert getattr(three_nodes, verb)("n2", for_s=600) == ("n2",)
     assert getattr(three_nodes, verb)("n2", for_s=600) == ()
-    meant = Registry(three_nodes.home).read("local").node("n2").deferred
+    action = Registry(three_nodes.home).read("local").node("n2").deferred
     terminate_processes(find_background_processes(three_nodes.directory.path), grace_s=5)
     three_nodes.up()
-    assert meant is not None
+    assert action is not None
 
 
 def test_a_node_that_hangs_is_unresponsive_and_delays_nobody(
@@ -163,7 +163,7 @@ def test_a_node_that_hangs_is_unresponsive_and_delays_nobody(
     pid = three_nodes.running_pids()["n3"]
     os.kill(pid, signal.SIGSTOP)
     try:
-        # To an observer who cannot tell a stopped process, it runs and does not answer.
+        # Hide the stopped state, so that the process appears to be running but unresponsive.
         monkeypatch.setattr(psutil.Process, "status", lambda process: psutil.STATUS_RUNNING)
         status = three_nodes.status()
         assert [node.state for node in status.nodes] == ["up", "up", "unresponsive"]
@@ -174,12 +174,12 @@ def test_a_node_that_hangs_is_unresponsive_and_delays_nobody(
 def test_a_node_that_dies_just_when_it_is_started_is_started(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """SIGKILL takes a moment, in which the process is still there."""
+    """A process remains visible for a moment after SIGKILL."""
     locate = LockedState.processes
     killed: list[int] = []
 
-    def processes(held: LockedState, names: Iterable[str] | None = None) -> Located:
-        found = locate(held, names)
+    def processes(state: LockedState, names: Iterable[str] | None = None) -> Located:
+        found = locate(state, names)
         if not killed:
             killed.append(found["n2"].pid)
             os.kill(found["n2"].pid, signal.SIGKILL)
@@ -243,9 +243,12 @@ def test_a_quorum_is_changed_live_and_kept_for_later_starts(three_nodes: Cluster
         three_nodes.set_quorum(r=4)
     with pytest.raises(ContradictionError):
         three_nodes.set_quorum(n=2)
-    wanted = {"quorum.r": 2, "quorum.w": 2, "quorum.mode": "sloppy", "limits.handoff_per_s": 99}
-    both = three_nodes.change_settings(wanted)
-    assert (both.confirmed, both.at_start) == (("n1", "n2", "n3"), {"limits.handoff_per_s": 99})
+    settings = {"quorum.r": 2, "quorum.w": 2, "quorum.mode": "sloppy", "limits.handoff_per_s": 99}
+    combined = three_nodes.change_settings(settings)
+    assert (combined.confirmed, combined.at_start) == (
+        ("n1", "n2", "n3"),
+        {"limits.handoff_per_s": 99},
+    )
 
 
 def test_a_cluster_is_not_ready_while_one_of_its_nodes_cannot_answer(three_nodes: Cluster) -> None:
@@ -253,15 +256,15 @@ def test_a_cluster_is_not_ready_while_one_of_its_nodes_cannot_answer(three_nodes
     three_nodes.kill("n2")
     os.kill(pid, signal.SIGSTOP)
     try:
-        # n1 stands still; a start of n2 waits for nobody who does not run ...
+        # Starting n2 does not wait for n1, whose process is suspended.
         three_nodes.start("n2")
     finally:
         os.kill(pid, signal.SIGCONT)
-    # ... and no node is ready before it could be.
+    # A node does not count as ready until it responds.
     three_nodes.kill("n3")
-    hurried = Cluster(name=three_nodes.name, home=three_nodes.home, timeout_s=0.0)
+    impatient = Cluster(name=three_nodes.name, home=three_nodes.home, timeout_s=0.0)
     with pytest.raises(WaitTimeoutError, match="n3 is not responding"):
-        hurried.start("n3")
+        impatient.start("n3")
     three_nodes.up()
     assert three_nodes.status().healthy
 

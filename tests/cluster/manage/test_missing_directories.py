@@ -1,4 +1,4 @@
-"""Directories removed or moved under running nodes: nothing is stored where nobody looks."""
+"""Tests that nodes acknowledge no writes after their directory is removed or moved."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ Eventually = Callable[[Callable[[], object]], None]
 NOT_ACKNOWLEDGED = (
     kvctl.IndeterminateError,
     kvctl.ClusterUnreachableError,
-    kvctl.OverloadedError,  # it looked how much room it has, and there was no disk
+    kvctl.OverloadedError,  # The free space check found no directory.
 )
 
 
 @pytest.fixture
 def home(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Home]:
-    """Its cluster has one node, or as many as the test says."""
+    """A home with a running cluster of one node, or of the parametrized size."""
     home = Home(tmp_path / "home", getattr(request, "param", 1))
     try:
         home.up()
@@ -36,7 +36,7 @@ def home(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Home]:
 @pytest.mark.parametrize("home", [2], indirect=True)
 def test_up_in_the_place_of_a_removed_home_is_not_disturbed_by_its_nodes(home: Home) -> None:
     before = home.processes()
-    os.kill(before[0].identity.pid, signal.SIGSTOP)  # the other one ends by itself, a little later
+    os.kill(before[0].identity.pid, signal.SIGSTOP)  # The other node exits on its own shortly.
     shutil.rmtree(home.path)
     home.up()
     with home.connect() as client:
@@ -58,10 +58,10 @@ def test_a_write_into_a_removed_directory_is_not_acknowledged_and_its_node_start
     def states() -> list[str]:
         return [node.state for node in two_nodes.status().nodes]
 
-    place = two_nodes.directory.node("n1")
+    node_dir = two_nodes.directory.node("n1")
     with two_nodes.client() as client:
         client.put("before", "v", via="n1")
-        shutil.rmtree(place)
+        shutil.rmtree(node_dir)
         with pytest.raises(NOT_ACKNOWLEDGED):
             client.put("after", "v", via="n1", w=1, blind=True, timeout_s=1.0)
         eventually(lambda: states() == ["dead", "up"])
@@ -71,10 +71,10 @@ def test_a_write_into_a_removed_directory_is_not_acknowledged_and_its_node_start
         assert client.get("before", via="n1", r=1).value == b"v"
 
     before = two_nodes.running_pids()
-    shutil.rmtree(place)
-    assert two_nodes.start("n1") == ("n1",), "at once, though it has not noticed yet"
+    shutil.rmtree(node_dir)
+    assert two_nodes.start("n1") == ("n1",), "must not wait for n1 to notice"
     assert two_nodes.running_pids()["n1"] != before["n1"]
-    assert (place / "data.sqlite").exists()
+    assert (node_dir / "data.sqlite").exists()
 
 
 def test_a_cluster_that_was_moved_while_it_ran_goes_on_in_its_new_place(

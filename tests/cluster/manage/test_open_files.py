@@ -1,4 +1,4 @@
-"""Real nodes stay within the open files that are reckoned for them; too low a limit is refused."""
+"""Tests that nodes stay within their file descriptor budget, and that a low limit is rejected."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def test_a_node_opens_no_more_than_is_reckoned_for_its_cluster(three_nodes: Clus
         client.put("k", "v")
     used = psutil.Process().num_fds() - before
     assert used <= len(clients) * client_fd_budget(3)
-    connected = len(three_nodes.clients)  # other tests have theirs
+    connected = len(three_nodes.clients)  # Includes the clients of other tests.
     assert max(open_files(three_nodes)) <= files.own + files.peers + connected + 1
     for client in clients:
         client.close()
@@ -43,7 +43,7 @@ def test_a_node_with_many_tables_stays_within_the_reckoning() -> None:
     )
     with Cluster(config=config) as cluster:
         client = cluster.client()
-        most = flushes = 0
+        peak = flushes = 0
         while flushes < 40:
             with client.batch() as batch:
                 for number in range(300):
@@ -51,8 +51,8 @@ def test_a_node_with_many_tables_stays_within_the_reckoning() -> None:
             [node] = cluster.status().nodes
             assert node.snapshot is not None
             flushes = node.snapshot.storage.flushes
-            most = max(most, *open_files(cluster))
-        assert most <= node_fd_budget(cluster.config).total
+            peak = max(peak, *open_files(cluster))
+        assert peak <= node_fd_budget(cluster.config).total
 
 
 def kvctl(home: Path, limit: int, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -68,10 +68,10 @@ def kvctl(home: Path, limit: int, *arguments: str) -> subprocess.CompletedProces
 
 
 def test_up_under_a_low_limit_makes_and_starts_nothing(tmp_path: Path) -> None:
-    done = kvctl(tmp_path, 60, "up", "-n", "5")
-    assert done.returncode == 5
-    assert "error: each of the 5 nodes needs up to" in done.stderr
-    assert "limit is 60" in done.stderr
+    process = kvctl(tmp_path, 60, "up", "-n", "5")
+    assert process.returncode == 5
+    assert "error: each of the 5 nodes needs up to" in process.stderr
+    assert "limit is 60" in process.stderr
     assert not (tmp_path / "clusters" / "few").exists()
 
 
@@ -79,12 +79,12 @@ def test_start_and_bench_under_a_low_limit_are_refused_before_they_begin_and_sto
     three_nodes: Cluster,
 ) -> None:
     in_cluster = ("-c", three_nodes.name)
-    done = kvctl(three_nodes.home, 24, *in_cluster, "stop", "n1")
-    assert done.returncode == 0, done.stderr
-    done = kvctl(three_nodes.home, 60, *in_cluster, "start", "n1")
-    assert done.returncode == 5
-    assert "error: each of the 3 nodes needs up to" in done.stderr
+    process = kvctl(three_nodes.home, 24, *in_cluster, "stop", "n1")
+    assert process.returncode == 0, process.stderr
+    process = kvctl(three_nodes.home, 60, *in_cluster, "start", "n1")
+    assert process.returncode == 5
+    assert "error: each of the 3 nodes needs up to" in process.stderr
     assert three_nodes.status().node("n1").state == "stopped"
-    done = kvctl(three_nodes.home, 60, *in_cluster, "bench", "--clients", "64")
-    assert done.returncode == 5
-    assert "error: this benchmark (64 clients) needs up to" in done.stderr
+    process = kvctl(three_nodes.home, 60, *in_cluster, "bench", "--clients", "64")
+    assert process.returncode == 5
+    assert "error: this benchmark (64 clients) needs up to" in process.stderr

@@ -1,4 +1,4 @@
-"""Servers join and leave, as real processes, while clients write and read."""
+"""Tests for bootstrapping and decommissioning real nodes while clients write and read."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ from tests.cluster.fast_timing import quick
 
 
 def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
-    moved = threading.Event()
+    finished = threading.Event()
 
     def write_and_read(cluster: kvctl.Cluster, worker: int) -> int:
-        """Every value that was acknowledged is read; how many."""
-        done = 0
+        """Write values and read each one back. Return the number of writes."""
+        writes = 0
         with cluster.client() as client:
-            while not moved.wait(0.03) or not done:
-                key, value = f"{worker}-{done % 40}", f"{done}".encode()
+            while not finished.wait(0.03) or not writes:
+                key, value = f"{worker}-{writes % 40}", f"{writes}".encode()
                 client.put(key, value)
                 assert client.get(key).value == value
-                done += 1
-        return done
+                writes += 1
+        return writes
 
     config = quick(UpOptions(nodes=3))
     with kvctl.Cluster(config=config) as cluster, ThreadPoolExecutor(2) as workers:
@@ -41,21 +41,21 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
             shares = {node.id: node.share for node in cluster.status().nodes}
             cluster.remove_node("n1")
         finally:
-            moved.set()
+            finished.set()
         assert all(count.result(timeout=30) for count in counts)
         assert abs(shares["n4"] - 1 / 3) < 0.01
         assert cluster.nodes == ("n2", "n3", "n4")
-        assert not list(cluster.directory.path.glob("*/n1*/")), "it has handed over all it had"
+        assert not list(cluster.directory.path.glob("*/n1*/")), "n1's data should be gone"
 
         cluster.remove_node(lost=True)
-        assert len(cluster.running_pids()) == 3, "no name is nobody, not all"
+        assert len(cluster.running_pids()) == 3, "no names must not mean all nodes"
 
         cluster.kill("n3")
         waiting = workers.submit(cluster.wait, "ready", timeout_s=60)
         cluster.remove_node("n3", lost=True)
-        waiting.result()  # not for who left meanwhile
+        waiting.result()  # The wait must ignore the node that was removed meanwhile.
 
-        cluster.kill("n2")  # it had the casting vote, so n4 cannot decide
+        cluster.kill("n2")  # n2 has the tie-breaking vote, so n4 alone is not a quorum.
         by_force = decommission_request(cluster.config, ["n2"], gives_up=True, by_force=True)
         cluster.members.execute(by_force, timeout_s=30)
         assert cluster.nodes == ("n4",)
@@ -66,10 +66,10 @@ def test_the_disk_of_a_lost_node_is_kept_though_it_was_started_again() -> None:
     with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
         directory = cluster.directory
         with (
-            lock_cluster(directory, Caller()) as held,
-            AdminClient(directory, held.config) as nodes,
+            lock_cluster(directory, Caller()) as state,
+            AdminClient(directory, state.config) as nodes,
         ):
-            declare_lost(held, nodes, ["n3"], timeout_s=30)  # and the command was killed
+            declare_lost(state, nodes, ["n3"], timeout_s=30)  # As if the command were killed here.
         cluster.start("n3")
         cluster.remove_node("n3")
         assert (directory.path / "removed" / "n3.1").exists()
@@ -80,7 +80,7 @@ def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() 
         cluster.client().put("k", "v", w=3)
         cluster.wipe("n1", "n2")
         cluster.wait("converged")
-        with pytest.raises(UnavailableError, match="too many nodes have replaced disks"):
+        with pytest.raises(UnavailableError, match="too many nodes have new disks"):
             cluster.members.plan(decommission_request(cluster.config, ["n3"]))
         assert cluster.members.changes().epoch == 1
         cluster.remove_node("n3")
@@ -89,10 +89,10 @@ def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() 
 
 def test_the_doctor_takes_away_a_server_that_a_killed_command_had_started() -> None:
     with kvctl.Cluster(config=quick(UpOptions(nodes=1))) as cluster:
-        with lock_cluster(cluster.directory, Caller()) as held:
-            start_new_nodes(held, bootstrap_request(cluster.config).joining, timeout_s=30)
-        found = [one for one in Home(cluster.home).doctor(fix=True) if one.fixed]
-        assert [(one.kind, one.subject) for one in found] == [("no_member", "n2")]
+        with lock_cluster(cluster.directory, Caller()) as state:
+            start_new_nodes(state, bootstrap_request(cluster.config).joining, timeout_s=30)
+        fixed = [finding for finding in Home(cluster.home).doctor(fix=True) if finding.fixed]
+        assert [(finding.kind, finding.subject) for finding in fixed] == [("no_member", "n2")]
         assert cluster.nodes == ("n1",)
 
 
@@ -100,12 +100,12 @@ def test_up_tidies_up_after_commands_that_were_killed_amid_a_change() -> None:
     with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
         new = bootstrap_request(cluster.config).joining
         with hold_lock(cluster.directory.lock_path, wait_s=10):
-            held = LockedState(cluster.directory, cluster.config)
-            start_new_nodes(held, new, timeout_s=30)
+            state = LockedState(cluster.directory, cluster.config)
+            start_new_nodes(state, new, timeout_s=30)
         assert cluster.nodes == ("n1", "n2", "n3", "n4")
         report = cluster.up()
         assert cluster.nodes == ("n1", "n2", "n3")
-        assert report.announcements == (), "nothing about those who are gone"
+        assert report.announcements == (), "removed nodes should not be mentioned"
 
         members = cluster.members
         members.begin(decommission_request(cluster.config, ["n1"]))

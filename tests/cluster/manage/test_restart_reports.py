@@ -1,4 +1,4 @@
-"""What `status` and `up` report about state that outlives the node processes."""
+"""Tests for how `status` and `up` report state that outlives the node processes."""
 
 from __future__ import annotations
 

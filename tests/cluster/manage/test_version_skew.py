@@ -1,4 +1,4 @@
-"""Nodes that another version started, and that still run after an upgrade."""
+"""Tests for nodes that an earlier release started and that are still running after an upgrade."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ EARLIER = "0.2.9"
 def restart_with(
     release: Release, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, *nodes: str
 ) -> None:
-    """Restart nodes (default: all) as another version would."""
+    """Restart nodes (default: all) as if another release had started them."""
     with monkeypatch.context() as earlier:
         earlier.setattr(spawn, "CURRENT_RELEASE", release)
         earlier.setattr(version_skew, "CURRENT_RELEASE", release)
@@ -38,7 +38,7 @@ def test_nodes_of_another_version_are_named_until_they_are_restarted(
     ]
     (warning,) = two_nodes.up().warnings
     assert warning.startswith(f"n2 still runs kvctl {EARLIER}; run `kvctl restart --all")
-    findings = {one.kind: one.fixable for one in Home(two_nodes.home).doctor()}
+    findings = {finding.kind: finding.fixable for finding in Home(two_nodes.home).doctor()}
     assert findings["other_version"] is False
     two_nodes.restart("n2")
     assert not any(node.reason for node in two_nodes.status().nodes)
@@ -47,7 +47,7 @@ def test_nodes_of_another_version_are_named_until_they_are_restarted(
 def test_the_first_write_replaces_what_an_earlier_version_left_waiting(
     two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It could not open the cluster any more, and so would never stop it."""
+    """The old process could not open the upgraded cluster, so it would never stop it."""
     two_nodes.up(UpOptions(ttl_s=600))
     [earlier] = find_background_processes(two_nodes.directory.path)
     monkeypatch.setattr(ClusterDirectory, "written_by", lambda _: EARLIER)
@@ -63,14 +63,14 @@ def test_beside_nodes_of_another_protocol_none_is_started_alone(
 ) -> None:
     restart_with(Release(EARLIER, "1"), two_nodes, monkeypatch)
     before = two_nodes.running_pids()
-    refused = f"still runs? kvctl {EARLIER}, whose protocol is incompatible with {VERSION}"
+    message = f"still runs? kvctl {EARLIER}, whose protocol is incompatible with {VERSION}"
     for change in (two_nodes.restart, two_nodes.wipe):
-        with pytest.raises(ClusterUnreachableError, match=refused):
+        with pytest.raises(ClusterUnreachableError, match=message):
             change("n1")
-    with pytest.raises(ClusterUnreachableError, match=refused):
+    with pytest.raises(ClusterUnreachableError, match=message):
         two_nodes.up()
-    monkeypatch.setattr(two_nodes, "wait", lambda *_, **__: pytest.fail("they cannot answer"))
-    with pytest.raises(ClusterUnreachableError, match=refused):
+    monkeypatch.setattr(two_nodes, "wait", lambda *_, **__: pytest.fail("must not wait for them"))
+    with pytest.raises(ClusterUnreachableError, match=message):
         two_nodes.restart(rolling=True)
     assert two_nodes.running_pids() == before
     two_nodes.restart()
