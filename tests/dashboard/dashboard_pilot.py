@@ -1,4 +1,4 @@
-"""Driving the dashboard in tests: a scripted feed, a clock that stands still, and what is shown."""
+"""Helpers that drive the dashboard with a scripted feed and a fixed clock, and read its screen."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ DEADLINE_S = 10.0
 
 
 class FakeCluster:
-    """Remembers what it was asked to do; `error` is raised instead, `gate` is waited for."""
+    """A cluster that records calls. Each call waits for `gate` and raises `error`, if set."""
 
     def __init__(self) -> None:
         self.calls: list[tuple[object, ...]] = []
@@ -47,11 +47,11 @@ class FakeCluster:
         self.error: StoreError | None = None
         self.gate: threading.Event | None = None
         self.stored: dict[Dot, bytes | None] = {("n1", 1): b"hello"}
-        """The versions of every key."""
+        """The siblings that a read of any key returns."""
         self.faults = 1
-        """How many are in force."""
+        """The number of active faults."""
         self.left_alone: set[str] = set()
-        """The nodes that are already as a command wants them."""
+        """Nodes that are already in the state that a command requests."""
         self.config = ClusterConfig(nodes=tuple(map(NodeSpec, NAMES)))
         self.members = self.replicas = self
 
@@ -61,13 +61,13 @@ class FakeCluster:
         return partial(self._do, command)
 
     def _do(self, command: str, *arguments: object, wait: bool = False, **options: object) -> Any:
-        assert not wait, "the screen waits for no node"
+        assert not wait, "the dashboard must not wait for nodes"
         self._answer()
         self.calls.append((command, *arguments, *([options] if options else [])))
         if command in ("kill", "start", "stop", "pause", "resume", "restart"):
             return tuple(name for name in arguments if name not in self.left_alone)
-        answers = {"push_hints": SimpleNamespace(total=12), "heal": range(self.faults)}
-        return answers.get(command, "f1")
+        results = {"push_hints": SimpleNamespace(total=12), "heal": range(self.faults)}
+        return results.get(command, "f1")
 
     def _answer(self) -> None:
         if self.gate is not None:
@@ -76,12 +76,12 @@ class FakeCluster:
             raise self.error
 
     def plan(self, wanted: MembershipChange) -> PlanAnswer:
-        self._do("plan", *wanted.leaving, *(one.dc for one in wanted.joining))
+        self._do("plan", *wanted.leaving, *(node.dc for node in wanted.joining))
         shares = {"n1": ShareChange(before=0.2, after=0.25)}
         return PlanAnswer(version="7-ab", epoch=7, moves=12, keys=340, bytes=0, shares=shares)
 
     def begin(self, wanted: MembershipChange, *, version: str) -> None:
-        self._do("begin", version, *wanted.leaving, *(one.dc for one in wanted.joining))
+        self._do("begin", version, *wanted.leaving, *(node.dc for node in wanted.joining))
 
     def detach(self, wanted: MembershipChange) -> None:
         assert self.calls[-1][0] == "begin"
@@ -104,7 +104,7 @@ class FakeCluster:
 
 
 class FakeReader:
-    """Answers what it was given; `asked` is what it was asked."""
+    """Lookups that return preset results and record each query in `queries`."""
 
     def __init__(self, *conflicts: KeyConflict) -> None:
         self.asked: list[object] = []
@@ -127,7 +127,7 @@ class FakeReader:
 
 
 class Dashboard:
-    """An application under test."""
+    """A running app under test, with helpers to drive it and read its screen."""
 
     def __init__(
         self, app: KvctlApp, pilot: Pilot[None], cluster: FakeCluster, feed: Feed | None
@@ -138,36 +138,38 @@ class Dashboard:
         self._feed = feed
 
     async def tell(self, *observations: Observation) -> None:
-        """Let the feed tell these, and paint."""
+        """Deliver observations through the feed, and repaint."""
         assert isinstance(self._feed, ScriptedFeed)
         self._feed.tell(*observations)
         await self.settle()
 
     async def settle(self) -> None:
-        """Paint, and wait until the screen shows it."""
+        """Repaint, and wait until the screen is up to date."""
         self.app.paint()
         await self.pilot.pause()
         self.app.screen._compositor.render_partial_update()
 
     async def look_up(self) -> None:
-        """Let the page look up what it wants to know, and paint."""
+        """Run the current page's lookups, and repaint."""
         await self.app.lookups.look_up(self.app.page)
         await self.settle()
 
     async def press(self, *keys: str) -> None:
-        """Press keys, and paint."""
+        """Press keys, and repaint."""
         await self.pilot.press(*keys)
         await self.settle()
 
     async def type(self, text: str) -> None:
-        """Type a line into the field that is open, and press Enter."""
+        """Type a line into the open prompt, and press Enter."""
         self.app.query_one("#prompt-input", Input).value += text
         await self.press("enter")
 
     async def play(self, *steps: tuple[str, object, str]) -> None:
-        """Take steps: keys (or a command with its colon), what the cluster is asked to do then, if
-        anything, and a part of what is said."""
-        for keys, call, said in steps:
+        """Run steps of the form (input, expected cluster call or None, expected notice text).
+
+        The input is either space-separated keys or a command that starts with a colon.
+        """
+        for keys, call, notice in steps:
             self.cluster.calls.clear()
             if keys.startswith(":"):
                 await self.press("colon")
@@ -175,21 +177,21 @@ class Dashboard:
             else:
                 await self.press(*keys.split())
             calls = [] if call is None else call if isinstance(call, list) else [call]
-            await self.until(lambda said=said: said in self.notice, keys)
+            await self.until(lambda notice=notice: notice in self.notice, keys)
             assert self.cluster.calls == calls, keys
 
     async def until(self, condition: Callable[[], object], what: str = "") -> None:
-        """Wait for something that another thread does."""
-        ends_s = time.monotonic() + DEADLINE_S
+        """Repaint until the condition holds. Use this for work that runs in another thread."""
+        deadline_s = time.monotonic() + DEADLINE_S
         while not condition():
-            assert time.monotonic() < ends_s, f"{what}: {self.notice}\n{self.text}"
+            assert time.monotonic() < deadline_s, f"{what}: {self.notice}\n{self.text}"
             self.app.paint()
             await self.pilot.pause(0.01)
         await self.settle()
 
     @property
     def lines(self) -> list[str]:
-        """What the screen shows, line by line."""
+        """The screen's lines."""
         return [
             "".join(segment.text for segment in strip).rstrip()
             for strip in self.app.screen._compositor.render_strips()
@@ -197,49 +199,49 @@ class Dashboard:
 
     @property
     def text(self) -> str:
-        """What the screen shows."""
+        """The screen's text."""
         return "\n".join(self.lines)
 
     @property
     def rows(self) -> list[str]:
-        """The same without the borders at the left and the right."""
+        """The screen's lines without the left and right borders."""
         return [line.removeprefix("│").removesuffix("│").rstrip() for line in self.lines]
 
     @property
     def header(self) -> str:
-        """The first line."""
+        """The first line of the screen."""
         return self.lines[0]
 
     @property
     def notice(self) -> str:
-        """What was said last."""
+        """The latest status message."""
         return str(self.app.query_one("#notice").render())
 
 
 def busy_cluster() -> list[Observation]:
-    """Five nodes, some operations, a few hints."""
-    told = all_up()
-    told += [
+    """Return observations of five nodes with a few requests and pending hints."""
+    observations = all_up()
+    observations += [
         answered("n4", BEGAN_MS + 2000, hints=[{"target": "n3", "count": 12}]),
         put_seen("user:1", BEGAN_MS + 1500),
         put_seen("user:2", BEGAN_MS + 2500, n4="n3"),
     ]
-    return told
+    return observations
 
 
 @asynccontextmanager
 async def quick(pilot: Pilot[None]) -> AsyncIterator[None]:
-    """After every key, wait until all that follows from it at once is done.
+    """Replace Textual's idle wait after each key with one that only drains the event loop.
 
-    Textual sends a message to each widget for that, several times, and then waits until the process
-    is idle. That took three quarters of the time of these tests. And it draws each picture on the
-    way, for no terminal: here only those are drawn at which a test settles.
+    Textual sends several messages to every widget and then waits for the process to go idle, which
+    would take three quarters of these tests' time. It also renders every intermediate frame. With
+    this patch, a frame is rendered only when a test calls `settle`.
     """
     loop: Any = asyncio.get_running_loop()
 
-    async def all_done(*_: float) -> bool:
+    async def drain(*_: float) -> bool:
         while True:
-            while loop._ready:  # what is left waits for a timer, a thread or a key
+            while loop._ready:  # Anything else is waiting for a timer, a thread or a key.
                 await asyncio.sleep(0)
             screen = pilot.app.screen
             if not (screen._callbacks or screen._dirty_widgets or screen._layout_required):
@@ -247,9 +249,9 @@ async def quick(pilot: Pilot[None]) -> AsyncIterator[None]:
             screen._on_timer_update()
 
     with (
-        mock.patch("textual.app.wait_for_idle", all_done),
-        mock.patch("textual.pilot.wait_for_idle", all_done),
-        mock.patch.object(pilot, "_wait_for_screen", all_done),
+        mock.patch("textual.app.wait_for_idle", drain),
+        mock.patch("textual.pilot.wait_for_idle", drain),
+        mock.patch.object(pilot, "_wait_for_screen", drain),
         mock.patch("textual._compositor.Compositor.render_update", lambda *_, **__: None),
     ):
         yield
@@ -268,7 +270,7 @@ def run_dashboard(
     story: Narration | None = None,
     used_mark: Path | None = None,
 ) -> None:
-    """Run a scenario against a dashboard that was told these observations."""
+    """Run a scenario against a dashboard whose feed starts with these observations."""
     cluster = FakeCluster()
     source: Feed = ScriptedFeed(*observations) if feed is None else feed
     app = KvctlApp(
@@ -294,7 +296,7 @@ def run_app(
     cluster: FakeCluster | None = None,
     feed: Feed | None = None,
 ) -> None:
-    """Run a scenario against this application, such as the lab's."""
+    """Run a scenario against the given app, such as the lab's."""
 
     async def run() -> None:
         async with app.run_test(size=size) as pilot, quick(pilot):
@@ -307,11 +309,14 @@ def run_app(
 
 
 def assert_snapshot(name: str, text: str) -> None:
-    """Compare `page-80x24` with `snapshots/page/80x24.txt`; UPDATE_SNAPSHOTS=1 writes it anew."""
+    """Compare text with a snapshot, such as `snapshots/page/80x24.txt` for `page-80x24`.
+
+    Set UPDATE_SNAPSHOTS=1 to rewrite the snapshot.
+    """
     page, _, size = name.partition("-")
     path = SNAPSHOTS / page / f"{size}.txt"
     if os.environ.get("UPDATE_SNAPSHOTS") == "1":
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text + "\n", encoding="utf-8")
-    assert path.exists(), f"no snapshot {name}; UPDATE_SNAPSHOTS=1 makes it"
+    assert path.exists(), f"no snapshot {name}; set UPDATE_SNAPSHOTS=1 to create it"
     assert text + "\n" == path.read_text(encoding="utf-8"), f"{name} differs"

@@ -1,7 +1,7 @@
-"""A feed that tells what it was given, when it is told to.
+"""A feed that delivers observations only on demand.
 
-Nothing happens by itself: `tell` hands observations to the sink at once, so a test decides what is
-known at every moment.
+`emit` passes observations to the sink immediately, so a test controls what the dashboard knows at
+every moment.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from kvctl.analysis.model.observation import Observation
 
 
 class ScriptedFeed:
-    """Delivers what `tell` is given, in order."""
+    """A feed that delivers its initial observations, and then those passed to `emit`."""
 
     kind = FeedKind.LIVE
 
@@ -23,7 +23,7 @@ class ScriptedFeed:
         self._failed: asyncio.Future[None] | None = None
 
     async def run(self, sink: Sink) -> None:
-        """Deliver what waits, then whatever is told, until cancelled or made to fail."""
+        """Deliver the initial observations, then wait until canceled or until `fail` is called."""
         self._sink = sink
         for observation in self._waiting:
             sink.observe(observation)
@@ -35,12 +35,12 @@ class ScriptedFeed:
             self._sink = self._failed = None
 
     def tell(self, *observations: Observation) -> None:
-        """Deliver these now."""
-        assert self._sink is not None, "the feed does not run"
+        """Deliver these observations immediately."""
+        assert self._sink is not None, "the feed is not running"
         for observation in observations:
             self._sink.observe(observation)
 
     def fail(self, reason: str) -> None:
-        """Break, as a live feed does when its cluster is removed."""
-        assert self._failed is not None, "the feed does not run"
+        """Raise `FeedError` from `run`, as a live feed does when its cluster is removed."""
+        assert self._failed is not None, "the feed is not running"
         self._failed.set_exception(FeedError(reason))

@@ -1,4 +1,4 @@
-"""What the pages show at the sizes that matter."""
+"""Snapshot and rendering tests for the pages at common terminal sizes."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ from tests.unit.analysis.model.scripted_cluster import (
 
 
 def broken_cluster() -> list[Observation]:
-    """One node of each kind, and something to see on every page."""
-    links = [(one, "n5") for one in NAMES if one != "n5"]
+    """Return observations with a node in each state and content for every page."""
+    links = [(name, "n5") for name in NAMES if name != "n5"]
     others = {"n2": "down", "n3": "suspect"}
     hints = [{"target": "n3", "count": count, "delivered": 80 - count} for count in (80, 40)]
     pair = compared("comparing", level="leaf", partitions=20, leaves_differing=3, bytes=2048)
@@ -56,7 +56,7 @@ def broken_cluster() -> list[Observation]:
 
 @pytest.mark.parametrize("size", [(80, 24), (120, 35), (200, 60)], ids=str)
 def test_every_page_fits_every_size(size: tuple[int, int], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("TZ", "UTC")  # the timeline shows local time
+    monkeypatch.setenv("TZ", "UTC")  # The timeline shows local time.
     time.tzset()
     reader = tree(CART, GONE)
     reader.lines = log_lines()
@@ -88,9 +88,11 @@ def test_ascii_means_ascii_and_the_ring_is_drawn_with_the_signs_of_the_owners(
                 await dashboard.look_up()
             if key == "D":
                 await dashboard.until(lambda: "to confirm" in dashboard.text)
-            assert dashboard.text.isascii(), [one for one in dashboard.lines if not one.isascii()]
+            assert dashboard.text.isascii(), [
+                line for line in dashboard.lines if not line.isascii()
+            ]
         await dashboard.press("escape", "ctrl+p")
-        await dashboard.until(lambda: "change R, W or the quorum mode" in dashboard.text)
+        await dashboard.until(lambda: "change cluster settings" in dashboard.text)
         assert dashboard.text.isascii()
 
     run_dashboard(scenario, *broken_cluster(), ascii=True, reader=tree(CART, GONE))
@@ -100,27 +102,27 @@ def test_the_picture_follows_the_cluster_and_is_painted_only_if_something_change
     now_ms = [NOW_MS]
 
     async def scenario(dashboard: Dashboard) -> None:
-        app, scene = dashboard.app, dashboard.app.painter.render_context
+        app, context = dashboard.app, dashboard.app.painter.render_context
         await dashboard.settle()
-        assert app.painter.render_context is scene, "nothing has changed"
+        assert app.painter.render_context is context, "nothing has changed"
         pane = app.query_one(RingPane)
         labels = {label.text: label.position for label in pane.picture.overlay.labels}
         assert list(labels) == ["n1✓", "n2✓", "n3✗", "n4·", "n5"]
         ends = [(line.start, line.end) for line in pane.picture.overlay.lines]
-        assert ends == [(labels["n1✓"], labels[one]) for one in ("n1✓", "n2✓", "n4·")]
+        assert ends == [(labels["n1✓"], labels[name]) for name in ("n1✓", "n2✓", "n4·")]
 
-        now_ms[0] += 60_000  # then nobody knows who of them is still away
-        told = [replace(answered(one, now_ms[0]), version="0.2.0") for one in ("n1", "n2")]
-        await dashboard.tell(*told)
+        now_ms[0] += 60_000  # The last request is then too old to be drawn on the ring.
+        responses = [replace(answered(name, now_ms[0]), version="0.2.0") for name in ("n1", "n2")]
+        await dashboard.tell(*responses)
         assert not pane.picture.overlay.lines and pane.picture.marked is None
-        assert "user:1" in dashboard.text, "the list still has it"
+        assert "user:1" in dashboard.text, "the request stays in the list"
         assert "n1,n2 still run kvctl 0.2.0" in dashboard.notice
         assert "kvctl restart --all" in dashboard.notice
-        assert dashboard.text.count("●U v0.2.0") == 2
+        assert dashboard.text.count("● v0.2.0") == 2
         await dashboard.press("question_mark")
         assert "kvctl restart --all --rolling" in dashboard.text
         await dashboard.press("escape")
-        await dashboard.tell(*(answered(one, now_ms[0] + 1) for one in ("n1", "n2")))
+        await dashboard.tell(*(answered(name, now_ms[0] + 1) for name in ("n1", "n2")))
         assert "v0.2.0" not in dashboard.text
         assert "no nodes are running a version other than" in dashboard.notice
 
@@ -136,20 +138,20 @@ def test_the_picture_follows_the_cluster_and_is_painted_only_if_something_change
 
 def test_the_header_says_what_is_known_and_which_ranges_cannot_be_written() -> None:
     strict = {"n": 3, "r": 2, "w": 3, "mode": "strict"}
-    up = [answered(one, BEGAN_MS + 1000, quorum=strict) for one in NAMES]
+    up = [answered(node, BEGAN_MS + 1000, quorum=strict) for node in NAMES]
     down = [silent(name, NOW_MS + 5000) for name in NAMES]
-    told: list[Observation] = []
-    for more, words in (
+    observations: list[Observation] = []
+    for new, expected in (
         ([], "no ring yet"),
         ([cluster_seen(w=3, mode="strict")], "polling nodes"),
         (up, "64 ok"),
         ([silent("n1", NOW_MS)], " no write quorum"),
         (down, "STOPPED 7.0s"),
     ):
-        told += more
-        scene = RenderContext(view_after(*told), now_ms=NOW_MS + 5000, kind=FeedKind.LIVE)
-        assert words in header_text(scene, 160).plain
-    assert gossip_rows(scene, 9)[0].cells[2].text == "●U 7.4s", "ages grow"
+        observations += new
+        context = RenderContext(view_after(*observations), now_ms=NOW_MS + 5000, kind=FeedKind.LIVE)
+        assert expected in header_text(context, 160).plain
+    assert gossip_rows(context, 9)[0].cells[2].text == "● 7.4s", "ages grow"
 
 
 def test_the_time_of_a_slow_operation_fits_its_column() -> None:

@@ -1,4 +1,4 @@
-"""What keys and commands do to the cluster, and what they ask first."""
+"""Tests for the dashboard's actions on a cluster, and for their confirmation dialogs."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ STRICT = {"n": 3, "r": 2, "w": 2, "mode": "strict"}
 
 
 def strict_cluster() -> list[Observation]:
-    told = (answered(name, BEGAN_MS + 1000, quorum=STRICT) for name in NAMES)
-    return [cluster_seen(mode="strict"), *told]
+    responses = (answered(name, BEGAN_MS + 1000, quorum=STRICT) for name in NAMES)
+    return [cluster_seen(mode="strict"), *responses]
 
 
 def asks(dashboard: Dashboard) -> bool:
@@ -45,15 +45,15 @@ def asks(dashboard: Dashboard) -> bool:
 
 
 def test_what_keys_do_to_a_node_is_told_with_its_command_and_undone(tmp_path: Path) -> None:
-    used = tmp_path / "used"
+    usage_marker = tmp_path / "used"
 
     async def scenario(dashboard: Dashboard) -> None:
-        assert "press K to kill a node" in dashboard.notice, "nobody was here before"
+        assert "press K to kill a node" in dashboard.notice, "first-run tip"
         await dashboard.play(
             ("down K", ("kill", "n2"), "killed n2  [kvctl kill n2]  press U to undo"),
             ("U", ("start", "n2"), "started n2  [kvctl start n2]"),
             ("U", None, "nothing to undo"),
-            # A key that turns a state round goes by what was done, not by the last answer.
+            # A toggle key follows the last action, not the last polled state.
             ("P", ("pause", "n2"), "paused n2"),
             ("P", ("resume", "n2"), "resumed n2"),
             ("K", ("kill", "n2"), "killed n2"),
@@ -65,22 +65,22 @@ def test_what_keys_do_to_a_node_is_told_with_its_command_and_undone(tmp_path: Pa
         )
         dashboard.cluster.faults = 0
         await dashboard.play(("H", ("heal", ""), "no active faults to heal"))
-        assert used.exists()
+        assert usage_marker.exists()
 
         dashboard.cluster.gate = threading.Event()
         await dashboard.press("P")
         assert dashboard.notice == "in progress...  [kvctl pause n2]"
         await dashboard.press("P")
-        assert "still in progress" in dashboard.notice, "nobody knows yet what P means next"
+        assert "still in progress" in dashboard.notice, "P is ambiguous until then"
         await dashboard.press("2")
         await dashboard.tell(silent("n4", NOW_MS + 10**6))
-        assert "○D down" in dashboard.text, "the screen waits for no action"
+        assert "○ down" in dashboard.text, "an action must not block rendering"
         dashboard.cluster.calls.clear()
         dashboard.cluster.gate.set()
         await dashboard.until(lambda: dashboard.cluster.calls == [("pause", "n2")])
 
     now_ms = iter(range(NOW_MS, NOW_MS + 10**6))
-    run_dashboard(scenario, *all_up(), used_mark=used, clock=lambda: next(now_ms))
+    run_dashboard(scenario, *all_up(), used_mark=usage_marker, clock=lambda: next(now_ms))
 
 
 def test_typed_commands_do_the_same() -> None:
@@ -103,7 +103,7 @@ def test_typed_commands_do_the_same() -> None:
             ("U", ("set_quorum", {"r": 2, "w": 2, "mode": "sloppy"}), "set r=2, w=2"),
             (":pause n1,n2", None, "set r=2, w=2"),
         )
-        assert "no read quorum." in dashboard.text, "it takes reads away, so it is asked about"
+        assert "no read quorum." in dashboard.text, "losing a read quorum needs confirmation"
         await dashboard.play(
             ("y", ("pause", "n1", "n2"), "paused n1,n2"),
             ("U", ("resume", "n1", "n2"), "resumed n1,n2"),
@@ -130,7 +130,7 @@ def test_only_nodes_that_a_command_changed_are_named_and_undone() -> None:
 
 def test_what_would_take_a_quorum_away_is_asked_first_and_cancel_has_the_focus() -> None:
     async def scenario(dashboard: Dashboard) -> None:
-        await dashboard.play(("K", ("kill", "n1"), "killed n1"))  # one of five may go
+        await dashboard.play(("K", ("kill", "n1"), "killed n1"))  # Losing one of five is safe.
         await dashboard.press("down", "K")
         assert asks(dashboard) and "kvctl kill n2" in dashboard.text
         assert "would have no write quorum" in dashboard.text
@@ -144,18 +144,18 @@ def test_what_would_take_a_quorum_away_is_asked_first_and_cancel_has_the_focus()
         )
         await dashboard.tell(answered("n2", NOW_MS + 10**6, quorum=STRICT))
         await dashboard.press("U")
-        assert asks(dashboard), "undoing it would take the quorum away, too"
+        assert asks(dashboard), "the undo would also lose a quorum"
 
     run_dashboard(scenario, *strict_cluster(), clock=iter(range(NOW_MS, NOW_MS + 10**6)).__next__)
 
 
 def test_members_change_after_the_plan_was_shown_and_who_takes_something_away_types_it() -> None:
     cluster = cluster_seen()
-    nodes = tuple(replace(one, dc="ab"[at % 2]) for at, one in enumerate(cluster.nodes))
+    nodes = tuple(replace(node, dc="ab"[index % 2]) for index, node in enumerate(cluster.nodes))
 
     async def scenario(dashboard: Dashboard) -> None:
-        places = tuple(NodeSpec(one.name, dc=one.dc) for one in nodes)
-        dashboard.cluster.config = ClusterConfig(nodes=places, replicas={"a": 2, "b": 1})
+        specs = tuple(NodeSpec(node.name, dc=node.dc) for node in nodes)
+        dashboard.cluster.config = ClusterConfig(nodes=specs, replicas={"a": 2, "b": 1})
         await dashboard.press("A")
         await dashboard.until(lambda: asks(dashboard))
         assert "12 range replicas will move (about 340 keys)." in dashboard.text
@@ -165,7 +165,7 @@ def test_members_change_after_the_plan_was_shown_and_who_takes_something_away_ty
         await dashboard.press("down", "D")
         await dashboard.until(lambda: "type n2 to confirm" in dashboard.text)
         await dashboard.press("n", "1", "enter")
-        assert asks(dashboard), "that is another node"
+        assert asks(dashboard), "the wrong node name must not confirm"
         await dashboard.play(("backspace 2 enter", ("begin", "7-ab", "n2"), "decommissioning n2"))
         await dashboard.press("W")
         assert "All data on n2 will be deleted" in dashboard.text
@@ -176,10 +176,12 @@ def test_members_change_after_the_plan_was_shown_and_who_takes_something_away_ty
 
 def test_a_plan_names_nodes_with_equal_shares_together() -> None:
     class ManyNodes(FakeCluster):
-        def plan(self, wanted: MembershipChange) -> PlanAnswer:
-            shares = {f"n{at}": ShareChange(before=1 / 30, after=1 / 31) for at in range(1, 31)}
+        def plan(self, change: MembershipChange) -> PlanAnswer:
+            shares = {
+                f"n{number}": ShareChange(before=1 / 30, after=1 / 31) for number in range(1, 31)
+            }
             shares["n31"] = ShareChange(before=0.0, after=1 / 31)
-            return replace(super().plan(wanted), shares=shares)
+            return replace(super().plan(change), shares=shares)
 
     planned = change_members().perform(ManyNodes()).follow_up
     assert planned is not None
@@ -188,7 +190,7 @@ def test_a_plan_names_nodes_with_equal_shares_together() -> None:
 
 @pytest.mark.parametrize("read_only", [True, False])
 def test_what_cannot_be_done_is_said_and_leaves_nothing_to_undo(read_only: bool) -> None:
-    refused = {
+    rejections = {
         ":config set r=9": "R must be between 1 and N=3, not 9",
         ":config set n=9 r=9": "replication factor (N) of cluster 'demo' from 3 to 9",
         ":partition n1,n2,n3 n3,n4,n5": "n3 is listed in more than one group",
@@ -196,12 +198,12 @@ def test_what_cannot_be_done_is_said_and_leaves_nothing_to_undo(read_only: bool)
         "K": "no quorum.  heal it.",
         "U": "nothing to undo",
     }
-    told = "this dashboard is read-only"
-    only_looking = {
-        "K": f"{told}  [kvctl kill n1]  run this command in a shell",
-        "H": f"{told}  [kvctl heal]  run this command in a shell",
-        ":put a b": f"{told}  [kvctl put a b]  run this command in a shell",
-        "U": told,
+    message = "this dashboard is read-only"
+    read_only_notices = {
+        "K": f"{message}  [kvctl kill n1]  run this command in a shell",
+        "H": f"{message}  [kvctl heal]  run this command in a shell",
+        ":put a b": f"{message}  [kvctl put a b]  run this command in a shell",
+        "U": message,
         ":get a": "a: hello",
     }
 
@@ -209,8 +211,8 @@ def test_what_cannot_be_done_is_said_and_leaves_nothing_to_undo(read_only: bool)
         assert ("READ-ONLY" in dashboard.header) is read_only
         assert ("K kill" in dashboard.text) is not read_only
         dashboard.cluster.error = None if read_only else UnavailableError("no quorum.", "heal it.")
-        for keys, said in (only_looking if read_only else refused).items():
-            await dashboard.play((keys, None, said))
+        for keys, notice in (read_only_notices if read_only else rejections).items():
+            await dashboard.play((keys, None, notice))
             assert not asks(dashboard)
 
     run_dashboard(scenario, *busy_cluster(), read_only=read_only)

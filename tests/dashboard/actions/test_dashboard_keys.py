@@ -1,4 +1,4 @@
-"""What keys show: pages, help, filters, the way back, a picture that stands still."""
+"""Tests for the keys that control the view: pages, help, filters, going back and freezing."""
 
 from __future__ import annotations
 
@@ -11,11 +11,12 @@ from kvctl.analysis.feeds.recorder import FeedRecorder
 from kvctl.analysis.feeds.replay import ReplayFeed, read_recording
 from kvctl.dashboard.dialogs.common import HelpDialog
 from kvctl.dashboard.dialogs.help_text import help_text
-from kvctl.dashboard.keymap import active_keys, footer_lines
+from kvctl.dashboard.keymap import active_keys, global_footer_keys
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.conflicts import ConflictsPage
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.widgets.fixed_table import FixedTable
+from kvctl.dashboard.widgets.footer import footer_lines
 from kvctl.dashboard.widgets.replay_control import MARKS
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import CLEARS, flaws
@@ -27,7 +28,7 @@ def test_every_key_works_by_itself_and_by_a_click_on_its_name() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         async def click(name: str, widget: str) -> None:
             [(x, y)] = [
-                (one.index(name), y) for y, one in enumerate(dashboard.lines) if name in one
+                (line.index(name), y) for y, line in enumerate(dashboard.lines) if name in line
             ]
             region = dashboard.app.screen.query_one(widget).region
             await dashboard.pilot.click(widget, offset=(x - region.x, y - region.y))
@@ -41,23 +42,26 @@ def test_every_key_works_by_itself_and_by_a_click_on_its_name() -> None:
         await dashboard.until(lambda: isinstance(dashboard.app.screen, HelpDialog))
         assert "hints: " in dashboard.text
         await dashboard.press("escape", "2", "question_mark")
-        assert "nodes: node status" in dashboard.text
-        await click("K          kill", "#help")
+        assert "nodes: node status and" in dashboard.text
+        await click("K          Crash", "#help")
         await dashboard.until(lambda: dashboard.cluster.calls == [("kill", "n1")])
 
     run_dashboard(scenario, *all_up())
 
 
 def test_help_and_a_wide_screen_name_every_key_and_mark() -> None:
-    signs = help_text(OverviewPage()).plain.partition("Legend")[2]
-    assert all(f"  {sign}" in signs for sign, _ in MARKS.values())
+    legend = help_text(OverviewPage()).plain.partition("Legend")[2]
+    assert all(f"  {symbol}" in legend for symbol, _ in MARKS.values())
     keys = active_keys(ConflictsPage(), can_act=True)
-    lines = footer_lines(tuple(PAGES.items()), "conflicts", keys, (200, 60))
-    shown = " ".join(line.plain for line in lines)
-    assert all(f" {key.name} {key.label}" in shown for key in keys)
+    global_keys = global_footer_keys(can_act=True)
+    lines = footer_lines(tuple(PAGES.items()), "conflicts", global_keys, keys, (200, 60))
+    footer = " ".join(line.plain for line in lines)
+    assert all(f" {key.name} {key.label}" in footer for key in (*global_keys, *keys))
     spans = [span.style for line in lines for span in line.spans if isinstance(span.style, Style)]
-    pressed = {style.meta["@click"].split("'")[1] for style in spans if style.meta}
-    assert {"left", "right", "space", "escape", "slash", "V"} <= pressed, "two in one name are two"
+    clickable = {style.meta["@click"].split("'")[1] for style in spans if style.meta}
+    assert {"left", "right", "colon", "enter", "slash", "V"} <= clickable, (
+        "paired keys click separately"
+    )
 
 
 def test_a_picture_stands_still_when_it_is_frozen_or_its_feed_tells_nothing() -> None:
@@ -66,9 +70,9 @@ def test_a_picture_stands_still_when_it_is_frozen_or_its_feed_tells_nothing() ->
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("space")
         await dashboard.tell(silent("n1", NOW_MS), silent("n2", NOW_MS))
-        assert "FROZEN +2" in dashboard.header and "○D down" not in dashboard.text
+        assert "FROZEN +2" in dashboard.header and "○ down" not in dashboard.text
         await dashboard.press("space")
-        assert "LIVE" in dashboard.header and "○D down" in dashboard.text
+        assert "LIVE" in dashboard.header and "○ down" in dashboard.text
 
         now_ms[0] += STALE_AFTER_MS + 1
         await dashboard.settle()
@@ -85,21 +89,21 @@ def test_a_picture_stands_still_when_it_is_frozen_or_its_feed_tells_nothing() ->
 
 
 def test_a_filter_belongs_to_its_page_and_escape_goes_back_step_by_step() -> None:
-    emptied = {"2": "#node-list", "4": "#hint-queues", "5": "#pairs", "1": "#operations"}
+    table_by_page = {"2": "#node-list", "4": "#hint-queues", "5": "#pairs", "1": "#operations"}
 
     async def scenario(dashboard: Dashboard) -> None:
         table = dashboard.app.query_one("#nodes", FixedTable)
         await dashboard.press("slash", *"n3")
-        assert [row.key for row in table.rows] == ["n3"], "it holds while it is typed"
+        assert [row.key for row in table.rows] == ["n3"], "filters apply while typing"
         await dashboard.press("enter", "slash", "n", "4")
         assert [row.key for row in table.rows] == ["n4"]
         await dashboard.press("escape")
-        assert [row.key for row in table.rows] == ["n3"], "the one before is back"
+        assert [row.key for row in table.rows] == ["n3"], "the previous filter is restored"
         await dashboard.press("2")
         assert "/n3" not in dashboard.header
         await dashboard.press("1", "escape")
         assert "/n3" not in dashboard.header and len(table.rows) == 5
-        for page, name in emptied.items():
+        for page, name in table_by_page.items():
             await dashboard.press(page, "slash")
             await dashboard.type("zebra")
             line = dashboard.app.page.query_one(name, FixedTable).render_line(1)
@@ -112,15 +116,15 @@ def test_a_filter_belongs_to_its_page_and_escape_goes_back_step_by_step() -> Non
         assert ring is not None
         partition = ring.partition_of(b"user:42")
         assert f"range {partition}" in dashboard.text
-        for number, owner in enumerate(ring.owners[partition], 1):
-            assert f"{owner}({number})" in dashboard.text
+        for number, replica in enumerate(ring.owners[partition], 1):
+            assert f"{replica}({number})" in dashboard.text
         await dashboard.press("2", "down", "4", "escape")
         assert "demo › nodes › n2" in dashboard.header
         await dashboard.press("escape")
         page = dashboard.app.query_one(OverviewPage)
         assert "demo › overview › n3" in dashboard.header and page.located_key == "user:42"
         await dashboard.press("escape")
-        assert page.walked_key == ""
+        assert page.located_key == ""
 
     run_dashboard(scenario, *busy_cluster())
 
@@ -136,21 +140,21 @@ def test_what_was_watched_can_be_recorded_and_replayed(tmp_path: Path) -> None:
         run_dashboard(watch, *busy_cluster(), recorder=recorder)
 
     async def replay(dashboard: Dashboard) -> None:
-        for page, words in (
-            ("3", "no sibling data recorded"),
-            ("5", "Merkle trees are not recorded"),
-            ("7", "logs are not recorded"),
+        for page, message in (
+            ("3", "the recording has no sibling data"),
+            ("5", "recordings do not include Merkle trees"),
+            ("7", "recordings do not include logs"),
         ):
             await dashboard.press("right", page)
-            assert words in dashboard.text
+            assert message in dashboard.text
         assert "REPLAY 0:15/1:00 x1" in dashboard.header
         await dashboard.press("3", "left", "greater_than_sign", "greater_than_sign")
-        assert "REPLAY 0:10/1:00 x4" in dashboard.header, "the arrows choose no version here"
+        assert "REPLAY 0:10/1:00 x4" in dashboard.header, "arrows seek during a replay"
         await dashboard.press("1", "less_than_sign", "space")
-        assert "x2 paused" in dashboard.header and "○D down" not in dashboard.text
+        assert "x2 paused" in dashboard.header and "○ down" not in dashboard.text
         feed.seek(BEGAN_MS + 58_000)
         await dashboard.press("right")
-        assert "1:00/1:00" in dashboard.header and "○D down" in dashboard.text
+        assert "1:00/1:00" in dashboard.header and "○ down" in dashboard.text
         await dashboard.play(*((key, None, "disabled during a replay") for key in "KU"))
 
     feed = ReplayFeed(read_recording(path), clock=lambda: 0)

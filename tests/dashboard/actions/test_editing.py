@@ -1,4 +1,4 @@
-"""What is edited by hand: untouched text is saved as it was, to the last byte."""
+"""Tests for the value editor, which must save unedited text byte for byte."""
 
 from __future__ import annotations
 
@@ -29,21 +29,21 @@ texts = st.lists(
 @given(texts)
 def test_what_an_editor_holds_of_any_text_is_that_text(text: str) -> None:
     if needs_escaping(text):
-        form = escape_text(text)
-        assert not needs_escaping(form)
-        assert unescape_text(Document(form).text) == text
+        escaped = escape_text(text)
+        assert not needs_escaping(escaped)
+        assert unescape_text(Document(escaped).text) == text
     else:
         assert Document(text).text == text
 
 
 EDITS = {
     "untouched": ("mixed\nends\r\nin\rone\n", "", "mixed\nends\r\nin\rone\n"),
-    "untouched, without a code": (r"C:\temp\x41", "", r"C:\temp\x41"),
+    "untouched, no escapes": (r"C:\temp\x41", "", r"C:\temp\x41"),
     "changed": ('"C:\\new", "größe"', "x", 'x"C:\\new", "größe"'),
-    "changed among codes": ("one\r\ntwo\u2028\\", "x down end y", "xone\r\ntwo\u2028\\y"),
+    "changed, with escapes": ("one\r\ntwo\u2028\\", "x down end y", "xone\r\ntwo\u2028\\y"),
     "pasted": ("", "paste:a\rb\r\nc\n", "a\nb\nc\n"),
-    "pasted what cannot be held": ("", "paste:\u2028", ""),
-    "pasted among codes": ("q\r", "paste:a\u2028\x1b[2J", "a\u2028\x1b[2Jq\r"),
+    "pasted unsupported text": ("", "paste:\u2028", ""),
+    "pasted, with escapes": ("q\r", "paste:a\u2028\x1b[2J", "a\u2028\x1b[2Jq\r"),
 }
 
 

@@ -1,4 +1,4 @@
-"""What Enter opens, and what the cursor is on."""
+"""Tests for the menu that Enter opens, and for cursor selection."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def test_enter_shows_what_can_be_done_and_a_letter_or_a_click_does_it() -> None:
         table = dashboard.app.query_one("#nodes", FixedTable)
         for key, node in (("j", "n2"), ("G", "n5"), ("k", "n4"), ("g", "n1")):
             await dashboard.press(key)
-            assert table.cursor_key == node, "letters move as arrows do"
+            assert table.cursor_key == node, "vi keys should move the cursor"
         assert (
             dashboard.notice == "k has been remapped to move the cursor up; press K to kill a node"
         )
@@ -65,9 +65,9 @@ def test_a_menu_closes_once_if_another_key_comes_with_enter(key: str) -> None:
 
 
 def test_enter_shows_what_a_row_has_cut_and_who_only_watches_is_offered_only_what_looks() -> None:
-    long = "2026-12-24T08:49:02.858Z INFO " + " ".join(f"word{at}" for at in range(90))
+    long_line = "2026-12-24T08:49:02.858Z INFO " + " ".join(f"word{number}" for number in range(90))
     reader = FakeReader()
-    reader.lines = [LogLine("n1", 1, "2026-12-24T08:49:02.858Z", long)]
+    reader.lines = [LogLine("n1", 1, "2026-12-24T08:49:02.858Z", long_line)]
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("7")
@@ -101,11 +101,11 @@ def test_a_cursor_stays_where_it_was_put_and_says_when_it_moved_by_itself() -> N
         await dashboard.tell(silent("n5", NOW_MS, ProcessStatus.PAUSED))
         await dashboard.play(("K", None, "the selection moved to n4  press the same key again"))
         await dashboard.press("K")
-        assert "kvctl kill n4" in dashboard.text, "with two nodes away, it asks"
+        assert "kvctl kill n4" in dashboard.text, "a second failure needs confirmation"
         await dashboard.press("n", "slash")
         await dashboard.type("n1")
         await dashboard.press("K")
-        assert "kvctl kill n1" in dashboard.text, "who filters for a node means it"
+        assert "kvctl kill n1" in dashboard.text, "filtering is an explicit selection"
         await dashboard.press("n", "6")
         await dashboard.tell(event("n2", 7, "member_down", at_ms=NOW_MS, member="n3"))
         await dashboard.play(("K", None, "the selection moved to n3"))

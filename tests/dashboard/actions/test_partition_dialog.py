@@ -1,4 +1,4 @@
-"""The dialog in which a partition is planned."""
+"""Tests for the network partition dialog."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_a_partition_is_planned_by_keys_or_mouse_and_cut_by_enter() -> None:
         )
         dashboard.cluster.calls.clear()
         await dashboard.press("X", "enter")
-        assert not dialog().pane.plan.links(), "nothing is cut by Enter alone"
+        assert not dialog().pane.plan.links(), "Enter alone must cut no links"
         pane = dialog().pane
         for group in (2, 0, 1):
             await dashboard.pilot.click(PlanPane, offset=(8 + 3 * group + 1, 5))
@@ -38,9 +38,10 @@ def test_a_partition_is_planned_by_keys_or_mouse_and_cut_by_enter() -> None:
         await dashboard.pilot.click("#dialog-keys", offset=(x, 1))
         await dashboard.until(lambda: not pane.plan.links())
         await dashboard.press("h", "r", "k", "escape")
-        assert dashboard.cluster.calls == [], "Escape does nothing, nor do the keys of a page"
+        assert dashboard.cluster.calls == [], "Escape and page keys must not act"
 
-        # The preview follows the cluster, and a cut that takes quorums away asks again.
+        # The preview tracks the cluster's state, and a partition that loses a quorum needs a second
+        # confirmation.
         await dashboard.press("X", "i")
         assert "n2,n3,n4,n5 can read and write all keys" in preview()
         await dashboard.tell(silent("n5", BEGAN_MS + 2900))

@@ -1,4 +1,4 @@
-"""What the dashboard shows as a command does the same in a shell, and behind its own colon."""
+"""Tests that commands shown by the dashboard work the same in a shell and at the `:` prompt."""
 
 from __future__ import annotations
 
@@ -39,23 +39,23 @@ from tests.unit.analysis.model.scripted_cluster import all_up, cluster_seen, vie
 BASH = shutil.which("bash")
 VIEW = view_after(*all_up())
 OF_THE_DASHBOARD = {"help", "quit"}
-"""Commands that there are behind the colon only."""
+"""Commands that exist only at the `:` prompt."""
 words = st.text(st.characters(codec="utf-8", exclude_characters="\0"), min_size=1, max_size=12)
 
 
 def taken_by_kvctl(line: Sequence[str]) -> dict[str, Any]:
-    """What kvctl reads the words after its name as; raises what it would say."""
+    """Parse the arguments after `kvctl` as the CLI does, raising its usage errors."""
     given: RawValues = {}
     command, rest = find_command(line, given)
     assert isinstance(command, Command)
     values = command.parse_values(command.parse_options(rest, given), given)
-    return {**{name: as_text(one) for name, one in values.items()}, "command": command.path}
+    return {**{name: as_text(value) for name, value in values.items()}, "command": command.path}
 
 
 def as_text(value: Any) -> Any:
-    """A key is bytes to kvctl, and text to the dashboard."""
+    """Decode bytes, because keys are bytes in the CLI but text in the dashboard."""
     if isinstance(value, list):
-        return [as_text(one) for one in value]
+        return [as_text(item) for item in value]
     return fsdecode(value) if isinstance(value, bytes) else value
 
 
@@ -66,26 +66,29 @@ def done_by(name: str, *arguments: str) -> Action:
 
 
 def actions_about_a_key(key: str, value: str) -> list[tuple[Action, dict[str, object]]]:
-    """Each with what kvctl has to take its command for."""
+    """Return the actions on a key, each with the values that the CLI should parse from it."""
     versions = (SiblingVersion(("n1", 1), value), SiblingVersion(("n2", 1), f"{value}\n"))
-    two = KeyConflict(key, (("n1", 1), ("n2", 1)), versions)
-    settled = {"command": "resolve", "key": key}
+    conflict = KeyConflict(key, (("n1", 1), ("n2", 1)), versions)
+    resolve_values = {"command": "resolve", "key": key}
     put = done_by("put", key, f"{value}.")  # a dash alone is standard input
     return [
         (put, {"command": "put", "key": key, "value": f"{value}."}),
         (done_by("get", key), {"command": "get", "keys": [key]}),
         (done_by("del", key), {"command": "del", "key": key}),
-        (resolve.keep_sibling(two, ("n2", 1)), {**settled, "pick": "n2:1"}),
-        (resolve.merge_siblings(two), {**settled, "value": resolve.merged_text(two)}),
-        (resolve.replace_siblings(two, value), {**settled, "value": value}),
+        (resolve.keep_sibling(conflict, ("n2", 1)), {**resolve_values, "pick": "n2:1"}),
+        (
+            resolve.merge_siblings(conflict),
+            {**resolve_values, "value": resolve.merged_text(conflict)},
+        ),
+        (resolve.replace_siblings(conflict, value), {**resolve_values, "value": value}),
     ]
 
 
 @pytest.mark.parametrize("cluster", [None, VIEW.cluster])
 def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str | None) -> None:
-    about_nodes = ("kill", "start", "stop", "pause", "resume", "restart", "wipe", "isolate")
+    node_commands = ("kill", "start", "stop", "pause", "resume", "restart", "wipe", "isolate")
     for line in (
-        *(f"{command} n2" for command in about_nodes),
+        *(f"{command} n2" for command in node_commands),
         *("partition n1,n2 n3", "link n1>n2 --drop", "heal", "heal f1", "node add --dc b"),
         *("node rm n2", "config set r=1 w=3 mode=strict", "hints hold", "hints release"),
         *("handoff", "handoff n1", "merkle n1 n2", "repair", "repair n1,n2", "restart --all"),
@@ -95,8 +98,8 @@ def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str 
         action = parse_command(line, VIEW, ())
         assert isinstance(action, Action)
         shown = command_line(action.words, cluster or "")
-        taken = taken_by_kvctl(split_command_line(shown)[1:])
-        assert line.startswith(taken["command"]) and taken["cluster"] == cluster
+        parsed = taken_by_kvctl(split_command_line(shown)[1:])
+        assert line.startswith(parsed["command"]) and parsed["cluster"] == cluster
         again = parse_command(shown, VIEW, ())
         assert isinstance(again, Action) and again.words == action.words
 
@@ -113,12 +116,12 @@ def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str 
     ],
 )
 def test_a_word_for_many_nodes_means_them_behind_the_colon_too(line: str, same: str) -> None:
-    seen = cluster_seen()
-    nodes = tuple(replace(one, dc="ab"[at % 2]) for at, one in enumerate(seen.nodes))
-    view = view_after(replace(seen, nodes=nodes))
-    one, other = (parse_command(text, view, ()) for text in (line, same))
-    assert isinstance(one, Action) and isinstance(other, Action)
-    assert (one.downed_nodes, one.cut_links) == (other.downed_nodes, other.cut_links)
+    observation = cluster_seen()
+    nodes = tuple(replace(node, dc="ab"[index % 2]) for index, node in enumerate(observation.nodes))
+    view = view_after(replace(observation, nodes=nodes))
+    actual, expected = (parse_command(text, view, ()) for text in (line, same))
+    assert isinstance(actual, Action) and isinstance(expected, Action)
+    assert (actual.downed_nodes, actual.cut_links) == (expected.downed_nodes, expected.cut_links)
 
 
 @pytest.mark.parametrize(
@@ -144,10 +147,10 @@ def test_link_options_reach_the_cluster_and_only_a_cut_is_previewed(
 @example("it's", "$(touch pwned)")
 @example("a\x1b[2J", "\u202e\n")
 def test_a_command_about_any_key_is_taken_as_that_key(key: str, value: str) -> None:
-    for action, meant in actions_about_a_key(key, value):
+    for action, expected in actions_about_a_key(key, value):
         shown = command_line(action.words)
-        taken = taken_by_kvctl(split_command_line(shown)[1:])
-        assert {name: taken[name] for name in meant} == meant
+        parsed = taken_by_kvctl(split_command_line(shown)[1:])
+        assert {name: parsed[name] for name in expected} == expected
         if action.words[0] != "resolve":
             again = parse_command(shown, VIEW, ())
             assert isinstance(again, Action) and again.words == action.words
@@ -163,8 +166,8 @@ def test_a_shell_gives_kvctl_the_very_arguments() -> None:
             script += "\n".join([command_line(action.words, "demo"), ""])
             script += "\n".join([*wrap_command(action.words, "demo", width=30), ""])
             expected += [*("-c", "demo", *action.words, "END") * 2]
-    told = subprocess.run([BASH], input=script.encode(), check=True, capture_output=True)
-    assert told.stdout.decode().split("\0")[:-1] == expected
+    process = subprocess.run([BASH], input=script.encode(), check=True, capture_output=True)
+    assert process.stdout.decode().split("\0")[:-1] == expected
 
 
 def test_no_command_is_shown_that_no_shell_can_pass() -> None:
@@ -211,14 +214,16 @@ def test_every_usage_is_one_that_kvctl_takes_and_a_shell_reads_as_words() -> Non
     for name in COMMANDS.keys() - OF_THE_DASHBOARD:
         line = COMMANDS[name].usage.replace("...", "")
         bare = re.sub(r"\[[^]]*\]", "", line)
-        choices = [one for each in re.findall(r"\[([^]]*)\]", line) for one in each.split("|")]
-        for shown in (bare, *(bare + one for one in choices)):
+        choices = [
+            choice for group in re.findall(r"\[([^]]*)\]", line) for choice in group.split("|")
+        ]
+        for shown in (bare, *(bare + choice for choice in choices)):
             taken_by_kvctl(split_command_line(shown))
             unquoted = re.sub(r"'[^']*'", "", shown)
             assert not set("<>|&;()$`*?!#") & set(unquoted), f"a shell would act on {shown}"
 
 
-# ------------------------------------------------------------------ on the screen
+# ------------------------------------------------------------ Rendering
 
 
 def test_commands_on_the_screen_are_whole_and_name_the_cluster_that_was_named() -> None:
@@ -227,11 +232,11 @@ def test_commands_on_the_screen_are_whole_and_name_the_cluster_that_was_named() 
         dashboard.app.screen.query_one("Input", Input).value = "handoff"
         await dashboard.until(lambda: COMMANDS["handoff"].usage in dashboard.text)
         await dashboard.press("escape")
-        for length, told in ((30, "acknowledged"), (60, "command too long to show")):
+        for length, notice in ((30, "acknowledged"), (60, "command too long to show")):
             dashboard.app.interpreter.run(f"put {'k' * length} {'v' * length}")
-            await dashboard.until(lambda told=told: told in dashboard.notice)
-            is_whole = f"[kvctl put {'k' * length} {'v' * length}]" in dashboard.lines
-            assert is_whole == ("kvctl put" in dashboard.text) == (length == 30)
+            await dashboard.until(lambda notice=notice: notice in dashboard.notice)
+            is_complete = f"[kvctl put {'k' * length} {'v' * length}]" in dashboard.lines
+            assert is_complete == ("kvctl put" in dashboard.text) == (length == 30)
         dashboard.app.status.cluster_option = "demo"
         await dashboard.play(("P", ("pause", "n1"), "[kvctl -c demo pause n1]"))
         await dashboard.press("X", "h")
@@ -241,11 +246,11 @@ def test_commands_on_the_screen_are_whole_and_name_the_cluster_that_was_named() 
 
 
 def test_a_cut_of_many_links_is_shown_in_rows_that_a_shell_joins() -> None:
-    plan = connected_plan(tuple(f"node-{place}" for place in range(8)))
-    for place in range(7):
-        plan = plan.with_link_toggled((f"node-{place}", f"node-{place + 1}"))
-    for words in (plan.command(), ("resolve", "👧" * 10, "--value", "x")):
-        rows = wrap_command(words, width=40)
+    plan = connected_plan(tuple(f"node-{index}" for index in range(8)))
+    for index in range(7):
+        plan = plan.with_link_toggled((f"node-{index}", f"node-{index + 1}"))
+    for arguments in (plan.command(), ("resolve", "👧" * 10, "--value", "x")):
+        rows = wrap_command(arguments, width=40)
         assert len(rows) > 1 and all(cell_width(row) <= 40 for row in rows)
         assert all(row.endswith(" \\") for row in rows[:-1])
-        assert split_command_line("\n".join(rows).replace("\\\n", "")) == ["kvctl", *words]
+        assert split_command_line("\n".join(rows).replace("\\\n", "")) == ["kvctl", *arguments]

@@ -1,4 +1,4 @@
-"""What is typed into a field stays there: it completes, is remembered, and acts on no node."""
+"""Tests for the prompt: it captures keys, completes commands and keeps a history."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ def test_a_field_keeps_the_keys_completes_and_remembers() -> None:
         await dashboard.press("colon")
         await dashboard.type("where b")
         await dashboard.press("slash", "up")
-        assert prompt(dashboard).value == "", "a filter is no command"
+        assert prompt(dashboard).value == "", "filters have a separate history"
         await dashboard.press("escape", "colon", "tab", "x", "up", "up", "up")
         assert prompt(dashboard).value == "where K1K"
         await dashboard.press("down", "down")
         assert prompt(dashboard).value == "x"
-        dashboard.app.app_focus = False  # the terminal was left for another window
+        dashboard.app.app_focus = False  # The user switches to another window.
         await dashboard.settle()
         await dashboard.press("K")
         assert prompt(dashboard).value == "xK"
@@ -71,41 +71,41 @@ def test_what_completes_a_command(typed: str, whole: str) -> None:
 def test_above_a_dialog_text_presses_no_key_and_ctrl_c_leaves(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    done: list[str] = []
+    calls: list[str] = []
 
     async def scenario(dashboard: Dashboard) -> None:
         app = dashboard.app
-        monkeypatch.setattr(app, "action_export_screen", lambda: done.append("a file"))
-        monkeypatch.setattr(app, "exit", lambda: done.append("left"))
-        for before, opens in (
+        monkeypatch.setattr(app, "action_export_screen", lambda: calls.append("a file"))
+        monkeypatch.setattr(app, "exit", lambda: calls.append("left"))
+        for dialog_key, prompt_key in (
             ("question", "colon"),
             ("question", "w"),
             ("question_mark", "w"),
             ("X", "colon"),
             ("enter", "slash"),
         ):
-            if before == "question":
+            if dialog_key == "question":
                 await dashboard.press("colon")
                 await dashboard.type("pause n1,n2")
                 assert "y confirm  n cancel" in dashboard.text
             else:
-                await dashboard.press(before)
+                await dashboard.press(dialog_key)
             assert isinstance(app.screen, Dialog)
             await dashboard.press("ctrl+c")
-            assert done.pop() == "left"
-            await dashboard.press(opens, *"nyshmsq")
+            assert calls.pop() == "left"
+            await dashboard.press(prompt_key, *"nyshmsq")
             assert not isinstance(app.screen, Dialog)
             assert prompt(dashboard).value == "nyshmsq"
-            assert (done, dashboard.cluster.calls) == ([], [])
+            assert (calls, dashboard.cluster.calls) == ([], [])
             await dashboard.press("shift+left", "ctrl+c")
-            assert (app.clipboard, done) == ("q", []), "what is selected is copied"
+            assert (app.clipboard, calls) == ("q", []), "Ctrl-C should copy a selection"
             await dashboard.press("right", "ctrl+c", "escape")
-            assert done.pop() == "left"
+            assert calls.pop() == "left"
 
         await dashboard.press("W", "ctrl+c", "escape")
-        assert done.pop() == "left"
+        assert calls.pop() == "left"
 
-        # A question that comes while a text is typed waits until that is entered.
+        # A confirmation that arrives during typing waits until the text is submitted.
         dashboard.cluster.gate = threading.Event()
         await dashboard.press("A", "colon")
         dashboard.cluster.gate.set()

@@ -1,8 +1,8 @@
-"""A headless Chromium for tests, driven over its DevTools protocol.
+"""A headless Chromium for tests, driven through the DevTools protocol.
 
-aiohttp, which the dashboard's server brings, speaks the websocket; nothing else is needed. The
-browser resolves no name, so a page that asks for something from outside cannot get it, and the test
-sees that it asked (`requested`). What the page's terminal was sent is read by pyte, as in
+The only dependency is aiohttp, which the dashboard's server already requires. External host names
+do not resolve, so a page cannot load outside resources, and `requested` records any attempt. The
+output sent to the page's terminal is interpreted by pyte, as in
 `tests.dashboard.end_to_end.terminal`.
 """
 
@@ -28,16 +28,17 @@ from tests.dashboard.end_to_end.terminal import Screen
 DEADLINE_S = 60.0
 NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
 VARIABLE = "KVCTL_TEST_BROWSER"
-"""Names the browser to use; where it is set, its absence is an error and no reason to skip."""
+"""The variable that selects the browser. If it is set, a missing browser is an error, not a skip.
+"""
 REBOUND = "rebound.example"
-"""A name that the browser takes for this machine, as somebody's trick would have it."""
+"""A host name that the browser resolves to loopback, to simulate DNS rebinding."""
 _FLAGS = (
     "--headless",
     "--no-sandbox",
     "--disable-gpu",
     "--disable-software-rasterizer",
     "--disable-extensions",
-    # Pages of the browser's own, which take more time to load than all else.
+    # Disable the browser's built-in pages, which dominate its startup time.
     "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,PreloadTopChromeWebUI,InitialWebUI,"
     "WebUIReloadButton,SpareRendererForSitePerProcess",
     "--disable-quic",
@@ -54,21 +55,21 @@ _FLAGS = (
 
 
 def find_browser() -> str | None:
-    """A Chromium on the path, or the one the environment names."""
+    """Return the browser that the environment selects, or else a Chromium on the PATH."""
     return os.environ.get(VARIABLE) or next(filter(None, map(shutil.which, NAMES)), None)
 
 
 class Browser:
-    """One page of a browser of its own; `browsing` starts and ends it."""
+    """A browser process with a single page. Use `browser_session` to start and stop it."""
 
     def __init__(self, program: str, directory: Path) -> None:
-        """`directory` is new and empty: the browser's profile."""
+        """`directory` is a new, empty directory for the browser's profile."""
         self.requested: list[str] = []
-        """Addresses the page asked for, websockets too."""
+        """The URLs that the page requested, including WebSockets."""
         self.failed: list[str] = []
-        """Why some of them could not be had."""
+        """The error for each failed request."""
         self.console: list[str] = []
-        """What the page complained about."""
+        """The page's console messages and exceptions."""
         self._program = program
         self._directory = directory
         self._session = aiohttp.ClientSession()
@@ -79,7 +80,7 @@ class Browser:
         self._screen: Screen | None = None
 
     async def start(self) -> None:
-        """Start the browser and begin to listen to its page. `end` is owed even if this fails."""
+        """Start the browser and subscribe to page events. Call `close` even if this fails."""
         self._process = subprocess.Popen(
             [self._program, *_FLAGS, f"--user-data-dir={self._directory}", "about:blank"],
             stdout=subprocess.DEVNULL,
@@ -92,7 +93,7 @@ class Browser:
             await self.call(f"{domain}.enable")
 
     async def end(self) -> None:
-        """Kill what was started."""
+        """Kill the browser and close the session."""
         if self._reading is not None:
             self._reading.cancel()
         await self._session.close()
@@ -101,40 +102,40 @@ class Browser:
             self._process.wait(DEADLINE_S)
 
     async def _address(self) -> str:
-        """The address of the first page's protocol, once the browser says where it listens."""
-        said = self._directory / "DevToolsActivePort"
+        """Wait for the browser to listen, and return the DevTools URL of its first page."""
+        port_file = self._directory / "DevToolsActivePort"
         async with asyncio.timeout(DEADLINE_S):
             assert self._process is not None
-            while not (said.exists() and "\n" in said.read_text()):
-                assert self._process.poll() is None, "the browser has ended"
+            while not (port_file.exists() and "\n" in port_file.read_text()):
+                assert self._process.poll() is None, "the browser exited"
                 await asyncio.sleep(0.05)
-            port = said.read_text().split()[0]
+            port = port_file.read_text().split()[0]
             while True:
                 async with self._session.get(f"http://127.0.0.1:{port}/json/list") as response:
-                    pages = [one for one in await response.json() if one["type"] == "page"]
+                    pages = [target for target in await response.json() if target["type"] == "page"]
                 if pages:
                     return str(pages[0]["webSocketDebuggerUrl"])
                 await asyncio.sleep(0.05)
 
-    # ------------------------------------------------------------ the protocol
+    # ------------------------------------------------------------ DevTools protocol
 
     async def call(self, method: str, **parameters: Any) -> dict[str, Any]:
-        """Call a method of the protocol and wait for its result."""
-        number = next(self._ids)
-        answering = self._answers[number] = asyncio.get_running_loop().create_future()
-        await self._socket.send_json({"id": number, "method": method, "params": parameters})
+        """Call a DevTools method and return its result."""
+        call_id = next(self._ids)
+        future = self._answers[call_id] = asyncio.get_running_loop().create_future()
+        await self._socket.send_json({"id": call_id, "method": method, "params": parameters})
         async with asyncio.timeout(DEADLINE_S):
-            answer = await answering
-        assert "error" not in answer, answer
-        return dict(answer["result"])
+            response = await future
+        assert "error" not in response, response
+        return dict(response["result"])
 
     async def _read(self) -> None:
         async for message in self._socket:
-            said = message.json()
-            if "id" in said:
-                self._answers.pop(said["id"]).set_result(said)
+            payload = message.json()
+            if "id" in payload:
+                self._answers.pop(payload["id"]).set_result(payload)
             else:
-                self._on_event(said["method"], said["params"])
+                self._on_event(payload["method"], payload["params"])
 
     def _on_event(self, method: str, said: dict[str, Any]) -> None:
         if method == "Network.requestWillBeSent":
@@ -153,34 +154,34 @@ class Browser:
             self.console.append(said["exceptionDetails"]["text"])
 
     def _on_sent(self, payload: str) -> None:
-        """The page tells the server how large its terminal is: `["resize", {...}]`."""
+        """Track the terminal size that the page sends to the server as `["resize", {...}]`."""
         if payload.startswith('["resize"'):
             size = json.loads(payload)[1]
             self._screen = Screen(size["width"], size["height"])
 
     def _on_received(self, frame: dict[str, Any]) -> None:
-        """What the application writes comes in binary frames."""
+        """Feed the app's output, which arrives in binary frames, to the screen."""
         if frame["opcode"] == 2 and self._screen is not None:
             self._screen.feed(base64.b64decode(frame["payloadData"]))
 
-    # ------------------------------------------------------------ the page
+    # ------------------------------------------------------------ Page
 
     async def open(self, url: str) -> None:
-        """Go to an address."""
+        """Navigate to a URL."""
         await self.call("Page.navigate", url=url)
 
     async def leave(self) -> None:
-        """Go to an empty page, and forget the terminal."""
+        """Navigate to a blank page, and discard the terminal screen."""
         await self.open("about:blank")
         self._screen = None
 
     @property
     def text(self) -> str:
-        """What the page's terminal shows."""
+        """The text of the page's terminal."""
         return "" if self._screen is None else self._screen.text
 
     async def until(self, condition: Callable[[str], object]) -> None:
-        """Wait until the terminal's text is so; fails with what it shows then."""
+        """Wait until the terminal's text meets the condition. On timeout, fail with that text."""
         try:
             async with asyncio.timeout(DEADLINE_S):
                 while not condition(self.text):
@@ -189,7 +190,7 @@ class Browser:
             raise AssertionError(f"the page shows\n{self.text}\n{self.console}") from error
 
     async def press(self, key: str) -> None:
-        """Press a key that types itself."""
+        """Press a printable key."""
         await self.call("Input.dispatchKeyEvent", type="keyDown", key=key, text=key)
         await self.call("Input.dispatchKeyEvent", type="keyUp", key=key)
 
@@ -200,11 +201,11 @@ class Browser:
                 await asyncio.sleep(0.05)
 
     async def evaluate(self, expression: str) -> Any:
-        """The value of a JavaScript expression, awaited."""
-        answer = await self.call(
+        """Evaluate a JavaScript expression, await it, and return its value."""
+        response = await self.call(
             "Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True
         )
-        return answer["result"].get("value")
+        return response["result"].get("value")
 
 
 Scenario = Callable[[Browser], Coroutine[Any, Any, None]]
@@ -213,21 +214,21 @@ Browse = Callable[[Scenario], None]
 
 @contextmanager
 def browsing(program: str, directory: Path) -> Iterator[Browse]:
-    """Runs scenarios with one browser. Each begins on an empty page, and with nothing noted."""
+    """Yield a function that runs scenarios in one browser, resetting it for each."""
 
-    async def made() -> Browser:
-        return Browser(program, directory)  # its session needs the loop
+    async def create_browser() -> Browser:
+        return Browser(program, directory)  # The aiohttp session needs a running loop.
 
     def browse(scenario: Scenario) -> None:
-        for noted in (browser.requested, browser.failed, browser.console):
-            noted.clear()
+        for log in (browser.requested, browser.failed, browser.console):
+            log.clear()
         try:
             loop.run(scenario(browser))
         finally:
             loop.run(browser.leave())
 
     with asyncio.Runner() as loop:
-        browser = loop.run(made())
+        browser = loop.run(create_browser())
         try:
             loop.run(browser.start())
             yield browse

@@ -1,4 +1,4 @@
-"""A terminal for tests: a process at a pseudo-terminal, and a screen that understands it."""
+"""A test terminal: a process on a pseudo-terminal, and an emulated screen for its output."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ import pyte
 DEADLINE_S = 60.0
 ROOT = Path(__file__).parents[3]
 _OF_OTHERS = {"NO_COLOR", "COLUMNS", "LINES"}
-"""What a test runner's environment may say of a terminal that is not this one."""
+"""Environment variables that describe the test runner's terminal instead of this one."""
 _KEYBOARD_PROTOCOL = (b"\x1b[>25u", b"\x1b[>1u", b"\x1b[<u", b"\x1b[?2026$p", b"\x1b[?2048$p")
-"""Sequences that pyte takes for text."""
+"""Escape sequences that pyte would print as text."""
 
 
 class Screen(pyte.Screen):
-    """Its text is asked for much more often than it changes: only changed rows are read again."""
+    """A pyte screen that caches its rows, since the text is read more often than it changes."""
 
     def __init__(self, columns: int, rows: int) -> None:
         super().__init__(columns, rows)
@@ -35,14 +35,14 @@ class Screen(pyte.Screen):
         self._stream = pyte.ByteStream(self)
 
     def feed(self, data: bytes) -> None:
-        """Take in what a process wrote."""
+        """Interpret a process's output."""
         for sequence in _KEYBOARD_PROTOCOL:
             data = data.replace(sequence, b"")
         self._stream.feed(data)
 
     @property
     def text(self) -> str:
-        """What it shows. The cell behind a wide character is empty."""
+        """The screen's text. The second cell of a wide character is empty."""
         for y in self.dirty.intersection(range(self.lines)):
             row = self.buffer[y]
             self._rows[y] = "".join([row[x].data for x in range(self.columns)]).rstrip()
@@ -51,8 +51,10 @@ class Screen(pyte.Screen):
 
 
 class Terminal:
-    """Runs `kvctl ARGUMENTS`, or another program, at a pseudo-terminal. A context manager; kills
-    what it started."""
+    """A context manager that runs kvctl, or another program, on a pseudo-terminal.
+
+    The process is killed on exit.
+    """
 
     def __init__(
         self,
@@ -70,7 +72,7 @@ class Terminal:
         self._master, slave = pty.openpty()
         fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", rows, columns, 0, 0))
         self.settings_before = termios.tcgetattr(slave)
-        """How the terminal was set when the process was given it."""
+        """The terminal attributes before the process started."""
         self._slave = slave
         self.process = subprocess.Popen(
             [*program, *arguments],
@@ -103,26 +105,26 @@ class Terminal:
 
     @property
     def settings(self) -> list[object]:
-        """How the terminal is set now."""
+        """The current terminal attributes."""
         return list(termios.tcgetattr(self._slave))
 
     @property
     def text(self) -> str:
-        """What the screen shows."""
+        """The screen's text."""
         return self._screen.text
 
     @property
     def colors(self) -> set[tuple[str, str]]:
-        """The colours of text and ground that are on the screen; `default` is the terminal's."""
+        """The (foreground, background) pairs in use. `default` is the terminal's own color."""
         rows = [self._screen.buffer[y] for y in range(self._screen.lines)]
         return {(row[x].fg, row[x].bg) for row in rows for x in range(self._screen.columns)}
 
     def press(self, keys: str) -> None:
-        """Type."""
+        """Send keystrokes to the process."""
         os.write(self._master, keys.encode())
 
     def read(self, timeout_s: float) -> bool:
-        """Take in what the process writes, for at most so long. Whether there was anything."""
+        """Read the process's output, waiting up to `timeout_s`. Return True if there was any."""
         ready, _, _ = select.select([self._master], [], [], timeout_s)
         if ready:
             data = os.read(self._master, 65536)
@@ -131,17 +133,17 @@ class Terminal:
         return bool(ready)
 
     def until(self, condition: Callable[[str], object], *, within_s: float = DEADLINE_S) -> None:
-        """Wait until the screen's text is so; fails with the screen as it is then."""
+        """Wait until the screen's text meets the condition. On timeout, fail with that text."""
         deadline_s = time.monotonic() + within_s
         while not condition(self.text):
             assert time.monotonic() < deadline_s, f"the screen shows\n{self.text}"
             self.read(0.1)
 
     def until_ended(self, *, within_s: float = DEADLINE_S) -> int:
-        """Wait until the process ends; its exit code."""
+        """Wait for the process to exit, and return its exit code."""
         deadline_s = time.monotonic() + within_s
         while self.process.poll() is None:
-            assert time.monotonic() < deadline_s, f"it does not end; the screen shows\n{self.text}"
+            assert time.monotonic() < deadline_s, f"still running; the screen shows\n{self.text}"
             self.read(0.02)
         while self.read(0):
             pass

@@ -1,4 +1,4 @@
-"""The dashboard in a real browser: live, read-only unless asked, and closed to everybody else."""
+"""Tests for the dashboard in a real browser: live, read-only by default, and same-origin only."""
 
 from __future__ import annotations
 
@@ -31,27 +31,27 @@ from tests.ports import free_ports
 LOOPBACK = {"127.0.0.1", "localhost"}
 
 AN_EVENT = re.compile(r"\d\d:\d\d:\d\d\.\d\d\d +[●◇│]")
-"""As the timeline shows it: when, and who told it."""
+"""A timeline row: the event's time, followed by the node lanes."""
 
 
 @pytest.fixture(scope="module")
 def browse(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browse]:
-    """With a browser that the tests share: its start takes longer than either of them."""
+    """A shared browser, since starting one takes longer than a test."""
     found = find_browser()
     if found is None:
-        pytest.skip("no Chromium is installed here; the dashboard in a browser is not tested")
+        pytest.skip("Chromium is not installed")
     with browsing(found, tmp_path_factory.mktemp("browser") / "profile") as browse:
         yield browse
 
 
 @pytest.fixture
 def cluster(three_nodes: Cluster) -> Cluster:
-    """Tests leave all of them up."""
+    """The shared three-node cluster. Tests must leave all of its nodes running."""
     return three_nodes
 
 
 class Served:
-    """A dashboard that is served."""
+    """A running `kvctl dashboard --web` process."""
 
     def __init__(self, port: int, process: subprocess.Popen[str]) -> None:
         self.port = port
@@ -59,21 +59,21 @@ class Served:
         self.process = process
 
     def tabs(self) -> list[psutil.Process]:
-        """The dashboards behind browser tabs; a node that one of them started is none."""
-        below = psutil.Process(self.process.pid).children(recursive=True)
-        return [one for one in below if "dashboard" in command_of(one)]
+        """Return the dashboard process of each tab, excluding any nodes that it started."""
+        children = psutil.Process(self.process.pid).children(recursive=True)
+        return [child for child in children if "dashboard" in command_of(child)]
 
     def end(self, by: signal.Signals) -> None:
-        """End the server by a signal; no process of a tab is left behind."""
+        """Stop the server with a signal, and check that no tab process remains."""
         tabs = self.tabs()
         self.process.send_signal(by)
         self.process.wait(DEADLINE_S)
-        _, left = psutil.wait_procs(tabs, DEADLINE_S)
-        assert not left, f"still there: {left}"
+        _, remaining = psutil.wait_procs(tabs, DEADLINE_S)
+        assert not remaining, f"still running: {remaining}"
 
 
 def command_of(process: psutil.Process) -> list[str]:
-    """Its command line; empty once it has ended."""
+    """Return a process's command line, or an empty list if it has exited."""
     try:
         return process.cmdline()
     except psutil.NoSuchProcess:
@@ -82,14 +82,14 @@ def command_of(process: psutil.Process) -> list[str]:
 
 @contextmanager
 def served(cluster: Cluster, *options: str) -> Iterator[Served]:
-    """Serve the dashboard of a cluster; ended by ctrl+c, unless a test has ended it."""
+    """Serve a cluster's dashboard, and stop it with SIGINT unless the test already has."""
     [port] = free_ports(1)
     arguments = ["-c", cluster.name, "dashboard", "--web", "--port", str(port), *options]
     process = start_kvctl(cluster.home, *arguments, stdout=None, start_new_session=True)
     assert process.stderr is not None
     try:
-        said = process.stderr.readline()
-        assert f"http://127.0.0.1:{port}" in said, said
+        first_line = process.stderr.readline()
+        assert f"http://127.0.0.1:{port}" in first_line, first_line
         server = Served(port, process)
         yield server
         if process.returncode is None:
@@ -120,11 +120,11 @@ def test_a_page_shows_the_live_cluster_and_changes_nothing(
             await browser.until(lambda text: "cannot save files" in text)
             await browser.open("about:blank")
             await browser.until(lambda _: not server.tabs())
-            asked = [urlsplit(one).hostname for one in browser.requested if "://" in one]
-            assert asked and set(asked) <= LOOPBACK, browser.requested
-            assert {"http", "ws"} <= {urlsplit(one).scheme for one in browser.requested}
+            hosts = [urlsplit(entry).hostname for entry in browser.requested if "://" in entry]
+            assert hosts and set(hosts) <= LOOPBACK, browser.requested
+            assert {"http", "ws"} <= {urlsplit(entry).scheme for entry in browser.requested}
             assert browser.failed == []
-            assert not [one for one in browser.console if "Security Policy" in one]
+            assert not [entry for entry in browser.console if "Security Policy" in entry]
 
         browse(scenario)
     assert set(states(cluster).values()) == {UP}
@@ -153,9 +153,9 @@ def test_other_pages_and_other_names_for_this_machine_are_refused(
             async def page(request: web.Request) -> web.Response:
                 return web.Response(text=FOREIGN.format(url=server.url), content_type="text/html")
 
-            elsewhere = web.Application()
-            elsewhere.router.add_get("/", page)
-            runner = web.AppRunner(elsewhere)
+            other_site = web.Application()
+            other_site.router.add_get("/", page)
+            runner = web.AppRunner(other_site)
             await runner.setup()
             try:
                 site = web.TCPSite(runner, "127.0.0.1", 0)
@@ -165,13 +165,13 @@ def test_other_pages_and_other_names_for_this_machine_are_refused(
                 await browser.until_true("document.title == 'elsewhere'")
                 assert await browser.evaluate("tries()") == "refused refused"
                 await browser.until(
-                    lambda _: any("frame-ancestors" in one for one in browser.console)
+                    lambda _: any("frame-ancestors" in message for message in browser.console)
                 )
             finally:
                 await runner.cleanup()
             await browser.open(f"http://{REBOUND}:{server.port}/")
             await browser.until_true("document.body.innerText.includes('must match the dashboard')")
-            assert not server.tabs(), "nothing was started for any of them"
+            assert not server.tabs(), "rejected requests must not start a dashboard"
             await browser.open(f"http://localhost:{server.port}/")
             await browser.until(shows_all_up)
 

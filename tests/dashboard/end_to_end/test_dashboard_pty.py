@@ -1,4 +1,4 @@
-"""The dashboard in a real terminal, watching and breaking real nodes."""
+"""Tests for the dashboard in a real terminal, against real nodes."""
 
 from __future__ import annotations
 
@@ -26,51 +26,51 @@ from tests.dashboard.end_to_end.terminal import Terminal
 from tests.unit.analysis.model.scripted_cluster import BEGAN_MS
 
 COLOR = re.compile(rb"\x1b\[[0-9;:]*\b(?:3[0-8]|4[0-8]|9[0-7]|10[0-7])[;:m]")
-"""A colour, in any of the ways terminals have: SGR 30-38, 40-48, 90-97, 100-107."""
+"""Any SGR color sequence: 30-38, 40-48, 90-97 or 100-107."""
 LEAVE_ALTERNATE_SCREEN = b"\x1b[?1049l"
 
 
 @pytest.fixture
 def cluster(three_nodes: Cluster) -> Cluster:
-    """Tests leave all of them up."""
+    """The shared three-node cluster. Tests must leave all of its nodes running."""
     return three_nodes
 
 
 def dashboard(cluster: Cluster) -> Terminal:
-    """The dashboard on this cluster."""
+    """Start the cluster's dashboard in a terminal."""
     environment = {"KVCTL_HOME": str(cluster.home), "KVCTL_CLUSTER": cluster.name}
     return Terminal(["dashboard"], environment=environment)
 
 
 def states(cluster: Cluster) -> dict[str, str]:
-    """What `kvctl status` would say."""
+    """Return each node's state, as `kvctl status` reports it."""
     return {node.id: node.state for node in cluster.status().nodes}
 
 
 def shows_all_up(text: str) -> bool:
-    """Whether the table shows three nodes up, and the header all ranges served."""
-    return text.count("●U up") == 3 and "1024 ok" in text
+    """Return True if the table shows three nodes up and the header shows all ranges healthy."""
+    return text.count("● up") == 3 and "1024 ok" in text
 
 
 def test_what_keys_do_to_nodes_and_links_is_shown_and_undone(cluster: Cluster) -> None:
     with dashboard(cluster) as terminal:
         terminal.until(shows_all_up)
-        terminal.press("\x1b[B")  # down
+        terminal.press("\x1b[B")  # Down arrow.
         terminal.press("K")
-        terminal.until(lambda text: "killed n2" in text and "○D down" in text)
+        terminal.until(lambda text: "killed n2" in text and "○ down" in text)
         terminal.until(lambda text: "1024 degr" in text)
         assert states(cluster)["n2"] == DEAD
         terminal.press("U")
         terminal.until(lambda text: "started n2" in text and shows_all_up(text))
         terminal.press(":isolate n1\r")
-        terminal.until(lambda text: "╳C cut" in text and "faults" in text)
+        terminal.until(lambda text: "╳ cut" in text and "faults" in text)
         terminal.press(":heal\r")
         terminal.until(lambda text: "healed 1 fault" in text and shows_all_up(text))
         terminal.press("q")
         assert terminal.until_ended() == 0
         assert LEAVE_ALTERNATE_SCREEN in terminal.output
         assert terminal.settings == terminal.settings_before
-    assert set(states(cluster).values()) == {UP}, "the cluster goes on without the dashboard"
+    assert set(states(cluster).values()) == {UP}, "the cluster should outlive the dashboard"
 
 
 def test_a_dashboard_that_is_killed_leaves_the_cluster_as_it_was(cluster: Cluster) -> None:
@@ -80,7 +80,7 @@ def test_a_dashboard_that_is_killed_leaves_the_cluster_as_it_was(cluster: Cluste
         terminal.until(lambda text: "killed n3" in text)
         terminal.press("U")
         terminal.until(lambda text: "started n3" in text)
-        # The node is a child of the process that now dies.
+        # The restarted node is a child of the process being killed.
         os.kill(terminal.process.pid, signal.SIGKILL)
     cluster.wait("ready")
     assert set(states(cluster).values()) == {UP}
@@ -88,7 +88,7 @@ def test_a_dashboard_that_is_killed_leaves_the_cluster_as_it_was(cluster: Cluste
 
 @pytest.fixture
 def recording(tmp_path: Path) -> Path:
-    """A recording of a cluster that does not exist. It begins when all nodes have answered."""
+    """A recording of a fictional cluster, which starts after all nodes have responded."""
     path = tmp_path / "recording"
     with FeedRecorder(path, cluster="demo", began_ms=BEGAN_MS + 2000) as recorder:
         for observation in busy_cluster():
@@ -97,10 +97,10 @@ def recording(tmp_path: Path) -> Path:
 
 
 def test_without_colours_not_a_single_colour_is_sent(recording: Path) -> None:
-    assert COLOR.search(b"\x1b[1;38;5;253;48;5;233m"), "or the pattern is wrong"
-    arguments = ["dashboard", "--replay", str(recording), "--no-color"]  # it sets NO_COLOR
+    assert COLOR.search(b"\x1b[1;38;5;253;48;5;233m"), "the pattern must match a color"
+    arguments = ["dashboard", "--replay", str(recording), "--no-color"]  # Sets NO_COLOR.
     with Terminal(arguments, columns=80, rows=24) as terminal:
-        terminal.until(lambda text: "REPLAY" in text and text.count("●U up") == 5)
+        terminal.until(lambda text: "REPLAY" in text and text.count("● up") == 5)
         terminal.press("2")
         terminal.until(lambda text: "commit log" in text)
         terminal.press("?")
@@ -112,14 +112,14 @@ def test_a_cast_shows_in_any_terminal_what_the_replay_showed(recording: Path) ->
     cast = recording.with_suffix(".cast")
     command = [sys.executable, "-m", "kvctl", "dashboard", "--replay", str(recording)]
     subprocess.run([*command, "--cast", str(cast)], check=True)
-    head, *pieces = map(json.loads, cast.read_text().splitlines())
-    assert (head["version"], head["title"]) == (2, "recording")
-    moments = [moment for moment, _, _ in pieces]
-    assert moments[0] == 0
-    assert moments == sorted(moments)
-    screen = pyte.Screen(head["width"], head["height"])
+    header, *frames = map(json.loads, cast.read_text().splitlines())
+    assert (header["version"], header["title"]) == (2, "recording")
+    times = [at_s for at_s, _, _ in frames]
+    assert times[0] == 0
+    assert times == sorted(times)
+    screen = pyte.Screen(header["width"], header["height"])
     stream = pyte.Stream(screen)
-    for _, _, text in pieces:
+    for _, _, text in frames:
         stream.feed(text)
     assert "REPLAY" in screen.display[0]
 
@@ -129,13 +129,13 @@ def test_sixteen_colours_can_be_read_whatever_the_ground_of_the_terminal_is(
 ) -> None:
     environment = {"TERM": "xterm", "COLORTERM": ""}
     with Terminal(["dashboard", "--replay", str(recording)], environment=environment) as terminal:
-        terminal.until(lambda text: "REPLAY" in text and text.count("●U up") == 5)
+        terminal.until(lambda text: "REPLAY" in text and text.count("● up") == 5)
         terminal.press("X")
         terminal.until(lambda text: "random" in text and "clear" in text)
         assert COLOR.search(terminal.output)
-        for color, ground in terminal.colors:
-            assert "default" not in (color, ground)
-            assert (color, ground) != ("blue", "black")
+        for color, background in terminal.colors:
+            assert "default" not in (color, background)
+            assert (color, background) != ("blue", "black")
 
 
 def test_contradicting_options_are_refused(capsys: pytest.CaptureFixture[str]) -> None:

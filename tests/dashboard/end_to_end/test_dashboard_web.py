@@ -1,4 +1,4 @@
-"""Serving the dashboard to browsers: what may be asked, and what is started."""
+"""Tests for serving the dashboard to browsers: the origin policy and the processes it starts."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ def test_only_this_very_page_may_ask(host: str, origin: str | None, is_own: bool
 
 
 def test_dashboards_behind_a_browser_are_read_only_unless_asked_otherwise() -> None:
-    words = shlex.split(
+    arguments = shlex.split(
         launch.dashboard_command(cluster="demo", replay=None, writable=False, ascii_only=False)
     )
-    assert words[1:] == ["-P", "-m", "kvctl", "-c", "demo", "dashboard", "--read-only"]
+    assert arguments[1:] == ["-P", "-m", "kvctl", "-c", "demo", "dashboard", "--read-only"]
     writable = launch.dashboard_command(cluster="demo", replay=None, writable=True, ascii_only=True)
     assert "--read-only" not in writable and writable.endswith("--ascii")
 
@@ -57,9 +57,9 @@ def test_the_page_has_a_title_and_fetches_nothing_from_other_servers() -> None:
         '<link rel="stylesheet" href="http://127.0.0.1:8765/static/css/xterm.css" />\n'
         '<link\n  rel="stylesheet"\n  href="https://fonts.example.com/css?family=Mono"\n/>'
     )
-    kept = origin_policy.rewrite_page(page, "of <demo>")
-    assert "<title>of &lt;demo&gt;</title>" in kept
-    assert "xterm.css" in kept and "fonts.example.com" not in kept
+    rewritten = origin_policy.rewrite_page(page, "of <demo>")
+    assert "<title>of &lt;demo&gt;</title>" in rewritten
+    assert "xterm.css" in rewritten and "fonts.example.com" not in rewritten
 
 
 def test_without_textual_serve_one_is_told_what_to_install(
@@ -88,7 +88,7 @@ end_without_server()
 os.write(1, b"busy")
 os.set_blocking(2, True)
 while True:
-    os.write(2, bytes(65536))  # blocks: nobody takes it
+    os.write(2, bytes(65536))  # Blocks, because the pipe is never read.
 """
 
 
@@ -117,8 +117,8 @@ def test_a_busy_dashboard_behind_a_tab_ends(how: str) -> None:
 SERVER = """
 import functools, sys
 from kvctl.dashboard.web import launch
-tell = functools.partial(print, flush=True)
-launch.serve(sys.argv[1], port=int(sys.argv[2]), title="kvctl", tell=tell)
+announce = functools.partial(print, flush=True)
+launch.serve(sys.argv[1], port=int(sys.argv[2]), title="kvctl", announce=announce)
 """
 DEAF_TAB = "import sys; print('__GANGLION__', flush=True); sys.stdin.buffer.read()"
 

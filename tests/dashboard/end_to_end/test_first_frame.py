@@ -1,4 +1,4 @@
-"""What is loaded before the first picture, and what after it."""
+"""Tests for which modules and pages load before and after the first frame."""
 
 from __future__ import annotations
 
@@ -25,8 +25,10 @@ LATER = (
 
 def test_the_application_is_imported_without_what_the_first_picture_does_not_need() -> None:
     code = "import sys, kvctl.dashboard.app; print(*sys.modules)"
-    done = subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True)
-    loaded = set(done.stdout.split())
+    process = subprocess.run(
+        [sys.executable, "-c", code], check=True, capture_output=True, text=True
+    )
+    loaded = set(process.stdout.split())
     assert "kvctl.dashboard.pages.overview" in loaded
     assert loaded.isdisjoint(LATER)
 
@@ -55,7 +57,7 @@ def test_the_other_pages_come_by_themselves_whatever_the_nodes_say(
         async with app.run_test() as pilot, asyncio.timeout(DEADLINE_S):
             while len(app.query(Page)) < len(PAGES):
                 await pilot.pause(0.01)
-            assert app.painter.render_context is not None, "the picture came first"
+            assert app.painter.render_context is not None, "the first frame comes first"
             assert len(app.painter.render_context.view.nodes) == (5 if told else 0)
 
     asyncio.run(scenario())

@@ -1,4 +1,4 @@
-"""The live feed against real nodes: whatever happens to them, it goes on and tells the truth."""
+"""Tests that the live feed keeps running and stays accurate while real nodes fail."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def wall_clock_ms() -> int:
 
 
 class Watcher:
-    """A sink that reduces and remembers."""
+    """A sink that records observations and reduces them to a view."""
 
     def __init__(self) -> None:
         self.view = ClusterView()
@@ -47,19 +47,19 @@ class Watcher:
         self.view = view
 
     async def until(self, condition: Callable[[ClusterView], object]) -> None:
-        """Wait for the view to be so."""
+        """Wait until the view meets the condition."""
         async with asyncio.timeout(DEADLINE_S):
             while not condition(self.view):
                 await asyncio.sleep(0.02)
 
     def answers_of(self, node: str) -> int:
-        """How often a node has answered."""
-        return sum(isinstance(one, NodeResponse) and one.node == node for one in self.observed)
+        """Return the number of responses observed from a node."""
+        return sum(isinstance(item, NodeResponse) and item.node == node for item in self.observed)
 
 
 @pytest.fixture
 def cluster(three_nodes: Cluster) -> Cluster:
-    """Tests leave all of them up."""
+    """The shared three-node cluster. Tests must leave all of its nodes running."""
     return three_nodes
 
 
@@ -89,7 +89,7 @@ def watch(cluster: Cluster, scenario: Callable[[Watcher], Awaitable[None]]) -> N
 
 
 def is_all_up(view: ClusterView) -> bool:
-    """Three nodes, all up."""
+    """Return True if the view has three nodes and all are up."""
     return len(view.nodes) == 3 and set(node_conditions(view).values()) == {Condition.UP}
 
 
@@ -102,10 +102,10 @@ def test_operations_of_other_clients_are_seen_once_with_their_replicas(cluster: 
             await asyncio.to_thread(client.put, key, b"v")
         await asyncio.to_thread(client.get, "never written")
         await watcher.until(
-            lambda view: {one.key for one in view.operations} >= {*keys, "never written"}
+            lambda view: {op.key for op in view.operations} >= {*keys, "never written"}
         )
-        told = [one.key for one in watcher.view.operations if one.key in keys]
-        assert sorted(told) == sorted(keys), "each once, though it is asked every second"
+        seen_keys = [op.key for op in watcher.view.operations if op.key in keys]
+        assert sorted(seen_keys) == sorted(keys), "repeated polls must not add duplicates"
         for operation in watcher.view.operations:
             assert sorted(operation.asked) == ["n1", "n2", "n3"]
             assert operation.coordinator in operation.answered
@@ -117,23 +117,23 @@ def test_operations_of_other_clients_are_seen_once_with_their_replicas(cluster: 
 def test_a_running_node_is_not_called_silent_before_it_was_asked_twice(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ask = LiveFeed._poll
-    asked: set[str] = set()
+    poll = LiveFeed._poll
+    polled: set[str] = set()
 
-    async def too_late_at_first(
-        feed: LiveFeed, socket: Any, first_id: int, node: str, **how: Any
+    async def miss_first_poll(
+        feed: LiveFeed, socket: Any, first_id: int, node: str, **options: Any
     ) -> Any:
-        if node not in asked:
-            asked.add(node)
+        if node not in polled:
+            polled.add(node)
             return {}
-        return await ask(feed, socket, first_id, node, **how)
+        return await poll(feed, socket, first_id, node, **options)
 
-    monkeypatch.setattr(LiveFeed, "_poll", too_late_at_first)
+    monkeypatch.setattr(LiveFeed, "_poll", miss_first_poll)
 
     async def scenario(watcher: Watcher) -> None:
         await watcher.until(is_all_up)
-        assert asked == set(cluster.nodes)
-        assert not any(isinstance(one, NodeSilent) for one in watcher.observed)
+        assert polled == set(cluster.nodes)
+        assert not any(isinstance(item, NodeSilent) for item in watcher.observed)
 
     watch(cluster, scenario)
 
@@ -149,10 +149,10 @@ def test_a_node_is_dead_stopped_or_paused_and_the_others_are_asked_on(cluster: C
         await watcher.until(lambda view: view.nodes["n3"].process is ProcessStatus.STOPPED)
         await asyncio.to_thread(cluster.start, "n3")
         await watcher.until(is_all_up)
-        kinds = {one.kind for one in watcher.observed if isinstance(one, NodeEvent)}
+        kinds = {event.kind for event in watcher.observed if isinstance(event, NodeEvent)}
         assert {"peer_unreachable", "member_suspected", "member_alive"} <= kinds
-        started = [one for one in watcher.view.events if one.kind == "node_started"]
-        assert {one.node for one in started} == set(cluster.nodes), "also from before"
+        started = [event for event in watcher.view.events if event.kind == "node_started"]
+        assert {event.node for event in started} == set(cluster.nodes), "includes earlier events"
 
     watch(cluster, scenario)
 
@@ -181,19 +181,19 @@ def test_events_have_nodes_asked_before_the_next_round(
 def test_events_are_seen_on_a_second_host_without_the_files_of_the_nodes(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    there = Cluster(name=cluster.name, home=tmp_path)
-    shutil.copytree(cluster.directory.keys, there.directory.keys)
-    there.directory.write_format()
-    there.directory.save(msgspec.structs.replace(cluster.config, made_at=""))
+    remote = Cluster(name=cluster.name, home=tmp_path)
+    shutil.copytree(cluster.directory.keys, remote.directory.keys)
+    remote.directory.write_format()
+    remote.directory.save(msgspec.structs.replace(cluster.config, made_at=""))
 
     async def scenario(watcher: Watcher) -> None:
         async with asyncio.timeout(DEADLINE_S):
-            # Nothing tells when a subscription has begun.
-            while not any(one.kind == "fault_set" for one in watcher.view.events):
+            # Nothing signals that the subscription is active, so repeat until an event arrives.
+            while not any(event.kind == "fault_set" for event in watcher.view.events):
                 await asyncio.to_thread(cluster.link, "n1>n2", delay_ms=1)
                 await asyncio.to_thread(cluster.heal)
 
-    watch(there, scenario)
+    watch(remote, scenario)
 
 
 def test_hints_and_quorum_of_the_nodes_are_seen(cluster: Cluster) -> None:
@@ -222,7 +222,9 @@ def test_nodes_that_still_run_another_version_are_told(
     monkeypatch.setattr(version_skew, "CURRENT_RELEASE", version_skew.Release("99.0.0", "5"))
 
     async def scenario(watcher: Watcher) -> None:
-        await watcher.until(lambda view: {one.version for one in view.nodes.values()} == {VERSION})
+        await watcher.until(
+            lambda view: {node.version for node in view.nodes.values()} == {VERSION}
+        )
         await asyncio.to_thread(cluster.pause, "n2")
         await watcher.until(lambda view: node_conditions(view)["n2"] is Condition.PAUSED)
         assert watcher.view.nodes["n2"].version == VERSION
@@ -261,5 +263,5 @@ HEAD = b'{"at":5,"node":"n1","generation":2,"seq":7,"kind":"k"'
 def test_an_event_has_its_fields_and_its_trace_clock_apart_and_other_bytes_are_none(
     line: bytes, fields: dict[str, str] | None, clock: dict[str, int] | None
 ) -> None:
-    told = None if fields is None else NodeEvent(5, "n1", 2, 7, "k", fields, clock or {})
-    assert read_event(line) == told
+    expected = None if fields is None else NodeEvent(5, "n1", 2, 7, "k", fields, clock or {})
+    assert read_event(line) == expected

@@ -1,4 +1,4 @@
-"""Text that drives a terminal, breaks a row or is wider than it seems, and what a screen shows."""
+"""Text with terminal escapes, line breaks or surprising widths, and a check of rendered lines."""
 
 from __future__ import annotations
 
@@ -26,5 +26,5 @@ KEYS = (
 
 
 def flaws(lines: list[str], width: int) -> list[str]:
-    """The lines that a terminal would not show as they were laid out."""
+    """Return the lines that a terminal would not display as they were laid out."""
     return [line for line in lines if stabilize_width(line) != line or wcswidth(line) > width]

@@ -1,4 +1,4 @@
-"""What the pages of single nodes and keys read in tests: versions, trees, logs and events."""
+"""Sample data for the detail pages: siblings, Merkle trees, logs and events."""
 
 from __future__ import annotations
 
@@ -21,38 +21,38 @@ GONE = KeyConflict(
     (SiblingVersion(("n3", 2), None), SiblingVersion(("n5", 1), "Ada")),
 )
 STORED = {("n1", 4): b"apple\nbread\n", ("n2", 2): b"apple\nmilk\n"}
-"""The versions of the cart."""
+"""The stored siblings of `CART`."""
 
 
-def compared(state: str, **more: Any) -> dict[str, Any]:
-    """A comparison of n1 and n2, as n1 tells it."""
-    return {"a": "n1", "b": "n2", "state": state, "finished": state != "comparing", **more}
+def compared(state: str, **fields: Any) -> dict[str, Any]:
+    """Return the status of an anti-entropy exchange between n1 and n2, as n1 reports it."""
+    return {"a": "n1", "b": "n2", "state": state, "finished": state != "comparing", **fields}
 
 
 def tree(*conflicts: KeyConflict) -> FakeReader:
-    """n1 and n2 differ in one key of leaf 17 of partition 3."""
+    """Return lookups in which n1 and n2 differ on one key, in leaf 17 of token range 3."""
     pair = ("n1", "n2")
-    ways = (
+    levels = (
         (TreeLevel.ROOT, 0, 1, 0),
         (TreeLevel.GROUPS, 0, 2, 0),
         (TreeLevel.PARTITIONS, 0, 20, 3),
     )
     reader = FakeReader(*conflicts)
-    for level, parent, count, differs in (*ways, (TreeLevel.LEAVES, 3, 64, 17)):
-        place = TreePosition(pair, level, parent)
+    for level, parent, count, differs in (*levels, (TreeLevel.LEAVES, 3, 64, 17)):
+        position = TreePosition(pair, level, parent)
         hashes = (("a" * 32, "b" * 32 if n == differs else "a" * 32) for n in range(count))
         first = parent * 64
-        children = tuple(SubtreeDiff(first + n, both) for n, both in enumerate(hashes))
-        reader.levels[place] = LevelDiff(place, children)
+        children = tuple(SubtreeDiff(first + n, hash_pair) for n, hash_pair in enumerate(hashes))
+        reader.levels[position] = LevelDiff(position, children)
     keys = TreePosition(pair, TreeLevel.KEYS, 3 * 64 + 17)
-    seen = KeyDiff("user:1", ("1", None), ("n1:2 n2:1", None))
+    different = KeyDiff("user:1", ("1", None), ("n1:2 n2:1", None))
     same = KeyDiff("user:9", ("2", "2"), ("n4:1", "n4:1"))
-    reader.levels[keys] = LevelDiff(keys, keys=(seen, same))
+    reader.levels[keys] = LevelDiff(keys, keys=(different, same))
     return reader
 
 
 def log_lines() -> list[LogLine]:
-    """Of two nodes, one line of each severity."""
+    """Return log lines from two nodes, with one entry of each severity."""
     at = "2026-01-01T10:00:0{}.000Z"
     return [
         LogLine("n1", 1, at.format(1), at.format(1) + " INFO node.main: n1 serves"),
@@ -63,11 +63,11 @@ def log_lines() -> list[LogLine]:
 
 
 def events() -> list[Observation]:
-    """A node starts, another hears of it, and then this and that."""
-    heard = {"member": "n3", "generation": 1}
+    """Return events in which n3 starts and n1 notices, followed by three unrelated events."""
+    member = {"member": "n3", "generation": 1}
     return [
         event("n3", 1, "node_started", at_ms=BEGAN_MS + 100),
-        event("n1", 1, "member_alive", at_ms=BEGAN_MS + 300, after={"n3": 1}, **heard),
+        event("n1", 1, "member_alive", at_ms=BEGAN_MS + 300, after={"n3": 1}, **member),
         event("n2", 1, "hint_stored", at_ms=BEGAN_MS + 900, target="n5", count=1, queued=4),
         event("n2", 2, "sibling_created", at_ms=BEGAN_MS + 950, key="cart:7"),
         event("n4", 1, "member_down", at_ms=BEGAN_MS + 999, member="n1", observers=["n4", "n5"]),

@@ -1,4 +1,4 @@
-"""The page of conflicts: siblings side by side, and settling on one value."""
+"""Tests for the conflicts page, which shows siblings side by side and resolves them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ MILK = ("put", "cart:7", b"apple\nmilk\n")
 
 def written(conflict: KeyConflict, *at_ms: int) -> KeyConflict:
     versions = [
-        replace(one, written_ms=at) for one, at in zip(conflict.versions, at_ms, strict=True)
+        replace(version, written_ms=written_ms)
+        for version, written_ms in zip(conflict.versions, at_ms, strict=True)
     ]
     return replace(conflict, versions=tuple(versions))
 
@@ -44,11 +45,11 @@ def test_a_key_is_settled_after_a_preview_unless_it_has_changed_and_no_edit_is_l
         await dashboard.press("m")
         assert re.search(r"Merged value:.*\n.*   apple.*\n.*   bread", dashboard.text)
         joined = ("put", "cart:7", b"apple\nbread\nmilk\n")
-        again = [("put", "cart:7", value) for value in STORED.values()]
+        restores = [("put", "cart:7", value) for value in STORED.values()]
         await dashboard.play(
             ("enter", joined, "resolved cart:7 (acknowledged by n1, n2)"),
             ("right t enter", MILK, "kvctl resolve cart:7 --pick n2:2"),
-            ("U", again, "restored 2 siblings of cart:7"),
+            ("U", restores, "restored 2 siblings of cart:7"),
         )
 
         await dashboard.press("e")
@@ -58,7 +59,7 @@ def test_a_key_is_settled_after_a_preview_unless_it_has_changed_and_no_edit_is_l
         changed = "has changed since"
         await dashboard.play(("t enter", None, changed), ("e q ctrl+s", None, changed))
         await dashboard.press("e")
-        assert "qapple" in dashboard.text, "what was written by hand is not lost"
+        assert "qapple" in dashboard.text, "the edit must be preserved"
         dashboard.cluster.stored = dict(STORED)
         edited = ("put", "cart:7", b"qapple\nbread\nmilk\n")
         await dashboard.play(("escape e ctrl+s", edited, "resolved cart:7"))
@@ -66,10 +67,10 @@ def test_a_key_is_settled_after_a_preview_unless_it_has_changed_and_no_edit_is_l
         await dashboard.play(("down t enter", ("put", "user:1", None), "resolved user:1"))
 
         reader.asked.clear()
-        for conflicts, asked in ((0, 1), (0, 1), (1, 2)):
+        for conflicts, scans in ((0, 1), (0, 1), (1, 2)):
             await dashboard.tell(answered("n1", BEGAN_MS + 4000 + conflicts, conflicts=conflicts))
             await dashboard.look_up()
-            assert len(reader.asked) == asked, "it looks again when the nodes count others"
+            assert len(reader.asked) == scans, "rescan when the conflict count changes"
 
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
@@ -100,7 +101,7 @@ def test_what_the_list_shows_decides_what_can_be_settled() -> None:
         assert rows[0][1:4] == ["cart:7", "2", "-"], "n2:2 may be newer"
         await dashboard.play(("v t", None, "skipped 1 key"))
         await dashboard.press("escape", "t")
-        assert "keep " in dashboard.text, "escape took the mark away"
+        assert "keep " in dashboard.text, "Escape should clear the mark"
         await dashboard.press("escape")
 
         await show(binary)
@@ -116,7 +117,7 @@ def test_what_the_list_shows_decides_what_can_be_settled() -> None:
         assert "  k77 " in dashboard.text and "  k00 " not in dashboard.text
         await dashboard.press("escape")
         await dashboard.until(lambda: "  k76 " in dashboard.text)
-        assert "  k77 " in dashboard.text, "the selected key stays in sight"
+        assert "  k77 " in dashboard.text, "the selected key stays visible"
         await show()
         assert "no keys have siblings" in dashboard.text
 
@@ -127,10 +128,10 @@ def test_many_keys_that_were_settled_at_once_have_their_versions_again_at_once()
     cluster = FakeCluster()
     cluster.stored = dict(STORED)
     parts = {key: resolve.replace_siblings(CART, "milk") for key in "ab"}
-    done = resolve.resolve_all(parts).perform(cluster)
-    assert done.undo is not None
-    assert done.undo.perform(cluster).message == "restored the siblings of 2 of 2 keys"
-    assert [key for _, key, _ in cluster.calls] == [CART.key] * 6, "two settled, two versions each"
+    result = resolve.resolve_all(parts).perform(cluster)
+    assert result.undo is not None
+    assert result.undo.perform(cluster).message == "restored the siblings of 2 of 2 keys"
+    assert [key for _, key, _ in cluster.calls] == [CART.key] * 6, "2 resolves and 4 restores"
 
 
 def test_failed_and_partial_scans_are_shown_on_this_page_only_until_they_recover() -> None:

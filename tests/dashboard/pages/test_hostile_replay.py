@@ -1,4 +1,4 @@
-"""A recording from anybody, played in a real terminal: what is in it is shown, and nothing more."""
+"""Tests that an untrusted recording cannot inject escape sequences into a real terminal."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ def test_keys_of_a_recording_neither_clear_the_screen_nor_name_the_window(tmp_pa
         terminal.until(lambda text: "REPLAY" in text)
         terminal.press("....3")
         terminal.until(lambda text: r"line1\nline2" in text and "3 conflicts" in text)
-        shown = terminal.text.split("\n")
-        assert shown[0].startswith("REPLAY"), "nothing has scrolled"
-        assert shown[2].split()[0] == "KEY"
-        assert shown[3].strip().startswith(r"a\x1b[2J\x1b]0;pwned\x07")
-        assert "3 conflicts" in shown[-2]
+        lines = terminal.text.split("\n")
+        assert lines[0].startswith("REPLAY"), "nothing has scrolled"
+        assert lines[2].split()[0] == "KEY"
+        assert lines[3].strip().startswith(r"a\x1b[2J\x1b]0;pwned\x07")
+        assert "3 conflicts" in lines[-2]
         terminal.press("q")
         assert terminal.until_ended() == 0
     assert CLEARS[1:].encode() not in terminal.output

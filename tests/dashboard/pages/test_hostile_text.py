@@ -1,4 +1,4 @@
-"""Whatever keys, values, names and logs hold, the screen shows it and does nothing else with it."""
+"""Tests that keys, values, names and logs are displayed safely, whatever they contain."""
 
 from __future__ import annotations
 
@@ -45,24 +45,24 @@ texts = st.lists(st.one_of(st.text(max_size=6), st.sampled_from(KEYS)), max_size
 
 def conflict(key: str, *values: str | None) -> KeyConflict:
     versions = tuple(
-        SiblingVersion((f"n{place}", 1), value) for place, value in enumerate(values, start=1)
+        SiblingVersion((f"n{number}", 1), value) for number, value in enumerate(values, start=1)
     )
     return KeyConflict(key, CLOCK, versions)
 
 
 def evil_cluster() -> list[Observation]:
-    told = busy_cluster()
-    for place, key in enumerate(KEYS):
-        told.append(put_seen(key, NOW_MS - 100 + place))
-        told.append(event("n1", 200 + place, "sibling_created", key=key, also=[key]))
-    return told
+    observations = busy_cluster()
+    for index, key in enumerate(KEYS):
+        observations.append(put_seen(key, NOW_MS - 100 + index))
+        observations.append(event("n1", 200 + index, "sibling_created", key=key, also=[key]))
+    return observations
 
 
 def evil_reader() -> FakeReader:
     reader = FakeReader(*(conflict(key, f"{key}\n{key}", key) for key in KEYS))
-    reader.lines = [LogLine("n1", place, "", f"INFO {key}") for place, key in enumerate(KEYS)]
-    seen = tuple(KeyDiff(key, ("a", "b"), ("n1:1", None)) for key in KEYS)
-    reader.levels = {LEAF: LevelDiff(LEAF, keys=seen)}
+    reader.lines = [LogLine("n1", index, "", f"INFO {key}") for index, key in enumerate(KEYS)]
+    diffs = tuple(KeyDiff(key, ("a", "b"), ("n1:1", None)) for key in KEYS)
+    reader.levels = {LEAF: LevelDiff(LEAF, keys=diffs)}
     return reader
 
 
@@ -88,44 +88,44 @@ def test_every_page_shows_evil_text_by_its_codes(size: tuple[int, int]) -> None:
 
 
 def walk(dashboard: Dashboard, key: str) -> None:
-    """Show the way of a key."""
+    """Show a key's position and replicas on the overview page."""
     dashboard.app.action_show_page(OverviewPage.NAME)
     dashboard.app.query_one(OverviewPage).locate(key)
 
 
 def test_walks_dialogs_and_notices_show_evil_text_by_its_codes() -> None:
     async def scenario(dashboard: Dashboard) -> None:
-        async def shows_it() -> None:
+        async def assert_renders_safely() -> None:
             await dashboard.settle()
             assert flaws(dashboard.lines, 80) == []
 
         app, cluster = dashboard.app, dashboard.cluster
-        for number, key in enumerate(KEYS[:6]):  # one of each kind
+        for number, key in enumerate(KEYS[:6]):  # One key of each kind.
             walk(dashboard, key)
-            await shows_it()
+            await assert_renders_safely()
             app.navigator.set_filter(key)
-            await shows_it()
+            await assert_renders_safely()
             app.navigator.set_filter("")
             app.show_status(key, "", key, ("put", key, key))
-            await shows_it()
+            await assert_renders_safely()
             app.action_walk()
             app.query_one("#prompt-input", Input).value = key
-            await shows_it()
+            await assert_renders_safely()
             await dashboard.press("escape", "3")
             values = (key, f"{key}\r\n{key}")
             await dashboard.tell(ConflictScan(NOW_MS + number, (conflict(key, *values),)))
             await dashboard.press("e")
             assert isinstance(app.screen, EditDialog)
-            await shows_it()
+            await assert_renders_safely()
             await dashboard.press("escape")
             cluster.error = UnavailableError(f"{key} is gone.", f"try {key}.")
             cluster.stored = {("n1", 1): b"", ("n2", 1): b""}
             await dashboard.press("t")
             assert isinstance(app.screen, ConfirmDialog)
-            await shows_it()
+            await assert_renders_safely()
             await dashboard.press("enter")
             await dashboard.until(lambda: "try " in dashboard.notice)
-            await shows_it()
+            await assert_renders_safely()
 
     run_dashboard(scenario, *busy_cluster(), size=(80, 24))
 
@@ -151,7 +151,7 @@ def test_what_is_exported_is_free_of_control_characters_and_stays_in_its_directo
         assert [line for line in lines if not line.replace("\xa0", " ").isprintable()] == []
 
 
-# ------------------------------------------------------------------ cut by cells
+# ------------------------------------------------------------ Truncation by cell width
 
 
 def test_a_value_that_has_no_room_says_how_large_it_is() -> None:
@@ -173,17 +173,20 @@ def test_every_line_of_siblings_is_as_wide_as_the_screen_and_no_character_is_mis
     column = (width - fitting + 1) // fitting
     rule = next(y for y, row in enumerate(rows) if row.plain.startswith(LINE * column))
     shown = "".join(_first_cells(row.plain, column) for row in rows[rule + 1 :])
-    whole = "".join(stabilize_width(line) for line in values[0].split("\n"))
-    assert shown.replace(" ", "") == whole.replace(" ", "")
+    expected = "".join(stabilize_width(line) for line in values[0].split("\n"))
+    assert shown.replace(" ", "") == expected.replace(" ", "")
 
 
 def _first_cells(text: str, cells: int) -> str:
-    """The characters of a row that stand in its first so many cells."""
-    end = next((at for at in range(len(text) + 1) if wcswidth(text[:at]) > cells), len(text) + 1)
+    """Return the prefix of a row that fits in the given number of cells."""
+    end = next(
+        (length for length in range(len(text) + 1) if wcswidth(text[:length]) > cells),
+        len(text) + 1,
+    )
     return text[: end - 1]
 
 
-# ------------------------------------------------------------------ notices
+# ------------------------------------------------------------ Notices
 
 
 @given(texts, texts, texts, st.integers(20, 120))
@@ -191,8 +194,8 @@ def test_a_notice_fits_and_holds_its_command_whole_or_not_at_all(
     sentence: str, hint: str, word: str, width: int
 ) -> None:
     command = f"kvctl get {stabilize_width(word)}"
-    told = status_lines(sentence, "", hint, command, width=width)
-    lines = [stabilize_width(line.plain) for line in told]
+    rendered = status_lines(sentence, "", hint, command, width=width)
+    lines = [stabilize_width(line.plain) for line in rendered]
     named = [line for line in lines if f"[{command}]" in line or COMMAND_IS_LONG in line]
     assert flaws(named, max(width, wcswidth(COMMAND_IS_LONG))) == []
     assert named
@@ -201,7 +204,7 @@ def test_a_notice_fits_and_holds_its_command_whole_or_not_at_all(
 @given(texts, st.lists(st.tuples(st.integers(0, 12), st.integers(0, 12)), max_size=3))
 def test_styles_stay_where_they_were(text: str, places: list[tuple[int, int]]) -> None:
     line = Text(text)
-    text = line.plain  # rich leaves out some control characters by itself
+    text = line.plain  # Rich strips some control characters.
     for start, end in places:
         line.stylize("bold", start, end)
     shown = escape_line(line)

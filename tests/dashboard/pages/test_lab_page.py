@@ -1,4 +1,4 @@
-"""The lab on a screen: keys are steps, and all pages show the run."""
+"""Tests for the lab's terminal UI, in which keys take steps and every page shows the run."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.dashboard.dashboard_pilot import Dashboard, run_app
 def in_lab(
     scenario: Callable[[Dashboard, Run], Awaitable[None]], size: tuple[int, int] = (120, 40)
 ) -> None:
-    """Open a lab and play a scenario in it."""
+    """Open the lab and run a scenario in it."""
     run = Run()
     run_app(lambda lab: scenario(lab, run), LabApp(run, paints_per_s=0), size)
 
@@ -80,7 +80,7 @@ def test_keys_of_the_other_pages_take_a_step_or_lead_to_one() -> None:
         await lab.press("enter", "S")
         steps = ["repair n1 n2", "set r=2 w=2 mode=sloppy", "add", "link n1>n2", "stop n1"]
         assert run.lines[3:] == steps
-        assert "n4" in run.cluster.running(), "the first name that is free"
+        assert "n4" in run.cluster.running(), "add should use the first free name"
 
     in_lab(scenario)
 
@@ -93,13 +93,15 @@ def test_a_key_that_is_held_repeats_the_run_once_for_all_steps_back(
     async def scenario(lab: Dashboard, run: Run) -> None:
         for number in range(30):
             run.take(f"put cart v{number}")
-        begun: list[Run] = []
-        begin = Run._new_cluster
-        monkeypatch.setattr(Run, "_new_cluster", lambda one: begun.append(one) or begin(one))
+        replays: list[Run] = []
+        new_cluster = Run._new_cluster
+        monkeypatch.setattr(
+            Run, "_new_cluster", lambda session: replays.append(session) or new_cluster(session)
+        )
         for _ in range(20):
             lab.app.post_message(Key("left", None))
         await lab.settle()
-        assert (len(run.history), len(begun)) == (10, 1)
+        assert (len(run.history), len(replays)) == (10, 1)
         assert "n3 stored cart = v9" in lab.text
 
     in_lab(scenario)

@@ -1,4 +1,4 @@
-"""What single pages read in the files of the nodes."""
+"""Tests for the lookups that read the nodes' log and event files."""
 
 from __future__ import annotations
 

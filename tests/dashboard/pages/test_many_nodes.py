@@ -1,4 +1,4 @@
-"""Thirty nodes, and screens on which there is little room."""
+"""Tests for large clusters and small screens."""
 
 from __future__ import annotations
 
@@ -15,24 +15,28 @@ THIRTY = tuple(f"n{number}" for number in range(1, 31))
 
 def cluster_of(names: tuple[str, ...]) -> list[Observation]:
     row = beliefs(names, n7="down")
-    told = (answered(name, NOW_MS - 500, members=row) for name in names)
-    return [cluster_seen(names), *told, event("n2", 1, "member_down", at_ms=NOW_MS, member="n7")]
+    responses = (answered(name, NOW_MS - 500, members=row) for name in names)
+    return [
+        cluster_seen(names),
+        *responses,
+        event("n2", 1, "member_down", at_ms=NOW_MS, member="n7"),
+    ]
 
 
 def test_thirty_nodes_have_room_on_every_screen() -> None:
     async def scenario(dashboard: Dashboard) -> None:
-        heads = "1 2 3 4 5 6 7 8 9 a b c d e f g h i j k l m n o p q r s t u"
-        assert f"OBSERVER {heads}" in dashboard.text
+        headings = "1 2 3 4 5 6 7 8 9 a b c d e f g h i j k l m n o p q r s t u"
+        assert f"OBSERVER {headings}" in dashboard.text
         matrix = dashboard.app.query_one("#gossip", FixedTable)
         assert matrix.rows[1].cells[7].text == "○"
         await dashboard.press("tab", "end")
         assert any("│n30 " in line for line in dashboard.lines), "the last row can be reached"
         await dashboard.press("6")
-        assert heads in dashboard.lines[2]
+        assert headings in dashboard.lines[2]
         await dashboard.press("1", "X", "b")
-        assert any(line.count("╳") == 14 for line in dashboard.lines), "a row is a line"
+        assert any(line.count("╳") == 14 for line in dashboard.lines), "rows must not wrap"
         await dashboard.press(*["up"] * 3)
-        assert "n28 " in dashboard.text, "the cursor is kept in sight"
+        assert "n28 " in dashboard.text, "the cursor stays visible"
         await dashboard.press("escape")
         for size in ((80, 24), (40, 10)):
             await dashboard.pilot.resize_terminal(*size)
@@ -64,7 +68,7 @@ def test_dialogs_can_be_used_on_ten_lines() -> None:
         await dashboard.press(*["down"] * 4)
         assert "n5 " in dashboard.text
         await dashboard.press("tab", *["up"] * 3)
-        assert "n2 " in dashboard.text, "the link under the cursor is in sight"
+        assert "n2 " in dashboard.text, "the selected link stays visible"
         await dashboard.press("escape", "D")
         await dashboard.until(lambda: "type n1 to confirm" in dashboard.text)
 

@@ -1,4 +1,4 @@
-"""A puzzle on the dashboard: what is to be done stands below the run."""
+"""Tests for the puzzle app, which shows the goal below the run."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def test_a_puzzle_is_solved_on_the_dashboard(tmp_path: Path) -> None:
     async def scenario(lab: Dashboard) -> None:
         app.interpreter.run("hint")
         app.interpreter.run("put cart apples --blind")
-        assert attempt.run.lines == [], "that is not allowed here"
+        assert attempt.run.lines == [], "this puzzle forbids blind puts"
         for step in ("put cart apples --via n1", "put cart pears --via n2", "settle"):
             assert app.narration is not None
             assert "Not solved yet: " in app.narration.lines[-1].plain
@@ -32,6 +32,6 @@ def test_a_puzzle_is_solved_on_the_dashboard(tmp_path: Path) -> None:
         assert "Not solved yet: " in app.narration.lines[-1].plain
 
     run_app(scenario, app)
-    past = PuzzleProgress(tmp_path).get("two-siblings")
-    assert past.hints == 1
-    assert len(past.solution) == 3
+    progress = PuzzleProgress(tmp_path).get("two-siblings")
+    assert progress.hints == 1
+    assert len(progress.solution) == 3

@@ -1,4 +1,4 @@
-"""The pages of hints and of Merkle trees, and sorting tables."""
+"""Tests for the hints and Merkle tree pages, and for table sorting."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, answered, silen
 
 
 def queue(at_ms: int, *, held: bool) -> NodeResponse:
-    """What n4 says of its hints for n3, which drain."""
+    """Return n4's status with a draining hint queue for n3."""
     count = 80 if at_ms < 2800 else 40
-    said = {"target": "n3", "count": count, "oldest_ms": 8000, "delivered": 80 - count}
-    return answered("n4", BEGAN_MS + at_ms, hints=[{**said, "held": held}])
+    hints = {"target": "n3", "count": count, "oldest_ms": 8000, "delivered": 80 - count}
+    return answered("n4", BEGAN_MS + at_ms, hints=[{**hints, "held": held}])
 
 
 def test_hints_are_pushed_held_and_released_and_the_page_says_until_when_they_drain() -> None:
@@ -40,24 +40,25 @@ def test_hints_are_pushed_held_and_released_and_the_page_says_until_when_they_dr
             ("enter R", ("start", "n3"), "started n3"),
         )
 
-    told = [silent("n3", BEGAN_MS + 2500), queue(2500, held=False), queue(3000, held=False)]
-    run_dashboard(scenario, *busy_cluster(), *told)
+    observations = [silent("n3", BEGAN_MS + 2500), queue(2500, held=False), queue(3000, held=False)]
+    run_dashboard(scenario, *busy_cluster(), *observations)
 
 
 def test_the_ages_of_comparisons_change_together_and_not_every_second() -> None:
     began_ms = BEGAN_MS - BEGAN_MS % 10_000
     ages = {"n2": 3, "n5": 8}
-    seen = [
-        compared("repaired", b=b, last_success_ms=began_ms + at * 1000) for b, at in ages.items()
+    exchanges = [
+        compared("repaired", b=b, last_success_ms=began_ms + age_s * 1000)
+        for b, age_s in ages.items()
     ]
-    view = view_after(*busy_cluster(), answered("n1", began_ms + 10_000, repair=seen))
+    view = view_after(*busy_cluster(), answered("n1", began_ms + 10_000, repair=exchanges))
 
-    def shown(second: int) -> str:
-        scene = RenderContext(view, now_ms=began_ms + second * 1000, kind=FeedKind.LIVE)
-        rows = [pair_row(scene, ("n1", name), 9, None) for name in ages]
+    def ages_at(second: int) -> str:
+        context = RenderContext(view, now_ms=began_ms + second * 1000, kind=FeedKind.LIVE)
+        rows = [pair_row(context, ("n1", name), 9, None) for name in ages]
         return " ".join(row.cells[-2].text for row in rows)
 
-    assert [shown(second) for second in (10, 12, 14, 17, 18, 20, 29, 30)] == [
+    assert [ages_at(second) for second in (10, 12, 14, 17, 18, 20, 29, 30)] == [
         *["<10s <10s"] * 2,
         *["10s <10s"] * 2,
         "10s 10s",
@@ -68,15 +69,15 @@ def test_the_ages_of_comparisons_change_together_and_not_every_second() -> None:
 
 def test_the_tree_is_descended_to_the_key_that_differs_and_left_again() -> None:
     reader = tree()
-    late = reader.levels[TreePosition(("n1", "n2"))]
+    stale_result = reader.levels[TreePosition(("n1", "n2"))]
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("5")
         await dashboard.look_up()
         await dashboard.press("enter", "enter")
-        dashboard.app.page.receive_lookup(late)
+        dashboard.app.page.receive_lookup(stale_result)
         await dashboard.settle()
-        assert "loading..." in dashboard.text, "an answer about another place is not shown"
+        assert "loading..." in dashboard.text, "a result for another position is ignored"
         await dashboard.look_up()
         for down, counted in ((0, "1 of 2 differ"), (3, "1 of 20 differ"), (17, "1 of 64 differ")):
             assert counted in dashboard.text
@@ -84,7 +85,7 @@ def test_the_tree_is_descended_to_the_key_that_differs_and_left_again() -> None:
             await dashboard.look_up()
         line = next(line for line in dashboard.rows if line.startswith("user:1"))
         assert line.split() == ["user:1", "differs", "n1:2", "n2:1", "missing"]
-        await dashboard.press("enter", "backspace")  # below the keys there is nothing
+        await dashboard.press("enter", "backspace")  # Keys are the lowest level.
         await dashboard.look_up()
         assert dashboard.app.page.query_one("#tree").cursor_key == str(3 * 64 + 17)
         await dashboard.press("escape", "backspace", "escape")
@@ -100,8 +101,8 @@ def test_the_tree_is_descended_to_the_key_that_differs_and_left_again() -> None:
         await dashboard.look_up()
         assert "n2 does not answer" in dashboard.text
 
-    root, nothing, something = TreePosition(("n1", "n2")), "0" * 32, "a" * 32
-    hashes = ((nothing, nothing), (something, something), (something, nothing))
+    root, empty_hash, other_hash = TreePosition(("n1", "n2")), "0" * 32, "a" * 32
+    hashes = ((empty_hash, empty_hash), (other_hash, other_hash), (other_hash, empty_hash))
     children = tuple(SubtreeDiff(number, pair) for number, pair in enumerate(hashes))
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
@@ -129,8 +130,8 @@ def test_pairs_that_differ_stand_first_and_are_compared_repaired_and_explained()
         assert "How do n1 and n2 find the keys that differ?" in text
         assert "Key user:1 (" in text and ") has vector clock " in text
 
-    told = [*busy_cluster(), answered("n3", BEGAN_MS + 2500, repair=[different])]
-    run_dashboard(scenario, *told, reader=tree())
+    observations = [*busy_cluster(), answered("n3", BEGAN_MS + 2500, repair=[different])]
+    run_dashboard(scenario, *observations, reader=tree())
 
 
 def test_o_sorts_by_the_next_column_and_a_click_on_a_heading_by_that_one() -> None:
@@ -139,7 +140,7 @@ def test_o_sorts_by_the_next_column_and_a_click_on_a_heading_by_that_one() -> No
         x = sum(width + 1 for width in table.widths[:6]) + 2
         await dashboard.pilot.click("#nodes", offset=(x, 1))
         for keys, heading, order in (
-            ((), " KEYS▼ ", "n4 n1 n2 n3 n5"),  # the largest first
+            ((), " KEYS▼ ", "n4 n1 n2 n3 n5"),  # Descending first.
             (("O",), " KEYS▲ ", "n1 n2 n3 n5 n4"),
             (("o", "o", "o"), " KEYS ", "n1 n2 n3 n4 n5"),
             (("o",), " NODE▲ ", "n1 n2 n3 n4 n5"),

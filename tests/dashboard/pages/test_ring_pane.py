@@ -1,4 +1,4 @@
-"""The ring's widget by itself: what stands inside the ring never moves its edge."""
+"""Tests for the ring widget in isolation. Text inside the ring must never shift its edge."""
 
 from __future__ import annotations
 
@@ -17,31 +17,31 @@ SIZE = (38, 18)
 BARE = RingPicture(layout_arcs(ring_of()), health=(RangeHealth.FULL,) * 64)
 WIDE = clip("购物车" * 12, 12)
 MIDDLE = (*((f"a line of middle {number}", "") for number in range(7)), (WIDE, ""))
-LABELS = tuple(Label(place / 5, f"{node}(1)") for place, node in enumerate(NAMES))
+LABELS = tuple(Label(index / 5, f"{node}(1)") for index, node in enumerate(NAMES))
 
 
 class OnlyARing(App[None]):
-    """The widget on the whole screen."""
+    """An app that shows only the ring widget."""
 
     def compose(self) -> ComposeResult:
         yield RingPane()
 
 
 def test_a_label_without_room_beside_the_middle_is_left_out_and_the_edge_stays() -> None:
-    async def drawn() -> list[list[str]]:
-        app, found = OnlyARing(), []
+    async def render() -> list[list[str]]:
+        app, frames = OnlyARing(), []
         async with app.run_test(size=(60, 28)) as pilot:
             pane = app.query_one(RingPane)
-            for inside in (RingOverlay(), RingOverlay(MIDDLE, LABELS)):
-                pane.picture = BARE._replace(overlay=inside)
+            for overlay in (RingOverlay(), RingOverlay(MIDDLE, LABELS)):
+                pane.picture = BARE._replace(overlay=overlay)
                 pane.render_line(14)
                 await pilot.resize_terminal(*SIZE)
                 while pane.size != SIZE:
                     await pilot.pause()
-                found.append([pane.render_line(line).text for line in range(SIZE[1])])
-        return found
+                frames.append([pane.render_line(line).text for line in range(SIZE[1])])
+        return frames
 
-    bare, full = asyncio.run(drawn())
+    bare, full = asyncio.run(render())
     assert [line[-3:] for line in full] == [line[-3:] for line in bare]
     shown = "\n".join(full)
     assert all(text in shown for text, _ in MIDDLE)

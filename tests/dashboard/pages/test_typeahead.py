@@ -1,4 +1,4 @@
-"""Keys that arrive together, as over a slow connection."""
+"""Tests for keys that arrive together, as they do over a slow connection."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboa
 
 
 def test_a_key_that_comes_with_that_of_a_page_is_one_of_that_page() -> None:
-    """R repairs on the page of Merkle trees, and restarts a node on all others."""
+    """R starts a repair on the Merkle tree page, and restarts a node on all other pages."""
 
     async def scenario(dashboard: Dashboard) -> None:
         for keys, call in (("5R", ("begin_repair", "n1")), ("1R", ("restart", "n1"))):
