@@ -9,6 +9,8 @@ deleted. A flag selects another role:
 * `--see-members-through`: finalize a membership change that no command is waiting for.
 * `--autoscale`: run one of the two processes of `kvctl.autoscaler`.
 * `--gateway`: run the Redis gateway, `kvctl.gateway`.
+* `--http-gateway`: run the HTTP gateway, `kvctl.gateway.http`. It has its own flag because release
+  0.3.0 takes every process with `--gateway` for the Redis gateway.
 
 The module name and flags must not change, because running processes are found by their command
 line, even across an upgrade.
@@ -42,6 +44,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--see-members-through", action="store_true")
     parser.add_argument("--autoscale", choices=("watcher", "worker"))
     parser.add_argument("--gateway", choices=("redis",))
+    parser.add_argument("--http-gateway", choices=("http",))
     options = parser.parse_args(arguments)
     directory = ClusterDirectory(options.directory)
     if not _sleep_until(options.due_ms, directory):
@@ -53,6 +56,10 @@ def main(arguments: list[str] | None = None) -> int:
             run_autoscaler(options.autoscale, cluster)
         elif options.gateway:
             run_gateway(directory)
+        elif options.http_gateway:
+            from kvctl.gateway.http.server import run_http_gateway  # noqa: PLC0415 - needs aiohttp
+
+            run_http_gateway(directory)
         elif options.see_members_through:
             cluster.members.wait_and_finalize(timeout_s=_REBALANCE_TIMEOUT_S)
         else:

@@ -90,7 +90,7 @@ class ClusterUnreachableError(KvctlError):
 
 
 class NodeStartError(KvctlError):
-    """A node or the Redis gateway failed to start, or exited during startup (exit code 5)."""
+    """A node or a gateway failed to start, or exited during startup (exit code 5)."""
 
     exit_code = ExitCode.UNREACHABLE
 
@@ -132,6 +132,10 @@ class TakenBackError(KvctlError):
 
 class NameTakenError(ContradictionError):
     """A concurrent membership change took the name chosen for a new node (exit code 2)."""
+
+
+class WrongEngineError(ContradictionError):
+    """The cluster uses a different engine than the operation needs (exit code 2)."""
 
 
 class AlreadyRunningError(ContradictionError):

@@ -16,20 +16,27 @@ from typing import NamedTuple
 
 import msgspec
 
-from kvctl.errors import ClusterNotFoundError, CopiedClusterError, HomeError, NewerFormatError
+from kvctl.errors import (
+    ClusterNotFoundError,
+    CopiedClusterError,
+    HomeError,
+    NewerFormatError,
+    WrongEngineError,
+)
 from kvctl_node import VERSION, is_later
 from kvctl_node.config import NAME_PATTERN, ClusterConfig
 from kvctl_node.config.loader import encode_config, load_config
 from kvctl_node.config.node_layout import DATABASE_FILE, NODES_FOLDER, STDERR_FILE, node_home
-from kvctl_node.errors import ConfigError
+from kvctl_node.errors import ConfigError, InvalidRequestError
 
 FORMAT_VERSION = 2
 """The layout version of a cluster directory. Directories with a newer version are rejected.
 
 Increment it whenever an earlier release would fail on what this one writes. kvctl 0.1.0 and 0.2.0
-use version 1.
+use version 1. Version 3 is taken: it marks the directories of Cassandra clusters.
 """
 DEFAULT_CLUSTER = "default"
+DEFAULT_ENGINE = "builtin"
 REMOVED_MARK = ".removed-"
 """Marks the name of a directory that is being deleted. `doctor` finishes interrupted deletions."""
 _HOME_HINT = "set KVCTL_HOME to a directory where kvctl can store its clusters"
@@ -37,7 +44,7 @@ REMOVED_FOLDER = "removed"
 """The subdirectory in which the data of force-removed nodes is kept for inspection."""
 _KVCTL_ENTRIES = frozenset(
     {"cluster.json", "format", "version", "keys", "lock", "faults.lock"}
-    | {"autoscale.json", "gateway.json", "engine"}
+    | {"autoscale.json", "gateway.json", "http-gateway.json", "engine"}
     | {NODES_FOLDER, REMOVED_FOLDER}
 )
 _KVCTL_ENTRY_PREFIXES = (".cluster.json.", ".format.", ".version.", "deferred-")
@@ -118,6 +125,10 @@ class MadeAt(NamedTuple):
 class ClusterDirectory:
     """The paths and files of one cluster, which may not exist yet."""
 
+    engine = DEFAULT_ENGINE
+    """The engine whose clusters this class opens. Other engines use a subclass."""
+    format_version = FORMAT_VERSION
+
     def __init__(self, path: Path) -> None:
         self.path = path
         self.name = path.name
@@ -173,6 +184,18 @@ class ClusterDirectory:
         """The file that names the cluster's engine. It is absent for the built-in engine."""
         return self.path / "engine"
 
+    def recorded_engine(self) -> str | None:
+        """Return the name of the cluster's engine, or None if there is no cluster yet.
+
+        Raises `HomeError`.
+        """
+        try:
+            return self.engine_path.read_text("utf-8", "replace").strip()
+        except (FileNotFoundError, NotADirectoryError):
+            return DEFAULT_ENGINE if self.exists() else None
+        except OSError as error:
+            raise HomeError(f"cannot read {self.engine_path}: {error.strerror}") from error
+
     def current_origin(self) -> MadeAt:
         """Return the directory's current inode, ctime and path. Raises `HomeError`."""
         try:
@@ -207,8 +230,14 @@ class ClusterDirectory:
             raise
 
     def check_format(self) -> None:
-        """Raise `NewerFormatError` if this directory has a newer layout version."""
-        if self._layout_version() > FORMAT_VERSION:
+        """Raise `NewerFormatError` for a newer layout, or `WrongEngineError` for another engine."""
+        if (engine := self.recorded_engine()) not in (None, self.engine):
+            raise WrongEngineError(
+                f"cluster {self.name!r} uses the {engine!r} engine, but this operation needs the "
+                f"{self.engine!r} engine",
+                hint="choose another cluster with -c",
+            )
+        if self._layout_version() > self.format_version:
             raise self._newer_format_error()
 
     def _layout_version(self) -> int:
@@ -275,7 +304,7 @@ class ClusterDirectory:
 
     def write_format(self) -> None:
         """Create the `format` file with the current layout version."""
-        write_private_file(self.format_path, f"{FORMAT_VERSION}\n".encode())
+        write_private_file(self.format_path, f"{self.format_version}\n".encode())
 
     def repair_format(self) -> None:
         """Recreate the `format` file, and record its new inode as the directory's origin.
@@ -394,6 +423,11 @@ def open_cluster(
 
     Raises the same errors as `choose_cluster`, `cluster_directory` and `ClusterDirectory.load`.
     """
+    if not isinstance(requested, str | None):
+        raise InvalidRequestError(f"`cluster` must be a cluster name, not {requested!r}")
+    if not isinstance(home, str | os.PathLike | None):
+        raise InvalidRequestError(f"`home` must be a path, not {home!r}")
+    home = Path(home) if home else None
     name = choose_cluster(requested, home)
     directory = cluster_directory(name, home)
     if not requested and not directory.exists() and not cluster_names(home):

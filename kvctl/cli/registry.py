@@ -28,7 +28,7 @@ Clusters
     down        cluster      Stop a cluster; add --purge to delete its data.
     ls*         cluster      List the clusters on this machine.
     doctor      cluster      Diagnose problems with clusters; add --fix to repair them.
-    gateway     gateway/     Serve the cluster to Redis clients.
+    gateway     gateway/     Serve the cluster to Redis or HTTP clients.
     exec        exec         Run a command with the cluster's environment variables set.
     config      config/      Validate, show, change and explain settings.
 Nodes
@@ -42,6 +42,7 @@ Nodes
     wipe        lifecycle    Erase all data on the selected nodes and restart them.
     autoscale   autoscale/   Scale the cluster automatically with load.
     node        node/        Add, remove, replace and resize nodes.
+    nodetool    nodetool     Run nodetool on a node of a local Cassandra cluster.
 Data
     put         put          Store a value under a key.
     get*        get          Print the value of a key.

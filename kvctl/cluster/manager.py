@@ -12,12 +12,16 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from kvctl.client import Client, connect
+from kvctl.client.request_builder import as_bytes, check_key
+from kvctl.cluster.argument_types import check_argument_types
 from kvctl.cluster.config.apply import change_settings
 from kvctl.cluster.config.up_options import UpOptions
-from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected, Network
+from kvctl.cluster.faults.affected_nodes import AffectedNodes
+from kvctl.cluster.faults.injection import Healed, Injected, Network
+from kvctl.cluster.faults.link_options import parse_link_options
 from kvctl.cluster.lifecycle import nodes as single_nodes
 from kvctl.cluster.lifecycle import scheduled_actions, sidecars
 from kvctl.cluster.lifecycle.up_down import bring_up, take_down
@@ -29,8 +33,10 @@ from kvctl.cluster.membership.change_request import (
 from kvctl.cluster.membership.manager import Members
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.models import ClusterStatus, UpReport
+from kvctl.cluster.monitoring.ownership import fetch_ring, placement_document
 from kvctl.cluster.monitoring.status import run_health_check
 from kvctl.cluster.monitoring.wait import wait_for
+from kvctl.cluster.node_selectors import select_nodes
 from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.cluster.processes.temporary_home import TemporaryHome
 from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
@@ -40,20 +46,27 @@ from kvctl.cluster.state.lock import Caller
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl.cluster.state.registry import STOPPED
 from kvctl.errors import ClusterNotFoundError
+from kvctl.gateway.http.settings import HttpGatewaySettings
+from kvctl.gateway.kinds import HTTP
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import ClusterDirectory, cluster_directories, cluster_directory, home_directory
-from kvctl.schemas.cluster import DownDocument, GatewayDocument
+from kvctl.schemas.cluster import DownDocument, GatewayDocument, PlaceDocument
 from kvctl.schemas.data import BackupDocument
 from kvctl.schemas.settings import QuorumChange
 from kvctl.transfer import backup as backups
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.link_fault import LinkFault
+from kvctl_node.topology.initial import initial_topology
+
+if TYPE_CHECKING:
+    from kvctl.client.async_client import AsyncClient
 
 RECENT_REQUESTS_MAX = 40
 """The number of recent requests that a client keeps for failure reports."""
 
 
+@check_argument_types(except_in=["set_quorum"])
 class ClusterManager:
     """A manager for a persistent, named cluster, or for a new cluster in a temporary home.
 
@@ -146,7 +159,7 @@ class ClusterManager:
         self.timeout_s = timeout_s
         """Seconds to wait for nodes to become ready or to agree on a change."""
         self._caller = caller
-        self._clients: list[Client] = []
+        self._clients: list[Client | AsyncClient] = []
         self._initial_quorum: QuorumConfig | None = None
         """The quorum settings after `start_all`, which `reset` restores."""
 
@@ -307,9 +320,25 @@ class ClusterManager:
         self._clients = [*self.clients, client]
         return client
 
+    def async_client(self, **options: Any) -> AsyncClient:
+        """Create an asyncio client, which is closed by `remove` or at the end of the `with` block.
+
+        Args:
+            **options: Keyword arguments for `kvctl.connect_async`.
+
+        Returns:
+            The client. Raises the same errors as `kvctl.connect_async`.
+        """
+        from kvctl.client.async_client import connect_async  # noqa: PLC0415 - loads asyncio
+
+        options = {"remember": RECENT_REQUESTS_MAX, **options}
+        client = connect_async(self.name, home=self.home, **options)
+        self._clients = [*self.clients, client]
+        return client
+
     @property
-    def clients(self) -> tuple[Client, ...]:
-        """The clients created by `client` that are still open."""
+    def clients(self) -> tuple[Client | AsyncClient, ...]:
+        """The clients created by `client` or `async_client` that are still open."""
         return tuple(client for client in self._clients if not client.closed)
 
     def _close_clients(self) -> None:
@@ -345,7 +374,7 @@ class ClusterManager:
 
     def stop(
         self, *nodes: str, for_s: float | None = None, grace_s: float = GRACE_S
-    ) -> tuple[str, ...]:
+    ) -> AffectedNodes:
         """Stop nodes gracefully, and wait until their processes have exited.
 
         Args:
@@ -354,13 +383,14 @@ class ClusterManager:
             grace_s: Seconds to wait after SIGTERM before sending SIGKILL.
 
         Returns:
-            The nodes that were running.
+            The nodes that were running. As a context manager, the result starts them on exit.
         """
         with self._lock() as state:
             stop = partial(single_nodes.stop_nodes, state, nodes, grace_s=grace_s)
-            return scheduled_actions.apply_temporarily(
+            stopped = scheduled_actions.apply_temporarily(
                 state, lambda: stop()[0], scheduled_actions.START, for_s
             )
+        return AffectedNodes(stopped, self._start_if_down)
 
     def restart(self, *nodes: str, wait: bool = True, rolling: bool = False) -> tuple[str, ...]:
         """Stop nodes gracefully and start them again.
@@ -394,7 +424,7 @@ class ClusterManager:
         self.wait("converged", timeout_s=self.timeout_s)
         return names
 
-    def kill(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
+    def kill(self, *nodes: str, for_s: float | None = None) -> AffectedNodes:
         """Crash nodes with SIGKILL, and wait until their processes have exited.
 
         The nodes have the state `dead` until they are started again.
@@ -404,13 +434,24 @@ class ClusterManager:
             for_s: Seconds after which a background process starts the nodes again.
 
         Returns:
-            The nodes that were running.
+            The nodes that were running. As a context manager, the result starts them on exit.
         """
         with self._lock() as state:
             kill = partial(single_nodes.kill_nodes, state, nodes)
-            return scheduled_actions.apply_temporarily(state, kill, scheduled_actions.START, for_s)
+            dead = scheduled_actions.apply_temporarily(state, kill, scheduled_actions.START, for_s)
+        return AffectedNodes(dead, self._start_if_down)
 
-    def pause(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
+    def _start_if_down(self, nodes: Sequence[str]) -> None:
+        down = set(self.nodes).intersection(nodes).difference(self.running_pids())
+        if down:  # Without arguments, `start` would start every node.
+            self.start(*sorted(down))
+
+    def _resume_if_alive(self, nodes: Sequence[str]) -> None:
+        alive = self.running_pids().keys() & nodes
+        if alive:
+            self.resume(*sorted(alive))
+
+    def pause(self, *nodes: str, for_s: float | None = None) -> AffectedNodes:
         """Freeze nodes with SIGSTOP. Their sockets stay open, but they do not respond.
 
         Args:
@@ -418,16 +459,17 @@ class ClusterManager:
             for_s: Seconds after which a background process resumes the nodes.
 
         Returns:
-            The nodes that were paused by this call.
+            The nodes that this call paused. As a context manager, the result resumes them on exit.
 
         Raises:
             `ContradictionError`: A named node is not running.
         """
         with self._lock() as state:
             pause = partial(single_nodes.pause_nodes, state, nodes)
-            return scheduled_actions.apply_temporarily(
+            paused = scheduled_actions.apply_temporarily(
                 state, pause, scheduled_actions.RESUME, for_s
             )
+        return AffectedNodes(paused, self._resume_if_alive)
 
     def resume(self, *nodes: str) -> tuple[str, ...]:
         """Resume paused nodes with SIGCONT.
@@ -551,7 +593,7 @@ class ClusterManager:
             for_s: Seconds after which the fault heals automatically.
 
         Returns:
-            The fault's ID, which `heal` accepts.
+            The fault's ID, which `heal` accepts. As a context manager, it heals the fault on exit.
 
         Raises:
             `InvalidRequestError`: A node is unknown or in two groups, or one side is empty.
@@ -570,7 +612,7 @@ class ClusterManager:
             for_s: Seconds after which the fault heals automatically.
 
         Returns:
-            The fault's ID, which `heal` accepts.
+            The fault's ID, which `heal` accepts. As a context manager, it heals the fault on exit.
 
         Raises:
             `InvalidRequestError`: A node is unknown, or there is no link to cut.
@@ -583,16 +625,18 @@ class ClusterManager:
         Args:
             *links: `"n1>n2"` for one direction or `"n1<>n2"` for both. Either end can be `*` for
                 all other nodes, or `@b` for the nodes in data center b.
-            **options: The fields of `FaultOptions`: `drop`, `loss`, `delay_ms`, `jitter_ms`,
-                `duplicate`, `messages`, `first` and `for_s`.
+            **options: The options of `kvctl link`: `drop=True`, `delay="200ms"`, `jitter="50ms"`,
+                `loss="10%"`, `dup="5%"`, `kind="hint"`, `first=3` and `for_="1m"`. The fields of
+                `FaultOptions` also work, such as `delay_ms=200`, `loss=0.1` and `for_s=60`. With
+                only `kind` or `first`, the selected messages are dropped.
 
         Returns:
-            The fault's ID, which `heal` accepts.
+            The fault's ID, which `heal` accepts. As a context manager, it heals the fault on exit.
 
         Raises:
             `InvalidRequestError`: A link or an option value is invalid.
         """
-        return self.network.link(links, FaultOptions(**options))
+        return self.network.link(links, parse_link_options(options))
 
     def faults(self) -> tuple[LinkFault, ...]:
         """Return the active network faults, oldest first, with hits summed over all nodes."""
@@ -618,6 +662,33 @@ class ClusterManager:
     def replicas(self) -> Replicas:
         """The interface for hinted handoff, Merkle tree comparison and anti-entropy repair."""
         return Replicas(self.directory)
+
+    def where(self, key: str | bytes, *, without: str | Sequence[str] = ()) -> PlaceDocument:
+        """Return the replicas and fallback nodes of a key, as `kvctl where` does.
+
+            cluster.kill(cluster.where("cart:17").primaries[0])
+
+        Args:
+            key: The key, as text or UTF-8 bytes. It does not have to exist.
+            without: Nodes to treat as unreachable. The result's `slots` then show which fallback
+                node replaces each of them.
+
+        Returns:
+            The placement. `primaries` and `fallbacks` list node names in preference list order,
+            whether or not the nodes are up.
+
+        Raises:
+            `InvalidRequestError`: The key is invalid.
+            `ConfigError`: A node in `without` is unknown.
+            `ClusterUnreachableError`: No node is running, and the membership has changed since the
+                cluster was created. If nodes run but do not respond, this is `UnavailableError`.
+        """
+        config, key = self.config, as_bytes(key, "key")
+        check_key(key, config.limits.key_bytes_max)
+        selectors = [without] if isinstance(without, str) else list(without)
+        unreachable = select_nodes(config, selectors) if selectors else ()
+        ring = fetch_ring(config, self.client) or initial_topology(config).ring
+        return placement_document(ring, key, config.centers, unreachable)
 
     def backup(self, directory: Path | str) -> BackupDocument:
         """Back up all records, including every write that was acknowledged before this call.
@@ -743,8 +814,12 @@ class ClusterManager:
                 of None leaves the setting unchanged.
 
         Returns:
-            The quorum settings, with the other changed values in `at_start`. Raises the same
-            errors as `set_quorum`.
+            The quorum settings, with the other changed values in `at_start`.
+
+        Raises:
+            `InvalidRequestError`: A name is unknown, or a value has the wrong type.
+            `ContradictionError`: A setting is fixed at creation, such as `partitions`.
+            `ConfigError`: The resulting settings are invalid.
         """
         with self._lock() as state:
             return change_settings(state, wanted)
@@ -782,6 +857,25 @@ class ClusterManager:
     def gateway(self) -> GatewayDocument:
         """Return the Redis gateway's port and pid, and whether it is accepting connections."""
         return sidecars.gateway_document(self.directory)
+
+    def set_http_gateway(self, settings: HttpGatewaySettings | None) -> None:
+        """Start, reconfigure or stop the HTTP gateway, and wait until it accepts connections.
+
+        Args:
+            settings: The gateway's port and token file, or None to stop the gateway.
+
+        Raises:
+            `ConfigError`: The token file cannot be used.
+            `NodeStartError`: aiohttp is missing, the port is in use, or the gateway failed to
+                start.
+            `WaitTimeoutError`: The gateway did not accept connections in time.
+        """
+        with self._lock() as state:
+            sidecars.set_gateway(state, settings, HTTP)
+
+    def http_gateway(self) -> GatewayDocument:
+        """Return the HTTP gateway's port and pid, and whether it is accepting connections."""
+        return sidecars.gateway_document(self.directory, HTTP)
 
     def run_scheduled_action(self, action_id: str) -> None:
         """Run a scheduled action, unless a later command has canceled it.

@@ -53,6 +53,8 @@ class Capability(Enum):
     """`members`."""
     EXEC = "running programs against the cluster"
     """`environment`."""
+    NODETOOL = "nodetool"
+    """`nodetool_command`."""
 
     NETWORK_FAULTS = "network faults"
     """`inject_fault`, `faults` and `heal`."""
@@ -73,5 +75,5 @@ class Capability(Enum):
     SETTINGS = "viewing and changing settings"
     METRICS = "metrics"
     BACKUP = "backups"
-    GATEWAY = "the Redis gateway"
+    GATEWAY = "gateways"
     AUTOSCALE = "autoscaling"

@@ -1,6 +1,9 @@
-"""A gateway that lets Redis clients, such as redis-cli and redis-py, use the cluster.
+"""Gateways that serve the cluster to Redis and HTTP clients, each from its own process.
 
-The path of a `SET` command:
+`kinds` describes both gateways to `kvctl.cluster.lifecycle.sidecars`, which starts and stops their
+processes. The `http` package is the HTTP gateway, and the other modules are the Redis gateway.
+
+The path of a Redis `SET` command:
 
 1. `server` reads bytes from a connection, and `resp_parser` splits them into commands.
 2. `dispatch` looks up the command or rejects it with a reason. `session` reserves a slot for the
@@ -14,6 +17,4 @@ The path of a `SET` command:
 commands share the state in `context`.
 
 `server` also contains the process's main loop, and `settings` holds its configuration.
-`kvctl.cluster.lifecycle.sidecars` starts and stops the process. This package is imported only if a
-cluster has a gateway.
 """

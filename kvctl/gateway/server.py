@@ -26,9 +26,8 @@ from kvctl.gateway.key_scheduler import OPERATION_TIMEOUT_S
 from kvctl.gateway.resp_encoder import error
 from kvctl.gateway.resp_parser import FrameError
 from kvctl.gateway.session import CONNECTIONS_MAX, RedisSession
-from kvctl.gateway.settings import HOST, read_settings
+from kvctl.gateway.settings import listen, read_settings
 from kvctl.paths import ClusterDirectory
-from kvctl_node.errors import ConfigError
 from kvctl_node.runtime.fd_limits import client_fd_budget, reserve_connection_fds
 from kvctl_node.runtime.python_gc import GcScheduler
 
@@ -47,11 +46,7 @@ def run_gateway(directory: ClusterDirectory) -> None:
         return
     password = settings.password()
     connections_max = reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(config.nodes)))
-    try:
-        listener = socket.create_server((HOST, settings.port), backlog=BACKLOG)
-    except OSError as error:
-        raise ConfigError(f"cannot listen on port {settings.port}: {error.strerror}") from error
-    listener.setblocking(False)
+    listener = listen(settings.port)
     with Client(config, directory.keys, timeout_s=OPERATION_TIMEOUT_S) as client:
         gateway = GatewayContext(
             client.batch(IN_FLIGHT), config, COMMANDS, port=settings.port, password=password
@@ -73,7 +68,6 @@ def run_gateway(directory: ClusterDirectory) -> None:
 
 RECEIVE_BYTES: Final = 64 * 1024
 RECEIVES_MAX: Final = 256
-BACKLOG: Final = 511
 _READ, _WRITE = selectors.EVENT_READ, selectors.EVENT_WRITE
 
 

@@ -1,9 +1,13 @@
-"""Gateway settings, which are stored on disk so that `kvctl up` can restart the gateway."""
+"""The Redis gateway's settings, and the file and socket handling that all gateways share.
+
+Settings are stored on disk so that `kvctl up` can restart a gateway.
+"""
 
 from __future__ import annotations
 
+import socket
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 import msgspec
 
@@ -12,9 +16,11 @@ from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import ConfigError
 
 SETTINGS_FILE: Final = "gateway.json"
-LOG_FILE: Final = "deferred-gateway.log"
 HOST: Final = "127.0.0.1"
 REDIS_PORT: Final = 6379
+BACKLOG: Final = 511
+
+StructT = TypeVar("StructT", bound=msgspec.Struct)
 
 
 class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
@@ -29,31 +35,51 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
 
         Raise `ConfigError` if the password file is unreadable or its first line is empty.
         """
-        if not self.password_file:
-            return b""
-        try:
-            [first_line, *_] = Path(self.password_file).read_bytes().splitlines() or [b""]
-        except OSError as error:
-            raise ConfigError(
-                f"cannot read password file {self.password_file}: {error.strerror}"
-            ) from error
-        if not first_line:
-            raise ConfigError(f"the first line of password file {self.password_file} is empty")
-        return first_line
+        return read_secret(Path(self.password_file), "password") if self.password_file else b""
 
 
 def read_settings(directory: ClusterDirectory) -> GatewaySettings | None:
-    """Return a cluster's gateway settings, or None if it has no gateway."""
+    """Return the settings of a cluster's Redis gateway, or None if it has none."""
+    return load_settings(directory.path / SETTINGS_FILE, GatewaySettings)
+
+
+def write_settings(directory: ClusterDirectory, settings: GatewaySettings | None) -> None:
+    """Save the Redis gateway's settings, or delete them if None. Raise `HomeError` on failure."""
+    save_settings(directory.path / SETTINGS_FILE, settings)
+
+
+def load_settings(path: Path, settings_type: type[StructT]) -> StructT | None:
+    """Return the settings in a file, or None if the file is missing or unreadable."""
     try:
-        document = (directory.path / SETTINGS_FILE).read_bytes()
-        return msgspec.json.decode(document, type=GatewaySettings)
+        return msgspec.json.decode(path.read_bytes(), type=settings_type)
     except (OSError, *DECODE_ERRORS):
         return None
 
 
-def write_settings(directory: ClusterDirectory, settings: GatewaySettings | None) -> None:
-    """Save the gateway settings, or delete them if None. Raise `HomeError` on failure."""
+def save_settings(path: Path, settings: msgspec.Struct | None) -> None:
+    """Write a settings file, or delete it if `settings` is None. Raise `HomeError` on failure."""
     if settings is None:
-        (directory.path / SETTINGS_FILE).unlink(missing_ok=True)
+        path.unlink(missing_ok=True)
     else:
-        write_private_file(directory.path / SETTINGS_FILE, msgspec.json.encode(settings))
+        write_private_file(path, msgspec.json.encode(settings))
+
+
+def listen(port: int) -> socket.socket:
+    """Return a non-blocking socket that listens on loopback. Raises `ConfigError`."""
+    try:
+        listener = socket.create_server((HOST, port), backlog=BACKLOG)
+    except OSError as error:
+        raise ConfigError(f"cannot listen on port {port}: {error.strerror}") from error
+    listener.setblocking(False)
+    return listener
+
+
+def read_secret(path: Path, noun: str) -> bytes:
+    """Return the first line of a password or token file. Raise `ConfigError` if it has none."""
+    try:
+        [first_line, *_] = path.read_bytes().splitlines() or [b""]
+    except OSError as error:
+        raise ConfigError(f"cannot read {noun} file {path}: {error.strerror}") from error
+    if not first_line:
+        raise ConfigError(f"the first line of {noun} file {path} is empty")
+    return first_line

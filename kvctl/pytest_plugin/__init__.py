@@ -44,6 +44,7 @@ if TYPE_CHECKING:
 
 kvctl_proc = factories.kvctl_proc()
 kvctl_client = factories.kvctl_client("kvctl_proc")
+kvctl_async_client = factories.kvctl_async_client("kvctl_proc")
 
 _ENV_CLUSTER = pytest.StashKey["Cluster"]()
 """The cluster that `kvctl_env` points at, for the report of a failed test."""
@@ -148,6 +149,7 @@ def kvctl_env(request: pytest.FixtureRequest) -> Iterator[dict[str, str]]:
     For the duration of the test, `kvctl.connect()`, `kvctl` subprocesses and Redis clients that
     read REDIS_URL reach the cluster that the test uses (by default, the shared cluster). The
     fixture starts the cluster's Redis gateway if necessary, and restores the variables afterward.
+    If the `http` extra is installed, it also starts the HTTP gateway and sets KVCTL_HTTP_URL.
     """
     from kvctl.pytest_plugin.environment import export  # noqa: PLC0415 - loads the cluster code
 

@@ -1,13 +1,14 @@
 """The implementation of `kvctl_env`: point the process environment at a test cluster.
 
-The cluster always gets a gateway. If `REDIS_URL` were left alone or removed, an application would
-use the inherited address or its own default, and either could be a store with real data.
+The cluster always gets a Redis gateway, and an HTTP gateway if aiohttp is installed. If their URLs
+were left alone or removed, an application would use the inherited address or its own default, and
+either could be a store with real data.
 """
 
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 
@@ -16,7 +17,8 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.cluster.environment import cluster_environment
 from kvctl.errors import ClusterNotFoundError
-from kvctl.gateway.settings import HOST, GatewaySettings, read_settings
+from kvctl.gateway.kinds import HTTP, HTTP_VARIABLES, REDIS, GatewayKind, SettingsT
+from kvctl.gateway.settings import HOST
 
 
 @contextmanager
@@ -25,17 +27,30 @@ def export(cluster: Cluster, session: pytest.Session) -> Iterator[dict[str, str]
 
     A gateway that is started here runs until the end of `session`, so that later tests reuse it.
     """
-    settings = read_settings(cluster.directory)
-    if settings is None:
-        settings = GatewaySettings(port=_unused_port())
-        session.addfinalizer(partial(_disable_gateway, cluster))
-    cluster.set_gateway(settings)  # also restarts a gateway that an earlier test killed
+    _ensure_running(cluster, REDIS, cluster.set_gateway, session)
+    if HTTP.is_installed():
+        _ensure_running(cluster, HTTP, cluster.set_http_gateway, session)
     variables = cluster_environment(cluster.directory)
     # Use a separate instance, so that a test's `monkeypatch.undo()` does not revert the variables.
     with pytest.MonkeyPatch.context() as patch:
+        for name in HTTP_VARIABLES:
+            patch.delenv(name, raising=False)
         for name, value in variables.items():
             patch.setenv(name, value)
         yield variables
+
+
+def _ensure_running(
+    cluster: Cluster,
+    kind: GatewayKind[SettingsT],
+    configure: Callable[[SettingsT | None], None],
+    session: pytest.Session,
+) -> None:
+    settings = kind.read_settings(cluster.directory)
+    if settings is None:
+        settings = kind.settings_type(port=_unused_port())
+        session.addfinalizer(partial(_disable_gateway, configure))
+    configure(settings)  # also restarts a gateway that an earlier test killed
 
 
 def _unused_port() -> int:
@@ -44,6 +59,6 @@ def _unused_port() -> int:
         return int(probe.getsockname()[1])
 
 
-def _disable_gateway(cluster: Cluster) -> None:
+def _disable_gateway(configure: Callable[[None], None]) -> None:
     with suppress(ClusterNotFoundError):  # the gateway was removed along with its cluster
-        cluster.set_gateway(None)
+        configure(None)

@@ -9,6 +9,7 @@ from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
 from kvctl.engine.capabilities import Capability
+from kvctl.gateway.kinds import HTTP_VARIABLES
 from kvctl_node.errors import InvalidRequestError
 
 
@@ -20,16 +21,18 @@ def execute(
     """Run a command with the cluster's environment variables set.
 
     Sets KVCTL_CLUSTER and KVCTL_HOME so that kvctl commands and Python programs find the cluster.
-    If the Redis gateway is enabled, REDIS_URL is also set. If the gateway is enabled but not
-    running, kvctl exits with code 5. Your command replaces the kvctl process, so it receives
-    signals directly and determines the exit code.
+    The Redis gateway adds REDIS_URL, and the HTTP gateway adds KVCTL_HTTP_URL and, if it has a
+    token, KVCTL_HTTP_TOKEN. If a gateway is enabled but not running, kvctl exits with code 5. Your
+    command replaces the kvctl process, so it receives signals directly and determines the exit
+    code.
 
     Examples:
       kvctl exec -- python app.py          kvctl.connect() finds the cluster
       kvctl -c test exec -- sh -c 'redis-cli -u "$REDIS_URL" get user:1'
     """
     config = run.engine.config
-    environment = {**os.environ, **run.engine.environment()}
+    inherited = {name: value for name, value in os.environ.items() if name not in HTTP_VARIABLES}
+    environment = {**inherited, **run.engine.environment()}
     sys.stdout.flush()
     try:
         # Python ignores these signals, and the program would inherit that. Installing a handler

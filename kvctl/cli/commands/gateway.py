@@ -1,10 +1,10 @@
-"""`kvctl gateway`: start, stop and inspect the gateway for Redis clients."""
+"""`kvctl gateway`: start, stop and inspect the gateways for Redis and HTTP clients."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any, Literal
 
 from msgspec.structs import replace
 
@@ -12,8 +12,13 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.parameters import Between
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.gateway.settings import GatewaySettings, read_settings
+from kvctl.gateway.http.settings import HttpGatewaySettings
+from kvctl.gateway.kinds import HTTP, REDIS, GatewayKind
+from kvctl.gateway.settings import HOST, GatewaySettings, read_settings
+from kvctl.schemas.cluster import GatewayDocument, GatewayState
 from kvctl.terminal.output import Document, Table
+
+GatewayName = Literal["redis", "http"]
 
 
 @command("redis", needs=Capability.GATEWAY)
@@ -43,36 +48,96 @@ def redis(
     if password_file is not None:
         settings = replace(settings, password_file=str(password_file.expanduser().absolute()))
     run.cluster().set_gateway(settings)
-    return _show(run, run.out.action_result)
+    return _show(run, run.out.action_result, "redis")
+
+
+@command("http", needs=Capability.GATEWAY)
+def http(
+    run: Invocation,
+    *,
+    port: Annotated[
+        int | None, "P", "Port to listen on (default: 8098).", Between(1, 65535)
+    ] = None,
+    token_file: Annotated[
+        Path | None, "File whose first line is the bearer token that clients must send."
+    ] = None,
+) -> ExitCode:
+    """Start a gateway for HTTP clients such as curl.
+
+    The gateway stops and starts with the cluster. If the gateway process is killed, run `kvctl up`
+    to restart it. Options that you omit keep their current values. The gateway listens on the
+    loopback interface; without a token, any user on this machine can connect. It requires the
+    `http` extra. See `kvctl help http` for the API.
+
+    Examples:
+      kvctl gateway http                        serve http://127.0.0.1:8098/kv/KEY
+      kvctl gateway http --port 8080 --token-file ~/.kvctl-token
+    """
+    settings = HTTP.read_settings(run.open_cluster()[0]) or HttpGatewaySettings()
+    if port is not None:
+        settings = replace(settings, port=port)
+    if token_file is not None:
+        settings = replace(settings, token_file=str(token_file.expanduser().absolute()))
+    run.cluster().set_http_gateway(settings)
+    code = _show(run, run.out.action_result, "http")
+    run.out.note_if_table(f"the HTTP gateway is ready at http://{HOST}:{settings.port}")
+    return code
 
 
 @command("off", needs=Capability.GATEWAY)
-def off(run: Invocation) -> None:
-    """Stop the gateway and leave the cluster running.
+def off(
+    run: Invocation,
+    gateway: Annotated[GatewayName | None, "GATEWAY", "Gateway to stop (default: both)."] = None,
+) -> None:
+    """Stop the gateways and leave the cluster running.
 
     Examples:
       kvctl gateway off
+      kvctl gateway off http                    keep the Redis gateway running
     """
-    run.cluster().set_gateway(None)
-    run.out.note_if_table("the Redis gateway is off")
+    cluster = run.cluster()
+    had_http = HTTP.read_settings(cluster.directory) is not None
+    if gateway != "http":
+        cluster.set_gateway(None)
+        run.out.note_if_table("the Redis gateway is off")
+    if gateway != "redis":
+        cluster.set_http_gateway(None)
+        if gateway or had_http:
+            run.out.note_if_table("the HTTP gateway is off")
 
 
 @command("status", needs=Capability.GATEWAY)
-def status(run: Invocation) -> ExitCode:
-    """Show the gateway's state and port.
+def status(
+    run: Invocation,
+    gateway: Annotated[GatewayName | None, "GATEWAY", "Gateway to show (default: both)."] = None,
+) -> ExitCode:
+    """Show the state and port of the gateways.
 
-    Exits with code 1 if the gateway is not running.
+    Exits with code 1 if the named gateway is not running. Without a name, exits with code 1 if no
+    gateway is enabled or an enabled one is not running.
 
     Examples:
       kvctl gateway status
+      kvctl gateway status http -o json
     """
-    return _show(run, run.out.result)
+    return _show(run, run.out.result, gateway)
 
 
-def _show(run: Invocation, show: Callable[[Document, Table], None]) -> ExitCode:
-    document = run.cluster().gateway()
-    state = "serving" if document.running else "not running"
-    login = "a password" if document.password else "nothing" if document.port else "-"
-    row = ("redis", state, str(document.port or "-"), login)
-    show(document, Table(("GATEWAY", "STATE", ">PORT", "LOGIN REQUIRES"), [row]))
-    return ExitCode.DONE if document.running else ExitCode.NO
+def _show(
+    run: Invocation, show: Callable[[Document, Table], None], name: GatewayName | None
+) -> ExitCode:
+    cluster = run.cluster()
+    document = cluster.http_gateway() if name == "http" else cluster.gateway()
+    states: dict[GatewayKind[Any], GatewayDocument] = {HTTP if name == "http" else REDIS: document}
+    if name is None and HTTP.read_settings(cluster.directory) is not None:
+        states[HTTP] = cluster.http_gateway()
+        document = replace(document, http=GatewayState.from_report(states[HTTP]))
+    rows = [_row(kind, state) for kind, state in states.items()]
+    show(document, Table(("GATEWAY", "STATE", ">PORT", "LOGIN REQUIRES"), rows))
+    running = [state.running for state in states.values() if state.port is not None]
+    return ExitCode.DONE if running and all(running) else ExitCode.NO
+
+
+def _row(kind: GatewayKind[Any], state: GatewayDocument) -> tuple[str, ...]:
+    login = f"a {kind.secret_name}" if state.password else "nothing" if state.port else "-"
+    return kind.name, "serving" if state.running else "not running", str(state.port or "-"), login

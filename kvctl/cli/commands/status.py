@@ -17,6 +17,7 @@ STATUS_TIMEOUT_S = 1.0
 WATCH_INTERVAL_S = 1.0
 _DEAD_SIDECAR_NOTES = {
     "gateway": "the Redis gateway has died; run `kvctl up` to restart it",
+    "http-gateway": "the HTTP gateway has died; run `kvctl up` to restart it",
     "autoscale": "autoscaling is enabled but the autoscaler has died; run `kvctl up` to restart it",
 }
 """The note to print for each sidecar process that should be running but is not."""
@@ -56,10 +57,9 @@ def status(
 
 def _show(run: Invocation, status: ClusterStatus) -> None:
     quorum, is_table = status.quorum, run.out.format is OutputFormat.TABLE
-    title = (
-        f"{status.cluster}: N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}, "
-        f"epoch {status.epoch}"
-    )
+    title = f"{status.cluster}: N={quorum.n} R={quorum.r} W={quorum.w} {quorum.mode}"
+    if status.epoch is not None:
+        title += f", epoch {status.epoch}"
     columns: Columns = {
         "NODE": "id",
         **({"DC": "dc"} if any(node.dc for node in status.nodes) else {}),

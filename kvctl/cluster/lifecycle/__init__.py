@@ -3,6 +3,6 @@
 * `up_down`: implements `kvctl up` and `kvctl down`.
 * `nodes`: starts, stops, kills, pauses and wipes individual nodes.
 * `scheduled_actions`: undoes an action when its `--for` or `--ttl` expires.
-* `sidecars`: starts and stops the Redis gateway and the autoscaler.
+* `sidecars`: starts and stops the gateways and the autoscaler.
 * `upgrade`: migrates data from earlier releases before nodes start.
 """

@@ -1,4 +1,4 @@
-"""Sidecar processes: the Redis gateway (`kvctl.gateway`) and the autoscaler.
+"""Sidecar processes: the gateways (`kvctl.gateway`) and the autoscaler.
 
 Sidecars stop with the cluster. Like a node, a killed sidecar stays down until `kvctl up`, and
 `kvctl status` and `kvctl doctor` report it.
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from msgspec.structs import asdict
 
@@ -19,16 +19,20 @@ from kvctl.cluster.processes.discovery import (
     terminate_processes,
 )
 from kvctl.cluster.processes.ports import check_port, is_listening
-from kvctl.cluster.processes.spawn import spawn_background, start_autoscaling
+from kvctl.cluster.processes.spawn import background_log_path, spawn_background, start_autoscaling
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import NodeStartError, WaitTimeoutError
-from kvctl.gateway.settings import HOST, LOG_FILE, GatewaySettings, read_settings, write_settings
+from kvctl.gateway.kinds import GATEWAYS, REDIS, GatewayKind, SettingsT
+from kvctl.gateway.settings import HOST
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import GatewayDocument
 from kvctl_node.config import ClusterConfig
 
-SIDECAR_LABELS: Final = {"gateway": "the Redis gateway", "autoscale": "the autoscaler"}
+SIDECAR_LABELS: Final = {
+    **{kind.sidecar: f"the {kind.label}" for kind in GATEWAYS},
+    "autoscale": "the autoscaler",
+}
 _GRACE_S: Final = 2.0
 _START_TIMEOUT_S: Final = 20.0
 _POLL_INTERVAL_S: Final = 0.05
@@ -37,7 +41,7 @@ _POLL_INTERVAL_S: Final = 0.05
 def missing_sidecars(state: LockedState) -> list[str]:
     """Return the sidecars that are enabled but not running."""
     enabled = {
-        "gateway": read_settings(state.directory) is not None,
+        **{kind.sidecar: kind.read_settings(state.directory) is not None for kind in GATEWAYS},
         "autoscale": state.config.autoscale.enabled,
     }
     return [
@@ -52,7 +56,8 @@ def start_sidecar(state: LockedState, name: str) -> None:
     if name == "autoscale":
         start_autoscaling(state.directory)
     else:
-        set_gateway(state, read_settings(state.directory))
+        [kind] = [kind for kind in GATEWAYS if kind.sidecar == name]
+        set_gateway(state, kind.read_settings(state.directory), kind)
 
 
 # ------------------------------------------------------------------ autoscaling
@@ -79,65 +84,74 @@ def autoscale_document(directory: ClusterDirectory, config: ClusterConfig) -> Au
     )
 
 
-# ------------------------------------------------------------------ gateway
+# ------------------------------------------------------------------ gateways
 
 
-def find_gateway(directory: Path) -> list[ProcessIdentity]:
-    """Return the gateway's processes, or an empty list if it is not running."""
-    return find_background_processes(directory, "--gateway")
+def find_gateway(directory: Path, kind: GatewayKind[Any] = REDIS) -> list[ProcessIdentity]:
+    """Return a gateway's processes, or an empty list if it is not running."""
+    return find_background_processes(directory, kind.flag)
 
 
-def is_serving(directory: ClusterDirectory, settings: GatewaySettings) -> bool:
+def is_serving(
+    directory: ClusterDirectory, settings: SettingsT, kind: GatewayKind[Any] = REDIS
+) -> bool:
     """Return True if this cluster's gateway process holds the configured port.
 
     A successful connection would prove nothing, because another server may be using the port.
     """
-    return any(is_listening(process.pid, settings.port) for process in find_gateway(directory.path))
+    processes = find_gateway(directory.path, kind)
+    return any(is_listening(process.pid, settings.port) for process in processes)
 
 
-def gateway_document(directory: ClusterDirectory) -> GatewayDocument:
-    """Describe the gateway, which counts as running only if it listens on the configured port."""
-    settings, processes = read_settings(directory), find_gateway(directory.path)
+def gateway_document(
+    directory: ClusterDirectory, kind: GatewayKind[Any] = REDIS
+) -> GatewayDocument:
+    """Describe a gateway, which counts as running only if it listens on the configured port."""
+    settings, processes = kind.read_settings(directory), find_gateway(directory.path, kind)
     return GatewayDocument(
-        running=settings is not None and is_serving(directory, settings),
+        running=settings is not None and is_serving(directory, settings, kind),
         port=settings.port if settings else None,
-        password=bool(settings and settings.password_file),
+        password=settings is not None and kind.requires_secret(settings),
         pid=processes[0].pid if processes else None,
     )
 
 
-def set_gateway(state: LockedState, settings: GatewaySettings | None) -> None:
-    """Start the gateway, or restart it if its settings differ. Stop it if `settings` is None.
+def set_gateway(
+    state: LockedState, settings: SettingsT | None, kind: GatewayKind[Any] = REDIS
+) -> None:
+    """Start a gateway, or restart it if its settings differ. Stop it if `settings` is None.
 
     Raises `ConfigError`, `PortTakenError` or `NodeStartError`.
     """
-    running = find_gateway(state.directory.path)
-    current = read_settings(state.directory)
-    if current is not None and not is_serving(state.directory, current):
+    running = find_gateway(state.directory.path, kind)
+    current = kind.read_settings(state.directory)
+    if current is not None and not is_serving(state.directory, current, kind):
         current = None
     if settings is not None and settings == current:
         return
     if settings is not None:  # validate before changing anything
-        settings.password()
+        kind.check(settings)
         if current is None or current.port != settings.port:
-            check_port(HOST, settings.port, "Redis gateway")
+            check_port(HOST, settings.port, kind.label)
     terminate_processes(running, grace_s=_GRACE_S)
-    write_settings(state.directory, settings)
+    kind.write_settings(state.directory, settings)
     if settings is not None:
-        _start_gateway(state, settings)
+        _start_gateway(state.directory, settings, kind)
 
 
-def _start_gateway(state: LockedState, settings: GatewaySettings) -> None:
-    """Start the gateway process, and wait until it accepts connections."""
-    directory = state.directory
-    spawn_background(directory, "gateway", "--gateway", "redis")
+def _start_gateway(
+    directory: ClusterDirectory, settings: SettingsT, kind: GatewayKind[Any]
+) -> None:
+    """Start a gateway's process, and wait until it accepts connections."""
+    spawn_background(directory, kind.sidecar, kind.flag, kind.name)
     for _ in poll(_START_TIMEOUT_S, every_s=_POLL_INTERVAL_S):
-        if is_serving(directory, settings):
+        if is_serving(directory, settings, kind):
             return
-        if not find_gateway(directory.path):
-            log_lines = (directory.path / LOG_FILE).read_text(errors="replace").splitlines()
+        if not find_gateway(directory.path, kind):
+            log_path = background_log_path(directory, kind.sidecar)
+            log_lines = log_path.read_text(errors="replace").splitlines()
             reason = log_lines[-1] if log_lines else "the process exited immediately"
-            raise NodeStartError(f"the Redis gateway failed to start: {reason}")
+            raise NodeStartError(f"the {kind.label} failed to start: {reason}")
     raise WaitTimeoutError(
-        f"the Redis gateway did not accept connections within {_START_TIMEOUT_S:.0f} s"
+        f"the {kind.label} did not accept connections within {_START_TIMEOUT_S:.0f} s"
     )

@@ -27,6 +27,7 @@ from kvctl.cluster.processes.discovery import (
 from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
 from kvctl.cluster.state.registry import NodeRun
 from kvctl.errors import NodeStartError
+from kvctl.gateway.kinds import GATEWAYS
 from kvctl.paths import ClusterDirectory, make_private_directory
 from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE, ExitRecord, read_exit_record
 
@@ -87,12 +88,17 @@ def spawn_background(
     return nonce
 
 
+def background_log_path(directory: ClusterDirectory, log_name: str) -> Path:
+    """Return the file that receives a background process's standard error."""
+    return directory.path / f"deferred-{log_name}.log"
+
+
 def _start_background(directory: ClusterDirectory, log_name: str, arguments: list[str]) -> None:
     spawn_detached(
         DEFERRED_MODULE,
         arguments,
         working_directory=Path("/"),  # so that it does not keep a deleted directory open
-        stderr_path=directory.path / f"deferred-{log_name}.log",
+        stderr_path=background_log_path(directory, log_name),
         description="a background process",
     )
 
@@ -111,9 +117,8 @@ def restart_background_processes(directory: ClusterDirectory) -> None:
     terminate_processes(list(others))
     for arguments in others.values():
         if "worker" not in arguments:  # the autoscaler's watcher starts its own worker
-            _start_background(
-                directory, "gateway" if "--gateway" in arguments else "anew", arguments
-            )
+            log_name = next((kind.sidecar for kind in GATEWAYS if kind.flag in arguments), "anew")
+            _start_background(directory, log_name, arguments)
 
 
 def spawn_membership_finalizer(directory: ClusterDirectory) -> None:

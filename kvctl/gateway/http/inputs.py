@@ -1,0 +1,133 @@
+"""Parsing of a request's query parameters, headers and body.
+
+Anything that the gateway would otherwise ignore is rejected, so that a misspelled parameter cannot
+silently weaken a quorum or store a value without its TTL.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import re
+from collections.abc import Sequence
+from typing import Final
+from urllib.parse import parse_qsl
+
+from aiohttp import HttpVersion11, web
+from aiohttp.http import HttpProcessingError
+
+from kvctl.client.request import ScanCursor
+from kvctl.gateway.http.responses import CONTEXT_HEADER, HttpError
+from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import InvalidRequestError, TooLargeError
+
+READ_PARAMETERS: Final = ("r", "mode", "level", "via")
+DELETE_PARAMETERS: Final = ("w", "mode", "level", "via")
+PUT_PARAMETERS: Final = (*DELETE_PARAMETERS, "ttl")
+LIST_PARAMETERS: Final = ("prefix", "limit", "cursor", "r", "via")
+PAGE_KEYS_DEFAULT: Final = 100
+PAGE_KEYS_MAX: Final = 1000
+
+_CONDITIONAL_HEADERS: Final = ("If-Match", "If-None-Match", "If-Unmodified-Since")
+_RANGE_BYTES: Final = 4
+"""The size of the token range index at the start of a cursor."""
+
+
+def parse_query(request: web.BaseRequest, allowed: Sequence[str]) -> dict[str, str]:
+    """Return the query parameters. Raise `InvalidRequestError` if one is unknown or repeated."""
+    try:
+        pairs = parse_qsl(request.rel_url.raw_query_string, keep_blank_values=True, errors="strict")
+    except UnicodeError as error:
+        raise InvalidRequestError("the query string must be valid UTF-8") from error
+    query: dict[str, str] = {}
+    for name, value in pairs:
+        if name not in allowed:
+            raise InvalidRequestError(
+                f"unknown query parameter {name!r} for this request",
+                hint=f"use one of: {', '.join(allowed)}" if allowed else "omit the query string",
+            )
+        if name in query:
+            raise InvalidRequestError(f"query parameter {name!r} is repeated")
+        query[name] = value
+    return query
+
+
+def positive_integer(query: dict[str, str], name: str) -> int | None:
+    """Return a numeric parameter, or None if it is absent. Raises `InvalidRequestError`."""
+    text = query.get(name)
+    if text is None:
+        return None
+    if not re.fullmatch(r"[1-9][0-9]{0,17}", text):
+        raise InvalidRequestError(f"{name} must be a positive integer, not {text!r}")
+    return int(text)
+
+
+def write_context(request: web.BaseRequest) -> str | None:
+    """Return a write's causal context. Raise `InvalidRequestError` if the write is conditional."""
+    for name in _CONDITIONAL_HEADERS:
+        if name in request.headers:
+            raise InvalidRequestError(
+                f"{name} is not supported: a leaderless store cannot write conditionally",
+                hint=f"send {CONTEXT_HEADER} to keep concurrent writes as siblings",
+            )
+    contexts = request.headers.getall(CONTEXT_HEADER, [])
+    if len(contexts) > 1:
+        raise InvalidRequestError(f"header {CONTEXT_HEADER} is repeated")
+    return contexts[0] if contexts else None
+
+
+def encode_cursor(cursor: ScanCursor) -> str:
+    """Encode a scan position as URL-safe text, so that the gateway keeps no state for a listing."""
+    token_range, key = cursor
+    return base64.urlsafe_b64encode(token_range.to_bytes(_RANGE_BYTES) + key).decode().rstrip("=")
+
+
+def decode_cursor(text: str, config: ClusterConfig) -> ScanCursor:
+    """Reverse `encode_cursor`. Raises `InvalidRequestError`."""
+    try:
+        raw = base64.urlsafe_b64decode(text + "==")
+    except ValueError:
+        raw = b""  # rejected below
+    cursor = int.from_bytes(raw[:_RANGE_BYTES]), raw[_RANGE_BYTES:]
+    # A position can be one byte longer than the key that precedes it.
+    fits = cursor[0] < config.partitions and len(cursor[1]) <= config.limits.key_bytes_max + 1
+    if not fits or encode_cursor(cursor) != text:
+        raise InvalidRequestError(
+            f"invalid cursor {text!r}", hint="pass the `next` field of the previous page"
+        )
+    return cursor
+
+
+async def read_value(request: web.BaseRequest, bytes_max: int, timeout_s: float) -> bytes:
+    """Read the body, and raise a `StoreError` as soon as it is too large, late or malformed."""
+    if request.headers.get("Content-Encoding", "identity").lower() != "identity":
+        raise HttpError(
+            415, "usage", "Content-Encoding is not supported", hint="send the value as it is"
+        )
+    if "Content-Range" in request.headers:
+        raise InvalidRequestError("Content-Range is not supported", hint="send the entire value")
+    _check_size(request.content_length or 0, bytes_max)
+    body = bytearray()
+    try:
+        async with asyncio.timeout(timeout_s):
+            expects = request.headers.get("Expect", "").lower()
+            if expects == "100-continue" and request.version >= HttpVersion11:
+                await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+                request.writer.output_size = 0  # the final response has not started
+            async for chunk in request.content.iter_any():
+                body += chunk
+                _check_size(len(body), bytes_max)
+    except TimeoutError as error:
+        message = f"the request body did not arrive within {timeout_s:g} s"
+        raise HttpError(408, "request_timeout", message) from error
+    except (ConnectionError, HttpProcessingError, web.RequestPayloadError) as error:
+        raise InvalidRequestError("the request body is incomplete or malformed") from error
+    return bytes(body)
+
+
+def _check_size(size_bytes: int, bytes_max: int) -> None:
+    if size_bytes > bytes_max:
+        raise TooLargeError(
+            f"value is too large (the limit is {bytes_max} bytes)",
+            hint="use a smaller value, or raise limits.value_bytes_max in the configuration",
+        )

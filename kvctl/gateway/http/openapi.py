@@ -1,0 +1,183 @@
+"""The OpenAPI description of the HTTP gateway. Its schemas come from the CLI's JSON documents."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Sequence
+from typing import Any, Final
+
+import msgspec
+
+from kvctl.gateway.http import inputs
+from kvctl.gateway.http.responses import CONTEXT_HEADER, JSON_TYPE, VALUE_TYPE
+from kvctl.schemas.base import documented_fields
+from kvctl.schemas.cluster import ErrorDetails, ErrorDocument
+from kvctl.schemas.data import GetDocument, PutDocument, VersionDocument
+from kvctl.schemas.http import HttpHealthDocument, KeyPageDocument
+from kvctl_node import VERSION
+from kvctl_node.config import ClusterConfig
+
+Json = dict[str, Any]
+
+_DOCUMENTS: Final = (
+    *(GetDocument, VersionDocument, PutDocument, KeyPageDocument),
+    *(HttpHealthDocument, ErrorDocument, ErrorDetails),
+)
+_REFERENCE: Final = "#/components/schemas/{name}"
+_TEXT: Final = {"type": "string"}
+_RAW_VALUE: Final = {VALUE_TYPE: {"schema": {"type": "string", "format": "binary"}}}
+_WITH_CONTEXT: Final = {
+    "headers": {
+        CONTEXT_HEADER: {
+            "description": "Causal context to send with the next write of this key.",
+            "required": True,
+            "schema": _TEXT,
+        }
+    }
+}
+_ERRORS: Final = {
+    400: "The request is invalid, and was not applied.",
+    401: "The token is missing or incorrect.",
+    403: "The request came from a web page, or its `Host` is not a loopback name.",
+    408: "The request body did not arrive in time. The write was not applied.",
+    413: "The key, value or headers are too large. The request was not applied.",
+    415: "The body has a `Content-Encoding`. The write was not applied.",
+    503: "Too few nodes are reachable, or a limit was reached. The request was not applied.",
+    504: "The outcome is unknown: the write may have been applied, or may be applied later.",
+}
+_COMMON_ERRORS: Final = (400, 401, 403, 413, 503)
+
+
+def describe_api(config: ClusterConfig, *, requires_token: bool) -> Json:
+    """Return the OpenAPI 3.1 document for a cluster's gateway."""
+    health = {
+        "operationId": "health",
+        "summary": "Check whether the cluster's nodes respond",
+        "security": [],
+        "responses": {
+            "200": _json("At least one node responded.", HttpHealthDocument),
+            **_errors(400, 403, 503),
+        },
+    }
+    listing = {
+        "operationId": "listKeys",
+        "summary": "List one page of keys",
+        "parameters": _query(config, inputs.LIST_PARAMETERS),
+        "responses": {"200": _json("A page of keys.", KeyPageDocument), **_errors(*_COMMON_ERRORS)},
+    }
+    return {
+        "openapi": "3.1.0",
+        "info": {
+            "title": "kvctl HTTP gateway",
+            "version": VERSION,
+            "description": "Read and write the keys of a kvctl cluster. See `kvctl help http`.",
+        },
+        "security": [{"token": []}] if requires_token else [],
+        "paths": {"/kv/{key}": _key_operations(config), "/kv": {"get": listing}}
+        | {"/health": {"get": health}},
+        "components": {
+            "schemas": _schemas(),
+            "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
+        },
+    }
+
+
+def _key_operations(config: ClusterConfig) -> Json:
+    key = {
+        "name": "key",
+        "in": "path",
+        "required": True,
+        "description": f"The key: up to {config.limits.key_bytes_max} bytes of UTF-8.",
+        "schema": {**_TEXT, "minLength": 1, "maxLength": config.limits.key_bytes_max},
+    }
+    context = {
+        "name": CONTEXT_HEADER,
+        "in": "header",
+        "description": "Causal context from an earlier response for this key. The write replaces "
+        "only the versions that it covers. By default, the write replaces all current versions.",
+        "schema": _TEXT,
+    }
+    written = {
+        "200": _json("A write quorum stored the write.", PutDocument) | _WITH_CONTEXT,
+        **_errors(*_COMMON_ERRORS, 504),
+    }
+    return {
+        "parameters": [key],
+        "get": {
+            "operationId": "getKey",
+            "summary": "Read a key",
+            "parameters": _query(config, inputs.READ_PARAMETERS),
+            "responses": {
+                "200": {"description": "The value.", "content": _RAW_VALUE, **_WITH_CONTEXT},
+                "300": _json("The key has conflicting siblings.", GetDocument) | _WITH_CONTEXT,
+                "404": _json("The key has no value.", ErrorDocument) | _WITH_CONTEXT,
+                **_errors(*_COMMON_ERRORS),
+            },
+        },
+        "put": {
+            "operationId": "putKey",
+            "summary": "Write a value",
+            "parameters": [context, *_query(config, inputs.PUT_PARAMETERS)],
+            "requestBody": {
+                "description": f"The value: up to {config.limits.value_bytes_max} bytes.",
+                "content": _RAW_VALUE,
+            },
+            "responses": written | _errors(408, 415),
+        },
+        "delete": {
+            "operationId": "deleteKey",
+            "summary": "Delete a key",
+            "parameters": [context, *_query(config, inputs.DELETE_PARAMETERS)],
+            "responses": written,
+        },
+    }
+
+
+def _query(config: ClusterConfig, names: Sequence[str]) -> list[Json]:
+    quorum = {"type": "integer", "minimum": 1, "maximum": config.quorum.n}
+    page_size = {"minimum": 1, "maximum": inputs.PAGE_KEYS_MAX, "default": inputs.PAGE_KEYS_DEFAULT}
+    parameters: dict[str, tuple[str, Json]] = {
+        "r": ("Read quorum.", quorum),
+        "w": ("Write quorum.", quorum),
+        "mode": (
+            "`sloppy` counts fallback nodes toward the quorum; `strict` only primary replicas.",
+            {**_TEXT, "enum": ["sloppy", "strict"]},
+        ),
+        "level": (
+            "Consistency level to use instead of `r` or `w`.",
+            {**_TEXT, "enum": ["local", "quorum", "each"]},
+        ),
+        "via": ("The node to send the request to.", {**_TEXT, "enum": list(config.names)}),
+        "ttl": (
+            "Time until the value expires, such as `30s` or `1h30m`. At most one year.",
+            {**_TEXT, "pattern": r"^([0-9]+(\.[0-9]+)?|([0-9]+(\.[0-9]+)?(ms|s|m|h|d))+)$"},
+        ),
+        "prefix": ("List only the keys that start with this text.", _TEXT),
+        "limit": ("Maximum number of keys in the page.", {"type": "integer", **page_size}),
+        "cursor": ("The `next` field of the previous page.", _TEXT),
+    }
+    return [
+        {"name": name, "in": "query", "description": description, "schema": schema}
+        for name, (description, schema) in parameters.items()
+        if name in names
+    ]
+
+
+def _json(description: str, document: type) -> Json:
+    schema = {"$ref": _REFERENCE.format(name=document.__name__)}
+    return {"description": description, "content": {JSON_TYPE: {"schema": schema}}}
+
+
+def _errors(*statuses: int) -> Json:
+    return {str(status): _json(_ERRORS[status], ErrorDocument) for status in statuses}
+
+
+@functools.cache
+def _schemas() -> Json:
+    _, schemas = msgspec.json.schema_components(_DOCUMENTS, ref_template=_REFERENCE)
+    for document in _DOCUMENTS:
+        for field in documented_fields(document):
+            if field.description:
+                properties = schemas[document.__name__]["properties"]
+                properties[field.name]["description"] = field.description
+    return schemas

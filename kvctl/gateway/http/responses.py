@@ -1,0 +1,92 @@
+"""HTTP responses, and the mapping from errors to status codes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+import msgspec
+from aiohttp import web
+
+from kvctl.errors import ClusterUnreachableError, ExitCode, KvctlError, exit_code_of
+from kvctl.schemas.cluster import ErrorDetails, ErrorDocument
+from kvctl.text.escaping import escape_unprintable
+from kvctl_node.errors import (
+    IndeterminateError,
+    InvalidRequestError,
+    StoreError,
+    TooLargeError,
+    UnavailableError,
+)
+
+CONTEXT_HEADER: Final = "X-Kvctl-Context"
+VALUE_TYPE: Final = "application/octet-stream"
+JSON_TYPE: Final = "application/json"
+
+_SAFETY_HEADERS: Final = {
+    "Cache-Control": "no-store",
+    "Content-Security-Policy": "default-src 'none'; frame-ancestors 'none'; sandbox",
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "X-Content-Type-Options": "nosniff",
+}
+"""Headers that stop a browser from caching, rendering, running or embedding a response."""
+_STATUS_CODES: Final = (
+    (TooLargeError, 413),
+    (InvalidRequestError, 400),
+    (UnavailableError, 503),
+    (ClusterUnreachableError, 503),
+    (IndeterminateError, 504),
+)
+
+
+class HttpError(KvctlError):
+    """An error that the gateway itself reports, with its status code and headers."""
+
+    def __init__(
+        self,
+        status: int,
+        kind: str,
+        message: str,
+        *,
+        hint: str = "",
+        headers: Mapping[str, str] | None = None,
+        exit_code: ExitCode = ExitCode.USAGE,
+    ) -> None:
+        super().__init__(message, hint)
+        self.status = status
+        self.kind = kind
+        self.headers = headers
+        self.exit_code = exit_code
+
+
+def value_response(value: bytes, headers: Mapping[str, str]) -> web.Response:
+    """Return a stored value as opaque bytes, whatever it contains."""
+    return web.Response(body=value, content_type=VALUE_TYPE, headers={**_SAFETY_HEADERS, **headers})
+
+
+def json_response(
+    document: object, status: int = 200, headers: Mapping[str, str] | None = None
+) -> web.Response:
+    """Return a document as one line of JSON."""
+    return web.Response(
+        status=status,
+        body=msgspec.json.encode(document) + b"\n",
+        content_type=JSON_TYPE,
+        headers={**_SAFETY_HEADERS, **(headers or {})},
+    )
+
+
+def error_response(error: StoreError) -> web.Response:
+    """Return the CLI's JSON error object, with the status code that matches the error."""
+    document = ErrorDocument(
+        ErrorDetails(
+            code=int(exit_code_of(error)),
+            kind=error.kind,
+            message=escape_unprintable(error.message),
+            hint=escape_unprintable(error.hint),
+        )
+    )
+    if isinstance(error, HttpError):
+        return json_response(document, error.status, error.headers)
+    status = next((code for kind, code in _STATUS_CODES if isinstance(error, kind)), 500)
+    return json_response(document, status)

@@ -1,0 +1,126 @@
+"""The differences between the gateways, so that the same code can manage their processes."""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any, Final, Generic, TypeVar
+from urllib.parse import quote
+
+import msgspec
+
+from kvctl.errors import NodeStartError
+from kvctl.gateway.http.settings import HttpGatewaySettings
+from kvctl.gateway.settings import HOST, GatewaySettings, load_settings, save_settings
+from kvctl.paths import ClusterDirectory
+
+SettingsT = TypeVar("SettingsT", GatewaySettings, HttpGatewaySettings)
+
+
+class GatewayKind(ABC, Generic[SettingsT]):
+    """One of the protocols over which a cluster can be served."""
+
+    name: str
+    """The subcommand of `kvctl gateway` that starts this gateway."""
+    label: str
+    """The gateway's name in messages."""
+    sidecar: str
+    """The name of the process's flag and files. It must not change between releases, because a
+    running gateway is found by its flag."""
+    secret_name: str
+    """The term for the credential that clients send."""
+    start_command: str
+    """The kvctl arguments that start the gateway with its saved settings."""
+    settings_type: type[SettingsT]
+
+    @property
+    def flag(self) -> str:
+        """The `kvctl.deferred` option that identifies the gateway's process."""
+        return f"--{self.sidecar}"
+
+    def settings_path(self, directory: ClusterDirectory) -> Path:
+        """Return the path of the settings file, which exists while the gateway is enabled."""
+        return directory.path / f"{self.sidecar}.json"
+
+    def read_settings(self, directory: ClusterDirectory) -> SettingsT | None:
+        """Return the saved settings, or None if the gateway is not enabled."""
+        return load_settings(self.settings_path(directory), self.settings_type)
+
+    def write_settings(self, directory: ClusterDirectory, settings: msgspec.Struct | None) -> None:
+        """Save the settings, or delete them if None. Raise `HomeError` on failure."""
+        save_settings(self.settings_path(directory), settings)
+
+    def is_installed(self) -> bool:
+        """Return True if the packages that the gateway needs are installed."""
+        return True
+
+    @abstractmethod
+    def check(self, settings: SettingsT) -> None:
+        """Raise `ConfigError` or `NodeStartError` if the gateway could not start."""
+
+    @abstractmethod
+    def requires_secret(self, settings: SettingsT) -> bool:
+        """Return True if clients must authenticate."""
+
+    @abstractmethod
+    def environment(self, settings: SettingsT) -> dict[str, str]:
+        """Return the variables that point a client at the gateway. Raises `ConfigError`."""
+
+
+class _Redis(GatewayKind[GatewaySettings]):
+    name = "redis"
+    label = "Redis gateway"
+    sidecar = "gateway"
+    secret_name = "password"
+    start_command = "up --redis"
+    settings_type = GatewaySettings
+
+    def check(self, settings: GatewaySettings) -> None:
+        settings.password()
+
+    def requires_secret(self, settings: GatewaySettings) -> bool:
+        return bool(settings.password_file)
+
+    def environment(self, settings: GatewaySettings) -> dict[str, str]:
+        password = settings.password()
+        # redis-cli reads `:password@` as the password of a user with an empty name.
+        credentials = f"default:{quote(password, safe='')}@" if password else ""
+        return {"REDIS_URL": f"redis://{credentials}{HOST}:{settings.port}/0"}
+
+
+class _Http(GatewayKind[HttpGatewaySettings]):
+    name = "http"
+    label = "HTTP gateway"
+    sidecar = "http-gateway"
+    secret_name = "token"
+    start_command = "up"
+    settings_type = HttpGatewaySettings
+
+    def is_installed(self) -> bool:
+        return find_spec("aiohttp") is not None
+
+    def check(self, settings: HttpGatewaySettings) -> None:
+        if not self.is_installed():
+            raise NodeStartError(
+                "the HTTP gateway requires the aiohttp package",
+                hint="run `pip install aiohttp`, or install kvctl with its `http` extra",
+            )
+        settings.token()
+
+    def requires_secret(self, settings: HttpGatewaySettings) -> bool:
+        return settings.token_file is not None
+
+    def environment(self, settings: HttpGatewaySettings) -> dict[str, str]:
+        variables = {"KVCTL_HTTP_URL": f"http://{HOST}:{settings.port}"}
+        # The token is not part of the URL, because `fetch` rejects URLs with credentials.
+        if (token := settings.token()) is not None:
+            variables["KVCTL_HTTP_TOKEN"] = token
+        return variables
+
+
+REDIS: Final[GatewayKind[GatewaySettings]] = _Redis()
+HTTP: Final[GatewayKind[HttpGatewaySettings]] = _Http()
+GATEWAYS: Final[tuple[GatewayKind[Any], ...]] = (REDIS, HTTP)
+HTTP_VARIABLES: Final = ("KVCTL_HTTP_URL", "KVCTL_HTTP_TOKEN")
+"""Variables that must not be inherited, because they would describe another cluster's gateway."""
