@@ -14,8 +14,10 @@ from msgspec import Struct
 
 from kvctl.cli.parameters import Between, Completer, Seconds
 from kvctl.engine.capabilities import Capability
-from kvctl.paths import cluster_names, open_cluster
+from kvctl.paths import choose_cluster, cluster_directory, cluster_names
 from kvctl_node.config import NODES_MAX
+from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
+from kvctl_node.config.loader import load_config
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 # ------------------------------------------------------------------ completers
@@ -28,7 +30,7 @@ def complete_clusters(_: str | None) -> Iterable[str]:
 def known_nodes(cluster: str | None) -> Sequence[str]:
     """Return the node names and `@DC` selectors, or nothing if the cluster cannot be opened."""
     try:
-        config = open_cluster(cluster)[1]
+        config = load_config(cluster_directory(choose_cluster(cluster)).config_path)
     except StoreError:
         return ()
     return [*config.names, *(f"@{dc}" for dc in config.replicas)]
@@ -69,10 +71,16 @@ RequestMode = Annotated[
     Capability.QUORUM_MODES,
 ]
 ReadQuorum = Annotated[
-    int | None, "-r", "Read quorum: the number of replicas that must respond.", Between(1)
+    Quorum | None,
+    *("-r", "N"),
+    "Read quorum: the number of replicas that must respond, or `one`, `quorum` or `all`.",
+    lambda _: QUORUM_NAMES,
 ]
 WriteQuorum = Annotated[
-    int | None, "-w", "Write quorum: the number of replicas that must acknowledge.", Between(1)
+    Quorum | None,
+    *("-w", "N"),
+    "Write quorum: the number of replicas that must acknowledge, or `one`, `quorum` or `all`.",
+    lambda _: QUORUM_NAMES,
 ]
 Context = Annotated[
     str | None,
@@ -113,7 +121,7 @@ class DcOptions(Struct, frozen=True):
         complete_dcs,
     ] = None
 
-    def reject_explicit_quorums(self, r: int | None, w: int | None) -> None:
+    def reject_explicit_quorums(self, r: Quorum | None, w: Quorum | None) -> None:
         """Raise `InvalidRequestError` if `--level` is combined with `-r` or `-w`."""
         if self.level is not None and (r, w) != (None, None):
             raise InvalidRequestError(

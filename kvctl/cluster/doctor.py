@@ -29,6 +29,7 @@ from kvctl.cluster.membership.finalize import removable_nodes, resume_change
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.models import DoctorFinding
 from kvctl.cluster.monitoring.status import write_rejection_warnings
+from kvctl.cluster.other_engines import all_inventories, inventory_of
 from kvctl.cluster.permissions import (
     Diagnosis,
     collect_findings,
@@ -56,6 +57,7 @@ from kvctl.errors import (
     LockedError,
     NewerFormatError,
     PortTakenError,
+    WrongEngineError,
 )
 from kvctl.paths import REMOVED_MARK, ClusterDirectory, cluster_directories
 from kvctl.text.plural import pluralize
@@ -117,6 +119,8 @@ def _home_diagnoses(home: Path) -> Iterator[Diagnosis]:
 
 def _orphan_diagnoses(home: Path, found: list[NodeProcess]) -> Iterator[Diagnosis]:
     """Report nodes whose cluster was deleted. Only those in this home can be fixed."""
+    for inventory in all_inventories():
+        yield from inventory.diagnose_orphans(home)
     for node in found:
         if not is_orphan(node):
             continue
@@ -167,10 +171,13 @@ def _cluster_diagnoses(
     if not directory.exists():
         yield _half_created_diagnosis(directory)
         return
+    if inventory := inventory_of(directory):
+        yield from inventory.diagnose(directory.path)
+        return
     config = None
     try:
         config = directory.load()
-    except (NewerFormatError, CopiedClusterError) as error:
+    except (NewerFormatError, CopiedClusterError, WrongEngineError) as error:
         yield Diagnosis(error.kind, name, error.message, error.hint)
     except HomeError as error:
         yield Diagnosis("damaged_format", name, error.message, error.hint, directory.repair_format)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from kvctl.cluster.argument_types import check_argument_types
 from kvctl.cluster.doctor import diagnose_home
 from kvctl.cluster.monitoring.models import ClusterSummary, DoctorFinding
 from kvctl.cluster.monitoring.status import locate_processes
+from kvctl.cluster.other_engines import inventory_of
 from kvctl.cluster.processes.discovery import find_nodes
 from kvctl.cluster.state.registry import ClusterRun, Registry
 from kvctl.errors import CopiedClusterError
@@ -14,6 +16,7 @@ from kvctl.paths import cluster_directories, home_directory
 from kvctl_node.errors import StoreError
 
 
+@check_argument_types()
 class Home:
     """A kvctl home directory, which contains any number of clusters.
 
@@ -50,6 +53,9 @@ class Home:
         summaries = []
         for directory in cluster_directories(self.path):
             if not directory.exists():
+                continue
+            if inventory := inventory_of(directory):
+                summaries.append(inventory.summarize(directory.path))
                 continue
             run = registered.get(directory.name, ClusterRun())
             names: tuple[str, ...] = ()

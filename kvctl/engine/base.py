@@ -138,6 +138,10 @@ class Engine(ABC):
         """Return the environment variables that point a program at this cluster."""
         raise self._missing(Capability.EXEC)
 
+    def nodetool_command(self, node: str, arguments: Sequence[str]) -> Sequence[str]:
+        """Return the command line that runs nodetool on a node."""
+        raise self._missing(Capability.NODETOOL)
+
     # ------------------------------------------------------------------ cluster and nodes
 
     def up(self, options: UpOptions, *, wait: bool = True) -> UpReport:
@@ -147,6 +151,10 @@ class Engine(ABC):
     def down(self, *, purge: bool, grace_s: float) -> DownDocument:
         """Stop all of the cluster's processes, and delete its data if `purge` is true."""
         raise self._missing(Capability.CLUSTER_CONTROL)
+
+    def delete_all(self) -> None:
+        """Delete all user data but keep the cluster running, as `Cluster.reset` does."""
+        raise self.unsupported("deleting all data")
 
     def start(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
         """Start nodes. Like the methods below, return the nodes whose state changed."""

@@ -12,9 +12,7 @@ from typing import TYPE_CHECKING
 import kvctl
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
-from kvctl.errors import ClusterUnreachableError
 from kvctl.paths import choose_cluster, open_cluster
-from kvctl_node.errors import UnavailableError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
@@ -42,7 +40,7 @@ class BuiltinEngine(Engine):
     """A named cluster of kvctl node processes on this host."""
 
     label = "the built-in engine"
-    capabilities = frozenset(Capability)
+    capabilities = frozenset(Capability) - {Capability.NODETOOL}
 
     def __init__(self, options: EngineOptions) -> None:
         self._options = options
@@ -83,16 +81,14 @@ class BuiltinEngine(Engine):
 
     def ring(self, *, timeout_s: float) -> Ring:
         """Fetch the ring from a node, or compute it from the configuration if none responds."""
+        from kvctl.cluster.monitoring.ownership import fetch_ring
         from kvctl.engine.partitioned_ring import PartitionedRing
 
         config = self.config
-        try:
-            with self.connect(timeout_s=timeout_s) as client:
-                return PartitionedRing(config, client.describe().ring)
-        except (ClusterUnreachableError, UnavailableError):
-            if config.members_changed:
-                raise  # After a membership change, only the nodes know the ring.
-        return PartitionedRing.from_config(config)
+        ring = fetch_ring(config, lambda: self.connect(timeout_s=timeout_s))
+        return (
+            PartitionedRing.from_config(config) if ring is None else PartitionedRing(config, ring)
+        )
 
     def gossip(self) -> Mapping[str, Mapping[str, MemberBelief]]:
         from kvctl_node.protocol.admin_messages import GOSSIP, NoArguments

@@ -21,6 +21,8 @@ class Capability(Enum):
     KEY_VALUE = "reading and writing keys"
     """`connect`."""
     SIBLINGS = "siblings and causal contexts"
+    EXPIRY = "expiring values"
+    """`connect`, whose client is an `ExpiringClient`."""
     QUORUM_MODES = "quorum modes"
     READ_REPAIR_MODES = "read repair modes"
     PARTIAL_SCANS = "partial scans"

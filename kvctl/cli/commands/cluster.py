@@ -20,12 +20,13 @@ from kvctl.cli.render.faults import active_faults_note
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.home import Home
 from kvctl.cluster.monitoring.models import DoctorFinding, UpReport
+from kvctl.cluster.other_engines import inventory_of
 from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.gateway.settings import GatewaySettings, read_settings
-from kvctl.paths import cluster_names
+from kvctl.paths import cluster_directory, cluster_names
 from kvctl.schemas.cluster import UpDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.durations import format_duration
@@ -120,6 +121,12 @@ def _to_up_options(options: ClusterOptions) -> UpOptions:
 def up(
     run: Invocation,
     *,
+    engine_name: Annotated[
+        Literal["builtin", "cassandra"] | None,
+        "--engine",
+        "Storage system that a new cluster runs: `builtin` (default) is kvctl's own store, and "
+        "`cassandra` is Apache Cassandra, which needs Java (see `kvctl help cassandra`).",
+    ] = None,
     wish: ClusterOptions,
     redis: Annotated[
         bool, "Also start the Redis gateway (see `kvctl gateway redis`).", Capability.GATEWAY
@@ -138,10 +145,14 @@ def up(
       kvctl up -n 3 --mode strict --ttl 10m    three nodes for ten minutes
       kvctl up --zone n1=a,n2=b,n3=c -n 3      replicas in distinct zones
       kvctl up --dc a=3,b=3                    two data centers, each with all keys
+      kvctl up --engine cassandra -n 3         three Apache Cassandra nodes
       kvctl up -c shop --config shop.toml      settings from a configuration file
     """
     check_mutually_exclusive(fg=fg, no_wait=no_wait)
-    options, engine = _to_up_options(wish), run.engine
+    options = _to_up_options(wish)
+    engine = run.engine if engine_name is None else run.open_engine(engine_name)
+    if redis:
+        engine.require(Capability.GATEWAY, "`kvctl up --redis`")
 
     def start() -> None:
         with nullcontext() if fg else report_nodes_on_interrupt(run):
@@ -269,7 +280,11 @@ def doctor(
     if not findings:
         run.out.note_if_table("no problems found")
     for name in cluster_names():
-        faults = Cluster(name=name).network.persisted_faults()
+        directory = cluster_directory(name)
+        if inventory := inventory_of(directory):
+            faults = inventory.active_faults(directory.path)
+        else:
+            faults = Cluster(name=name).network.persisted_faults()
         if faults:  # Injected faults are intentional, but often explain puzzling behavior.
             run.out.note(f"{name}: {hint_with_cluster(active_faults_note(faults), name)}")
     return ExitCode.DONE if all(finding.fixed for finding in findings) else ExitCode.NO

@@ -16,7 +16,7 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.repair_sessions import Rows
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.schemas.replication import HintsDocument, RepairDocument
+from kvctl.schemas.replication import HintFilesDocument, HintsDocument, RepairDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table, escape_line, format_row
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
@@ -44,6 +44,13 @@ _HINT_COLUMNS: Columns = {
     ">OLDEST": lambda queue: format_duration(queue.oldest_ms / 1000),
     ">DELIVERED": "delivered",
     "STATE": lambda queue: "held" if queue.held else "",
+}
+_HINT_FILE_COLUMNS: Columns = {
+    "HOLDER": "holder",
+    "TARGET": "target",
+    ">HINTS": "count",
+    ">FILES": "files",
+    ">OLDEST": _HINT_COLUMNS[">OLDEST"],
 }
 
 # ------------------------------------------------------------------ hints
@@ -77,7 +84,7 @@ def hints(
     if action is not None:
         paused_note = "paused hint delivery; run `kvctl hints release` to resume it"
         run.out.note_if_table(paused_note if action == "hold" else "resumed hint delivery")
-    if explain:
+    if explain and isinstance(document, HintsDocument):
         run.out.explain(explain_hints(document))
     if document.silent:
         run.out.warn(
@@ -121,9 +128,12 @@ def handoff(
     return ExitCode.NO if remaining.queues or remaining.silent else ExitCode.DONE
 
 
-def _show_hints(run: Invocation, document: HintsDocument, *, is_query: bool) -> None:
+def _show_hints(
+    run: Invocation, document: HintsDocument | HintFilesDocument, *, is_query: bool
+) -> None:
+    columns = _HINT_COLUMNS if isinstance(document, HintsDocument) else _HINT_FILE_COLUMNS
     show = run.out.result if is_query else run.out.action_result
-    show(document, Table.from_items(document.queues, _HINT_COLUMNS), document.queues)
+    show(document, Table.from_items(document.queues, columns), document.queues)
     if not document.queues:
         run.out.note_if_table("no pending hints")
     if document.dropped:
@@ -164,7 +174,8 @@ def merkle(
             with run.cluster().admin_client() as nodes:
                 run.out.explain(explain_differing_keys(nodes, (one, other), partition))
     code = _warn_if_interrupted(run, rows)
-    return ExitCode.NO if check and row is not None and row.keys_differing else code
+    differs = row is not None and (row.keys_differing or row.state == "different")
+    return ExitCode.NO if check and differs else code
 
 
 @command("repair", needs=Capability.REPAIR, ignore_broken_pipe=True)

@@ -20,6 +20,7 @@ from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import AlreadyRunningError, HomeError, PortTakenError
 from kvctl.paths import ClusterDirectory, MadeAt, cluster_directories, make_private_directory
 from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.config.loader import load_config
 from kvctl_node.errors import StoreError
 from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
 
@@ -172,7 +173,7 @@ def find_ports(
         if other.path == directory.path:
             continue
         try:
-            reserved |= assigned_ports(other.load_copy().nodes)
+            reserved |= assigned_ports(load_config(other.config_path).nodes)  # of any engine
         except StoreError:
             continue  # incomplete or unreadable, which `doctor` reports
     return choose_ports(without_ports(nodes) if reassign else nodes, reserved=reserved)

@@ -1,0 +1,201 @@
+"""The engine for a named cluster of Cassandra nodes that kvctl runs on this host."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import AbstractContextManager
+
+from kvctl.cassandra.local import nodes as lifecycle
+from kvctl.cassandra.local.keyspace import KEYSPACE, cluster_url, truncate_tables
+from kvctl.cassandra.local.membership import CassandraMembers
+from kvctl.cassandra.local.network import ProxiedNetwork
+from kvctl.cassandra.local.nodetool import nodetool_command
+from kvctl.cassandra.local.processes import node_processes
+from kvctl.cassandra.local.repair import compare_nodes, repair_nodes
+from kvctl.cassandra.local.state import (
+    DEFAULT_DC,
+    HOST,
+    CassandraDirectory,
+    LocalCluster,
+    lock_cluster,
+)
+from kvctl.cassandra.local.up_down import bring_up, take_down
+from kvctl.cluster.config.up_options import UpOptions
+from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
+from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.lifecycle.scheduled_actions import RESUME, START
+from kvctl.cluster.monitoring.logs import NodeLogTails
+from kvctl.cluster.monitoring.models import UpReport
+from kvctl.cluster.node_selectors import select_nodes
+from kvctl.cluster.processes.discovery import GRACE_S
+from kvctl.cluster.repair_sessions import Rows
+from kvctl.engine.base import Engine
+from kvctl.engine.capabilities import Capability
+from kvctl.engine.protocols import Membership, NodeLogs
+from kvctl.engine.registry import EngineOptions
+from kvctl.paths import choose_cluster, cluster_directory
+from kvctl.schemas.cluster import DownDocument
+from kvctl_node.config import ClusterConfig
+from kvctl_node.config.node_layout import LOG_FILE
+from kvctl_node.protocol.admin_messages import ComparisonRow
+from kvctl_node.protocol.link_fault import LinkFault
+
+PROCESS_CAPABILITIES = frozenset(
+    {
+        Capability.CLUSTER_CONTROL,
+        Capability.NODE_CONTROL,
+        Capability.ROLLING_RESTART,
+        Capability.TIMED_ACTIONS,
+        Capability.MEMBERSHIP,
+        Capability.EXEC,
+        Capability.LOGS,
+        Capability.NETWORK_FAULTS,
+        Capability.LINK_DELAY,
+        Capability.REPAIR,
+        Capability.NODETOOL,
+    }
+)
+"""The capabilities that come from running the nodes, rather than from CQL."""
+
+
+class LocalCassandraEngine(Engine):
+    """A named cluster of Cassandra nodes on this host."""
+
+    label = "the Cassandra engine"
+    capabilities = PROCESS_CAPABILITIES
+
+    def __init__(self, options: EngineOptions) -> None:
+        self._options = options
+        self._caller = options.caller
+
+    @property
+    def name(self) -> str:
+        return choose_cluster(self._options.cluster, self._options.home)
+
+    @property
+    def directory(self) -> CassandraDirectory:
+        """The cluster's directory, which may not exist yet."""
+        return CassandraDirectory(cluster_directory(self.name, self._options.home).path)
+
+    @property
+    def config(self) -> ClusterConfig:
+        return self.directory.load()
+
+    def _load(self) -> LocalCluster:
+        return LocalCluster(self.directory, self._caller)
+
+    def _lock(self) -> AbstractContextManager[LocalCluster]:
+        return lock_cluster(self.directory, self._caller)
+
+    # ------------------------------------------------------------------ inspection
+
+    def logs(self, *nodes: str) -> NodeLogs:
+        return NodeLogTails(self.directory, LOG_FILE, nodes)
+
+    def running_nodes(self) -> Collection[str]:
+        running = node_processes(self.directory)
+        return [name for name in self.config.names if name in running]
+
+    def environment(self) -> Mapping[str, str]:
+        cluster = self._load()
+        specs = cluster.config.nodes
+        return {
+            "KVCTL_CLUSTER": cluster.directory.name,
+            "KVCTL_HOME": str(cluster.directory.home),
+            "CASSANDRA_CONTACT_POINTS": ",".join(f"{HOST}:{spec.client_port}" for spec in specs),
+            "CASSANDRA_DC": specs[0].dc or DEFAULT_DC,
+            "CASSANDRA_KEYSPACE": KEYSPACE,
+            "CASSANDRA_URL": cluster_url(cluster),
+            "CQLSH_HOST": HOST,
+            "CQLSH_PORT": str(specs[0].client_port),
+        }
+
+    def nodetool_command(self, node: str, arguments: Sequence[str]) -> Sequence[str]:
+        return nodetool_command(self._load(), node, *arguments)
+
+    # ------------------------------------------------------------------ cluster and nodes
+
+    def up(self, options: UpOptions, *, wait: bool = True) -> UpReport:
+        timeout_s = self._options.timeout_s
+        report = bring_up(self.directory, options, self._caller, timeout_s=timeout_s, wait=wait)
+        self.members().resume()
+        return report
+
+    def down(self, *, purge: bool, grace_s: float) -> DownDocument:
+        return take_down(self.directory, self._caller, purge=purge, grace_s=grace_s)
+
+    def delete_all(self) -> None:
+        truncate_tables(self._load())
+
+    def start(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
+        with self._lock() as cluster:
+            return self._start(cluster, select_nodes(cluster.config, nodes), wait=wait)
+
+    def _start(self, cluster: LocalCluster, names: Sequence[str], *, wait: bool) -> tuple[str, ...]:
+        return lifecycle.start_nodes(cluster, names, timeout_s=self._options.timeout_s, wait=wait)
+
+    def stop(self, *nodes: str, for_s: float | None = None, grace_s: float) -> tuple[str, ...]:
+        with self._lock() as cluster:
+            stopped, _ = lifecycle.stop_nodes(cluster, select_nodes(cluster.config, nodes), grace_s)
+            return lifecycle.undo_later(cluster, stopped, START, for_s)
+
+    def restart(self, *nodes: str, wait: bool = True, rolling: bool = False) -> tuple[str, ...]:
+        with self._lock() as cluster:
+            names = select_nodes(cluster.config, nodes)
+            for batch in [(name,) for name in names] if rolling else [names]:
+                lifecycle.stop_nodes(cluster, batch, GRACE_S)
+                self._start(cluster, batch, wait=wait or rolling)
+                if rolling:
+                    self._caller.notify(f"{batch[0]} is back up")
+            return names
+
+    def kill(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
+        with self._lock() as cluster:
+            killed = lifecycle.kill_nodes(cluster, select_nodes(cluster.config, nodes))
+            return lifecycle.undo_later(cluster, killed, START, for_s)
+
+    def pause(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
+        with self._lock() as cluster:
+            names = select_nodes(cluster.config, nodes) if nodes else None
+            paused = lifecycle.set_paused(cluster, names, paused=True)
+            return lifecycle.undo_later(cluster, paused, RESUME, for_s)
+
+    def resume(self, *nodes: str) -> tuple[str, ...]:
+        with self._lock() as cluster:
+            names = select_nodes(cluster.config, nodes) if nodes else None
+            return lifecycle.set_paused(cluster, names, paused=False)
+
+    def wipe(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
+        with self._lock() as cluster:
+            names = select_nodes(cluster.config, nodes)
+            return lifecycle.wipe_nodes(cluster, names, timeout_s=self._options.timeout_s)
+
+    def members(self) -> Membership:
+        self.directory.load()
+        return CassandraMembers(self.directory, self._caller)
+
+    # ------------------------------------------------------------------ network faults
+
+    def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:
+        return ProxiedNetwork(self._load()).inject(links, options)
+
+    def faults(self) -> tuple[LinkFault, ...]:
+        return ProxiedNetwork(self._load()).faults()
+
+    def heal(self, fault_id: str = "") -> Healed:
+        return ProxiedNetwork(self._load()).heal(fault_id)
+
+    # ------------------------------------------------------------------ replication
+
+    def compare(
+        self, one: str, other: str, partition: int | None, *, timeout_s: float
+    ) -> ComparisonRow | None:
+        if partition is not None:
+            raise self.unsupported("comparing a single token range", "--partition")
+        return compare_nodes(self._load(), one, other, timeout_s=timeout_s)
+
+    def repair(
+        self, *nodes: str, dc: str, timeout_s: float | None, on_progress: Callable[[Rows], None]
+    ) -> tuple[ComparisonRow, ...]:
+        cluster = self._load()
+        return repair_nodes(cluster, nodes, dc=dc, timeout_s=timeout_s, on_progress=on_progress)

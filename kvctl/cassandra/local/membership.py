@@ -1,0 +1,312 @@
+"""Adding and removing nodes.
+
+`CassandraMembers.begin` records the change and starts a background process, which calls
+`carry_out` to bootstrap, then decommission, one node at a time. The command only follows the
+recorded steps, so interrupting it does not affect the change.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from kvctl.cassandra.local import nodes
+from kvctl.cassandra.local.keyspace import estimate_size, serving_nodes
+from kvctl.cassandra.local.network import ProxiedNetwork
+from kvctl.cassandra.local.node_log import current_run, peer_verdicts
+from kvctl.cassandra.local.nodetool import require_running, run_nodetool
+from kvctl.cassandra.local.processes import (
+    MEMBERSHIP,
+    launching,
+    node_processes,
+    python_command,
+    spawn,
+    with_role,
+)
+from kvctl.cassandra.local.readiness import wait_until_ready
+from kvctl.cassandra.local.requirements import check_memory
+from kvctl.cassandra.local.state import (
+    HOST,
+    CassandraDirectory,
+    JoinMode,
+    LocalCluster,
+    NodeState,
+    PendingChange,
+    lock_cluster,
+)
+from kvctl.cassandra.local.tokens import Tokens, replica_sets, shares, tokens_for_new_node
+from kvctl.cluster.membership.change_request import MembershipChange
+from kvctl.cluster.membership.data_loss import DataLossEstimate
+from kvctl.cluster.monitoring.admin_connections import poll
+from kvctl.cluster.processes.discovery import kill_processes
+from kvctl.cluster.state.create import find_ports
+from kvctl.cluster.state.lock import Caller
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.errors import ContradictionError, KvctlError, NameTakenError, WaitTimeoutError
+from kvctl.schemas.cluster import BlockedBy, ChangesDocument
+from kvctl.text.plural import pluralize
+from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
+
+_STEP_TIMEOUT_S = 120.0
+_FOLLOW_HINT = "run `kvctl node changes --watch` to follow it"
+
+
+class CassandraMembers:
+    """The `Membership` of a local Cassandra cluster."""
+
+    def __init__(self, directory: CassandraDirectory, caller: Caller) -> None:
+        self._directory = directory
+        self._caller = caller
+
+    @property
+    def config(self) -> ClusterConfig:
+        """The cluster's current configuration."""
+        return self._directory.load()
+
+    def changes(self) -> ChangesDocument:
+        """Return the remaining steps of the current change."""
+        state = self._directory.load_state()
+        change = state.change
+        if change is None or change.error is not None:
+            return ChangesDocument(epoch=state.epoch, phase="stable", blocked_by=())
+        suffix = "" if with_role(self._directory, MEMBERSHIP) else "; run `kvctl up` to continue"
+        steps = [BlockedBy(name, f"bootstrapping{suffix}") for name in change.joining]
+        steps += [BlockedBy(name, f"leaving the ring{suffix}") for name in change.leaving]
+        return ChangesDocument(epoch=state.epoch, phase="pending", blocked_by=tuple(steps))
+
+    def plan(self, wanted: MembershipChange) -> PlanAnswer:
+        """Return what a change would move. The sizes cover only the `kvctl` keyspace."""
+        cluster = LocalCluster(self._directory, self._caller)
+        before, after = cluster.config, _config_after(cluster.config, wanted)
+        tokens = _tokens_with(cluster, wanted)
+        ends = [token for own in tokens.values() for token in own]
+        pairs = zip(
+            replica_sets(before, tokens, ends), replica_sets(after, tokens, ends), strict=True
+        )
+        gains = [(size, len(new - old)) for (size, old), (_, new) in pairs]
+        moved = sum(size * count for size, count in gains)
+        keys, size = estimate_size(cluster)
+        old_shares, new_shares = shares(before, tokens), shares(after, tokens)
+        return PlanAnswer(
+            version=wanted.plan_version(str(cluster.state.epoch)),
+            epoch=cluster.state.epoch,
+            moves=sum(count for _, count in gains),
+            keys=round(keys * moved),
+            bytes=round(size * moved),
+            shares={
+                name: ShareChange(old_shares.get(name, 0.0), new_shares.get(name, 0.0))
+                for name in tokens
+            },
+        )
+
+    def cost(self, wanted: MembershipChange) -> DataLossEstimate:
+        """Estimate the data loss from force-removing the leaving nodes."""
+        cluster = LocalCluster(self._directory, self._caller)
+        ranges = list(replica_sets(cluster.config, _tokens_with(cluster, wanted)))
+        lost = sum(replicas <= set(wanted.leaving) for _, replicas in ranges)
+        w = cluster.config.quorum.w
+        return DataLossEstimate(
+            running=tuple(
+                name for name in node_processes(self._directory) if name in wanted.leaving
+            ),
+            partitions=lost,
+            of=len(ranges),
+            keys=None if lost else 0,
+            enough_for_writes=w if len(wanted.leaving) >= w else 0,
+        )
+
+    def begin(
+        self, wanted: MembershipChange, *, version: str | None = None, timeout_s: float
+    ) -> PlanAnswer:
+        """Record the change, and start the process that carries it out."""
+        with lock_cluster(self._directory, self._caller) as cluster:
+            state, config = cluster.state, cluster.config
+            if state.change is not None and state.change.error is None:
+                raise ContradictionError("a membership change is in progress", hint=_FOLLOW_HINT)
+            joining = [spec.name for spec in wanted.joining]
+            if taken := set(joining) & set(config.names):
+                raise NameTakenError(f"node {min(taken)!r} already exists")
+            plan = self.plan(wanted)
+            if version not in (None, plan.version):
+                raise ContradictionError(
+                    f"plan {version!r} does not match this change or the current topology",
+                    hint="run the command with --plan again",
+                )
+            require_running(cluster, *(name for name in config.names if name not in wanted.lost))
+            check_memory(len(joining))
+            tokens = _tokens_with(cluster, wanted)
+            for name in joining:
+                state.nodes[name] = NodeState(tokens=tuple(tokens[name]), join=JoinMode.BOOTSTRAP)
+            state.change = PendingChange(
+                joining=joining, leaving=list(wanted.leaving), lost=wanted.gives_up
+            )
+            specs = find_ports(self._directory, config.nodes + wanted.joining)
+            cluster.save()
+            self._directory.save(replace(config, nodes=specs))
+            self.resume()
+        return plan
+
+    def follow(
+        self, wanted: MembershipChange, begun: PlanAnswer, *, timeout_s: float
+    ) -> Iterator[ChangesDocument]:
+        """Yield the progress of a change until it is complete. Raises `KvctlError` if it fails."""
+        for _ in poll(timeout_s, every_s=0.5):
+            is_running = bool(with_role(self._directory, MEMBERSHIP))
+            change = self._directory.load_state().change
+            if change is None:
+                return
+            if change.error is not None:
+                raise KvctlError(
+                    f"the membership change failed: {change.error}",
+                    hint="run `kvctl status` to check the nodes, then try again",
+                )
+            if not is_running:
+                raise KvctlError(
+                    "the membership change was interrupted", hint="run `kvctl up` to continue it"
+                )
+            yield self.changes()
+        raise WaitTimeoutError(
+            f"the membership change is still in progress after {timeout_s:g}s", hint=_FOLLOW_HINT
+        )
+
+    def detach(self, wanted: MembershipChange) -> None:
+        """Do nothing, because every change runs in the background."""
+
+    def resume(self) -> None:
+        """Start the background process if a change is pending and the process is not running."""
+        change = self._directory.load_state().change
+        if change and change.error is None and not with_role(self._directory, MEMBERSHIP):
+            command = python_command(self._directory, MEMBERSHIP, "tasks", "membership")
+            spawn(command, self._directory.path / "tasks.log")
+
+    def cancel(self, *, timeout_s: float) -> None:
+        """Remove the nodes that have not finished bootstrapping."""
+        with lock_cluster(self._directory, self._caller) as cluster:
+            change = cluster.state.change
+            if change is None or change.error is not None:
+                raise ContradictionError("no membership change is in progress")
+            if not change.joining:
+                raise UnsupportedError(
+                    "Cassandra cannot cancel the removal of a node", hint=_FOLLOW_HINT
+                )
+            kill_processes(with_role(self._directory, MEMBERSHIP))
+            _abandon(cluster, "it was canceled")
+
+
+def _config_after(config: ClusterConfig, wanted: MembershipChange) -> ClusterConfig:
+    """Return the configuration that a change leads to. Raises `InvalidRequestError`."""
+    if wanted.capacities or any(spec.capacity != 1 for spec in wanted.joining):
+        raise UnsupportedError("the Cassandra engine does not support node capacities")
+    specs = tuple(spec for spec in config.nodes + wanted.joining if spec.name not in wanted.leaving)
+    for dc, factor in (config.replicas or {"": config.quorum.n}).items():
+        remaining = sum(spec.dc == dc for spec in specs)
+        if remaining < factor:
+            place = f" in data center {dc}" if dc else ""
+            raise InvalidRequestError(
+                f"only {pluralize(remaining, 'node')} would remain{place}, fewer than the "
+                f"replication factor ({factor})",
+                hint="add a node first, or use `kvctl node replace`",
+            )
+    return replace(config, nodes=specs)
+
+
+def _tokens_with(cluster: LocalCluster, wanted: MembershipChange) -> Tokens:
+    """Return the tokens of the current nodes and of the nodes that a change adds."""
+    tokens = {name: cluster.state.nodes[name].tokens for name in cluster.config.names}
+    config = replace(cluster.config, nodes=cluster.config.nodes + wanted.joining)
+    for spec in wanted.joining:
+        tokens[spec.name] = tokens_for_new_node(config, tokens, spec.dc)
+    return tokens
+
+
+# ------------------------------------------------------------------ the background process
+
+
+def carry_out(directory: CassandraDirectory, caller: Caller) -> None:
+    """Take the remaining steps of the recorded change, and record any failure.
+
+    The lock is not held while data streams, so other commands can inject faults meanwhile.
+    """
+    try:
+        while (change := directory.load_state().change) and change.error is None:
+            if change.joining:
+                _bootstrap(directory, caller, change.joining[0])
+            else:
+                _remove(directory, caller, change.leaving[0], lost=change.lost)
+    except StoreError as error:
+        with lock_cluster(directory, caller) as cluster:
+            _abandon(cluster, error.message)
+
+
+def _bootstrap(directory: CassandraDirectory, caller: Caller, name: str) -> None:
+    with launching() as launch:
+        with lock_cluster(directory, caller) as cluster:
+            ProxiedNetwork(cluster).connect_nodes()
+            process = node_processes(directory).get(name)
+            starting = {name: process} if process else nodes.launch_nodes(cluster, [name], launch)
+        wait_until_ready(cluster, starting, _STEP_TIMEOUT_S)
+    with lock_cluster(directory, caller) as cluster:
+        node = cluster.state.nodes[name]
+        node.join, node.stopped = JoinMode.MEMBER, False
+        _complete_step(cluster, name)
+
+
+def _remove(directory: CassandraDirectory, caller: Caller, name: str, *, lost: bool) -> None:
+    cluster = LocalCluster(directory, caller)
+    if lost:
+        with lock_cluster(directory, caller) as locked:
+            nodes.kill_nodes(locked, locked.state.change.leaving if locked.state.change else [])
+        _force_remove(cluster, name)
+    elif "DECOMMISSIONED" not in current_run(directory.log_path(name)):
+        # `_config_after` has checked the replication factor. Without --force, Cassandra would also
+        # check those of its own keyspaces, which exceed the size of a small cluster.
+        run_nodetool(cluster, name, "decommission", "--force")
+    with lock_cluster(directory, caller) as cluster:
+        _forget(cluster, name)
+        _complete_step(cluster, name)
+
+
+def _force_remove(cluster: LocalCluster, name: str) -> None:
+    """Remove a dead node with `nodetool removenode`, which streams from the other replicas."""
+    survivor = serving_nodes(cluster)[0]
+    for _ in poll(_STEP_TIMEOUT_S, every_s=0.5):
+        if not peer_verdicts(cluster, survivor)[name]:
+            break
+    address = f"{HOST}:{cluster.config.node(name).peer_port}"
+    for line in run_nodetool(cluster, survivor, "status"):
+        if address in (words := line.split()):
+            run_nodetool(cluster, survivor, "removenode", words[-2])  # the Host ID column
+
+
+def _complete_step(cluster: LocalCluster, name: str) -> None:
+    state = cluster.state
+    if change := state.change:
+        (change.joining if name in change.joining else change.leaving).remove(name)
+        state.change = change if change.joining or change.leaving else None
+    state.epoch += 1
+    cluster.save()
+
+
+def _abandon(cluster: LocalCluster, reason: str) -> None:
+    """End the change with an error, and remove the nodes that have not joined the ring."""
+    nodes.settle_joins(cluster)
+    for name in cluster.config.names:
+        if cluster.state.nodes[name].join is JoinMode.BOOTSTRAP:
+            _forget(cluster, name)
+    cluster.state.change = PendingChange(error=reason)
+    cluster.save()
+
+
+def _forget(cluster: LocalCluster, name: str) -> None:
+    """Kill a node that is not in the ring, and delete its configuration and data."""
+    nodes.kill_nodes(cluster, [name])
+    specs = tuple(spec for spec in cluster.config.nodes if spec.name != name)
+    cluster.config = cluster.directory.save(replace(cluster.config, nodes=specs))
+    del cluster.state.nodes[name]
+    ProxiedNetwork(cluster).connect_nodes()
+    if cluster.directory.node(name).exists():
+        shutil.rmtree(cluster.directory.node(name))

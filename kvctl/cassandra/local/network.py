@@ -1,0 +1,144 @@
+"""Starting a cluster's proxy, and injecting, listing and healing its network faults."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+from msgspec.structs import replace
+
+from kvctl.cassandra.local.node_log import last_lines
+from kvctl.cassandra.local.processes import PROXY, Launch, python_command, spawn, with_role
+from kvctl.cassandra.local.proxy import NetworkPlan, ProxyStatus
+from kvctl.cassandra.local.state import HOST, LocalCluster, read_document, write_document
+from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
+from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.monitoring.admin_connections import poll
+from kvctl.cluster.node_selectors import nodes_by_dc
+from kvctl.cluster.processes.discovery import ProcessIdentity, ProcessState, process_state
+from kvctl.cluster.processes.ports import check_port
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault
+
+_APPLY_TIMEOUT_S = 60.0
+
+
+class ProxiedNetwork:
+    """The network of one cluster. Changes hold the fault lock, and are active on return.
+
+    Faults are stored on disk, so they also apply to a proxy that starts later.
+    """
+
+    def __init__(self, cluster: LocalCluster) -> None:
+        self._cluster = cluster
+        self._directory = cluster.directory
+        self._log = cluster.directory.path / "proxy.log"
+
+    def connect_nodes(self, launch: Launch | None = None) -> None:
+        """Route the current nodes, and start the proxy if necessary. Raises `NodeStartError`."""
+        config = self._cluster.config
+        with self._edit() as plan:
+            plan.listen_host = self._cluster.state.listen_host
+            plan.ports = {spec.name: spec.peer_port for spec in config.nodes}
+            plan.faults = [self._with_new_nodes(plan, fault) for fault in plan.faults]
+        if not with_role(self._directory, PROXY):
+            for spec in config.nodes:
+                check_port(HOST, spec.peer_port, f"internode port of {spec.name}")
+            self._directory.proxy_status_path.unlink(missing_ok=True)
+            start = spawn if launch is None else launch.spawn
+            proxy = start(python_command(self._directory, PROXY, "proxy"), self._log)
+            self._wait_until_applied(proxy, plan.revision)
+
+    def inject(self, selector: LinkSelector, options: FaultOptions) -> Injected:
+        """Cut or delay the selected links. Raises `InvalidRequestError`."""
+        if options.loss or options.duplicate or options.messages or options.first:
+            raise UnsupportedError(
+                "the Cassandra engine does not support faults on individual messages"
+            )
+        config = self._cluster.config
+        effect = options._asdict()
+        for_s = effect.pop("for_s")
+        with self._edit() as plan:
+            if len(plan.faults) >= FAULTS_MAX:
+                raise InvalidRequestError(
+                    f"too many active faults: the limit is {FAULTS_MAX}",
+                    hint="run `kvctl heal` to remove them",
+                )
+            plan.faults_made += 1
+            fault = LinkFault(
+                id=f"f{plan.faults_made}",
+                kind=selector.kind,
+                links=selector.resolve(config.names, nodes_by_dc(config)),
+                expires_ms=None if for_s is None else round((time.time() + for_s) * 1000),
+                **effect,
+            )
+            fault.validate()
+            plan.faults.append(fault)
+            plan.selectors[fault.id] = selector
+        return Injected(fault, tuple(filter(fault.touches, config.names)), ())
+
+    def faults(self) -> tuple[LinkFault, ...]:
+        """Return the active faults, oldest first. Hits count TCP reads rather than messages."""
+        hits = self._status().hits
+        active = self._plan().active_faults()
+        return tuple(replace(fault, hits=hits.get(fault.id, 0)) for fault in active)
+
+    def heal(self, fault_id: str = "") -> Healed:
+        """Remove one fault, or all faults. Raises `InvalidRequestError` for an unknown ID."""
+        with self._edit() as plan:
+            active = self.faults()
+            if fault_id and fault_id not in plan.selectors:
+                ids = ", ".join(fault.id for fault in active)
+                raise InvalidRequestError(
+                    f"unknown fault {str(fault_id)!r}",
+                    hint=f"use the ID of an active fault: {ids}" if ids else "no faults are active",
+                )
+            healed = [key for key in plan.selectors if fault_id in ("", key)]
+            plan.faults = [fault for fault in plan.faults if fault.id not in healed]
+            for key in healed:
+                del plan.selectors[key]
+        return Healed([fault for fault in active if fault.id in healed], ())
+
+    def _with_new_nodes(self, plan: NetworkPlan, fault: LinkFault) -> LinkFault:
+        """Extend a fault to the nodes that its selector has come to match."""
+        config = self._cluster.config
+        names = {*config.names, *(name for link in fault.links for name in link)}
+        with suppress(InvalidRequestError):  # one side has no nodes left
+            links = plan.selectors[fault.id].resolve(sorted(names), nodes_by_dc(config))
+            return replace(fault, links=tuple(sorted({*fault.links, *links})))
+        return fault
+
+    def _plan(self) -> NetworkPlan:
+        return read_document(self._directory.network_path, NetworkPlan) or NetworkPlan()
+
+    def _status(self) -> ProxyStatus:
+        return read_document(self._directory.proxy_status_path, ProxyStatus) or ProxyStatus()
+
+    @contextmanager
+    def _edit(self) -> Iterator[NetworkPlan]:
+        """Yield the plan to modify, then save it and wait for a running proxy to apply it."""
+        with self._cluster.caller.lock(self._directory.faults_lock_path):
+            plan = self._plan()
+            plan.revision += 1
+            plan.faults = plan.active_faults()
+            yield plan
+            write_document(self._directory.network_path, plan)
+            for proxy in with_role(self._directory, PROXY):
+                self._wait_until_applied(proxy, plan.revision)
+
+    def _wait_until_applied(self, proxy: ProcessIdentity, revision: int) -> None:
+        for _ in poll(_APPLY_TIMEOUT_S, every_s=0.02):
+            if self._status().revision >= revision:
+                return
+            if process_state(proxy) is ProcessState.GONE:
+                raise NodeStartError(
+                    f"the network proxy exited: {''.join(last_lines(self._log, 1))}",
+                    hint=f"see {self._log}, then run `kvctl up` to start it again",
+                )
+        raise WaitTimeoutError(
+            f"the network proxy (process {proxy.pid}) is not responding",
+            hint="run `kvctl down`, then `kvctl up`",
+        )

@@ -1,0 +1,73 @@
+"""What a node's log says about the node.
+
+The log is the only source of a node's failure detector verdicts that needs neither JMX nor a JVM.
+"""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime
+from pathlib import Path
+
+from kvctl.cassandra.local.state import LocalCluster
+from kvctl.errors import HomeError
+from kvctl.text.escaping import escape_unprintable
+
+_START_MARK = "INFO  kvctl: starting the node\n"
+_VERDICT = re.compile(r"Gossiper: InetAddress \S*:(\d+) is now (UP|DOWN)")
+_PROBLEM = re.compile(r"\S+Z ERROR |Caused by: |Error|Exception|Terminating due to|Too small")
+_LINE_CHARS_MAX = 300
+
+
+def mark_start(path: Path) -> None:
+    """Append the line that separates a node's next run from its previous one."""
+    stamp = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    try:
+        with path.open("a") as log:
+            log.write(f"{stamp} {_START_MARK}")
+    except OSError as error:
+        raise HomeError(f"cannot write {path}: {error.strerror}") from error
+
+
+def current_run(path: Path) -> str:
+    """Return what has been logged since the process last started."""
+    try:
+        return path.read_text("utf-8", "replace").rpartition(_START_MARK)[2]
+    except FileNotFoundError:
+        return ""
+    except OSError as error:
+        raise HomeError(f"cannot read {path}: {error.strerror}") from error
+
+
+def last_lines(path: Path, count: int) -> list[str]:
+    """Return the last lines of the current run, without stack frames, safe for a terminal."""
+    return _printable(current_run(path).splitlines())[-count:]
+
+
+def failure_lines(path: Path, count: int = 4) -> list[str]:
+    """Return the last errors of the current run, or its last lines if it logged no errors."""
+    errors = [line for line in current_run(path).splitlines() if _PROBLEM.match(line)]
+    return _printable(errors)[-count:] or last_lines(path, count)
+
+
+def is_serving(cluster: LocalCluster, name: str) -> bool:
+    """Return True if the node has started to accept clients in its current run."""
+    return "Starting listening for CQL clients" in current_run(cluster.directory.log_path(name))
+
+
+def peer_verdicts(cluster: LocalCluster, observer: str) -> dict[str, bool]:
+    """Return whether a running node considers each of its peers up."""
+    latest = dict(_VERDICT.findall(current_run(cluster.directory.log_path(observer))))
+    return {
+        spec.name: latest.get(str(spec.peer_port)) == "UP"
+        for spec in cluster.config.nodes
+        if spec.name != observer
+    }
+
+
+def _printable(lines: list[str]) -> list[str]:
+    return [
+        escape_unprintable(line[:_LINE_CHARS_MAX])
+        for line in lines
+        if line.strip() and not line.startswith("\t")
+    ]

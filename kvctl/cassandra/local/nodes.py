@@ -1,0 +1,213 @@
+"""Starting, stopping, pausing and wiping nodes. The caller holds the cluster's lock.
+
+Each function takes node names, and returns those whose state it changed.
+"""
+
+from __future__ import annotations
+
+import secrets
+import shutil
+import signal
+import time
+from collections.abc import Iterable, Sequence
+
+from kvctl.cassandra.local.jvm import Jvm
+from kvctl.cassandra.local.keyspace import create_keyspace
+from kvctl.cassandra.local.network import ProxiedNetwork
+from kvctl.cassandra.local.node_config import prepare_node
+from kvctl.cassandra.local.node_log import is_serving, mark_start
+from kvctl.cassandra.local.processes import (
+    TIMER,
+    Launch,
+    java_tags,
+    launching,
+    node_processes,
+    python_command,
+    spawn,
+)
+from kvctl.cassandra.local.readiness import wait_until_ready
+from kvctl.cassandra.local.requirements import check_memory
+from kvctl.cassandra.local.state import HOST, JoinMode, LocalCluster
+from kvctl.cluster.processes.discovery import (
+    ProcessIdentity,
+    ProcessState,
+    kill_processes,
+    process_state,
+    running_nodes,
+    send_signal,
+    terminate_processes,
+    wait_for_state,
+)
+from kvctl.cluster.processes.ports import check_port
+from kvctl.cluster.state.registry import ScheduledAction
+from kvctl.errors import ContradictionError, HomeError
+
+Names = tuple[str, ...]
+_GRACE_FACTOR = 3
+"""A JVM flushes all of its tables on SIGTERM, so it gets a multiple of the usual grace period."""
+_SIGNAL_TIMEOUT_S = 10.0
+_DATA_FOLDERS = ("data", "commitlog", "hints", "saved_caches", "cdc_raw")
+
+
+def start_nodes(
+    cluster: LocalCluster, names: Sequence[str], *, timeout_s: float, wait: bool = True
+) -> Names:
+    """Start the nodes that have no process. If any fails to start, none of them keeps running.
+
+    `wait` is ignored until the keyspace exists, and for a wiped node, which needs its peers first.
+    Raises `ContradictionError` for a paused node, `NodeStartError` and `WaitTimeoutError`.
+    """
+    processes, state = node_processes(cluster.directory), cluster.state
+    for name in names:
+        if process_state(processes.get(name)) is ProcessState.PAUSED:
+            raise ContradictionError(f"{name} is paused", hint=f"run `kvctl resume {name}`")
+    missing = tuple(name for name in names if name not in processes)
+    check_memory(len(missing))
+    settle_joins(cluster)
+    members = [name for name in names if state.nodes[name].join is JoinMode.MEMBER]
+    streaming = [name for name in names if name not in members]
+    with launching() as launch:
+        ProxiedNetwork(cluster).connect_nodes(launch)
+        # Cassandra allows only one node at a time to stream its way into the ring.
+        for batch in filter(None, [members, *([name] for name in streaming)]):
+            processes |= launch_nodes(cluster, [name for name in batch if name in missing], launch)
+            if wait or streaming or not state.has_schema:
+                wait_until_ready(cluster, {name: processes[name] for name in batch}, timeout_s)
+                settle_joins(cluster)
+        if not state.has_schema and set(running_nodes(processes)) >= set(cluster.config.names):
+            create_keyspace(cluster)
+            state.has_schema = True
+        _record(cluster, missing, stopped=False)
+    return missing
+
+
+def launch_nodes(
+    cluster: LocalCluster, names: Sequence[str], launch: Launch
+) -> dict[str, ProcessIdentity]:
+    """Start the processes of nodes without waiting for them. Raises `NodeStartError`."""
+    if not names:
+        return {}
+    directory, jvm = cluster.directory, Jvm.locate(cluster.caller.notify)
+    for spec in map(cluster.config.node, names):
+        check_port(HOST, spec.client_port, f"CQL port of {spec.name}")
+        check_port(cluster.state.listen_host, spec.peer_port, f"internode port of {spec.name}")
+        check_port(HOST, spec.event_port, f"JMX port of {spec.name}")
+    processes = {}
+    for name in names:
+        command = prepare_node(cluster, name, jvm, *java_tags(directory, name))
+        mark_start(directory.log_path(name))
+        processes[name] = launch.spawn(command, directory.log_path(name))
+    return processes
+
+
+def settle_joins(cluster: LocalCluster) -> None:
+    """Record that the running nodes that have finished streaming are ordinary members."""
+    for name in node_processes(cluster.directory).keys() & cluster.state.nodes.keys():
+        if cluster.state.nodes[name].join is not JoinMode.MEMBER and is_serving(cluster, name):
+            cluster.state.nodes[name].join = JoinMode.MEMBER
+            cluster.save()
+
+
+def stop_nodes(cluster: LocalCluster, names: Sequence[str], grace_s: float) -> tuple[Names, Names]:
+    """Stop nodes gracefully. Return those that were running, and those that had to be killed."""
+    processes = _processes(cluster, names)
+    _record(cluster, names, stopped=True)
+    forced = terminate_processes(list(processes.values()), grace_s=grace_s * _GRACE_FACTOR)
+    return tuple(processes), tuple(name for name in processes if processes[name] in forced)
+
+
+def kill_nodes(cluster: LocalCluster, names: Sequence[str]) -> Names:
+    """Crash nodes with SIGKILL."""
+    processes = _processes(cluster, names)
+    _record(cluster, processes, stopped=False)
+    kill_processes(list(processes.values()))
+    return tuple(processes)
+
+
+def set_paused(cluster: LocalCluster, names: Sequence[str] | None, *, paused: bool) -> Names:
+    """Pause or resume the named nodes, or all running nodes if `names` is None.
+
+    Raises `ContradictionError` if a named node has no process.
+    """
+    processes = _processes(cluster, cluster.config.names if names is None else names)
+    for name in names or ():
+        if name not in processes:
+            raise ContradictionError(f"{name} is not running", hint=f"run `kvctl start {name}`")
+    target = ProcessState.PAUSED if paused else ProcessState.RUNNING
+    changed = {name: one for name, one in processes.items() if process_state(one) is not target}
+    for process in changed.values():
+        send_signal(process, signal.SIGSTOP if paused else signal.SIGCONT)
+    wait_for_state(changed.values(), target, timeout_s=_SIGNAL_TIMEOUT_S)
+    _record(cluster, changed, stopped=False)
+    return tuple(changed)
+
+
+def wipe_nodes(cluster: LocalCluster, names: Sequence[str], *, timeout_s: float) -> Names:
+    """Delete the data of nodes, and restart those that were not stopped.
+
+    A single wiped node streams its data back before it serves. Cassandra cannot do that for several
+    nodes, because they may hold all replicas of a range, so they come back empty.
+    """
+    state = cluster.state
+    restart = [name for name in names if not state.nodes[name].stopped]
+    kill_nodes(cluster, names)
+    wiped = {*names, *(name for name, node in state.nodes.items() if node.join is JoinMode.REPLACE)}
+    is_total = wiped >= set(cluster.config.names)
+    can_stream = len(wiped) == 1 and not is_total
+    for name in wiped:
+        state.nodes[name].join = JoinMode.REPLACE if can_stream else JoinMode.MEMBER
+    state.has_schema = state.has_schema and not is_total
+    cluster.save()
+    for name in names:
+        delete_data(cluster, name)
+    if not can_stream and not is_total:
+        cluster.caller.warn(
+            f"{', '.join(sorted(wiped))} will serve reads without any data until you run "
+            "`kvctl repair`"
+        )
+    start_nodes(cluster, restart, timeout_s=timeout_s)
+    return tuple(names)
+
+
+def delete_data(cluster: LocalCluster, name: str) -> None:
+    """Delete everything that a node has stored, but keep its log. Raises `HomeError`."""
+    for folder in _DATA_FOLDERS:
+        path = cluster.directory.node(name) / folder
+        try:
+            shutil.rmtree(path)
+        except FileNotFoundError:
+            continue
+        except OSError as error:
+            raise HomeError(f"cannot delete {path}: {error.strerror}") from error
+
+
+def schedule(cluster: LocalCluster, action: str, after_s: float) -> ScheduledAction:
+    """Start a timer for an action, which runs only if the caller records it in the state."""
+    scheduled = ScheduledAction(secrets.token_hex(8), action, round((time.time() + after_s) * 1000))
+    words = ("timer", scheduled.id, str(scheduled.due_ms))
+    command = python_command(cluster.directory, TIMER, "tasks", *words)
+    spawn(command, cluster.directory.path / "tasks.log")
+    return scheduled
+
+
+def undo_later(cluster: LocalCluster, names: Names, action: str, for_s: float | None) -> Names:
+    """Schedule `action` for the nodes unless `for_s` is None, and return the nodes."""
+    if for_s is not None and names:
+        scheduled = schedule(cluster, action, for_s)
+        for name in names:
+            cluster.state.nodes[name].scheduled = scheduled
+        cluster.save()
+    return names
+
+
+def _processes(cluster: LocalCluster, names: Sequence[str]) -> dict[str, ProcessIdentity]:
+    found = node_processes(cluster.directory)
+    return {name: found[name] for name in names if name in found}
+
+
+def _record(cluster: LocalCluster, names: Iterable[str], *, stopped: bool) -> None:
+    """Record whether the nodes should be running, and cancel their scheduled actions."""
+    for name in names:
+        node = cluster.state.nodes[name]
+        node.stopped, node.scheduled = stopped, None
+    cluster.save()

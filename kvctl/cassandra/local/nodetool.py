@@ -1,0 +1,96 @@
+"""Running nodetool against a node's JMX port."""
+
+from __future__ import annotations
+
+import subprocess
+import threading
+from collections.abc import Callable
+
+from kvctl.cassandra.local.jvm import FAST_START, Jvm
+from kvctl.cassandra.local.processes import NODETOOL, java_tags, node_processes
+from kvctl.cassandra.local.state import HOST, LocalCluster
+from kvctl.cluster.processes.discovery import ProcessState, process_state
+from kvctl.errors import ClusterUnreachableError, KvctlError, WaitTimeoutError
+from kvctl.paths import write_private_file
+from kvctl.text.escaping import escape_unprintable
+
+_NODETOOL_CLASS = "org.apache.cassandra.tools.NodeTool"
+_SILENT_LOGBACK = b'<configuration><root level="OFF"/></configuration>\n'
+
+
+def require_running(cluster: LocalCluster, *names: str) -> None:
+    """Raise `ClusterUnreachableError` if a node is paused or has no process."""
+    processes = node_processes(cluster.directory)
+    for name in names:
+        state = process_state(processes.get(cluster.config.node(name).name))
+        if state is ProcessState.PAUSED:
+            raise ClusterUnreachableError(f"{name} is paused", hint=f"run `kvctl resume {name}`")
+        if state is ProcessState.GONE:
+            raise ClusterUnreachableError(
+                f"{name} is not running", hint=f"run `kvctl start {name}` to start it"
+            )
+
+
+def nodetool_command(cluster: LocalCluster, name: str, *arguments: str) -> list[str]:
+    """Return the command line that runs nodetool on a running node.
+
+    Addresses are printed with their ports, because all nodes have the same IP address.
+    """
+    require_running(cluster, name)
+    directory = cluster.directory
+    logback = directory.path / "logback-nodetool.xml"
+    if not logback.exists():
+        write_private_file(logback, _SILENT_LOGBACK)
+    java = Jvm.locate(cluster.caller.notify).command(
+        *java_tags(directory, NODETOOL),
+        *FAST_START,
+        "-Xmx128m",
+        f"-Duser.home={directory.path}",  # for nodetool's history file
+        f"-Dlogback.configurationFile={logback}",
+        f"-Dcassandra.config={(directory.node(name) / 'cassandra.yaml').as_uri()}",
+    )
+    port = str(cluster.config.node(name).event_port)
+    return [*java, _NODETOOL_CLASS, "--host", HOST, "--port", port, "--print-port", *arguments]
+
+
+def run_nodetool(
+    cluster: LocalCluster,
+    name: str,
+    *arguments: str,
+    timeout_s: float | None = None,
+    on_line: Callable[[str], None] = lambda line: None,
+) -> list[str]:
+    """Run nodetool and return its output lines. Raises `KvctlError` or `WaitTimeoutError`."""
+    lines = []
+    with subprocess.Popen(
+        nodetool_command(cluster, name, *arguments),
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+    ) as process:
+        timer = threading.Timer(timeout_s or threading.TIMEOUT_MAX, process.kill)
+        timer.start()
+        try:
+            for line in process.stdout or ():
+                lines.append(line.rstrip())
+                on_line(lines[-1])
+            process.wait()
+        finally:
+            timer.cancel()
+            process.kill()
+    if process.returncode == 0:
+        return lines
+    action = f"`nodetool {arguments[0]}` on {name}"
+    if timeout_s and process.returncode < 0:
+        raise WaitTimeoutError(
+            f"timed out after {timeout_s:g}s waiting for {action}",
+            hint="the operation continues on the node; increase --timeout to wait for it",
+        )
+    errors = [line for line in lines if line.startswith(("error: ", "nodetool: "))]
+    reason = errors[0].partition(": ")[2] if errors else f"exit code {process.returncode}"
+    raise KvctlError(
+        f"{action} failed: {escape_unprintable(reason)}",
+        hint=f"run `kvctl logs {name}` for details",
+    )

@@ -1,0 +1,174 @@
+"""Starting and finding the processes of local Cassandra clusters.
+
+Every process has its cluster's directory and its role on its command line, so it can be found even
+if the command that started it was killed, or the directory was deleted. A node's role is its name.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+import psutil
+
+from kvctl.cluster.monitoring.admin_connections import poll
+from kvctl.cluster.processes.discovery import (
+    ProcessIdentity,
+    kill_processes,
+    process_arguments,
+    start_time_s,
+    track_child,
+)
+from kvctl.errors import NodeStartError
+from kvctl.paths import ClusterDirectory
+
+PROXY = "+proxy"
+NODETOOL = "+nodetool"
+MEMBERSHIP = "+membership"
+TIMER = "+timer"
+"""The roles of processes other than nodes. A node name cannot start with `+`."""
+_DIRECTORY, _ROLE = "kvctl.directory=", "kvctl.role="
+_WATCHDOG = """
+pids=
+while read -r line; do
+    [ "$line" = done ] && exit
+    pids="$pids $line"
+done
+[ -z "$pids" ] || kill -9 $pids
+"""
+_REGISTER = 'echo $$ >&0 && exec "$@" </dev/null'
+"""A wrapper that reports its pid to the watchdog on standard input, then becomes the command."""
+
+
+class ClusterProcess(NamedTuple):
+    """A process that belongs to a local Cassandra cluster."""
+
+    directory: Path
+    role: str
+    identity: ProcessIdentity
+
+    @property
+    def is_node(self) -> bool:
+        """Whether the process is a Cassandra server."""
+        return not self.role.startswith("+")
+
+
+def java_tags(directory: ClusterDirectory, role: str) -> list[str]:
+    """Return the JVM flags by which `find_processes` recognizes a process."""
+    return [f"-D{_DIRECTORY}{directory.path.resolve()}", f"-D{_ROLE}{role}"]
+
+
+def python_command(directory: ClusterDirectory, role: str, module: str, *words: str) -> list[str]:
+    """Return a tagged command that runs a module of this package on the cluster's directory."""
+    tags = [f"-X{tag.removeprefix('-D')}" for tag in java_tags(directory, role)]
+    return [
+        sys.executable,
+        *tags,
+        "-P",
+        "-m",
+        f"{__package__}.{module}",
+        str(directory.path),
+        *words,
+    ]
+
+
+def find_processes(directory: ClusterDirectory | None = None) -> list[ClusterProcess]:
+    """Return the processes of one cluster, or of all clusters on this host."""
+    wanted = directory and directory.path.resolve()
+    found = []
+    for process in psutil.process_iter():
+        with suppress(psutil.Error):  # the process has exited
+            tags = process_arguments(process)[1:3]
+            if (
+                len(tags) == 2
+                and tags[0].startswith(_DIRECTORY, 2)
+                and tags[1].startswith(_ROLE, 2)
+            ):
+                path, role = (tag.partition("=")[2] for tag in tags)
+                identity = ProcessIdentity(process.pid, start_time_s(process.pid), tags[0])
+                if wanted in (None, Path(path)):
+                    found.append(ClusterProcess(Path(path), role, identity))
+    return found
+
+
+def node_processes(directory: ClusterDirectory) -> dict[str, ProcessIdentity]:
+    """Return the process of each node that has one, including paused nodes."""
+    return {found.role: found.identity for found in find_processes(directory) if found.is_node}
+
+
+def with_role(directory: ClusterDirectory, role: str) -> list[ProcessIdentity]:
+    """Return the cluster's processes that have a role."""
+    return [found.identity for found in find_processes(directory) if found.role == role]
+
+
+def spawn(
+    command: Sequence[str], log: Path, *, watchdog: subprocess.Popen[bytes] | None = None
+) -> ProcessIdentity:
+    """Start a tagged command in its own session, in the directory of the log that it appends to."""
+    try:
+        with log.open("ab") as output:
+            child = subprocess.Popen(
+                command if watchdog is None else ["/bin/sh", "-c", _REGISTER, "sh", *command],
+                stdin=subprocess.DEVNULL if watchdog is None else watchdog.stdin,
+                stdout=output,
+                stderr=output,
+                cwd=log.parent,
+                start_new_session=True,
+            )
+    except OSError as error:
+        raise NodeStartError(f"cannot start {command[0]}: {error}") from error
+    track_child(child)
+    child.returncode = 0  # `reap` waits for it; this suppresses Popen's ResourceWarning
+    return ProcessIdentity(child.pid, start_time_s(child.pid), command[1])
+
+
+class Launch:
+    """A group of processes that survive only if their startup completes. See `launching`."""
+
+    def __init__(self, watchdog: subprocess.Popen[bytes]) -> None:
+        self._watchdog = watchdog
+        self.started: list[ProcessIdentity] = []
+
+    def spawn(self, command: Sequence[str], log: Path) -> ProcessIdentity:
+        """Start a process as part of this group."""
+        self.started.append(spawn(command, log, watchdog=self._watchdog))
+        return self.started[-1]
+
+
+@contextmanager
+def launching() -> Iterator[Launch]:
+    """Yield a `Launch` whose processes are killed unless the block finishes normally.
+
+    If this process is killed, a watchdog shell sees its pipe close and kills them instead.
+    """
+    watchdog = subprocess.Popen(
+        ["/bin/sh", "-c", _WATCHDOG],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.DEVNULL,
+        cwd="/",
+        start_new_session=True,
+    )
+    launch = Launch(watchdog)
+    try:
+        yield launch
+    except BaseException:
+        kill_processes(launch.started)
+        raise
+    finally:
+        # A wrapper that has not reported its pid yet would fail if the pipe had no reader.
+        _wait_for_wrappers(launch.started)
+        watchdog.communicate(b"done\n")
+
+
+def _wait_for_wrappers(processes: Sequence[ProcessIdentity]) -> None:
+    for identity in processes:
+        with suppress(psutil.Error):  # the process has exited
+            process = psutil.Process(identity.pid)
+            for _ in poll(5.0, every_s=0.01):
+                if _REGISTER not in process_arguments(process):
+                    break

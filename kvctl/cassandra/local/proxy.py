@@ -1,0 +1,199 @@
+"""The process that carries a cluster's internode traffic and applies its network faults.
+
+It polls `network.json` for routes and faults, and reports the revision that it has applied in
+`proxy.json`. It exits when `network.json` is deleted.
+
+A connection starts with a handshake that names the sender: 4 bytes of magic, 4 bytes of flags, a
+length byte, and an address that ends in a 2-byte port. A messaging connection carries messages in
+one direction, so only that link's faults apply to it. A streaming connection carries both.
+
+A cut link discards bytes without closing the connection, as a real network would. The stream is
+then unusable, so the proxy closes the connection when the link heals, and the sender reconnects.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+import sys
+import time
+from collections import Counter
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from kvctl.cassandra.local.state import HOST, CassandraDirectory, read_document, write_document
+from kvctl.cluster.faults.links import LinkSelector
+from kvctl_node.protocol.link_fault import Link, LinkFault
+
+MAGIC = bytes.fromhex("ca552dfa")
+STREAMING_FLAG = 1 << 3
+_POLL_INTERVAL_S = 0.1
+_CHUNK_BYTES = 1 << 16
+_QUEUED_CHUNKS_MAX = 1024
+"""The number of delayed chunks per connection at which the proxy stops reading."""
+
+
+class NetworkPlan(msgspec.Struct, kw_only=True):
+    """The contents of `network.json`."""
+
+    revision: int = 0
+    listen_host: str = ""
+    """The address on which the nodes listen."""
+    ports: dict[str, int] = {}
+    """Each node's internode port."""
+    faults: list[LinkFault] = []
+    selectors: dict[str, LinkSelector] = {}
+    """Each fault's links as the user specified them, so that they also match future nodes."""
+    faults_made: int = 0
+
+    def active_faults(self) -> list[LinkFault]:
+        """Return the faults that have not expired."""
+        now_ms = time.time_ns() // 1_000_000
+        return [
+            fault for fault in self.faults if fault.expires_ms is None or fault.expires_ms > now_ms
+        ]
+
+
+class ProxyStatus(msgspec.Struct, kw_only=True):
+    """The contents of `proxy.json`."""
+
+    revision: int = 0
+    hits: dict[str, int] = {}
+    """The number of chunks that each fault has dropped or delayed."""
+
+
+class Proxy:
+    """Forwards each node's internode port, subject to the faults of the current plan."""
+
+    def __init__(self, hits: dict[str, int]) -> None:
+        self.hits = Counter(hits)
+        self._plan = NetworkPlan()
+        self._faults: dict[Link, list[LinkFault]] = {}
+        self._servers: dict[int, asyncio.Server] = {}
+        self._broken: dict[asyncio.StreamWriter, Link] = {}
+        """The connections that have lost bytes, and the link whose cut caused the loss."""
+
+    async def apply(self, plan: NetworkPlan) -> None:
+        """Listen on the plan's ports and apply its unexpired faults. Raises `OSError`."""
+        self._plan, self._faults = plan, {}
+        for fault in plan.active_faults():
+            for link in fault.links:
+                self._faults.setdefault(link, []).append(fault)
+        for writer, link in list(self._broken.items()):
+            if not self._is_cut(link):
+                writer.transport.abort()
+        for port in self._servers.keys() - plan.ports.values():
+            self._servers.pop(port).close()
+        for name, port in plan.ports.items():
+            if port not in self._servers:
+                serve = partial(self._serve, name, port)
+                self._servers[port] = await asyncio.start_server(serve, HOST, port)
+
+    def _is_cut(self, link: Link) -> bool:
+        return any(fault.cuts for fault in self._faults.get(link, ()))
+
+    def _delay_s(self, link: Link | None) -> float | None:
+        """Count a chunk against a link's faults, and return its delay, or None to drop it."""
+        faults = self._faults.get(link, []) if link else []
+        cuts = [fault for fault in faults if fault.cuts]
+        self.hits.update(fault.id for fault in cuts or faults)
+        if cuts:
+            return None
+        delays_ms = (fault.delay_ms + random.uniform(-1, 1) * fault.jitter_ms for fault in faults)
+        return sum(delays_ms) / 1000
+
+    async def _serve(
+        self, receiver: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        """Carry one connection until either end closes it."""
+        upstream = None
+        relays: list[asyncio.Task[None]] = []
+        try:
+            head = await reader.readexactly(9)
+            if not head.startswith(MAGIC):
+                return
+            handshake = head + await reader.readexactly(head[8])
+            senders = {number: name for name, number in self._plan.ports.items()}
+            sender = senders.get(int.from_bytes(handshake[-2:]))
+            if sender is None:  # a node that has been removed, or one of another cluster
+                return
+            link = (sender, receiver)
+            if self._is_cut(link):
+                await self._discard(reader, link, writer)
+                return
+            replies, upstream = await asyncio.open_connection(self._plan.listen_host, port)
+            upstream.write(handshake)
+            reverse = (receiver, sender) if int.from_bytes(head[4:8]) & STREAMING_FLAG else None
+            relays.append(asyncio.create_task(self._relay(reader, upstream, link)))
+            relays.append(asyncio.create_task(self._relay(replies, writer, reverse)))
+            await asyncio.wait(relays, return_when=asyncio.FIRST_COMPLETED)
+        except (OSError, asyncio.IncompleteReadError):
+            return  # a node is down, which its peer learns from the closed connection
+        finally:
+            for relay in relays:
+                relay.cancel()
+            writer.close()
+            if upstream is not None:
+                upstream.close()
+
+    async def _discard(
+        self, reader: asyncio.StreamReader, link: Link, writer: asyncio.StreamWriter
+    ) -> None:
+        """Drop the rest of a stream. `writer`'s connection is closed when the link heals."""
+        self._broken[writer] = link
+        try:
+            while await reader.read(_CHUNK_BYTES):
+                self._delay_s(link)
+        finally:
+            del self._broken[writer]
+
+    async def _relay(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, link: Link | None
+    ) -> None:
+        """Copy one direction of a connection. Delays overlap, and never reorder bytes."""
+        queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(_QUEUED_CHUNKS_MAX)
+
+        async def deliver() -> None:
+            while True:
+                due_s, data = await queue.get()
+                if (wait_s := due_s - time.monotonic()) > 0:
+                    await asyncio.sleep(wait_s)
+                if not writer.is_closing():
+                    writer.write(data)
+                    with suppress(OSError):  # the opposite relay ends the connection
+                        await writer.drain()
+                queue.task_done()
+
+        delivery = asyncio.create_task(deliver())
+        try:
+            with suppress(OSError):  # a reset ends the stream, as a close does
+                while chunk := await reader.read(_CHUNK_BYTES):
+                    delay_s = self._delay_s(link)
+                    if delay_s is None:
+                        assert link is not None
+                        await self._discard(reader, link, writer)
+                        break
+                    await queue.put((time.monotonic() + delay_s, chunk))
+            await queue.join()
+        finally:
+            delivery.cancel()
+
+
+async def run_proxy(directory: CassandraDirectory) -> None:
+    """Follow `network.json` until it is deleted."""
+    reported = read_document(directory.proxy_status_path, ProxyStatus) or ProxyStatus()
+    proxy = Proxy(reported.hits)
+    while plan := read_document(directory.network_path, NetworkPlan):
+        await proxy.apply(plan)
+        status = ProxyStatus(revision=plan.revision, hits=dict(proxy.hits))
+        if status != reported:
+            await asyncio.to_thread(write_document, directory.proxy_status_path, status)
+            reported = status
+        await asyncio.sleep(_POLL_INTERVAL_S)
+
+
+if __name__ == "__main__":
+    asyncio.run(run_proxy(CassandraDirectory(Path(sys.argv[1]))))

@@ -1,0 +1,92 @@
+"""Waiting for nodes to start, and explaining why one did not."""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Collection, Mapping
+
+from kvctl.cassandra.local.network import ProxiedNetwork
+from kvctl.cassandra.local.node_log import current_run, failure_lines, is_serving, peer_verdicts
+from kvctl.cassandra.local.processes import node_processes
+from kvctl.cassandra.local.state import HOST, LocalCluster
+from kvctl.cluster.processes.discovery import (
+    ProcessIdentity,
+    ProcessState,
+    process_state,
+    running_nodes,
+)
+from kvctl.errors import NodeStartError, WaitTimeoutError
+
+_POLL_INTERVAL_S = 0.25
+_EXTENSIONS_MAX = 10
+"""How many times longer than the timeout a startup may take while it keeps making progress."""
+_STREAMING_FAILED = "Not starting client transports"
+
+
+def wait_until_ready(
+    cluster: LocalCluster, starting: Mapping[str, ProcessIdentity], timeout_s: float
+) -> None:
+    """Wait until nodes accept clients, and they and their running peers see each other as up.
+
+    Startup time depends heavily on the host's load, so the timeout restarts whenever a node logs
+    something. Raises `NodeStartError` as soon as a node exits, and `WaitTimeoutError`.
+    """
+    started_s = progress_s = time.monotonic()
+    logged = 0
+    while True:
+        logs = {name: current_run(cluster.directory.log_path(name)) for name in starting}
+        for name, process in starting.items():
+            if process_state(process) is ProcessState.GONE:
+                raise startup_error(cluster, name, "exited during startup")
+            if _STREAMING_FAILED in logs[name]:
+                raise startup_error(cluster, name, "could not stream its data")
+        obstacle = unready_reason(cluster, starting)
+        if obstacle is None:
+            return
+        now_s = time.monotonic()
+        if (size := sum(map(len, logs.values()))) != logged:
+            logged, progress_s = size, now_s
+        if now_s - progress_s >= timeout_s or now_s - started_s >= timeout_s * _EXTENSIONS_MAX:
+            raise WaitTimeoutError(
+                f"timed out after {now_s - started_s:.0f}s waiting for the nodes: {obstacle}",
+                hint="run `kvctl logs` to find the cause, or increase --timeout",
+            )
+        time.sleep(_POLL_INTERVAL_S)
+
+
+def unready_reason(cluster: LocalCluster, names: Collection[str]) -> str | None:
+    """Return why the nodes are not ready, or None. Links that a fault cuts are ignored."""
+    for name in names:
+        if not (is_serving(cluster, name) and _accepts(cluster.config.node(name).client_port)):
+            return f"{name} is not accepting clients"
+    running = set(running_nodes(node_processes(cluster.directory))) & set(cluster.config.names)
+    serving = sorted(name for name in running if is_serving(cluster, name))
+    cut = {link for fault in ProxiedNetwork(cluster).faults() if fault.cuts for link in fault.links}
+    for observer in serving:
+        for peer, is_up in peer_verdicts(cluster, observer).items():
+            is_relevant = peer in serving and (observer in names or peer in names)
+            if is_relevant and not is_up and cut.isdisjoint({(observer, peer), (peer, observer)}):
+                return f"{observer} does not see {peer} as up"
+    return None
+
+
+def startup_error(cluster: LocalCluster, name: str, problem: str) -> NodeStartError:
+    """Return an error that quotes the relevant lines of a node's log."""
+    path = cluster.directory.log_path(name)
+    lines = failure_lines(path)
+    quoted = "".join(f"\n  {line}" for line in lines)
+    hint = f"run `kvctl logs {name}` to see the full log"
+    if not lines:
+        hint = "check whether the system killed it for lack of memory"
+    elif "OutOfMemoryError" in quoted or "heap" in quoted:
+        hint = "set KVCTL_CASSANDRA_HEAP_MB to a larger heap size, such as 512"
+    return NodeStartError(f"{name} {problem}{':' if lines else ''}{quoted}", hint=hint)
+
+
+def _accepts(port: int) -> bool:
+    try:
+        socket.create_connection((HOST, port), timeout=1.0).close()
+    except OSError:
+        return False
+    return True

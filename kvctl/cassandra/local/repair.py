@@ -1,0 +1,148 @@
+"""Anti-entropy repair and Merkle tree comparison, through `nodetool repair`.
+
+nodetool reports only overall progress. The differences between each pair of replicas come from the
+log of the node that coordinates the repair. Cassandra compares token ranges and never counts keys.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Sequence
+from itertools import combinations
+
+from kvctl.cassandra.local.keyspace import user_keyspaces
+from kvctl.cassandra.local.node_log import current_run
+from kvctl.cassandra.local.nodetool import require_running, run_nodetool
+from kvctl.cassandra.local.state import HOST, LocalCluster
+from kvctl.cassandra.local.tokens import replica_sets
+from kvctl.cluster.node_selectors import DC_PREFIX, select_nodes
+from kvctl.cluster.repair_sessions import Rows
+from kvctl.errors import KvctlError, WaitTimeoutError
+from kvctl_node.errors import InvalidRequestError
+from kvctl_node.protocol.admin_messages import ComparisonRow
+
+Pair = tuple[str, str]
+_OUT_OF_SYNC = re.compile(r"Endpoints \S*:(\d+) and \S*:(\d+) have (\d+) range\(s\) out of sync")
+_PROGRESS = re.compile(r"\(progress: (\d+%)\)")
+
+
+class RangeComparison(ComparisonRow, frozen=True, kw_only=True):
+    """A `ComparisonRow` in which the counts that Cassandra does not report are None."""
+
+    keys_differing: int | None = None  # type: ignore[assignment]
+    keys_repaired: int | None = None  # type: ignore[assignment]
+    bytes: int | None = None  # type: ignore[assignment]
+    full_copy_bytes: int | None = None  # type: ignore[assignment]
+
+
+def compare_nodes(
+    cluster: LocalCluster, one: str, other: str, *, timeout_s: float
+) -> ComparisonRow | None:
+    """Compare two nodes with a preview repair. Return None if they share no ranges."""
+    if one == other:
+        raise InvalidRequestError(f"cannot compare {one} with itself", hint="name two nodes")
+    require_running(cluster, one, other)
+    shared = _shared_ranges(cluster)[_pair(one, other)]
+    if not shared:
+        return None
+    hosts = ",".join(f"{HOST}:{cluster.config.node(name).peer_port}" for name in (one, other))
+    differing: Counter[Pair] = Counter()
+    for keyspace in user_keyspaces(cluster):
+        options = ("--preview", "--ignore-unreplicated-keyspaces", "--in-hosts", hosts, keyspace)
+        differing += _run_repair(cluster, one, options, timeout_s)
+    count = differing.total()
+    state = "different" if count else "equal"
+    return RangeComparison(
+        a=one, b=other, trigger="command", partitions=shared, leaves_differing=count, state=state
+    )
+
+
+def repair_nodes(
+    cluster: LocalCluster,
+    selectors: Sequence[str],
+    *,
+    dc: str,
+    timeout_s: float | None,
+    on_progress: Callable[[Rows], None],
+) -> tuple[ComparisonRow, ...]:
+    """Run a full repair of every user keyspace on the selected nodes, one node at a time."""
+    if dc and selectors:
+        raise InvalidRequestError("--dc cannot be used together with node names")
+    names = select_nodes(cluster.config, [f"{DC_PREFIX}{dc}"] if dc else selectors)
+    shared = {pair: count for pair, count in _shared_ranges(cluster).items() if {*pair} & {*names}}
+    require_running(cluster, *sorted({name for pair in shared for name in pair}))
+    # When all nodes take part, their primary ranges cover the ring exactly once.
+    scope = ["--partitioner-range"] if len(names) == len(cluster.config.names) else []
+    differing: Counter[Pair] = Counter()
+
+    def report(state: str | None, level: str, reason: str = "") -> tuple[ComparisonRow, ...]:
+        rows = tuple(
+            RangeComparison(
+                a=a,
+                b=b,
+                trigger="command",
+                partitions=count,
+                level=level,
+                leaves_differing=differing[a, b],
+                state=state or ("repaired" if differing[a, b] else "equal"),
+                finished=state != "repairing",
+                reason=reason,
+            )
+            for (a, b), count in sorted(shared.items())
+        )
+        on_progress({(row.a, row.b): row for row in rows})
+        return rows
+
+    steps = [(name, keyspace) for keyspace in user_keyspaces(cluster) for name in names if shared]
+    for done, (name, keyspace) in enumerate(steps):
+
+        def show(percent: int, done: int = done) -> None:
+            report("repairing", f"{(100 * done + percent) // len(steps)}%")
+
+        show(0)
+        try:
+            options = (*scope, "--ignore-unreplicated-keyspaces", keyspace)
+            differing.update(_run_repair(cluster, name, options, timeout_s, show))
+        except WaitTimeoutError:
+            raise
+        except KvctlError as error:
+            return report("interrupted", "", error.message)
+    return report(None, "done")
+
+
+def _run_repair(
+    cluster: LocalCluster,
+    name: str,
+    options: Sequence[str],
+    timeout_s: float | None,
+    on_percent: Callable[[int], None] = lambda percent: None,
+) -> Counter[Pair]:
+    """Run a full repair on a node, and return the number of differing leaves for each pair."""
+
+    def on_line(line: str) -> None:
+        if match := _PROGRESS.search(line):
+            on_percent(min(int(match[1].rstrip("%")), 100))
+
+    log = cluster.directory.log_path(name)
+    offset = len(current_run(log))
+    run_nodetool(cluster, name, "repair", "--full", *options, timeout_s=timeout_s, on_line=on_line)
+    names = {str(spec.peer_port): spec.name for spec in cluster.config.nodes}
+    differing: Counter[Pair] = Counter()
+    for one, other, count in _OUT_OF_SYNC.findall(current_run(log)[offset:]):
+        differing[_pair(names[one], names[other])] += int(count)
+    return differing
+
+
+def _shared_ranges(cluster: LocalCluster) -> Counter[Pair]:
+    """Return the number of token ranges that each pair of nodes replicates."""
+    tokens = {name: node.tokens for name, node in cluster.state.nodes.items()}
+    return Counter(
+        pair
+        for _, replicas in replica_sets(cluster.config, tokens)
+        for pair in combinations(sorted(replicas), 2)
+    )
+
+
+def _pair(one: str, other: str) -> Pair:
+    return min(one, other), max(one, other)

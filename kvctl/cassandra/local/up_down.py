@@ -1,0 +1,203 @@
+"""`kvctl up` and `kvctl down` for a local Cassandra cluster."""
+
+from __future__ import annotations
+
+import os
+import time
+import uuid
+from dataclasses import replace
+
+import msgspec
+
+from kvctl.cassandra.local import nodes
+from kvctl.cassandra.local.jvm import Jvm
+from kvctl.cassandra.local.network import ProxiedNetwork
+from kvctl.cassandra.local.processes import MEMBERSHIP, find_processes, node_processes, with_role
+from kvctl.cassandra.local.requirements import check_driver, check_memory
+from kvctl.cassandra.local.state import (
+    ENGINE,
+    CassandraDirectory,
+    JoinMode,
+    LocalCluster,
+    LocalState,
+    NodeState,
+    write_document,
+)
+from kvctl.cassandra.local.tokens import initial_tokens
+from kvctl.cluster.config.up_options import UpOptions, check_contradictions, new_config
+from kvctl.cluster.lifecycle.scheduled_actions import DOWN
+from kvctl.cluster.monitoring.models import UpReport
+from kvctl.cluster.processes.discovery import kill_processes
+from kvctl.cluster.processes.ports import check_ports, is_free
+from kvctl.cluster.state.create import find_ports
+from kvctl.cluster.state.lock import Caller
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.errors import HomeError, NewerFormatError, NodeStartError
+from kvctl.paths import make_private_directory, write_private_file
+from kvctl.schemas.cluster import DownDocument
+from kvctl.text.plural import pluralize
+from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import ConfigError
+
+DEFAULT_NODES = 3
+_LISTEN_HOSTS = ("::1", "127.0.0.2")
+"""Loopback addresses that need no alias: the first on any host with IPv6, the second on Linux."""
+
+
+def bring_up(
+    directory: CassandraDirectory,
+    options: UpOptions,
+    caller: Caller,
+    *,
+    timeout_s: float,
+    wait: bool = True,
+) -> UpReport:
+    """Create the cluster if necessary, and start or resume its nodes. This is idempotent."""
+    _reject_unsupported(options)
+    check_driver()
+    announcements: tuple[str, ...] = ()
+    config = None
+    if not directory.exists():  # run every check before anything is written
+        config, announcements = _new_config(directory.name, options)
+        check_memory(len(config.nodes))
+        Jvm.locate(caller.notify)
+        directory.reject_foreign()
+        for path in (directory.home, directory.path.parent, directory.path):
+            make_private_directory(path)
+    started_s = time.monotonic()
+    with caller.lock(directory.lock_path):
+        is_new = config is not None and not directory.exists()
+        if config is not None and is_new:
+            _create(directory, config, ephemeral=bool(options.ephemeral))
+        cluster = LocalCluster(directory, caller)
+        check_contradictions(cluster.config, options, ephemeral=cluster.state.ephemeral)
+        started = _start_members(cluster, timeout_s, wait=wait)
+        if options.ttl_s is not None:
+            cluster.state.expiry = nodes.schedule(cluster, DOWN, options.ttl_s)
+            cluster.save()
+    faults, expiry = ProxiedNetwork(cluster).faults(), cluster.state.expiry
+    return UpReport(
+        cluster=directory.name,
+        created=is_new,
+        started=started,
+        announcements=announcements,
+        faults=tuple(fault.id for fault in faults),
+        in_force=faults,
+        nodes=cluster.config.names,
+        quorum=cluster.config.quorum,
+        config=cluster.config,
+        seconds=round(time.monotonic() - started_s, 3),
+        ends_in_s=None if expiry is None else expiry.due_ms / 1000 - time.time(),
+    )
+
+
+def _start_members(cluster: LocalCluster, timeout_s: float, *, wait: bool) -> tuple[str, ...]:
+    """Start or resume all nodes except those that a membership change is responsible for."""
+    state = cluster.state
+    lost = state.change.leaving if state.change and state.change.lost else []
+    names = [
+        name
+        for name in cluster.config.names
+        if state.nodes[name].join is not JoinMode.BOOTSTRAP and name not in lost
+    ]
+    resumed = nodes.set_paused(cluster, None, paused=False)
+    if missing := set(names) - node_processes(cluster.directory).keys():
+        cluster.caller.notify(f"starting {pluralize(len(missing), 'Cassandra node')}")
+    started = nodes.start_nodes(cluster, names, timeout_s=timeout_s, wait=wait)
+    return tuple(name for name in names if name in started or name in resumed)
+
+
+def _reject_unsupported(options: UpOptions) -> None:
+    given = {
+        "--mode sloppy": options.mode == "sloppy",
+        "--durability os": options.durability == "os",
+        "--partitions": options.partitions is not None,
+        "--capacity": bool(options.capacity),
+        "--config": options.config is not None,
+    }
+    for option, is_given in given.items():
+        if is_given:
+            raise UnsupportedError(
+                f"the Cassandra engine does not support {option}", hint=f"omit {option}"
+            )
+
+
+def _new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str, ...]]:
+    count = DEFAULT_NODES if options.nodes is None and not options.dc else options.nodes
+    options = replace(
+        options,
+        nodes=count,
+        mode=options.mode or "strict",
+        durability=options.durability or "fsync",
+    )
+    config, announcements = new_config(name, options)
+    if options.base_port is not None:
+        check_ports(config.nodes)
+    return config, announcements
+
+
+def _create(directory: CassandraDirectory, config: ClusterConfig, *, ephemeral: bool) -> None:
+    """Write a new cluster's files. The cluster exists once the last one, `cluster.json`, does."""
+    if any(directory.path.glob("nodes/*/*")):
+        raise HomeError(
+            f"{directory.path} contains node data, but cluster.json is missing",
+            hint="restore cluster.json, or run `kvctl down --purge` to delete the data",
+        )
+    # Processes of a deleted cluster with this name would be mistaken for the new cluster's.
+    kill_processes([found.identity for found in find_processes(directory)])
+    listen_host = _listen_host()
+    config = msgspec.structs.replace(
+        config, cluster_id=uuid.uuid4().hex, nodes=find_ports(directory, config.nodes)
+    )
+    states = {name: NodeState(tokens=own) for name, own in initial_tokens(config.nodes).items()}
+    write_private_file(directory.engine_path, f"{ENGINE}\n".encode())
+    directory.write_format()
+    state = LocalState(listen_host=listen_host, nodes=states, ephemeral=ephemeral)
+    write_document(directory.state_path, state)
+    directory.save(config)
+
+
+def _listen_host() -> str:
+    for host in _LISTEN_HOSTS:
+        try:
+            if is_free(host, 0):
+                return host
+        except OSError:
+            continue  # the kernel has no IPv6 support
+    raise NodeStartError(
+        f"the nodes need a second loopback address, but neither {' nor '.join(_LISTEN_HOSTS)} "
+        "is available",
+        hint="enable IPv6 on the loopback interface",
+    )
+
+
+def take_down(
+    directory: CassandraDirectory, caller: Caller, *, purge: bool, grace_s: float
+) -> DownDocument:
+    """Stop all of the cluster's processes, even if its files are corrupt."""
+    stopped: tuple[str, ...] = ()
+    killed: tuple[str, ...] = ()
+    directory.check_format()
+    kill_processes(with_role(directory, MEMBERSHIP))  # it may hold the lock; `up` restarts it
+    with caller.lock(directory.lock_path):
+        cluster = _load_if_usable(directory, caller)
+        purge = purge or (cluster is not None and cluster.state.ephemeral)
+        if cluster is not None and not purge:
+            cluster.state.expiry = None
+            stopped, killed = nodes.stop_nodes(cluster, cluster.config.names, grace_s)
+        # This process is one of the cluster's if it is the timer of `--ttl`.
+        rest = [found for found in find_processes(directory) if found.identity.pid != os.getpid()]
+        kill_processes([found.identity for found in rest])
+        if purge:
+            directory.remove()
+    others = sorted(found.role for found in rest if found.is_node)
+    return DownDocument(directory.name, [*stopped, *others], list(killed), purge)
+
+
+def _load_if_usable(directory: CassandraDirectory, caller: Caller) -> LocalCluster | None:
+    try:
+        return LocalCluster(directory, caller) if directory.exists() else None
+    except NewerFormatError:
+        raise
+    except (ConfigError, HomeError):
+        return None
