@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -25,6 +24,7 @@ _DOCUMENTS: Final = (
 )
 _REFERENCE: Final = "#/components/schemas/{name}"
 _TEXT: Final = {"type": "string"}
+_OPAQUE: Final = {**_TEXT, "minLength": 1}
 _RAW_VALUE: Final = {VALUE_TYPE: {"schema": {"type": "string", "format": "binary"}}}
 _WITH_CONTEXT: Final = {
     "headers": {
@@ -76,7 +76,7 @@ def describe_api(config: ClusterConfig, *, requires_token: bool) -> Json:
         "paths": {"/kv/{key}": _key_operations(config), "/kv": {"get": listing}}
         | {"/health": {"get": health}},
         "components": {
-            "schemas": _schemas(),
+            "schemas": _SCHEMAS,
             "securitySchemes": {"token": {"type": "http", "scheme": "bearer"}},
         },
     }
@@ -95,7 +95,7 @@ def _key_operations(config: ClusterConfig) -> Json:
         "in": "header",
         "description": "Causal context from an earlier response for this key. The write replaces "
         "only the versions that it covers. By default, the write replaces all current versions.",
-        "schema": _TEXT,
+        "schema": _OPAQUE,
     }
     written = {
         "200": _json("A write quorum stored the write.", PutDocument) | _WITH_CONTEXT,
@@ -154,7 +154,7 @@ def _query(config: ClusterConfig, names: Sequence[str]) -> list[Json]:
         ),
         "prefix": ("List only the keys that start with this text.", _TEXT),
         "limit": ("Maximum number of keys in the page.", {"type": "integer", **page_size}),
-        "cursor": ("The `next` field of the previous page.", _TEXT),
+        "cursor": ("The `next` field of the previous page.", _OPAQUE),
     }
     return [
         {"name": name, "in": "query", "description": description, "schema": schema}
@@ -172,12 +172,27 @@ def _errors(*statuses: int) -> Json:
     return {str(status): _json(_ERRORS[status], ErrorDocument) for status in statuses}
 
 
-@functools.cache
-def _schemas() -> Json:
+def _flatten_tuples(schema: Any) -> None:
+    """Describe tuples as fixed-length arrays, because some tools mishandle `prefixItems`."""
+    if isinstance(schema, dict):
+        if "prefixItems" in schema:
+            schema["items"] = {"anyOf": schema.pop("prefixItems")}
+        schema = list(schema.values())
+    if isinstance(schema, list):
+        for child in schema:
+            _flatten_tuples(child)
+
+
+def _build_schemas() -> Json:
     _, schemas = msgspec.json.schema_components(_DOCUMENTS, ref_template=_REFERENCE)
     for document in _DOCUMENTS:
         for field in documented_fields(document):
             if field.description:
                 properties = schemas[document.__name__]["properties"]
                 properties[field.name]["description"] = field.description
+    _flatten_tuples(schemas)
     return schemas
+
+
+_SCHEMAS: Final = _build_schemas()
+"""Built on import, because it reads source files that an upgrade can replace at any time."""

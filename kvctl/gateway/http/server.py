@@ -106,11 +106,12 @@ class _Connection(web.RequestHandler):
             auto_decompress=False,
             access_log=None,  # type: ignore[arg-type]
         )
-        self._is_over_limit = lambda: len(manager.connections) > connections_max
+        self._web_server = manager
+        self._connections_max = connections_max
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        if self._is_over_limit():
+        if len(self._web_server.connections) > self._connections_max:
             transport.close()
 
     def handle_error(

@@ -30,7 +30,7 @@ from typing import NamedTuple
 
 from kvctl.api import Cluster
 from kvctl.cluster.home import Home
-from tests.cluster.examples.masking import agrees
+from tests.cluster.examples.masking import output_matches
 from tests.dashboard.end_to_end.terminal import Terminal
 from tests.ports import free_ports
 
@@ -41,17 +41,17 @@ COLUMNS, ROWS = 96, 120
 DEADLINE_S = 120.0
 _PROMPT = "$ "
 _CODE = "    "
-_PORT = "6380"
-"""The gateway port that pages show. Tests substitute a free port."""
-_LIGHTER = {
+_PORTS = ("6380", "8080")
+"""The Redis and HTTP gateway ports that pages show. Tests substitute free ports."""
+_EXTRA_OPTIONS = {
     "kvctl check ": " --rate 100 --seed 5",
     "kvctl check set ": " --nodes 3 --time 6s",  # The README's check runs at full size.
     "kvctl bench ": " --time 300ms --keys 1000",
 }
 """Options to append, by command prefix. If an option is repeated, the last value wins."""
-_STARTING = ("kvctl up", "kvctl check", "kvctl run")
+_CLUSTER_CREATING_COMMANDS = ("kvctl up", "kvctl check", "kvctl run")
 _INTERRUPT = "^C"
-_LEFT_EARLY = 130
+_INTERRUPTED_EXIT_CODE = 130
 _PYTHON = re.compile(r"```python\n(.*?)```", re.DOTALL)
 _TOML = re.compile(r"```toml\n(.*?)```", re.DOTALL)
 
@@ -69,7 +69,7 @@ class ShownCommand(NamedTuple):
 
     def matches(self, printed: str) -> bool:
         """Return whether the command printed the output that the page shows."""
-        return agrees(self.output.removesuffix(_INTERRUPT), printed, self.command)
+        return output_matches(self.output.removesuffix(_INTERRUPT), printed, self.command)
 
 
 def shown_commands(text: str) -> list[ShownCommand]:
@@ -123,7 +123,7 @@ class Reader:
         script.write_text(f'#!/bin/sh\nexec {sys.executable} -m kvctl "$@"\n')
         script.chmod(0o700)
         self._folder = folder
-        self._port = str(free_ports(1)[0])
+        self._ports = dict(zip(_PORTS, map(str, free_ports(len(_PORTS))), strict=True))
         self._cluster = re.compile(rf"(?<!level )\b{cluster}\b") if cluster else None
         self.environment = {
             **os.environ,
@@ -135,8 +135,10 @@ class Reader:
 
     def type(self, shown: ShownCommand) -> tuple[str, int]:
         """Run a command in a terminal, and return the final screen and the exit code."""
-        line = shown.command.replace(_PORT, self._port)
-        line += "".join(options for prefix, options in _LIGHTER.items() if line.startswith(prefix))
+        line = re.sub("|".join(_PORTS), lambda port: self._ports[port[0]], shown.command)
+        line += "".join(
+            options for prefix, options in _EXTRA_OPTIONS.items() if line.startswith(prefix)
+        )
         with Terminal(
             [line],
             columns=COLUMNS,
@@ -147,29 +149,33 @@ class Reader:
         ) as terminal:
             is_interrupted = True
             if shown.output.endswith(_INTERRUPT):
-                terminal.until(lambda text: shown.matches(self._seen(text)))
+                terminal.until(lambda text: shown.matches(self._normalize_screen(text)))
                 os.killpg(terminal.process.pid, signal.SIGINT)
             elif "dashboard" in shown.command:
                 terminal.until(lambda text: "help" in text)
                 terminal.press("q")
             else:
                 is_interrupted = False
-            code = terminal.until_ended(within_s=DEADLINE_S)
-            return self._seen(terminal.text), 0 if is_interrupted and code == _LEFT_EARLY else code
+            code = terminal.wait_for_exit(within_s=DEADLINE_S)
+            return self._normalize_screen(
+                terminal.text
+            ), 0 if is_interrupted and code == _INTERRUPTED_EXIT_CODE else code
 
-    def _seen(self, screen: str) -> str:
-        text = screen.rstrip().replace(self._port, _PORT.rjust(len(self._port)))
+    def _normalize_screen(self, screen: str) -> str:
+        text = screen.rstrip()
+        for shown, actual in self._ports.items():
+            text = text.replace(f":{actual}", f":{shown}").replace(actual, shown.rjust(len(actual)))
         return self._cluster.sub("default", text) if self._cluster else text
 
 
 def has_own_cluster(page: str) -> bool:
     """Return True if the page's first command creates a cluster."""
     commands = shown_commands(page)
-    return bool(commands) and commands[0].command.startswith(_STARTING)
+    return bool(commands) and commands[0].command.startswith(_CLUSTER_CREATING_COMMANDS)
 
 
 @contextmanager
-def reader_of(page: str, shared: Cluster, folder: Path) -> Iterator[Reader]:
+def open_reader(page: str, shared: Cluster, folder: Path) -> Iterator[Reader]:
     """Yield a reader for the page.
 
     A page that creates its own cluster gets an empty home. Other pages use the shared cluster,
@@ -199,7 +205,7 @@ def check_page(page: str, shared: Cluster, folder: Path, *, seen_in: str = "") -
 
     Python blocks that also appear in the page `seen_in` are skipped, because they run there.
     """
-    with reader_of(page, shared, folder) as reader:
+    with open_reader(page, shared, folder) as reader:
         for shown in shown_commands(page):
             printed, code = reader.type(shown)
             checks_output = shown.output or shown.command.endswith(" -q")  # -q must be silent.
@@ -212,7 +218,8 @@ def check_page(page: str, shared: Cluster, folder: Path, *, seen_in: str = "") -
         ]
         tests = []
         for number, program in enumerate(programs):
-            file = folder / f"test_{number}.py"
+            named = re.match(r"# (\w+\.py)\n", program)  # a module that other blocks import
+            file = folder / (named[1] if named else f"test_{number}.py")
             file.write_text(program)
             if "def test_" in program:
                 tests.append(file)

@@ -1,0 +1,218 @@
+"""The HTTP gateway's guards, limits and status codes, with a real server and a stub client."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+from typing import Any, NamedTuple
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from kvctl.errors import ClusterUnreachableError
+from kvctl.gateway.http.routes import HttpApi
+from kvctl.gateway.http.server import HEADER_BYTES_MAX, start_server
+from kvctl.gateway.settings import HOST, listen
+from kvctl_node.config.sections import LimitsConfig
+from kvctl_node.errors import IndeterminateError, OverloadedError, UnavailableError
+
+VALUE_BYTES_MAX = 100
+PUT = "PUT /kv/a HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer secret\r\n"
+DEADLINE_S = 20
+
+
+class Reply(NamedTuple):
+    status: int
+    body: Any
+
+
+class Gateway:
+    """A server that runs only during an exchange."""
+
+    def __init__(self) -> None:
+        self.client = AsyncMock()
+        self.client.put.return_value = Mock(context="next", to_json=dict)
+        config = Mock(limits=LimitsConfig(value_bytes_max=VALUE_BYTES_MAX), partitions=8)
+        config.name, config.names = "shop", ("n1", "n2")
+        self.api = HttpApi(self.client, config, token="secret")
+
+    @asynccontextmanager
+    async def serving(self, connections_max: int = 8) -> AsyncIterator[int]:
+        listener = listen(0)
+        server = await start_server(self.api, listener, connections_max=connections_max)
+        async with server, asyncio.timeout(DEADLINE_S):
+            yield listener.getsockname()[1]
+
+    def send(self, text: str) -> Reply | None:
+        """Send raw text, and return the response, or None if the server just disconnects."""
+
+        async def exchange() -> Reply | None:
+            async with self.serving() as port:
+                reader, writer = await asyncio.open_connection(HOST, port)
+                writer.write(text.encode("latin-1"))
+                try:
+                    return await read_reply(reader)
+                finally:
+                    writer.close()
+
+        return asyncio.run(exchange())
+
+    def request(self, line: str, **headers: str) -> Reply:
+        headers = {"Host": "localhost", "Authorization": "Bearer secret", **headers}
+        lines = "".join(f"{name.replace('_', '-')}: {value}\r\n" for name, value in headers.items())
+        reply = self.send(f"{line} HTTP/1.1\r\n{lines}\r\n")
+        assert reply is not None
+        return reply
+
+
+async def read_reply(reader: asyncio.StreamReader) -> Reply | None:
+    try:
+        head = await reader.readuntil(b"\r\n\r\n")
+    except (asyncio.IncompleteReadError, ConnectionResetError):
+        return None
+    assert b"Content-Type: application/json" in head
+    assert b"nosniff" in head
+    assert b"access-control-allow" not in head.lower()
+    return Reply(int(head.split()[1]), json.loads(await reader.readline()))
+
+
+@pytest.fixture
+def gateway() -> Gateway:
+    return Gateway()
+
+
+@pytest.fixture
+def rejecting(gateway: Gateway) -> Iterator[Gateway]:
+    """A gateway that must not pass any request on to the cluster."""
+    yield gateway
+    assert gateway.client.mock_calls == []
+
+
+def test_parameters_and_the_context_reach_the_client(gateway: Gateway) -> None:
+    line = "PUT /kv/a/b%2F%25c+?w=2&mode=strict&level=each&via=n2&ttl=1m30s"
+    assert gateway.request(line, X_Kvctl_Context="seen").status == 200
+    gateway.client.put.assert_awaited_once_with(
+        b"a/b/%c+", b"", w=2, mode="strict", level="each", via="n2", ttl_s=90, context="seen"
+    )
+
+
+@pytest.mark.parametrize(
+    ("error", "status", "code", "kind"),
+    [
+        (UnavailableError("x"), 503, 3, "unavailable"),
+        (OverloadedError("x"), 503, 3, "overloaded"),
+        (ClusterUnreachableError("x"), 503, 5, "unreachable"),
+        (IndeterminateError("x"), 504, 4, "indeterminate"),
+        (RuntimeError("x"), 500, 74, "defect"),
+    ],
+)
+def test_the_status_tells_the_outcome(
+    gateway: Gateway, error: Exception, status: int, code: int, kind: str
+) -> None:
+    gateway.client.put.side_effect = error
+    reply = gateway.request("PUT /kv/a", Accept="text/html")
+    assert (reply.status, reply.body["error"]["code"]) == (status, code)
+    assert reply.body["error"]["kind"] == kind
+
+
+@pytest.mark.parametrize("line", ["GET /kv/a", "PUT /kv/a", "OPTIONS /kv/a", "GET /kv"])
+@pytest.mark.parametrize(
+    ("headers", "status"),
+    [
+        ({"Host": "rebound.example:8098"}, 403),
+        ({"Host": "localhost.example"}, 403),
+        ({"Origin": "http://localhost:3000"}, 403),
+        ({"Origin": "null"}, 403),
+        ({"Sec_Fetch_Site": "same-site"}, 403),
+        ({"Authorization": ""}, 401),
+        ({"Authorization": "Bearer secre"}, 401),
+        ({"Authorization": "Bearer s\xe9cret"}, 401),
+        ({"Authorization": "Basic secret"}, 401),
+    ],
+)
+def test_web_pages_and_wrong_tokens_are_rejected(
+    rejecting: Gateway, line: str, headers: dict[str, str], status: int
+) -> None:
+    assert rejecting.request(line, **headers).status == status
+
+
+@pytest.mark.parametrize(
+    ("line", "headers", "status"),
+    [
+        ("PUT /kv/a?tll=5s", {}, 400),
+        ("PUT /kv/a?ttl=", {}, 400),
+        ("PUT /kv/a?w=1&w=3", {}, 400),
+        ("DELETE /kv/a?ttl=5s", {}, 400),
+        ("GET /kv/a?r=0", {}, 400),
+        ("GET /kv?prefix=%FF", {}, 400),
+        ("GET /kv?limit=1001", {}, 400),
+        ("GET /kv?cursor=", {}, 400),
+        ("GET /kv?cursor=%C3%A9", {}, 400),
+        ("GET /kv?cursor=AAAACA", {}, 400),  # range 8 of 8
+        ("PUT /kv/a", {"If_None_Match": "*"}, 400),
+        ("PUT /kv/a", {"Content_Range": "bytes 0-1/9"}, 400),
+        ("PUT /kv/a", {"Content_Length": "many"}, 400),
+        ("PUT /kv/a", {"Content_Encoding": "gzip"}, 415),
+        ("PUT /kv/a", {"Content_Length": str(VALUE_BYTES_MAX + 1)}, 413),
+        ("PUT /kv/a", {"X_Kvctl_Context": "x" * (HEADER_BYTES_MAX + 1)}, 413),
+        ("POST /kv/a", {}, 405),
+        ("GET /keys", {}, 404),
+    ],
+)
+def test_bad_input_is_rejected(
+    rejecting: Gateway, line: str, headers: dict[str, str], status: int
+) -> None:
+    reply = rejecting.request(line, **headers)
+    assert (reply.status, reply.body["error"]["code"]) == (status, 2)
+
+
+def test_a_chunked_body_is_cut_off_at_the_limit(rejecting: Gateway) -> None:
+    reply = rejecting.send(f"{PUT}Transfer-Encoding: chunked\r\n\r\nffff\r\n{'x' * 101}")
+    assert reply is not None and reply.status == 413
+
+
+def test_stalled_requests_are_cut_off(rejecting: Gateway) -> None:
+    rejecting.api.stall_timeout_s = 0.1
+    assert rejecting.send("") is None
+    assert rejecting.send(PUT) is None
+    reply = rejecting.send(f"{PUT}Content-Length: 5\r\n\r\nabc")
+    assert reply is not None and reply.status == 408
+
+
+def test_the_body_is_requested_if_the_client_expects_100_continue(gateway: Gateway) -> None:
+    async def exchange() -> None:
+        async with gateway.serving() as port:
+            reader, writer = await asyncio.open_connection(HOST, port)
+            writer.write(f"{PUT}Expect: 100-continue\r\nContent-Length: 2\r\n\r\n".encode())
+            assert await reader.readuntil(b"\r\n\r\n") == b"HTTP/1.1 100 Continue\r\n\r\n"
+            writer.write(b"hi")
+            assert await read_reply(reader) == (200, {})
+            writer.close()
+
+    asyncio.run(exchange())
+    assert gateway.client.put.await_args.args == (b"a", b"hi")
+
+
+def test_connections_over_the_limit_are_closed(gateway: Gateway) -> None:
+    async def exchange() -> None:
+        async with gateway.serving(connections_max=1) as port:
+            first = await asyncio.open_connection(HOST, port)
+            second = await asyncio.open_connection(HOST, port)
+            for (reader, writer), expected in ((second, None), (first, (200, {}))):
+                writer.write(f"{PUT}\r\n".encode())
+                assert await read_reply(reader) == expected
+                writer.close()
+
+    asyncio.run(exchange())
+
+
+def test_health_counts_the_responding_nodes_and_needs_no_token(gateway: Gateway) -> None:
+    gateway.client.status.side_effect = [None, UnavailableError("x")]
+    assert gateway.request("GET /health", Authorization="") == (
+        200,
+        {"status": "degraded", "cluster": "shop", "nodes": 2, "responding": 1},
+    )
+    gateway.client.status.side_effect = ClusterUnreachableError("x")
+    assert gateway.request("GET /health").status == 503
