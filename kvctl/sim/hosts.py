@@ -43,7 +43,7 @@ A check costs about half a turn, and a broken invariant stays broken, so samplin
 """
 
 
-class CrashPoint(Enum):
+class CrashMoment(Enum):
     """The point at which a process crashes during its next turn that writes a record."""
 
     BEFORE_COMMIT = "before its commit"
@@ -71,7 +71,7 @@ class Host:
     busy_until_s: float = 0.0
     turn_pending: bool = False
     """True if input arrived or a timer expired while the host was busy."""
-    crash_point: CrashPoint | None = None
+    crash_point: CrashMoment | None = None
     wall_ahead_ms: int = 0
     monotonic_ahead_s: float = 0.0
     turns: int = 0
@@ -308,10 +308,10 @@ class SimulatedHosts:
         if self.checks_invariants and host.turns % INVARIANT_CHECK_TURNS == 0:
             node.check_invariants()
         crash_point = host.crash_point if host.storage.has_pending_writes else None
-        if crash_point is CrashPoint.BEFORE_COMMIT:
+        if crash_point is CrashMoment.BEFORE_COMMIT:
             self.kill(host.name, f"died {crash_point.value}")
             return
-        host.storage.fail_next_commit |= crash_point is CrashPoint.COMMIT_FAILS
+        host.storage.fail_next_commit |= crash_point is CrashMoment.COMMIT_FAILS
         try:
             self._complete(host, node, crash_point)
         except StorageError as error:
@@ -322,14 +322,14 @@ class SimulatedHosts:
         else:
             self._schedule_wakeup(host, node, now)
 
-    def _complete(self, host: Host, node: Node, crash_point: CrashPoint | None) -> None:
+    def _complete(self, host: Host, node: Node, crash_point: CrashMoment | None) -> None:
         """Commit, then send as much of the output as the crash point allows."""
         if node.tracer.active:
             now = self.host_time(host)
             node.tracer.commit(now, host.storage.commit, lambda: now)
         else:
             host.storage.commit()
-        if crash_point is CrashPoint.AMID_SENDING:
+        if crash_point is CrashMoment.AMID_SENDING:
             destinations = self.rng.randrange(
                 1 + len(node.outbox.to_peers) + len(node.outbox.to_clients)
             )

@@ -19,15 +19,15 @@ from kvctl_node.errors import InvalidRequestError, StoreError, TooLargeError
 from kvctl_node.protocol.client_messages import PutDone
 
 CLUSTER_ID = "c" * 32
-NOTHING = CausalContext()
+EMPTY_CONTEXT = CausalContext()
 OnDone = Callable[[Any], None]
 
 
-def stored(*values: bytes | None, actor: str = "n1#1") -> StoredObject:
+def stored_object(*values: bytes | None, actor: str = "n1#1") -> StoredObject:
     """Return an object with one sibling per value, as if each had been written blindly."""
     result = EMPTY_OBJECT
     for value in values:
-        result = put_version(result, value, actor=actor, seen=NOTHING, stamp_ms=1)[0]
+        result = put_version(result, value, actor=actor, seen=EMPTY_CONTEXT, stamp_ms=1)[0]
     return result
 
 
@@ -44,7 +44,7 @@ class FakeClient:
         self.failures: dict[str, StoreError] = {}
         self.away: dict[str, str] = {}
         """The hint holder for each unreachable replica, included in every write response."""
-        self.refused_values: dict[bytes, StoreError] = {}
+        self.rejected_values: dict[bytes, StoreError] = {}
         self.calls: list[tuple[str, str, dict[str, Any]]] = []
         self.connected: dict[str, Any] = {}
         self.usual_in_flight = 500
@@ -85,10 +85,10 @@ class FakeClient:
         self, call: str, key: str | bytes, value: bytes | None, options: dict[str, Any]
     ) -> PutResult:
         text = self._record(call, key, {"value": value, **options})
-        if value is not None and value in self.refused_values:
-            raise self.refused_values[value]
+        if value is not None and value in self.rejected_values:
+            raise self.rejected_values[value]
         before = self.objects.get(text, EMPTY_OBJECT)
-        seen = NOTHING if options.get("blind") else before.context
+        seen = EMPTY_CONTEXT if options.get("blind") else before.context
         after = put_version(before, value, actor="n1#1", seen=seen, stamp_ms=1)[0]
         self.objects[text] = after
         reply = PutDone(
@@ -115,7 +115,7 @@ class FakeClient:
         self.calls.append(("batch", "", {"in_flight": in_flight, **options}))
         return FakeBatch(self)
 
-    def of(self, call: str) -> list[tuple[str, dict[str, Any]]]:
+    def calls_to(self, call: str) -> list[tuple[str, dict[str, Any]]]:
         """Return the (key, options) of each call to a method, in order."""
         return [(key, options) for name, key, options in self.calls if name == call]
 

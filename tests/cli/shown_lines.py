@@ -24,22 +24,22 @@ from kvctl.text.command_hints import QUOTED
 from kvctl_node.errors import InvalidRequestError
 
 ROOT = Path(__file__).parents[2]
-FILLED_IN = "FILLED-IN"
-OF_NODES = frozenset({"start", "stop", "restart", "kill", "pause", "resume", "wipe"})
+PLACEHOLDER = "FILLED-IN"
+NODE_COMMANDS = frozenset({"start", "stop", "restart", "kill", "pause", "resume", "wipe"})
 """Commands that require node names or `--all`."""
 
 IN_BACKTICKS = re.compile(rf"`(kvctl\s(?:{QUOTED}|[^`])*+)`")
 """A command in backticks. Its quoted arguments may contain backticks of their own."""
 _KVCTL = re.compile(r"(?<![\w/.=<-])kvctl(?= )")
 _ARGUMENT = re.compile(
-    rf"""-.* | .*{FILLED_IN}.* | [A-Z][A-Z:|]* | .*[0-9=,<>:/*$].* | ['"].*
+    rf"""-.* | .*{PLACEHOLDER}.* | [A-Z][A-Z:|]* | .*[0-9=,<>:/*$].* | ['"].*
     | hold | release | ready | converged | noticed""",
     re.VERBOSE,
 )
-_ENDS = re.compile(r"""[.,;:)`]+$""")
+_TRAILING_PUNCTUATION = re.compile(r"""[.,;:)`]+$""")
 
 
-class Shown(NamedTuple):
+class ShownCommand(NamedTuple):
     """A command line that appears in user-facing text."""
 
     source: str
@@ -51,36 +51,36 @@ class Shown(NamedTuple):
 
     @property
     def problem(self) -> str:
-        problem = problem_of(self.words)
+        problem = find_problem(self.words)
         return "" if self.is_reference and not problem.startswith("unknown") else problem
 
 
-def shown_commands(*packages: str) -> Iterator[Shown]:
+def shown_commands(*packages: str) -> Iterator[ShownCommand]:
     """Yield the commands shown in the help and in the strings of these packages."""
     for command in all_commands():
         source = f"the help of {command.path}"
         yield from commands_in_text(source, command.description)
         for line in command.examples.splitlines():
             example = line.strip().partition("   ")[0]  # without its comment
-            yield from (Shown(source, line, words) for words in command_words(example))
-    for source, text in _texts_in(packages):
+            yield from (ShownCommand(source, line, words) for words in command_words(example))
+    for source, text in _string_literals(packages):
         yield from commands_in_text(source, text)
 
 
-def commands_in_text(source: str, text: str) -> Iterator[Shown]:
+def commands_in_text(source: str, text: str) -> Iterator[ShownCommand]:
     """Yield the commands in a message, but not mentions of kvctl itself ("let kvctl choose").
 
     A command in backticks must be complete if the text tells the user to run it.
     """
     for match in IN_BACKTICKS.finditer(text):
         is_instruction = re.search(r"\brun\s\Z", text[: match.start()], re.IGNORECASE)
-        yield Shown(source, text, _words_of_example(match[1]), not is_instruction)
+        yield ShownCommand(source, text, _split_command_line(match[1]), not is_instruction)
     for words in command_words(IN_BACKTICKS.sub("COMMAND", text)):
         if words and (words[0] in COMMANDS or words[0].startswith("-")):
-            yield Shown(source, text, words)
+            yield ShownCommand(source, text, words)
 
 
-def _texts_in(packages: Iterable[str]) -> Iterator[tuple[str, str]]:
+def _string_literals(packages: Iterable[str]) -> Iterator[tuple[str, str]]:
     """Yield the location and text of each string literal, except docstrings."""
     for path in (path for package in packages for path in (ROOT / package).rglob("*.py")):
         source = path.read_text()
@@ -90,28 +90,28 @@ def _texts_in(packages: Iterable[str]) -> Iterator[tuple[str, str]]:
             location = f"{path.relative_to(ROOT)}:{getattr(node, 'lineno', 0)}"
             if isinstance(node, ast.JoinedStr):
                 skipped.update(map(id, node.values))
-                yield location, "".join(map(_part, node.values))
+                yield location, "".join(map(_fstring_part, node.values))
             elif isinstance(node, ast.Constant) and id(node) not in skipped:
                 yield location, str(node.value)
 
 
-def _part(part: ast.expr) -> str:
-    return str(part.value) if isinstance(part, ast.Constant) else FILLED_IN
+def _fstring_part(part: ast.expr) -> str:
+    return str(part.value) if isinstance(part, ast.Constant) else PLACEHOLDER
 
 
 def command_words(text: str) -> Iterator[list[str]]:
     """Yield the arguments of each command in a text."""
-    yield from map(_words_of_example, IN_BACKTICKS.findall(text))
+    yield from map(_split_command_line, IN_BACKTICKS.findall(text))
     for line in IN_BACKTICKS.sub("COMMAND", text).splitlines():
         if line.lstrip().startswith("kvctl ") and not line.endswith((".", ",", ":")):
-            yield _words_of_example(line.strip().partition("   ")[0])
+            yield _split_command_line(line.strip().partition("   ")[0])
             continue
         starts = [match.end() for match in _KVCTL.finditer(line)]
         for start, end in pairwise([*starts, len(line)]):
             yield list(_words_in_prose(line[start:end].removesuffix("kvctl")))
 
 
-def _words_of_example(line: str) -> list[str]:
+def _split_command_line(line: str) -> list[str]:
     """Return the arguments of a complete command line, up to any pipe or redirection."""
     lexer = shlex.shlex(line, posix=True, punctuation_chars="|<>&")
     lexer.whitespace_split = True
@@ -122,7 +122,7 @@ def _words_in_prose(text: str) -> Iterator[str]:
     """Yield the arguments of a command in a sentence, stopping where the prose resumes."""
     expects_name, previous = True, ""
     for word in text.split():
-        bare = _ENDS.sub("", word)
+        bare = _TRAILING_PUNCTUATION.sub("", word)
         if expects_name and previous != "-c" and re.fullmatch(r"[a-z]+", bare):
             yield bare
             expects_name = bare in COMMANDS and COMMANDS[bare].is_group
@@ -135,14 +135,14 @@ def _words_in_prose(text: str) -> Iterator[str]:
         previous = bare
 
 
-def problem_of(words: list[str]) -> str:
+def find_problem(words: list[str]) -> str:
     """Return why a command line is invalid, or "" if it is valid."""
     rest = list(words)
     while rest[:1] == ["-c"]:
         rest = rest[2:]
-    if not rest or rest[0].isupper() or rest[0] in (FILLED_IN, "--help"):
+    if not rest or rest[0].isupper() or rest[0] in (PLACEHOLDER, "--help"):
         return ""  # any command
-    if rest[0] in COMMANDS and COMMANDS[rest[0]].is_group and rest[1:2] == [FILLED_IN]:
+    if rest[0] in COMMANDS and COMMANDS[rest[0]].is_group and rest[1:2] == [PLACEHOLDER]:
         return ""  # any command of the group
     given: dict[str, list[str]] = {}
     try:
@@ -161,6 +161,6 @@ def problem_of(words: list[str]) -> str:
     missing += [str(parameter) for parameter in required if not parameter.flags][len(rest) :]
     if missing and "help" not in given:
         return f"{command.path} lacks {missing[0]}"
-    if command.path in OF_NODES and not (rest or "everyone" in given or "help" in given):
+    if command.path in NODE_COMMANDS and not (rest or "everyone" in given or "help" in given):
         return f"{command.path} names no node"
     return ""

@@ -7,11 +7,11 @@ from collections import Counter
 from kvctl.paths import ClusterDirectory, cluster_directory, make_private_directory
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 
-USUAL = QuorumConfig(3, 2, 2)
+DEFAULT_QUORUM = QuorumConfig(3, 2, 2)
 
 
 def make_cluster(
-    name: str = "shop", quorum: QuorumConfig = USUAL, dc: str = ""
+    name: str = "shop", quorum: QuorumConfig = DEFAULT_QUORUM, dc: str = ""
 ) -> ClusterDirectory:
     """Create a five-node cluster in KVCTL_HOME. `dc` has one data center letter per node."""
     directory = cluster_directory(name)

@@ -71,7 +71,7 @@ down             down
 """Schema names and commands, which run in this order on one cluster."""
 
 
-def test_every_command_prints_what_its_schema_says(
+def test_every_command_output_matches_its_schema(
     three_nodes: Cluster, kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
@@ -89,7 +89,7 @@ def test_every_command_prints_what_its_schema_says(
             jsonschema.Draft202012Validator(build_schema(name)).validate(document)
 
 
-def test_an_error_is_what_its_schema_says(kvctl: Command) -> None:
+def test_error_matches_its_schema(kvctl: Command) -> None:
     jsonschema.validate({"error": kvctl("status", "-o", "json").error}, build_schema("error"))
 
 
@@ -107,7 +107,7 @@ STATUS: dict[str, Any] = {
 }
 
 
-def test_a_field_that_is_not_in_the_schema_or_is_missing_is_an_error() -> None:
+def test_schema_rejects_extra_missing_and_invalid_fields() -> None:
     jsonschema.validate(STATUS, build_schema("status"))
     extra, missing, invalid = (copy.deepcopy(STATUS) for _ in range(3))
     extra["nodes"][0]["moons"] = 2
@@ -118,7 +118,7 @@ def test_a_field_that_is_not_in_the_schema_or_is_missing_is_an_error() -> None:
             jsonschema.validate(document, build_schema("status"))
 
 
-def test_every_schema_is_one_and_is_printed(kvctl: Command) -> None:
+def test_every_schema_is_valid_and_printable(kvctl: Command) -> None:
     for name in SCHEMAS:
         printed = kvctl("schema", name)
         assert printed.document == json.loads(json.dumps(build_schema(name)))
@@ -128,7 +128,7 @@ def test_every_schema_is_one_and_is_printed(kvctl: Command) -> None:
     assert rejected.code == 2 and "status" in rejected.stderr
 
 
-def test_a_history_is_what_its_schema_says_and_every_field_is_explained() -> None:
+def test_history_schema_validates_lines_and_describes_fields() -> None:
     schema = build_schema("history")
     line = {"index": 0, "process": 3, "type": "invoke", "f": "read", "key": "k", "value": None}
     jsonschema.validate({**line, "time": 5}, schema)

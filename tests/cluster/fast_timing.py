@@ -9,7 +9,7 @@ from kvctl.demos.fixture import fast_timing
 from kvctl_node.config import ClusterConfig
 
 
-def quick(options: UpOptions) -> ClusterConfig:
+def fast_config(options: UpOptions) -> ClusterConfig:
     """Return the configuration that `kvctl up` would use, with short intervals and 64 ranges."""
     config, _ = new_config("", options)
     return replace(config, timing=fast_timing(config.timing), partitions=64)

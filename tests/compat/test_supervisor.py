@@ -26,7 +26,7 @@ from tests.cli.stopped_cluster import make_cluster
         (call.set_quorum("shop", r=1), call.set_quorum(r=1)),
     ],
 )
-def test_the_name_of_the_cluster_comes_first_and_nodes_are_a_list(
+def test_supervisor_takes_the_cluster_name_first_and_nodes_as_a_list(
     earlier: Any, now: Any, tmp_path: Path
 ) -> None:
     cluster = Mock(Cluster, timeout_s=30.0)
@@ -36,17 +36,17 @@ def test_the_name_of_the_cluster_comes_first_and_nodes_are_a_list(
     assert cluster.timeout_s == options.get("timeout_s", 30.0)
 
 
-def test_a_home_without_a_name_is_refused(tmp_path: Path) -> None:
+def test_home_without_a_cluster_name_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequestError, match="`name` is required"):
         Cluster(home=tmp_path)
 
 
-def test_a_new_cluster_that_was_not_started_says_so() -> None:
+def test_status_raises_before_the_cluster_is_started() -> None:
     with pytest.raises(ClusterNotFoundError, match="not been started"):
         Cluster(nodes=3).status()
 
 
-def test_a_changed_setting_is_told_with_what_it_was(
+def test_set_at_start_reports_old_and_new_values(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path))

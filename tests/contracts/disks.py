@@ -33,7 +33,7 @@ class Disk(Protocol):
 
     def crash(self) -> None: ...
     def flush(self) -> None: ...
-    def settle(self) -> None: ...
+    def wait_until_idle(self) -> None: ...
     def corrupt(self, partition: int, key: bytes) -> None: ...
     def fill(self) -> None: ...
     def remove(self) -> None: ...
@@ -47,7 +47,7 @@ class MemoryDisk:
         self.remove = self.engine.close
 
     def flush(self) -> None: ...
-    def settle(self) -> None: ...
+    def wait_until_idle(self) -> None: ...
 
     def fill(self) -> None:
         self.engine.full = self.engine.fail_next_commit = True
@@ -78,13 +78,13 @@ class SqliteDisk:
     def flush(self) -> None:
         self.engine.freeze_memtable()
 
-    def settle(self) -> None:
+    def wait_until_idle(self) -> None:
         assert self.engine.wait_until_idle(30), self.engine.stats()
 
     def corrupt(self, partition: int, key: bytes) -> None:
         """Corrupt the first byte of the key's content in every SSTable that contains it."""
         self.flush()
-        self.settle()
+        self.wait_until_idle()
         record = self.engine.get(partition, key)
         assert record is not None
         for path in (self.directory / "sstables").iterdir():

@@ -13,7 +13,7 @@ def keys(disk: Disk, target: str, after: int = 0, limit: int = 10) -> list[bytes
     return [hint.key for hint in disk.engine.hints.page(target, after, limit)]
 
 
-def test_a_hint_and_a_record_of_one_turn_survive_a_crash_together_or_not_at_all(disk: Disk) -> None:
+def test_hint_and_record_are_committed_atomically(disk: Disk) -> None:
     disk.engine.put(1, b"kept", record(1))
     number = add(disk, "n2", b"kept")
     disk.engine.commit()
@@ -25,7 +25,7 @@ def test_a_hint_and_a_record_of_one_turn_survive_a_crash_together_or_not_at_all(
     assert keys(disk, "n2") == [b"kept"]
 
 
-def test_a_turn_that_only_takes_a_hint_out_is_durable_as_well(disk: Disk) -> None:
+def test_hint_removal_alone_is_durable(disk: Disk) -> None:
     number = add(disk, "n2", b"a")
     add(disk, "n3", b"b")
     disk.engine.commit()
@@ -37,7 +37,7 @@ def test_a_turn_that_only_takes_a_hint_out_is_durable_as_well(disk: Disk) -> Non
     assert add(disk, "n2", b"a") > number, "hint numbers are never reused"
 
 
-def test_a_queue_is_read_page_by_page_in_the_order_in_which_it_grew(disk: Disk) -> None:
+def test_queue_is_paged_in_insertion_order(disk: Disk) -> None:
     numbers = [
         add(disk, "n2", key, since_ms=5_000 - index) for index, key in enumerate((b"c", b"a", b"b"))
     ]

@@ -11,7 +11,7 @@ from kvctl_node.errors import CorruptRecordError, StorageFullError
 from kvctl_node.ports import Position, Record, StorageEngine, StoredEntry
 from kvctl_node.storage.engine import SqliteStorageEngine
 from tests.contracts.disks import PARTITIONS, Disk, MemoryDisk, SqliteDisk, record
-from tests.placing import placed
+from tests.placing import place_keys
 
 START = Position(0, b"")
 
@@ -41,20 +41,18 @@ def scan_all(
     return entries
 
 
-def test_which_keys_are_certainly_new_is_known_before_and_after_a_flush(disk: Disk) -> None:
+def test_may_hold_finds_existing_keys_before_and_after_flush(disk: Disk) -> None:
     positions = [(1, b"a"), (1, b"b"), (2, b"c"), (2, b"d")]
     disk.engine.put(1, b"b", record(1))
     disk.engine.put(2, b"c", record(2))
     for _ in range(2):
-        assert sorted(disk.engine.may_hold(placed(positions))) == [1, 2]
+        assert sorted(disk.engine.may_hold(place_keys(positions))) == [1, 2]
         disk.engine.commit()
         disk.flush()
-        disk.settle()
+        disk.wait_until_idle()
 
 
-def test_a_scan_by_prefix_finds_the_keys_that_begin_with_it(
-    disk: Disk, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_prefix_scan_returns_matching_keys(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         "kvctl_node.storage.scan.EXAMINED_MIN", 1
     )  # Make the limit on examined entries end pages as well.
@@ -65,7 +63,7 @@ def test_a_scan_by_prefix_finds_the_keys_that_begin_with_it(
         if number == len(keys):
             disk.engine.commit()
             disk.flush()
-            disk.settle()
+            disk.wait_until_idle()
     for prefix in (b"", b"a", b"a\xff", b"aa", b"b", b"b00", b"\xff", b"\xff\xff\xff"):
         for limit in (1, 100):
             found = scan_all(disk.engine, limit=limit, prefix=prefix)
@@ -73,7 +71,7 @@ def test_a_scan_by_prefix_finds_the_keys_that_begin_with_it(
             assert [(entry.partition, entry.key) for entry in found] == expected
 
 
-def test_a_damaged_record_raises_until_it_is_written_again(disk: Disk) -> None:
+def test_corrupt_record_raises_until_overwritten(disk: Disk) -> None:
     disk.engine.put(1, b"a", record(1))
     disk.engine.put(1, b"b", record(2))
     disk.engine.commit()
@@ -89,7 +87,7 @@ def test_a_damaged_record_raises_until_it_is_written_again(disk: Disk) -> None:
     assert disk.engine.get(1, b"a") == record(3)
 
 
-def test_what_is_damaged_can_be_given_up_and_is_then_missing(disk: Disk) -> None:
+def test_quarantined_record_is_missing_after_discard(disk: Disk) -> None:
     disk.engine.put(1, b"a", record(1))
     disk.engine.put(1, b"b", record(1))
     disk.engine.commit()
@@ -97,7 +95,7 @@ def test_what_is_damaged_can_be_given_up_and_is_then_missing(disk: Disk) -> None
     for commits in (False, True):  # The discard commits or rolls back with the turn.
         with pytest.raises(CorruptRecordError):
             disk.engine.get(1, b"a")
-        disk.settle()
+        disk.wait_until_idle()
         assert disk.engine.stats().corrupt_sstables
         assert disk.engine.corrupt_partitions() == {1}
         disk.engine.put(1, b"b", record(2))
@@ -107,7 +105,7 @@ def test_what_is_damaged_can_be_given_up_and_is_then_missing(disk: Disk) -> None
             disk.crash()
             assert disk.engine.metadata("rebuilding") is None
     disk.engine.commit()
-    disk.settle()
+    disk.wait_until_idle()
     assert not disk.engine.stats().corrupt_sstables
     assert disk.engine.corrupt_partitions() == set()
     for _ in range(2):
@@ -116,7 +114,7 @@ def test_what_is_damaged_can_be_given_up_and_is_then_missing(disk: Disk) -> None
         disk.crash()
 
 
-def test_a_commit_on_a_full_disk_raises_and_leaves_nothing_half_applied(disk: Disk) -> None:
+def test_commit_on_full_disk_raises_and_applies_nothing(disk: Disk) -> None:
     disk.engine.put(1, b"before", record(1))
     disk.engine.commit()
     disk.fill()
@@ -135,7 +133,7 @@ KEYS = {
 }
 """The partition of each key. Key order and partition order deliberately differ."""
 PREFIXES = [b"", b"a", b"a\xff", b"b", b"bb", b"lo", b"z", b"\xff"]
-PLACES = st.sampled_from([(partition, key) for key, partition in KEYS.items()])
+POSITIONS = st.sampled_from([(partition, key) for key, partition in KEYS.items()])
 
 
 class StorageMachine(RuleBasedStateMachine):
@@ -151,14 +149,14 @@ class StorageMachine(RuleBasedStateMachine):
         self.visible: dict[tuple[int, bytes], Record] = {}
         self.durable: dict[tuple[int, bytes], Record] = {}
         self.written = 0
-        self.kept: tuple[bytes | None, set[bytes]] = (None, set())
+        self.committed_bookkeeping: tuple[bytes | None, set[bytes]] = (None, set())
         """The metadata and the keys with siblings as of the last commit."""
 
     @property
-    def noted(self) -> tuple[bytes | None, set[bytes]]:
+    def bookkeeping(self) -> tuple[bytes | None, set[bytes]]:
         return self.disk.engine.metadata("written"), set(self.disk.engine.conflicted)
 
-    @rule(place=PLACES, size=st.sampled_from([0, 100, 3000]), conflicted=st.booleans())
+    @rule(place=POSITIONS, size=st.sampled_from([0, 100, 3000]), conflicted=st.booleans())
     def put(self, place: tuple[int, bytes], size: int, conflicted: bool) -> None:
         self.written += 1
         self.visible[place] = record(self.written, size) if size else Record(b"", b"")
@@ -167,17 +165,17 @@ class StorageMachine(RuleBasedStateMachine):
         self.disk.engine.note_conflict(place[1], conflicted=conflicted)
         assert (place[1] in self.disk.engine.conflicted) == conflicted
 
-    @rule(places=st.lists(PLACES, unique_by=lambda place: place[1]))
-    def put_together(self, places: list[tuple[int, bytes]]) -> None:
-        held = self.disk.engine.may_hold(placed(places))
+    @rule(places=st.lists(POSITIONS, unique_by=lambda place: place[1]))
+    def put_batch(self, places: list[tuple[int, bytes]]) -> None:
+        held = self.disk.engine.may_hold(place_keys(places))
         assert {index for index, place in enumerate(places) if place in self.visible} <= set(held)
         places = [place for index, place in enumerate(places) if index not in held]
         records = [record(self.written + index) for index in range(len(places))]
         self.written += len(places)
         self.visible.update(zip(places, records, strict=True))
-        self.disk.engine.put_new(placed(places), records)
+        self.disk.engine.put_new(place_keys(places), records)
 
-    @rule(place=PLACES)
+    @rule(place=POSITIONS)
     def drop(self, place: tuple[int, bytes]) -> None:
         self.visible.pop(place, None)
         self.disk.engine.drop(*place)
@@ -186,7 +184,7 @@ class StorageMachine(RuleBasedStateMachine):
     def commit(self, crash: bool) -> None:
         self.disk.engine.commit()
         self.durable = dict(self.visible)
-        self.kept = self.noted
+        self.committed_bookkeeping = self.bookkeeping
         if crash:
             self.disk.crash()
 
@@ -194,21 +192,21 @@ class StorageMachine(RuleBasedStateMachine):
     def crash(self) -> None:
         self.disk.crash()
         self.visible = dict(self.durable)
-        assert self.noted == self.kept
+        assert self.bookkeeping == self.committed_bookkeeping
 
     @rule(settle=st.booleans())
     def flush(self, settle: bool) -> None:
         self.commit(crash=False)
         self.disk.flush()
         if settle:
-            self.disk.settle()
+            self.disk.wait_until_idle()
 
     @rule()
     def maintain(self) -> None:
         self.disk.engine.maintain()
 
     @rule(
-        start=PLACES,
+        start=POSITIONS,
         stop=st.integers(0, PARTITIONS),
         limit=st.integers(1, 5),
         bytes_max=st.sampled_from([1, 200, 10000]),
@@ -233,13 +231,13 @@ class StorageMachine(RuleBasedStateMachine):
         assert entries == expected
 
     @invariant()
-    def every_key_reads_as_the_model_says(self) -> None:
+    def reads_match_model(self) -> None:
         for key, partition in {**KEYS, b"never": 1}.items():
             found = self.disk.engine.get(partition, key)
             assert found == self.visible.get((partition, key))
 
     @invariant()
-    def every_log_segment_is_in_one_place(self) -> None:
+    def engine_invariants_hold(self) -> None:
         if isinstance(self.disk.engine, SqliteStorageEngine):
             self.disk.engine.check_invariants()
 

@@ -30,7 +30,13 @@ from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
 from tests.dashboard.scripted_feed import ScriptedFeed
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, NAMES, all_up, answered, put_seen
+from tests.unit.analysis.model.scripted_cluster import (
+    BEGAN_MS,
+    NAMES,
+    all_up,
+    node_response,
+    put_observation,
+)
 
 SNAPSHOTS = Path(__file__).parent / "snapshots"
 NOW_MS = BEGAN_MS + 3000
@@ -50,7 +56,7 @@ class FakeCluster:
         """The siblings that a read of any key returns."""
         self.faults = 1
         """The number of active faults."""
-        self.left_alone: set[str] = set()
+        self.unchanged_nodes: set[str] = set()
         """Nodes that are already in the state that a command requests."""
         self.config = ClusterConfig(nodes=tuple(map(NodeSpec, NAMES)))
         self.members = self.replicas = self
@@ -62,35 +68,35 @@ class FakeCluster:
 
     def _do(self, command: str, *arguments: object, wait: bool = False, **options: object) -> Any:
         assert not wait, "the dashboard must not wait for nodes"
-        self._answer()
+        self._wait_or_raise()
         self.calls.append((command, *arguments, *([options] if options else [])))
         if command in ("kill", "start", "stop", "pause", "resume", "restart"):
-            return tuple(name for name in arguments if name not in self.left_alone)
+            return tuple(name for name in arguments if name not in self.unchanged_nodes)
         results = {"push_hints": SimpleNamespace(total=12), "heal": range(self.faults)}
         return results.get(command, "f1")
 
-    def _answer(self) -> None:
+    def _wait_or_raise(self) -> None:
         if self.gate is not None:
             self.gate.wait(DEADLINE_S)
         if self.error is not None:
             raise self.error
 
-    def plan(self, wanted: MembershipChange) -> PlanAnswer:
-        self._do("plan", *wanted.leaving, *(node.dc for node in wanted.joining))
+    def plan(self, change: MembershipChange) -> PlanAnswer:
+        self._do("plan", *change.leaving, *(node.dc for node in change.joining))
         shares = {"n1": ShareChange(before=0.2, after=0.25)}
         return PlanAnswer(version="7-ab", epoch=7, moves=12, keys=340, bytes=0, shares=shares)
 
-    def begin(self, wanted: MembershipChange, *, version: str) -> None:
-        self._do("begin", version, *wanted.leaving, *(node.dc for node in wanted.joining))
+    def begin(self, change: MembershipChange, *, version: str) -> None:
+        self._do("begin", version, *change.leaving, *(node.dc for node in change.joining))
 
-    def detach(self, wanted: MembershipChange) -> None:
+    def detach(self, change: MembershipChange) -> None:
         assert self.calls[-1][0] == "begin"
 
     def client(self, **_: object) -> AbstractContextManager[FakeCluster]:
         return nullcontext(self)
 
     def get(self, key: str) -> SimpleNamespace:
-        self._answer()
+        self._wait_or_raise()
         self.reads.append(key)
         versions = [SimpleNamespace(dot=dot, value=value) for dot, value in self.stored.items()]
         return SimpleNamespace(found=True, siblings=versions, context="seen")
@@ -103,25 +109,25 @@ class FakeCluster:
         return self.put(key, None)
 
 
-class FakeReader:
+class FakeLookups:
     """Lookups that return preset results and record each query in `queries`."""
 
     def __init__(self, *conflicts: KeyConflict) -> None:
-        self.asked: list[object] = []
+        self.queries: list[object] = []
         self.keys = conflicts
         self.levels: dict[TreePosition, LevelDiff] = {}
         self.lines: list[LogLine] = []
 
     def conflicts(self) -> ConflictScan:
-        self.asked.append("conflicts")
-        return ConflictScan(NOW_MS + len(self.asked), self.keys)
+        self.queries.append("conflicts")
+        return ConflictScan(NOW_MS + len(self.queries), self.keys)
 
-    def merkle_level(self, place: TreePosition) -> LevelDiff:
-        self.asked.append(place)
-        return self.levels.get(place, LevelDiff(place, problem="n2 does not answer"))
+    def merkle_level(self, position: TreePosition) -> LevelDiff:
+        self.queries.append(position)
+        return self.levels.get(position, LevelDiff(position, problem="n2 does not answer"))
 
     def new_log_lines(self) -> list[LogLine]:
-        self.asked.append("logs")
+        self.queries.append("logs")
         lines, self.lines = self.lines, []
         return lines
 
@@ -137,10 +143,10 @@ class Dashboard:
         self.cluster = cluster
         self._feed = feed
 
-    async def tell(self, *observations: Observation) -> None:
+    async def observe(self, *observations: Observation) -> None:
         """Deliver observations through the feed, and repaint."""
         assert isinstance(self._feed, ScriptedFeed)
-        self._feed.tell(*observations)
+        self._feed.emit(*observations)
         await self.settle()
 
     async def settle(self) -> None:
@@ -222,15 +228,15 @@ def busy_cluster() -> list[Observation]:
     """Return observations of five nodes with a few requests and pending hints."""
     observations = all_up()
     observations += [
-        answered("n4", BEGAN_MS + 2000, hints=[{"target": "n3", "count": 12}]),
-        put_seen("user:1", BEGAN_MS + 1500),
-        put_seen("user:2", BEGAN_MS + 2500, n4="n3"),
+        node_response("n4", BEGAN_MS + 2000, hints=[{"target": "n3", "count": 12}]),
+        put_observation("user:1", BEGAN_MS + 1500),
+        put_observation("user:2", BEGAN_MS + 2500, n4="n3"),
     ]
     return observations
 
 
 @asynccontextmanager
-async def quick(pilot: Pilot[None]) -> AsyncIterator[None]:
+async def fast_idle_waits(pilot: Pilot[None]) -> AsyncIterator[None]:
     """Replace Textual's idle wait after each key with one that only drains the event loop.
 
     Textual sends several messages to every widget and then waits for the process to go idle, which
@@ -267,8 +273,8 @@ def run_dashboard(
     clock: Callable[[], int] = lambda: NOW_MS,
     recorder: FeedRecorder | None = None,
     reader: Lookups | None = None,
-    story: Narration | None = None,
-    used_mark: Path | None = None,
+    narration: Narration | None = None,
+    usage_marker: Path | None = None,
 ) -> None:
     """Run a scenario against a dashboard whose feed starts with these observations."""
     cluster = FakeCluster()
@@ -282,8 +288,8 @@ def run_dashboard(
         ascii=ascii,
         paints_per_s=0,
         read_only=read_only,
-        narration=story,
-        usage_marker=used_mark,
+        narration=narration,
+        usage_marker=usage_marker,
     )
 
     run_app(scenario, app, size, cluster, source)
@@ -299,7 +305,7 @@ def run_app(
     """Run a scenario against the given app, such as the lab's."""
 
     async def run() -> None:
-        async with app.run_test(size=size) as pilot, quick(pilot):
+        async with app.run_test(size=size) as pilot, fast_idle_waits(pilot):
             await app.navigator.finish_loading()
             dashboard = Dashboard(app, pilot, cluster or FakeCluster(), feed)
             await dashboard.settle()

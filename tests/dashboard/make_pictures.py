@@ -25,8 +25,8 @@ from kvctl.lab.tui.app import LabApp
 PICTURES = Path(__file__).parent / "pictures"
 SIZE = (120, 35)
 LAB_SIZE = (120, 30)
-PATIENCE_S = 20.0
-SETTLING_S = 12.0
+TIMEOUT_S = 20.0
+WARM_UP_S = 12.0
 """Long enough to fill the heartbeat plots."""
 LAB_STEPS = (
     "put cart apples --via n1",
@@ -43,7 +43,7 @@ def prepare(cluster: kvctl.Cluster) -> None:
             client.put(f"user:{number}", f"value {number}")
 
 
-def work(cluster: kvctl.Cluster) -> None:
+def send_requests(cluster: kvctl.Cluster) -> None:
     """Send enough requests to fill the recent requests pane."""
     with cluster.client() as client:
         for number in range(5):
@@ -64,8 +64,8 @@ async def take_overview(app: KvctlApp, cluster: kvctl.Cluster) -> None:
     """Open the dashboard and save its overview page."""
     async with app.run_test(size=SIZE):
         await wait_for(app, lambda view: len(view.nodes) == 5)
-        await asyncio.sleep(SETTLING_S)
-        await asyncio.to_thread(work, cluster)
+        await asyncio.sleep(WARM_UP_S)
+        await asyncio.to_thread(send_requests, cluster)
         await asyncio.sleep(2.0)
         save(app, "overview")
 
@@ -83,7 +83,7 @@ async def take_lab() -> None:
 
 async def wait_for(app: KvctlApp, condition: Callable[[ClusterView], bool]) -> None:
     """Wait until the app's view meets `condition`, or raise `TimeoutError`."""
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while not condition(app.view):
             await asyncio.sleep(0.1)
 

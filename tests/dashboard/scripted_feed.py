@@ -34,7 +34,7 @@ class ScriptedFeed:
         finally:
             self._sink = self._failed = None
 
-    def tell(self, *observations: Observation) -> None:
+    def emit(self, *observations: Observation) -> None:
         """Deliver these observations immediately."""
         assert self._sink is not None, "the feed is not running"
         for observation in observations:

@@ -22,35 +22,48 @@ from tests.dashboard.dashboard_pilot import (
     busy_cluster,
     run_dashboard,
 )
-from tests.dashboard.pages.readers import CART, GONE, compared, events, log_lines, tree
+from tests.dashboard.pages.readers import (
+    CART,
+    DELETED_USER,
+    exchange_status,
+    log_lines,
+    merkle_lookups,
+    sample_events,
+)
 from tests.unit.analysis.model.scripted_cluster import (
     BEGAN_MS,
     all_up,
-    answered,
-    beliefs,
-    cluster_seen,
+    cluster_observation,
     cut_fault,
-    put_seen,
-    silent,
+    liveness_view,
+    no_response,
+    node_response,
+    put_observation,
     view_after,
 )
 
 
-def broken_cluster() -> list[Observation]:
+def degraded_cluster() -> list[Observation]:
     """Return observations with a node in each state and content for every page."""
     links = [(name, "n5") for name in NAMES if name != "n5"]
     others = {"n2": "down", "n3": "suspect"}
     hints = [{"target": "n3", "count": count, "delivered": 80 - count} for count in (80, 40)]
-    pair = compared("comparing", level="leaf", partitions=20, leaves_differing=3, bytes=2048)
+    pair = exchange_status("comparing", level="leaf", partitions=20, leaves_differing=3, bytes=2048)
     return [
         *busy_cluster(),
-        *events(),
-        silent("n2", BEGAN_MS + 2500, ProcessStatus.DEAD),
-        silent("n3", BEGAN_MS + 2500, ProcessStatus.PAUSED),
-        answered("n1", BEGAN_MS + 2500, members=beliefs(age_ms=5200, **others), repair=[pair]),
-        answered("n4", BEGAN_MS + 2500, members=beliefs(age_ms=5200, **others), hints=hints[:1]),
-        answered("n4", BEGAN_MS + 3000, members=beliefs(age_ms=5700, **others), hints=hints[1:]),
-        answered("n5", BEGAN_MS + 2500, faults=[cut_fault(*links, hits=40)]),
+        *sample_events(),
+        no_response("n2", BEGAN_MS + 2500, ProcessStatus.DEAD),
+        no_response("n3", BEGAN_MS + 2500, ProcessStatus.PAUSED),
+        node_response(
+            "n1", BEGAN_MS + 2500, members=liveness_view(age_ms=5200, **others), repair=[pair]
+        ),
+        node_response(
+            "n4", BEGAN_MS + 2500, members=liveness_view(age_ms=5200, **others), hints=hints[:1]
+        ),
+        node_response(
+            "n4", BEGAN_MS + 3000, members=liveness_view(age_ms=5700, **others), hints=hints[1:]
+        ),
+        node_response("n5", BEGAN_MS + 2500, faults=[cut_fault(*links, hits=40)]),
     ]
 
 
@@ -58,7 +71,7 @@ def broken_cluster() -> list[Observation]:
 def test_every_page_fits_every_size(size: tuple[int, int], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("TZ", "UTC")  # The timeline shows local time.
     time.tzset()
-    reader = tree(CART, GONE)
+    reader = merkle_lookups(CART, DELETED_USER)
     reader.lines = log_lines()
 
     async def scenario(dashboard: Dashboard) -> None:
@@ -72,10 +85,10 @@ def test_every_page_fits_every_size(size: tuple[int, int], monkeypatch: pytest.M
         await dashboard.press("1", "X", "m")
         assert_snapshot(f"partition-{size[0]}x{size[1]}", dashboard.text)
 
-    run_dashboard(scenario, *broken_cluster(), size=size, reader=reader)
+    run_dashboard(scenario, *degraded_cluster(), size=size, reader=reader)
 
 
-def test_ascii_means_ascii_and_the_ring_is_drawn_with_the_signs_of_the_owners(
+def test_ascii_mode_renders_only_ascii_and_draws_the_ring_with_node_symbols(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("NO_COLOR", "1")
@@ -95,10 +108,12 @@ def test_ascii_means_ascii_and_the_ring_is_drawn_with_the_signs_of_the_owners(
         await dashboard.until(lambda: "change cluster settings" in dashboard.text)
         assert dashboard.text.isascii()
 
-    run_dashboard(scenario, *broken_cluster(), ascii=True, reader=tree(CART, GONE))
+    run_dashboard(
+        scenario, *degraded_cluster(), ascii=True, reader=merkle_lookups(CART, DELETED_USER)
+    )
 
 
-def test_the_picture_follows_the_cluster_and_is_painted_only_if_something_changed() -> None:
+def test_view_follows_the_cluster_and_repaints_only_on_changes() -> None:
     now_ms = [NOW_MS]
 
     async def scenario(dashboard: Dashboard) -> None:
@@ -112,8 +127,10 @@ def test_the_picture_follows_the_cluster_and_is_painted_only_if_something_change
         assert ends == [(labels["n1✓"], labels[name]) for name in ("n1✓", "n2✓", "n4·")]
 
         now_ms[0] += 60_000  # The last request is then too old to be drawn on the ring.
-        responses = [replace(answered(name, now_ms[0]), version="0.2.0") for name in ("n1", "n2")]
-        await dashboard.tell(*responses)
+        responses = [
+            replace(node_response(name, now_ms[0]), version="0.2.0") for name in ("n1", "n2")
+        ]
+        await dashboard.observe(*responses)
         assert not pane.picture.overlay.lines and pane.picture.marked is None
         assert "user:1" in dashboard.text, "the request stays in the list"
         assert "n1,n2 still run kvctl 0.2.0" in dashboard.notice
@@ -122,30 +139,30 @@ def test_the_picture_follows_the_cluster_and_is_painted_only_if_something_change
         await dashboard.press("question_mark")
         assert "kvctl restart --all --rolling" in dashboard.text
         await dashboard.press("escape")
-        await dashboard.tell(*(answered(name, now_ms[0] + 1) for name in ("n1", "n2")))
+        await dashboard.observe(*(node_response(name, now_ms[0] + 1) for name in ("n1", "n2")))
         assert "v0.2.0" not in dashboard.text
         assert "no nodes are running a version other than" in dashboard.notice
 
         await dashboard.play(("K", ("kill", "n1"), "killed n1"))
-        await dashboard.tell(cluster_seen(cluster_id="b"), *all_up()[1:])
+        await dashboard.observe(cluster_observation(cluster_id="b"), *all_up()[1:])
         assert "cluster 'demo' was recreated" in dashboard.notice
         assert "user:1" not in dashboard.text
         await dashboard.play(("U", None, "nothing to undo"))
 
-    before = cluster_seen(cluster_id="a")
+    before = cluster_observation(cluster_id="a")
     run_dashboard(scenario, before, *busy_cluster()[1:], clock=lambda: now_ms[0])
 
 
-def test_the_header_says_what_is_known_and_which_ranges_cannot_be_written() -> None:
+def test_header_shows_the_connection_state_and_unwritable_ranges() -> None:
     strict = {"n": 3, "r": 2, "w": 3, "mode": "strict"}
-    up = [answered(node, BEGAN_MS + 1000, quorum=strict) for node in NAMES]
-    down = [silent(name, NOW_MS + 5000) for name in NAMES]
+    up = [node_response(node, BEGAN_MS + 1000, quorum=strict) for node in NAMES]
+    down = [no_response(name, NOW_MS + 5000) for name in NAMES]
     observations: list[Observation] = []
     for new, expected in (
         ([], "no ring yet"),
-        ([cluster_seen(w=3, mode="strict")], "polling nodes"),
+        ([cluster_observation(w=3, mode="strict")], "polling nodes"),
         (up, "64 ok"),
-        ([silent("n1", NOW_MS)], " no write quorum"),
+        ([no_response("n1", NOW_MS)], " no write quorum"),
         (down, "STOPPED 7.0s"),
     ):
         observations += new
@@ -154,7 +171,7 @@ def test_the_header_says_what_is_known_and_which_ranges_cannot_be_written() -> N
     assert gossip_rows(context, 9)[0].cells[2].text == "● 7.4s", "ages grow"
 
 
-def test_the_time_of_a_slow_operation_fits_its_column() -> None:
-    view = view_after(replace(put_seen("cart", NOW_MS), took_ms=1022.3))
+def test_slow_request_duration_fits_its_column() -> None:
+    view = view_after(replace(put_observation("cart", NOW_MS), took_ms=1022.3))
     [row] = operation_rows(RenderContext(view, NOW_MS, FeedKind.LIVE))
     assert row.cells[-1].text == "1.0s"

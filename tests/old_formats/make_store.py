@@ -32,13 +32,13 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         home = Path(folder, "home")
         home.mkdir()
-        expected = _fill(home)
+        expected = _populate(home)
         (home / "expected.json").write_text(json.dumps(expected, sort_keys=True))
         with tarfile.open(sys.argv[1], "w:xz", preset=9) as archive:
             archive.add(home, "home", filter=_without_owner)
 
 
-def _fill(home: Path) -> dict[str, list[str]]:
+def _populate(home: Path) -> dict[str, list[str]]:
     """Write the test data and return the expected values by key (empty for a deleted key)."""
 
     def kvctl(*arguments: str, text: str = "", check: bool = True) -> bool:

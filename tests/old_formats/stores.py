@@ -17,7 +17,7 @@ def unpack(data_format: int, folder: Path) -> Path:
     return folder / "home"
 
 
-def expected(home: Path) -> dict[str, list[str]]:
+def expected_values(home: Path) -> dict[str, list[str]]:
     """Return the acknowledged values by key (empty for a deleted key)."""
     values: dict[str, list[str]] = json.loads((home / "expected.json").read_text())
     return values

@@ -44,7 +44,7 @@ def puts(
     return [cluster.put_request(key, f"{value} of {key}", kind=kind, w=w) for key in keys]
 
 
-def ask(
+def send_batch(
     cluster: SimulatedCluster, *requests: ClientGet | ClientPut, via: str = "n1"
 ) -> list[ClientReply]:
     """Send the requests to a node in one frame and return the replies in request order."""
@@ -54,7 +54,7 @@ def ask(
     return [cluster.await_reply(request.id) for request in requests]
 
 
-def write_behind_back(cluster: SimulatedCluster, name: str, key: str, value: bytes) -> None:
+def write_to_one_replica(cluster: SimulatedCluster, name: str, key: str, value: bytes) -> None:
     """Write a version directly to one replica, without replicating it."""
     parts = cluster.node(name).parts
     now_ms = cluster.now.wall_ms
@@ -67,7 +67,7 @@ def in_flight(cluster: SimulatedCluster) -> int:
     return cluster.node("n1").parts.requests.in_flight.unanswered
 
 
-def batch_of(cluster: SimulatedCluster) -> int:
+def pending_batch_id(cluster: SimulatedCluster) -> int:
     """Return the ID of the only batch that n1 has in flight."""
     requests = cluster.node("n1").parts.requests.in_flight.coordinated.values()
     (batch_id,) = [request.id for request in requests if request.size > 1]

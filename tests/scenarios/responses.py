@@ -13,13 +13,13 @@ def values(reply):
     return [s.value.decode() for s in decode_object(reply.content).siblings if s.value is not None]
 
 
-def failure_of(reply):
+def failure_kind(reply):
     """Assert that the reply is a failure and return its kind."""
     assert isinstance(reply, Failed), reply
     return reply.kind
 
 
-def token_of(cluster, key, reply):
+def context_token(cluster, key, reply):
     """Return the context token that a client would send after this get or put reply."""
     if isinstance(reply, GetDone):
         context = encode_context(decode_object(reply.content).context)

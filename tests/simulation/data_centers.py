@@ -15,7 +15,7 @@ from kvctl_node.config.data_centers import majority
 from tests.simulation.options import DESTRUCTIVE, Fault, Options
 
 
-def in_centers(options: Options) -> Options:
+def with_data_centers(options: Options) -> Options:
     """Adapt a seed's options to a cluster with multiple data centers."""
     rng = random.Random(f"{options.seed} centers")
     sizes = rng.choice([(3, 3), (3, 3), (2, 3), (4, 2), (3, 1), (2, 2, 2), (3, 2, 2)])
@@ -34,7 +34,7 @@ def in_centers(options: Options) -> Options:
         if expendable or fault not in DESTRUCTIVE
     }
     if rng.random() < 0.7:
-        faults[Fault.DARK] = 2
+        faults[Fault.DC_OUTAGE] = 2
     changed = replace(
         options,
         nodes=len(centers),
@@ -45,5 +45,5 @@ def in_centers(options: Options) -> Options:
         faults=faults,
         clock_entries=2 * n + 4 if options.clock_entries < 100 else 100,
     )
-    contact_points = rng.sample(names, min(len(options.doors), len(names)))
-    return replace(changed, doors=tuple(contact_points))
+    contact_points = rng.sample(names, min(len(options.contact_points), len(names)))
+    return replace(changed, contact_points=tuple(contact_points))

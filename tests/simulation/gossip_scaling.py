@@ -39,7 +39,7 @@ UUID = "0" * 32
 WALL_MS = 1_700_000_000_000
 
 
-class Scaling(NamedTuple):
+class ScalingResult(NamedTuple):
     """The measurements for one cluster size."""
 
     members: int
@@ -50,7 +50,7 @@ class Scaling(NamedTuple):
     window_s: float
 
 
-class Crowd:
+class GossipCluster:
     """A group of gossiping members. Each round takes one simulated second."""
 
     def __init__(self, members: int, seed: int) -> None:
@@ -59,35 +59,35 @@ class Crowd:
         self.sent_bytes = 0
         self._clock = _trace_clock(members)
         self.names = [f"n{index}" for index in range(1, members + 1)]
-        self.gossips = {name: self._gossip(name) for name in self.names}
+        self.gossips = {name: self._create_gossip(name) for name in self.names}
         self._orders = {name: ProbeOrder(self._rng) for name in self.names}
         full_state = [peer.own.delta_since(0, 0, 0.0) for peer in self.gossips.values()]
         for name, gossip in self.gossips.items():
             gossip.on_deltas(full_state, 0.0)
             self._orders[name].set_peers([other for other in self.names if other != name])
 
-    def _gossip(self, name: str) -> Gossip:
+    def _create_gossip(self, name: str) -> Gossip:
         own = Member(member_id(name), generation=1)
         own.set(StateKey.NAME, name.encode())
         return Gossip(own)
 
-    def round(self) -> None:
+    def run_round(self) -> None:
         """Run every member's round in random order, spread over one second."""
         start_s = self.now_s
         for index, name in enumerate(self._rng.sample(self.names, len(self.names))):
             self.now_s = start_s + index / len(self.names)
-            self._round_of(name)
+            self._run_member_round(name)
         self.now_s = start_s + 1
 
-    def _round_of(self, name: str) -> None:
+    def _run_member_round(self, name: str) -> None:
         gossip = self.gossips[name]
         gossip.own.beat(self.now_s)
         probed = self._orders[name].take()
         target = self._rng.choice([other for other in self.names if other != name])
         for peer in {*probed, target}:
-            self._talk(name, peer, probe=peer in probed, compare=peer == target)
+            self._exchange(name, peer, probe=peer in probed, compare=peer == target)
 
-    def _talk(self, name: str, peer: str, *, probe: bool, compare: bool) -> None:
+    def _exchange(self, name: str, peer: str, *, probe: bool, compare: bool) -> None:
         """Simulate a frame to a peer, the peer's response, and the follow-up deltas, if any."""
         left, right, now_s = self.gossips[name], self.gossips[peer], self.now_s
         requests: list[PeerMessage] = []
@@ -119,12 +119,12 @@ class Crowd:
     def _send(self, sender: str, messages: list[PeerMessage]) -> None:
         self.sent_bytes += len(encode_frame(PeerFrame(sender, 1, messages, self._clock)))
 
-    def rounds_until_known(self) -> int:
+    def rounds_to_propagate(self) -> int:
         """Change one member's state, and return the number of rounds until all members have it."""
         changed = self.gossips[self._rng.choice(self.names)].own
         changed.set(StateKey.ACTOR_EPOCH, changed.get_int(StateKey.ACTOR_EPOCH) + 1)
         for rounds in range(1, ROUNDS_MAX + 1):
-            self.round()
+            self.run_round()
             if all(
                 gossip.members[changed.id].version == changed.version
                 for gossip in self.gossips.values()
@@ -153,16 +153,16 @@ def _trace_clock(members: int) -> bytes:
     return clock.encoded
 
 
-def measure(members: int, *, seed: int = 1, changes: int = CHANGES) -> Scaling:
+def measure(members: int, *, seed: int = 1, changes: int = CHANGES) -> ScalingResult:
     """Run a cluster of this size to a steady state and measure it."""
-    cluster = Crowd(members, seed)
+    cluster = GossipCluster(members, seed)
     for _ in range(WARM_UP_ROUNDS):
-        cluster.round()
+        cluster.run_round()
     cluster.sent_bytes, start_s = 0, cluster.now_s
     rounds, ages = zip(
-        *((cluster.rounds_until_known(), cluster.age_s()) for _ in range(changes)), strict=True
+        *((cluster.rounds_to_propagate(), cluster.age_s()) for _ in range(changes)), strict=True
     )
-    return Scaling(
+    return ScalingResult(
         members=members,
         rounds_median=statistics.median(rounds),
         rounds_worst=max(rounds),

@@ -23,7 +23,7 @@ PINNED_SEEDS: Final = {
     130064: "six nodes",
 }
 
-PINNED_IN_CENTERS: Final = {
+PINNED_MULTI_DC_SEEDS: Final = {
     15000951: "the oracle assumed that a node that has seen a dot also has its request ID",
     15002709: "the epilogue expected five slow messages to arrive in the time allowed for four",
     82000318: "three data centers with sloppy quorums, outages, and wiped and restored disks",

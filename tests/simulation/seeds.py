@@ -9,7 +9,7 @@ from pprint import pformat
 
 from tests.simulation.options import Fault, Options, draw_options
 from tests.simulation.simulation import Simulation
-from tests.simulation.world.recording_hosts import Deed
+from tests.simulation.world.recording_hosts import RecordedStep
 from tests.simulation.world.violation import Violation
 
 
@@ -19,39 +19,39 @@ class RunSummary:
 
     options: Options
     violation: Violation | None
-    virtual_s: float
+    simulated_s: float
     fingerprint: int
     puts: Counter[str]
     """The number of puts with each outcome."""
     reads: int
-    deeds: list[Deed]
+    steps: list[RecordedStep]
     fired: set[Fault]
     """The faults that took effect."""
 
 
-Tamper = Callable[[Options], Options]
+OptionsOverride = Callable[[Options], Options]
 
 
-def run_seed(seed: int, tamper: Tamper | None = None) -> RunSummary:
+def run_seed(seed: int, override: OptionsOverride | None = None) -> RunSummary:
     """Run the simulation for a seed, optionally overriding the options that it draws."""
     options = draw_options(seed)
-    run = Simulation(options if tamper is None else tamper(options))
+    run = Simulation(options if override is None else override(options))
     run.play()
     keys = run.oracle.keys.values()
     return RunSummary(
         options=run.options,
         violation=run.violation,
-        virtual_s=run.time.time_s,
+        simulated_s=run.time.time_s,
         fingerprint=run.fingerprint,
         puts=Counter(write.outcome.value for key in keys for write in key.writes.values()),
         reads=sum(len(key.reads) for key in keys),
-        deeds=run.deeds,
+        steps=run.steps,
         fired=run.nemesis.fired(),
     )
 
 
-def explain(outcomes: RunSummary) -> str:
+def format_report(summary: RunSummary) -> str:
     """Format a run's violation, if any, followed by its options and steps."""
-    heading = f"seed {outcomes.options.seed}: {outcomes.violation or 'no violations'}"
-    steps = [f"{step.at_s:10.4f}  {step.line}" for step in outcomes.deeds]
-    return "\n".join((heading, pformat(outcomes.options), *steps))
+    heading = f"seed {summary.options.seed}: {summary.violation or 'no violations'}"
+    steps = [f"{step.at_s:10.4f}  {step.line}" for step in summary.steps]
+    return "\n".join((heading, pformat(summary.options), *steps))

@@ -19,9 +19,9 @@ from zlib import crc32
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply
 from tests.simulation.options import Options
 from tests.simulation.world.clients import LATENCY_S, Client
-from tests.simulation.world.epilogue import ASK_TIMEOUT_S, Epilogue
+from tests.simulation.world.epilogue import REQUEST_TIMEOUT_S, Epilogue
 from tests.simulation.world.nemesis import Nemesis
-from tests.simulation.world.recording_hosts import NotedHosts
+from tests.simulation.world.recording_hosts import RecordingHosts
 from tests.simulation.world.violation import Violation, as_violation
 
 SAFETY_S_MAX = 20.0
@@ -29,10 +29,10 @@ CONVERGENCE_S_MAX = 60.0
 """A generous limit of many anti-entropy rounds. It checks that convergence happens at all."""
 STRAGGLERS_S = 1.7
 """The time for messages sent before healing to arrive over the worst link."""
-LOOK_S = 0.25
+POLL_INTERVAL_S = 0.25
 
 
-class Simulation(NotedHosts):
+class Simulation(RecordingHosts):
     """The state and driver of one run."""
 
     def __init__(self, options: Options) -> None:
@@ -48,9 +48,9 @@ class Simulation(NotedHosts):
         self.network.default_quality = options.links
         self.nemesis = Nemesis(self, options, random.Random(f"{options.seed} nemesis"))
         self._ids = count(1)
-        self._asked: dict[int, Client | None] = {}
-        self._answers: dict[int, ClientReply] = {}
-        self._gathered: dict[str, list[ClientGet | ClientPut]] = {}
+        self._client_by_request: dict[int, Client | None] = {}
+        self._replies: dict[int, ClientReply] = {}
+        self._batches: dict[str, list[ClientGet | ClientPut]] = {}
         """The requests waiting to be sent to each node in one frame."""
         self._actions_left = options.actions_max
         self._skew_clocks()
@@ -72,9 +72,9 @@ class Simulation(NotedHosts):
         ]
         return crc32(repr((self.time.time_s, reads, self.rng.getstate())).encode())
 
-    def doors(self) -> list[str]:
+    def contact_points(self) -> list[str]:
         """Return the nodes that clients try first, or all members if those nodes were removed."""
-        remaining = [name for name in self.options.doors if not self.hosts[name].retired]
+        remaining = [name for name in self.options.contact_points if not self.hosts[name].retired]
         return remaining or self.members()
 
     def all_keys(self) -> list[bytes]:
@@ -98,18 +98,18 @@ class Simulation(NotedHosts):
         for name in self.hosts:
             self.start(name)
         for key in self.all_keys():
-            self.owners_of(key)
+            self.replicas_of(key)
         self.time.run_until(lambda: False, 0.1)
         self.nemesis.begin()
         for client in self.clients:
-            client.begin()
+            client.schedule_next()
         self.time.run_until(self._clients_idle, SAFETY_S_MAX)
         self._actions_left = 0
         self.nemesis.heal()
         self.time.run_until(self._clients_idle, 3 * self.options.timeout_s)
         self.time.run_until(lambda: False, STRAGGLERS_S)
         self.converge()
-        self.judge_settled()
+        self.check_final_state()
         Epilogue(self).play()
 
     def _clients_idle(self) -> bool:
@@ -119,8 +119,8 @@ class Simulation(NotedHosts):
         """Wait until the cluster converges. Raise `Violation` on timeout."""
         deadline_s, problem = self.time.time_s + CONVERGENCE_S_MAX, "all"
         while problem:
-            self.time.run_until(lambda: False, LOOK_S)
-            key, problem = self.unsettled()
+            self.time.run_until(lambda: False, POLL_INTERVAL_S)
+            key, problem = self.find_divergence()
             if problem and self.time.time_s >= deadline_s:
                 number = 7 if key else 17
                 raise Violation(number, key, f"{problem} {CONVERGENCE_S_MAX} s after healing")
@@ -130,39 +130,39 @@ class Simulation(NotedHosts):
     def on_exit(self, name: str, reason: str) -> None:
         super().on_exit(name, reason)
         for client in self.clients:
-            client.on_broken(name)
+            client.on_disconnect(name)
         self.nemesis.on_death(name)
 
     def on_reply(self, name: str, reply: ClientReply) -> None:
         super().on_reply(name, reply)
-        if reply.id not in self._asked:
+        if reply.id not in self._client_by_request:
             return
-        client = self._asked[reply.id]
+        client = self._client_by_request[reply.id]
         if client is None:
-            self._answers[reply.id] = reply
+            self._replies[reply.id] = reply
         else:
             self.time.after(LATENCY_S, lambda: client.on_reply(reply))
 
     # ------------------------------------------------------------ Client requests
 
-    def hand_over(self, via: str, request: ClientGet | ClientPut, client: Client | None) -> None:
+    def submit(self, via: str, request: ClientGet | ClientPut, client: Client | None) -> None:
         """Queue a request for a node. Requests within the batch window share a frame."""
-        self._asked[request.id] = client
-        waiting = self._gathered.setdefault(via, [])
+        self._client_by_request[request.id] = client
+        waiting = self._batches.setdefault(via, [])
         waiting.append(request)
         if len(waiting) == 1:
             wait_s = self.options.gather_s if client is not None else 0.0
-            self.time.after(LATENCY_S + wait_s, lambda: self.send(via, *self._gathered.pop(via)))
+            self.time.after(LATENCY_S + wait_s, lambda: self.send(via, *self._batches.pop(via)))
 
-    def who_asked(self, request_id: int) -> str:
-        client = self._asked.get(request_id)
+    def client_name(self, request_id: int) -> str:
+        client = self._client_by_request.get(request_id)
         return "user" if client is None else f"c{client.number}"
 
-    def ask(self, via: str, request: ClientGet | ClientPut) -> ClientReply | None:
+    def request_and_wait(self, via: str, request: ClientGet | ClientPut) -> ClientReply | None:
         """Send a request and run the simulation until the reply arrives. Return None on timeout."""
-        self.hand_over(via, request, None)
-        self.time.run_until(lambda: request.id in self._answers, ASK_TIMEOUT_S)
-        return self._answers.pop(request.id, None)
+        self.submit(via, request, None)
+        self.time.run_until(lambda: request.id in self._replies, REQUEST_TIMEOUT_S)
+        return self._replies.pop(request.id, None)
 
     def next_id(self) -> int:
         """Return a new request ID."""

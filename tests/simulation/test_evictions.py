@@ -44,7 +44,7 @@ def test_evictions_by_a_put_and_by_a_merge_are_recognized() -> None:
         pytest.param(IdempotencyLog(0, (entry(1, 1),)), ids(4, 5, floor_ms=3), 5, id="retried"),
     ],
 )
-def test_an_id_that_is_lost_in_another_way_is_not_an_eviction(
+def test_id_lost_for_another_reason_is_not_an_eviction(
     before: IdempotencyLog, after: IdempotencyLog, versions: int
 ) -> None:
     assert evicted_by_cap(before, after, entries_max=1, versions=versions) == set()
@@ -67,4 +67,4 @@ def test_the_pinned_seed_fails_without_evidence_of_the_eviction(
     violation = run_seed(30007230).violation
     assert violation is not None, "the seed does not reach the documented case; pin another"
     assert violation.number == 8
-    assert "the write was superseded as" in violation.what
+    assert "the write was superseded as" in violation.detail

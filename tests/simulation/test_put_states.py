@@ -6,7 +6,7 @@ import pytest
 
 from kvctl_node.coordinator.put import TRANSITIONS, PutCoordinator, PutState
 from tests.simulation.seeds import run_seed
-from tests.simulation.test_mutants import FULL_FRAMES, LOST_COORDINATORS, RACES
+from tests.simulation.test_mutants import FULL_FRAMES, ISOLATED_COORDINATORS, RACES
 
 
 def test_puts_visit_every_state_through_declared_transitions(
@@ -22,8 +22,8 @@ def test_puts_visit_every_state_through_declared_transitions(
 
     monkeypatch.setattr(PutCoordinator, "__setattr__", record_transition)
     for seed in range(10):
-        for circumstances in (RACES, LOST_COORDINATORS, FULL_FRAMES):
-            assert run_seed(seed, tamper=circumstances).violation is None
+        for circumstances in (RACES, ISOLATED_COORDINATORS, FULL_FRAMES):
+            assert run_seed(seed, override=circumstances).violation is None
             assert observed <= TRANSITIONS.keys()
             if {state for transition in observed for state in transition} == set(PutState):
                 return

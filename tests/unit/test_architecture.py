@@ -42,7 +42,7 @@ PURE_FOR_KVCTL = (
     "kvctl_node.protocol",
 )
 """The pure node modules that kvctl may import. `IMPURE_FOR_KVCTL` lists the only others."""
-OUTSIDE_FOR_KVCTL = (
+IMPURE_FOR_KVCTL = (
     "kvctl_node.runtime.curve_keys",  # creates and loads keys
     "kvctl_node.runtime.python_gc",  # runs GC between turns, in any process
     "kvctl_node.runtime.fd_limits",  # computes a node's open file limit
@@ -50,7 +50,7 @@ OUTSIDE_FOR_KVCTL = (
     "kvctl_node.storage.migrations",  # upgrades the data format of stopped nodes
     "kvctl_node.storage.offline_identity",  # reads a stopped node's identity from disk
 )
-NODE_ROOMS = (
+NODE_LAYERS = (
     "__main__",
     "server",
     "runtime",
@@ -85,7 +85,7 @@ def module_parts(path: Path) -> tuple[str, ...]:
 
 
 @cache
-def tree_of(path: Path) -> ast.Module:
+def parse_file(path: Path) -> ast.Module:
     """Parse a file once for all tests."""
     return ast.parse(path.read_bytes(), str(path))
 
@@ -108,11 +108,11 @@ def statements(node: ast.AST, *, for_types: bool = False) -> Iterator[ast.AST]:
 
 
 @cache
-def imports_of(path: Path, *, for_types: bool = False) -> frozenset[str]:
+def file_imports(path: Path, *, for_types: bool = False) -> frozenset[str]:
     """Return the modules that a file imports, with `from` imports as `module.name`."""
     package = module_parts(path)
     imported: set[str] = set()
-    for node in statements(tree_of(path), for_types=for_types):
+    for node in statements(parse_file(path), for_types=for_types):
         if isinstance(node, ast.Import):
             imported.update(alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
@@ -132,13 +132,13 @@ def type_imports(package: str) -> dict[str, set[str]]:
     known = {module_name(path): path for path in sources(package)}
     imported: dict[str, set[str]] = {}
     for name, path in known.items():
-        targets = imports_of(path, for_types=True)
+        targets = file_imports(path, for_types=True)
         modules = {target if target in known else target.rpartition(".")[0] for target in targets}
         imported[name] = modules & known.keys()
     return imported
 
 
-def in_circles(imported: dict[str, set[str]]) -> set[str]:
+def modules_in_cycles(imported: dict[str, set[str]]) -> set[str]:
     """Return the modules that import themselves, directly or indirectly."""
     cyclic = set()
     for name, others in imported.items():
@@ -160,7 +160,7 @@ def is_within(module: str, package: str) -> bool:
 
 def is_used_for_types_only(path: Path, module: str) -> bool:
     """Return True if `module` is referenced only in annotations."""
-    tree = tree_of(path)
+    tree = parse_file(path)
     mentions = {
         id(node) for node in ast.walk(tree) if isinstance(node, ast.Name) and node.id == module
     }
@@ -187,23 +187,23 @@ def core_sources() -> list[Path]:
     ]
 
 
-def imports_into(paths: Sequence[Path], *packages: str, but: Sequence[str] = ()) -> list[str]:
+def imports_into(paths: Sequence[Path], *packages: str, allowed: Sequence[str] = ()) -> list[str]:
     """Describe each import of `packages` in `paths`, except for imports of `allowed`."""
     assert paths
     return [
         f"{path.relative_to(ROOT)} imports {module}"
         for path in paths
-        for module in imports_of(path)
+        for module in file_imports(path)
         if any(is_within(module, package) for package in packages)
-        and not any(is_within(module, package) for package in but)
+        and not any(is_within(module, package) for package in allowed)
     ]
 
 
 def test_the_core_performs_no_io_and_reads_no_clock() -> None:
     for path in core_sources():
-        imported = {module.partition(".")[0] for module in imports_of(path)}
+        imported = {module.partition(".")[0] for module in file_imports(path)}
         assert imported - {*PURE_MODULES, "kvctl_node", "random"} == set(), path
-        names = {node.id for node in ast.walk(tree_of(path)) if isinstance(node, ast.Name)}
+        names = {node.id for node in ast.walk(parse_file(path)) if isinstance(node, ast.Name)}
         assert names & IO_BUILTINS == set(), path
 
 
@@ -218,37 +218,37 @@ def test_the_core_imports_no_module_that_performs_io() -> None:
     assert imports_into(core_sources(), *impure) == []
 
 
-def test_imports_in_the_node_run_downward_from_room_to_room() -> None:
+def test_node_layers_import_only_downward() -> None:
     violations = []
     for path in sources("kvctl_node"):
         layer, *_ = module_parts(path)[1:]
         if layer == "__init__":
             continue
-        for module in imports_of(path):
+        for module in file_imports(path):
             if is_within(module, "kvctl_node"):
                 other = module.split(".")[1]
-                if NODE_ROOMS.index(other) < NODE_ROOMS.index(layer):
+                if NODE_LAYERS.index(other) < NODE_LAYERS.index(layer):
                     violations.append(f"{path.relative_to(ROOT)} imports {module}")
     assert violations == []
 
 
 @pytest.mark.parametrize("package", ["kvctl_node", "kvctl"])
-def test_no_modules_import_each_other_in_a_circle(package: str) -> None:
+def test_modules_have_no_import_cycles(package: str) -> None:
     """Type-only imports count, because they also make the modules depend on each other."""
-    assert in_circles(type_imports(package)) == set()
+    assert modules_in_cycles(type_imports(package)) == set()
 
 
-def test_no_rooms_of_kvctl_import_each_other_in_a_circle() -> None:
+def test_kvctl_subpackages_have_no_import_cycles() -> None:
     subpackages: dict[str, set[str]] = {}
     for name, others in type_imports("kvctl").items():
         subpackage = ".".join(name.split(".")[:2])
         if subpackage != "kvctl":  # the top level re-exports from every subpackage
             imported = {".".join(other.split(".")[:2]) for other in others}
             subpackages.setdefault(subpackage, set()).update(imported - {subpackage, "kvctl"})
-    assert in_circles(subpackages) == set()
+    assert modules_in_cycles(subpackages) == set()
 
 
-def test_storage_and_runtime_do_not_know_each_other() -> None:
+def test_storage_and_runtime_do_not_import_each_other() -> None:
     assert imports_into(sources("kvctl_node/runtime"), "kvctl_node.storage") == []
     assert imports_into(sources("kvctl_node/storage"), "kvctl_node.runtime") == []
 
@@ -264,7 +264,7 @@ def test_storage_and_runtime_do_not_know_each_other() -> None:
         ("subprocess", ("node/kvctl_node/runtime",)),
     ],
 )
-def test_in_the_node_each_door_to_the_world_is_in_one_place(
+def test_each_io_library_is_confined_to_one_node_package(
     module: str, places: tuple[str, ...]
 ) -> None:
     importers = imports_into(sources("kvctl_node"), module)
@@ -275,13 +275,13 @@ def test_the_node_never_imports_kvctl() -> None:
     assert imports_into(sources("kvctl_node"), "kvctl") == []
 
 
-def test_kvctl_uses_of_the_node_only_what_is_pure() -> None:
+def test_kvctl_imports_only_allowed_node_modules() -> None:
     """The lab and the simulator are exempt because they run nodes in-process."""
     others = [path for path in sources("kvctl") if module_parts(path)[1] not in ("lab", "sim")]
-    assert imports_into(others, "kvctl_node", but=(*PURE_FOR_KVCTL, *OUTSIDE_FOR_KVCTL)) == []
+    assert imports_into(others, "kvctl_node", allowed=(*PURE_FOR_KVCTL, *IMPURE_FOR_KVCTL)) == []
 
 
-def test_the_checkers_know_neither_clusters_nor_clients() -> None:
+def test_checkers_import_neither_clusters_nor_clients() -> None:
     """The checkers work on any store's history. Workloads and faults are in other packages."""
     parsers = (
         "kvctl.text.json_stream",
@@ -289,22 +289,22 @@ def test_the_checkers_know_neither_clusters_nor_clients() -> None:
         "kvctl_node.config.parsing",
     )
     allowed = ("kvctl.check", "kvctl.errors", "kvctl_node.errors", *parsers)
-    assert imports_into(sources("kvctl/check"), "kvctl", "kvctl_node", but=allowed) == []
+    assert imports_into(sources("kvctl/check"), "kvctl", "kvctl_node", allowed=allowed) == []
 
 
-def test_the_model_of_the_dashboard_knows_no_screen_and_reads_no_clock() -> None:
+def test_analysis_imports_no_ui_and_reads_no_clock() -> None:
     """Type-only imports count. Only the live feed does I/O, and diagrams only format times."""
     allowed = {"live": "zmq", "process_lookup": "time", "space_time": "time"}
     ui_modules = {"textual", "rich", "typer", "kvctl.dashboard", "kvctl.cli"}
     for path in sources("kvctl/analysis"):
         unwanted = {*ui_modules, "threading", "time", "zmq"} - {allowed.get(path.stem)}
-        for module in imports_of(path, for_types=True):
+        for module in file_imports(path, for_types=True):
             assert not any(is_within(module, package) for package in unwanted), (path, module)
 
 
-def test_what_kvctl_uses_for_keys_stays_small() -> None:
+def test_curve_keys_has_minimal_imports() -> None:
     """`kvctl_node.runtime.curve_keys` must not drag the rest of the runtime into kvctl."""
-    imported = imports_of(ROOT / "node/kvctl_node/runtime/curve_keys.py")
+    imported = file_imports(ROOT / "node/kvctl_node/runtime/curve_keys.py")
     assert {module for module in imported if is_within(module, "kvctl_node")} == {
         "kvctl_node.config.NAME_PATTERN",
         "kvctl_node.config.parsing.DECODE_ERRORS",
@@ -315,13 +315,13 @@ def test_what_kvctl_uses_for_keys_stays_small() -> None:
 # ------------------------------------------------------------------ import analysis helpers
 
 
-def test_circles_are_found_and_whatever_leads_there_or_away_is_not_in_them() -> None:
+def test_cycle_detection_excludes_modules_that_only_lead_in_or_out() -> None:
     imported = {"a": {"b"}, "b": {"c"}, "c": {"b", "d"}, "d": {"e"}, "e": {"f"}, "f": {"e"}}
-    assert in_circles(imported) == {"b", "c", "e", "f"}
-    assert in_circles({**imported, "c": {"d"}}) == {"e", "f"}
+    assert modules_in_cycles(imported) == {"b", "c", "e", "f"}
+    assert modules_in_cycles({**imported, "c": {"d"}}) == {"e", "f"}
 
 
-def test_imports_are_found_wherever_they_stand() -> None:
+def test_imports_are_found_in_nested_statements() -> None:
     tree = ast.parse(
         "import time\n"
         "from typing import TYPE_CHECKING\n"
@@ -341,9 +341,9 @@ def test_imports_are_found_wherever_they_stand() -> None:
     )
 
 
-def test_the_story_of_a_put_names_files_that_exist() -> None:
+def test_put_walkthrough_names_existing_files() -> None:
     package = ROOT / "node" / "kvctl_node"
-    walkthrough = ast.get_docstring(tree_of(package / "__init__.py")) or ""
+    walkthrough = ast.get_docstring(parse_file(package / "__init__.py")) or ""
     named = re.findall(r"\b[a-z_]+(?:/[a-z_]+)+\b", walkthrough)
     assert len(set(named)) >= 15
     assert [name for name in named if not (package / f"{name}.py").exists()] == []
@@ -368,6 +368,6 @@ def test_no_function_has_more_than_sixty_lines() -> None:
     assert [
         f"{path.name}: {node.name}"
         for path in (*sources("kvctl"), *sources("kvctl_node"))
-        for node in statements(tree_of(path))
+        for node in statements(parse_file(path))
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and lines_of_code(node) > 60
     ] == []

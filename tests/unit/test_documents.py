@@ -59,7 +59,7 @@ HOSTILE = {
 Reader = Callable[[Path, bytes], object]
 
 
-def in_a_file(name: str, read: Callable[[Path], object], before: bytes = b"") -> Reader:
+def file_reader(name: str, read: Callable[[Path], object], before: bytes = b"") -> Reader:
     """Return a reader that writes its input to a file called `name` and calls `read` on it."""
 
     def read_bytes(directory: Path, content: bytes) -> object:
@@ -70,18 +70,18 @@ def in_a_file(name: str, read: Callable[[Path], object], before: bytes = b"") ->
     return read_bytes
 
 
-def read_note(directory: Path, content: bytes) -> object:
+def read_exit_file(directory: Path, content: bytes) -> object:
     (directory / EXIT_FILE).write_bytes(content)
     return read_exit_record(directory)
 
 
 READERS: dict[str, Reader] = {
-    "TOML configuration": in_a_file("c.toml", load_config),
-    "JSON configuration": in_a_file("c.json", load_config),
-    "scenario": in_a_file("s.toml", load_scenario),
-    "recording": in_a_file("r", read_recording),
-    "line of a recording": in_a_file("r", read_recording, HEAD + b"{}\n"),
-    "key file": in_a_file("n1.key", load_public_key),
+    "TOML configuration": file_reader("c.toml", load_config),
+    "JSON configuration": file_reader("c.json", load_config),
+    "scenario": file_reader("s.toml", load_scenario),
+    "recording": file_reader("r", read_recording),
+    "line of a recording": file_reader("r", read_recording, HEAD + b"{}\n"),
+    "key file": file_reader("n1.key", load_public_key),
     "faults": lambda _, content: decode_faults(content),
     "record": lambda _, content: parse_record(content),
     "causal context": lambda _, content: decode_context(content),
@@ -92,8 +92,8 @@ READERS: dict[str, Reader] = {
 
 
 LENIENT_READERS: dict[str, Reader] = {
-    "lock": in_a_file("lock", read_holder),
-    "exit record": read_note,
+    "lock": file_reader("lock", read_holder),
+    "exit record": read_exit_file,
     "event log line": lambda _, content: read_event(content),
 }
 """Readers of advisory files, which treat malformed content as absent."""
@@ -117,13 +117,13 @@ def test_a_malformed_advisory_file_is_ignored(
     assert reader(tmp_path, content) is None
 
 
-def nested(before: bytes) -> bytes:
+def with_deep_nesting(array: bytes) -> bytes:
     """Append an element that is nested too deeply to skip to a MessagePack array."""
-    return bytes([before[0] + 1]) + before[1:] + b"\x91" * 1_000_000 + b"\x90"
+    return bytes([array[0] + 1]) + array[1:] + b"\x91" * 1_000_000 + b"\x90"
 
 
-def test_a_context_token_that_nests_too_deeply_is_refused() -> None:
-    context = nested(encode_causal_context(EMPTY_CONTEXT))
+def test_deeply_nested_context_token_is_rejected() -> None:
+    context = with_deep_nesting(encode_causal_context(EMPTY_CONTEXT))
     token = encode_token(context, cluster_id="c", key=b"k")
     with pytest.raises(StoreError, match="causal context is corrupt"):
         decode_token(token, cluster_id="c", key=b"k")
@@ -133,7 +133,7 @@ def test_a_context_token_that_nests_too_deeply_is_refused() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "{}", "a = 1", "größe", "[[nodes]]", "\n\n", "0", "\0\0"])
-def test_plain_text_is_left_as_it_is_but_for_a_mark(text: str) -> None:
+def test_utf8_text_is_unchanged_except_for_a_byte_order_mark(text: str) -> None:
     assert normalize_text(text.encode()) == text.encode()
     assert normalize_text(text.encode("utf-8-sig")) == text.encode()
 
@@ -141,14 +141,14 @@ def test_plain_text_is_left_as_it_is_but_for_a_mark(text: str) -> None:
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
 @pytest.mark.parametrize("mark", ["", "\ufeff"], ids=["bare", "marked"])
 @pytest.mark.parametrize("text", ['{"key":1}', "partitions = 8", "[[nodes]]"])
-def test_text_in_other_encodings_of_unicode_is_read(text: str, mark: str, encoding: str) -> None:
+def test_utf16_and_utf32_text_is_converted(text: str, mark: str, encoding: str) -> None:
     data = (mark + text).encode(encoding)
     named = encoding.upper().replace("-LE", "LE").replace("-BE", "BE")
     assert named.startswith(detect_encoding(data))
     assert normalize_text(data) == text.encode()
 
 
-def test_what_is_no_text_is_named() -> None:
+def test_compressed_input_is_identified() -> None:
     with pytest.raises(ForeignEncodingError, match="compressed with gzip, not plain text"):
         normalize_text(HOSTILE["gzip"])
 
@@ -165,7 +165,7 @@ def test_what_is_no_text_is_named() -> None:
     ],
 )
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_a_configuration_means_the_same_however_its_editor_writes_it(
+def test_configuration_tolerates_encoding_and_syntax_variations(
     written: str, encoding: str, tmp_path: Path
 ) -> None:
     path = tmp_path / ("c.JSON" if written.startswith("{") else "c.toml")
@@ -174,7 +174,7 @@ def test_a_configuration_means_the_same_however_its_editor_writes_it(
     assert (config.nodes, config.quorum) == ((NodeSpec("n1"),), QuorumConfig(1, 1, 1))
 
 
-def test_strings_stay_as_they_are_where_json_is_mended() -> None:
+def test_json_repair_leaves_strings_unchanged() -> None:
     text = rb'{"a": "1,]", "b\\": ["\",}", 2,], }'
     assert repair_json(text) == rb'{"a": "1,]", "b\\": ["\",}", 2] }'
     assert repair_json(b'{"NaN": NaN, "a": "NaN"}') == b'{"NaN": null, "a": "NaN"}'
@@ -183,7 +183,7 @@ def test_strings_stay_as_they_are_where_json_is_mended() -> None:
 @given(st.text(st.characters(exclude_categories=[])))
 @example("a\ud83d")
 @example("\udc00\ud83d")
-def test_half_of_a_surrogate_pair_is_found_where_there_is_one(text: str) -> None:
+def test_lone_surrogates_are_detected(text: str) -> None:
     document = json.dumps({"key": text, "\\": "\\ud800"}).encode()
     try:
         json.loads(document)["key"].encode()
@@ -206,7 +206,7 @@ def test_half_of_a_surrogate_pair_is_found_where_there_is_one(text: str) -> None
         (b" \n", "the input is empty"),
     ],
 )
-def test_each_fault_of_a_document_has_its_words(line: bytes, why: str) -> None:
+def test_each_decode_error_has_a_specific_message(line: bytes, why: str) -> None:
     with pytest.raises(DECODE_ERRORS) as raised:
         msgspec.json.decode(line, type=_WithKey)
     assert why in describe_decode_error(raised.value, line)
@@ -220,7 +220,7 @@ def test_each_fault_of_a_document_has_its_words(line: bytes, why: str) -> None:
         ("n = n1", "(at line 2, column 5)"),
     ],
 )
-def test_what_only_looks_right_in_toml_is_named(line: str, why: str) -> None:
+def test_lookalike_characters_in_toml_are_identified(line: str, why: str) -> None:
     text = f'a = "“"\n{line}\n'.encode()
     with pytest.raises(DECODE_ERRORS) as raised:
         msgspec.toml.decode(text)
@@ -253,7 +253,7 @@ def test_what_only_looks_right_in_toml_is_named(line: str, why: str) -> None:
         ),
     ],
 )
-def test_a_name_with_a_typo_is_told_in_plain_words_with_the_one_that_is_meant(
+def test_misspelled_field_is_reported_with_a_suggestion(
     kind: type, text: str, reason: str, hint: str
 ) -> None:
     with pytest.raises(DECODE_ERRORS) as raised:

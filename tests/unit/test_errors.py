@@ -46,7 +46,7 @@ NewerFormatError        newer_format    5
 """
 
 
-def test_every_error_has_the_kind_and_the_exit_code_that_scripts_look_for() -> None:
+def test_every_error_has_its_documented_kind_and_exit_code() -> None:
     definitions = {**vars(kvctl_node.errors), **vars(errors)}
     actual = {
         name: (cls.kind, str(exit_code_of(cls.__new__(cls)).value))

@@ -42,7 +42,7 @@ def no_cluster_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KVCTL_CLUSTER", raising=False)
 
 
-def test_the_home_is_where_the_environment_says(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_kvctl_home_overrides_the_default_home(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("KVCTL_HOME", "/somewhere/else")
     assert home_directory() == Path("/somewhere/else")
     monkeypatch.delenv("KVCTL_HOME")
@@ -58,7 +58,7 @@ def test_the_home_is_where_the_environment_says(monkeypatch: pytest.MonkeyPatch)
         ({"KVCTL_HOME": "~nobody-of-this-name/kvctl"}, "nobody-of-this-name"),
     ],
 )
-def test_a_home_that_is_nowhere_is_refused_with_the_way_out(
+def test_unresolvable_home_is_rejected_with_a_hint(
     monkeypatch: pytest.MonkeyPatch, environment: dict[str, str], named: str
 ) -> None:
     for name in ("KVCTL_HOME", "XDG_STATE_HOME", "HOME"):
@@ -71,7 +71,7 @@ def test_a_home_that_is_nowhere_is_refused_with_the_way_out(
     assert "KVCTL_HOME" in caught.value.message + caught.value.hint
 
 
-def test_a_user_without_a_home_can_say_where_the_state_is(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_xdg_state_home_works_for_a_user_without_a_home(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("KVCTL_HOME", raising=False)
     monkeypatch.delenv("HOME", raising=False)
     monkeypatch.setattr(pwd, "getpwuid", Mock(side_effect=KeyError))
@@ -89,7 +89,7 @@ def test_a_user_without_a_home_can_say_where_the_state_is(monkeypatch: pytest.Mo
         (["shop"], "lab", "mine", "mine"),
     ],
 )
-def test_a_name_wins_over_the_environment_over_the_only_cluster_over_the_default(
+def test_cluster_precedence_is_name_environment_only_cluster_default(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     there: list[str],
@@ -104,7 +104,7 @@ def test_a_name_wins_over_the_environment_over_the_only_cluster_over_the_default
     assert choose_cluster(asked, tmp_path) == meant
 
 
-def test_nothing_is_guessed_among_several_nor_from_an_empty_name(tmp_path: Path) -> None:
+def test_ambiguous_or_empty_cluster_name_is_rejected(tmp_path: Path) -> None:
     make_cluster(tmp_path, "shop")
     with pytest.raises(ConfigError, match="cluster name is empty"):
         choose_cluster("", tmp_path)
@@ -113,14 +113,14 @@ def test_nothing_is_guessed_among_several_nor_from_an_empty_name(tmp_path: Path)
         choose_cluster(None, tmp_path)
 
 
-def test_a_directory_without_cluster_json_is_no_cluster(tmp_path: Path) -> None:
+def test_directory_without_cluster_json_is_not_a_cluster(tmp_path: Path) -> None:
     make_cluster(tmp_path, "shop").config_path.unlink()
     assert cluster_names(tmp_path) == []
     with pytest.raises(ClusterNotFoundError):
         open_cluster("shop", tmp_path)
 
 
-def test_what_was_saved_is_loaded_and_private(tmp_path: Path) -> None:
+def test_saved_configuration_round_trips_and_is_private(tmp_path: Path) -> None:
     directory = make_cluster(tmp_path, "a")
     assert directory.load() == CONFIG
     assert stat.S_IMODE(directory.config_path.stat().st_mode) == 0o600
@@ -128,13 +128,13 @@ def test_what_was_saved_is_loaded_and_private(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "..", "../x", "A", "-a", "a/b", "a" * 33, "a\n"])
-def test_a_name_that_could_leave_the_home_is_refused(tmp_path: Path, name: str) -> None:
+def test_name_that_could_escape_the_home_is_rejected(tmp_path: Path, name: str) -> None:
     with pytest.raises(ConfigError, match="invalid cluster name"):
         cluster_directory(name, tmp_path)
 
 
 @pytest.mark.parametrize("is_other_format", [True, False])
-def test_what_a_later_kvctl_wrote_is_refused_and_named(
+def test_cluster_from_a_newer_release_is_rejected_with_its_version(
     tmp_path: Path, is_other_format: bool
 ) -> None:
     directory = make_cluster(tmp_path, "a")
@@ -158,7 +158,7 @@ def test_what_a_later_kvctl_wrote_is_refused_and_named(
         ("format", "one", HomeError, "valid format version"),
     ],
 )
-def test_damage_is_told_and_taken_neither_for_a_later_version_nor_for_no_cluster(
+def test_corruption_is_not_mistaken_for_a_newer_release_or_a_missing_cluster(
     tmp_path: Path, file: str, content: str, error: type[Exception], words: str
 ) -> None:
     directory = make_cluster(tmp_path, "a")
@@ -168,7 +168,7 @@ def test_damage_is_told_and_taken_neither_for_a_later_version_nor_for_no_cluster
     assert cluster_names(tmp_path) == ["a"]
 
 
-def test_the_layout_of_an_earlier_version_is_renewed_in_its_place(tmp_path: Path) -> None:
+def test_older_layout_is_upgraded_in_place(tmp_path: Path) -> None:
     directory = make_cluster(tmp_path, "a")
     directory.version_path.unlink()
     directory.format_path.write_text("1\n")

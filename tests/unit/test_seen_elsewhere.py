@@ -31,11 +31,11 @@ class Reports(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     report: tuple[Report, ...]
 
 
-READ = msgspec.toml.decode((ROOT / "tests" / "seen_elsewhere.toml").read_bytes(), type=Reports)
+REPORTS = msgspec.toml.decode((ROOT / "tests" / "seen_elsewhere.toml").read_bytes(), type=Reports)
 
 
 @cache
-def collected_from(file: str) -> frozenset[str]:
+def collected_tests(file: str) -> frozenset[str]:
     """Return the names of the test functions that pytest collects from `file`."""
     path = ROOT / file
     is_test_file = file.startswith("tests/") and path.name.startswith("test_")
@@ -48,18 +48,18 @@ def collected_from(file: str) -> frozenset[str]:
     )
 
 
-@pytest.mark.parametrize("report", READ.report, ids=lambda report: report.source)
-def test_every_report_is_told_and_has_a_test(report: Report) -> None:
+@pytest.mark.parametrize("report", REPORTS.report, ids=lambda report: report.source)
+def test_every_report_has_a_description_and_a_test(report: Report) -> None:
     assert SOURCE.match(report.source), "owner/project#number"
-    assert report.kind in READ.kinds
+    assert report.kind in REPORTS.kinds
     assert report.seen[:1].isupper()
     assert report.seen.endswith(".")
     file, separator, name = report.case.partition("::")
     assert separator
-    assert name in collected_from(file)
+    assert name in collected_tests(file)
 
 
-def test_every_kind_has_a_report_and_no_entry_is_there_twice() -> None:
-    assert {report.kind for report in READ.report} == set(READ.kinds)
-    entries = [(report.source, report.case) for report in READ.report]
+def test_every_kind_has_a_report_and_entries_are_unique() -> None:
+    assert {report.kind for report in REPORTS.report} == set(REPORTS.kinds)
+    entries = [(report.source, report.case) for report in REPORTS.report]
     assert len(set(entries)) == len(entries)

@@ -17,7 +17,8 @@ from kvctl.lab.steps.message_labels import HINTS, MERKLE, REQUESTS, format_recor
 from kvctl.lab.steps.traced_cluster import TracedCluster
 from kvctl.text.plural import pluralize
 from kvctl_node.causality.dvvset import decode_object
-from kvctl_node.protocol.client_messages import ClientPut
+from kvctl_node.causality.expiry import hide_expired
+from kvctl_node.protocol.client_messages import ClientExpiringPut, ClientPut
 from kvctl_node.ring.partitioner import partition_of
 
 
@@ -29,7 +30,7 @@ class MetricValue(NamedTuple):
     reason: str
 
 
-class Metric(NamedTuple):
+class AssertionMetric(NamedTuple):
     """The definition of a metric: its syntax, help summary and implementation."""
 
     usage: str
@@ -89,6 +90,10 @@ def _final_violations(guarantee: Guarantee) -> Callable[[TracedCluster, str, str
 def _count_violations(
     cluster: TracedCluster, key: str, guarantee: Guarantee, finals: dict[str, bytes]
 ) -> MetricValue:
+    requests = (logged.request for logged in cluster.log.requests)
+    if any(isinstance(put, ClientExpiringPut) and put.key == key.encode() for put in requests):
+        # The checkers model a register, so they would report an expiry as a lost write.
+        return MetricValue(None, f"{key} cannot be checked because it was written with a TTL")
     finding = check_guarantee(cluster.log, key.encode(), guarantee, finals)
     if not finding.violations:
         return MetricValue(0, f"no {_ANOMALIES[guarantee]} of {key} detected")
@@ -133,7 +138,9 @@ def _siblings(cluster: TracedCluster, key: str, _: str) -> MetricValue:
     max_count, reason = 0, f"no node stores {key}"
     for name in cluster.hosts:
         content = cluster.stored_content(name, key.encode())
-        count = len(decode_object(content).versions) if content else 0
+        count = (
+            len(decode_object(hide_expired(content, cluster.wall_ms)).versions) if content else 0
+        )
         if count > max_count:
             max_count, reason = count, f"{name} has {key} = {format_record(content)}"
     return MetricValue(max_count, reason)
@@ -226,41 +233,43 @@ def _last_written_ms(cluster: TracedCluster, key: str) -> int:
     return max(written, default=0)
 
 
-METRICS: Final[dict[str, Metric]] = {
+METRICS: Final[dict[str, AssertionMetric]] = {
     metric.name: metric
     for metric in (
-        Metric("siblings(KEY)", "the largest number of versions of the key on any node", _siblings),
-        Metric(
+        AssertionMetric(
+            "siblings(KEY)", "the largest number of versions of the key on any node", _siblings
+        ),
+        AssertionMetric(
             "lost(KEY)",
             "acknowledged writes that are missing after the cluster converges",
             _final_violations(Guarantee.DURABILITY),
             needs_convergence=True,
         ),
-        Metric(
+        AssertionMetric(
             "back(KEY)",
             "deleted or overwritten values that have reappeared after the cluster converges",
             _final_violations(Guarantee.DELETES),
             needs_convergence=True,
         ),
-        Metric(
+        AssertionMetric(
             "old(KEY)",
             "stale reads: reads that missed a previously acknowledged write",
             _violations(Guarantee.RECENCY),
         ),
-        Metric(
+        AssertionMetric(
             "backwards(KEY)",
             "non-monotonic reads: reads that returned an older value than the client had read",
             _violations(Guarantee.MONOTONIC_READS),
         ),
-        Metric("clients(KEY)", "clients that wrote the key", _clients),
-        Metric("down(NODE) [by NODE]", "nodes that consider the node down", _down),
-        Metric("runs(NODE)", "1 if the node is running, otherwise 0", _runs),
-        Metric(
+        AssertionMetric("clients(KEY)", "clients that wrote the key", _clients),
+        AssertionMetric("down(NODE) [by NODE]", "nodes that consider the node down", _down),
+        AssertionMetric("runs(NODE)", "1 if the node is running, otherwise 0", _runs),
+        AssertionMetric(
             "unnoticed(NODE)",
             "seconds since the node crashed, if all other nodes are up and none has marked it down",
             _unnoticed,
         ),
-        Metric(
+        AssertionMetric(
             "late-hints(NODE)",
             "hints delivered to the node after a disk wipe, for writes made before the wipe",
             _late_hints,

@@ -27,7 +27,7 @@ from kvctl.lab.steps.in_flight import InFlightMessage, quote_arg
 from kvctl.lab.steps.message_labels import GROUPS
 from kvctl.lab.steps.settings import parse_assignments
 from kvctl.lab.steps.stepped_cluster import SteppedCluster
-from kvctl.sim.hosts import CrashPoint
+from kvctl.sim.hosts import CrashMoment
 from kvctl.text.durations import format_duration, parse_duration
 from kvctl.text.plural import pluralize
 from kvctl_node.causality.dvvset import is_deleted
@@ -58,7 +58,12 @@ def write(cluster: SteppedCluster, args: ParsedArgs) -> None:
                 hint=f"read the key first with `get {quote_arg(key)} --as "
                 f"{quote_arg(context_client)}`",
             )
-    request = cluster.put_request(key, value, kind=kind, context=context, w=args.number("w"))
+    expires_ms = None
+    if "ttl" in args.options:
+        expires_ms = cluster.wall_ms + max(1, round(_seconds(args.options["ttl"]) * 1000))
+    request = cluster.put_request(
+        key, value, kind=kind, context=context, w=args.number("w"), expires_ms=expires_ms
+    )
     _submit(cluster, args, client, request)
 
 
@@ -132,9 +137,9 @@ def _seconds(text: str) -> float:
 def crash(cluster: SteppedCluster, args: ParsedArgs) -> None:
     name = cluster.require_running(args.positional[0])
     if "before-answer" in args.options:
-        cluster.crash_during_write(name, CrashPoint.BEFORE_SEND)
+        cluster.crash_during_write(name, CrashMoment.BEFORE_SEND)
     elif "before-store" in args.options:
-        cluster.crash_during_write(name, CrashPoint.BEFORE_COMMIT)
+        cluster.crash_during_write(name, CrashMoment.BEFORE_COMMIT)
     else:
         cluster.crash(name)
 

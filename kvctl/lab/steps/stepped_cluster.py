@@ -26,7 +26,7 @@ from kvctl.lab.steps.journal import EntryKind, JournalEntry
 from kvctl.lab.steps.message_labels import GOSSIP, format_bytes, join_names
 from kvctl.lab.steps.traced_cluster import CRASH_POINTS, TracedCluster
 from kvctl.sim.client import SimulatedClient
-from kvctl.sim.hosts import WALL_START_MS, CrashPoint
+from kvctl.sim.hosts import WALL_START_MS, CrashMoment
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl_node.config import NodeSpec
@@ -360,7 +360,7 @@ class SteppedCluster(TracedCluster):
         """Kill a node immediately, as with SIGKILL."""
         self.kill(name, "crashed with its disk intact")
 
-    def crash_during_write(self, name: str, step: CrashPoint) -> None:
+    def crash_during_write(self, name: str, step: CrashMoment) -> None:
         """Make a node crash at the given point in its next turn that writes a record."""
         self.hosts[name].crash_point = step
         self.note(name, f"will crash during its next write, {CRASH_POINTS[step]}")

@@ -27,7 +27,7 @@ from kvctl.lab.steps.message_labels import (
     format_reply,
 )
 from kvctl.sim.cluster import SimulatedCluster
-from kvctl.sim.hosts import CrashPoint, Host
+from kvctl.sim.hosts import CrashMoment, Host
 from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import decode_object, encode_context, is_deleted
@@ -62,8 +62,8 @@ REDUNDANT_EVENTS = KEY_EVENTS | {
 """Node events that are left out of the journal because other entries cover them."""
 KEYS_LISTED_MAX = 3
 CRASH_POINTS = {
-    CrashPoint.BEFORE_COMMIT: "before committing",
-    CrashPoint.BEFORE_SEND: "after committing but before replying",
+    CrashMoment.BEFORE_COMMIT: "before committing",
+    CrashMoment.BEFORE_SEND: "after committing but before replying",
 }
 """Descriptions of the points in a write at which the `crash` step can stop a node."""
 _CRASHES = {f"died {step.value}": f"crashed {when}" for step, when in CRASH_POINTS.items()}

@@ -59,7 +59,7 @@ from kvctl_node.protocol.peer_messages import (
 )
 from kvctl_node.protocol.repair_messages import ExpiringRepairMessage
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
-from kvctl_node.replication.replica.authority import Membership, Refusal
+from kvctl_node.replication.replica.authority import MemberStatus, Refusal
 
 
 class Node:
@@ -242,11 +242,11 @@ class Node:
         identity, consensus = self.identity, self._consensus
         own = consensus.topology_log.newest.by_name.get(self._ring.name)
         if consensus.is_removed:
-            self._authority.on_topology(Membership.REMOVED)
+            self._authority.on_topology(MemberStatus.REMOVED)
         elif own is None:
-            self._authority.on_topology(Membership.NOT_JOINED)
+            self._authority.on_topology(MemberStatus.NOT_JOINED)
         else:
-            self._authority.on_topology(Membership.MEMBER)
+            self._authority.on_topology(MemberStatus.MEMBER)
             min_epoch = own.joined_epoch * ACTOR_EPOCH_GAP
             joined_later = own.uuid == identity.storage_uuid and own.joined_epoch > 1
             if joined_later and identity.actor_epoch < min_epoch:

@@ -17,9 +17,9 @@ from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import Plan
 from kvctl.schemas.reports import VerdictDocument
 from tests.cli.cli_run import Command
-from tests.unit.check.history_builder import told
+from tests.unit.check.history_builder import make_history
 
-JEPSENS = """{:process 0, :type :invoke, :f :write, :value 1}
+JEPSEN_HISTORY = """{:process 0, :type :invoke, :f :write, :value 1}
 {:process 0, :type :ok, :f :write, :value 1}
 {:process 1, :type :invoke, :f :read}
 {:process 1, :type :ok, :f :read, :value %s}
@@ -38,17 +38,17 @@ def recorded(tmp_path: Path) -> Path:
     """A recorded run with a stale read, from a store that does not guarantee recency."""
     directory = RunDirectory(tmp_path / "run")
     directory.create(Plan(workload="register", seed=1))
-    history = told(*STALE, "1 invoke read -", "1 ok read a")
+    history = make_history(*STALE, "1 invoke read -", "1 ok read a")
     directory.write_history(history)
     verdict = check(history, "register", promised=["refusals"])
     directory.write_verdict(history, verdict, title="", commands=())
     return directory.path
 
 
-def test_a_history_of_jepsen_is_judged_by_what_it_shows(kvctl: Command, tmp_path: Path) -> None:
+def test_imported_jepsen_history_is_checked(kvctl: Command, tmp_path: Path) -> None:
     for value, code in (("1", 0), ("nil", 1)):
         path = tmp_path / f"{value}.edn"
-        path.write_text(JEPSENS % value)
+        path.write_text(JEPSEN_HISTORY % value)
         assert kvctl("check", "--import", str(path)).code == code
     outcome = kvctl("check", "--import", str(path), "--out", str(tmp_path / "kept"))
     assert outcome.code == 1
@@ -62,14 +62,14 @@ def test_a_history_of_jepsen_is_judged_by_what_it_shows(kvctl: Command, tmp_path
 def test_a_history_is_imported_from_standard_input(
     kvctl: Command, tmp_path: Path, value: str, code: int
 ) -> None:
-    piped = (JEPSENS % value).encode()
+    piped = (JEPSEN_HISTORY % value).encode()
     assert kvctl("check", "--import", "-", "--out", str(tmp_path / "a"), stdin=piped).code == code
     saved = (tmp_path / "a" / "history.jsonl").read_bytes()
     assert kvctl("check", "--import", "-", stdin=saved).code == code
 
 
 def test_a_violation_without_a_key_matches_the_schema(kvctl: Command) -> None:
-    outcome = kvctl("check", "--import", "-", "-o", "json", stdin=(JEPSENS % "nil").encode())
+    outcome = kvctl("check", "--import", "-", "-o", "json", stdin=(JEPSEN_HISTORY % "nil").encode())
     verdict = msgspec.convert(outcome.document, VerdictDocument)
     assert {violation.key for violation in verdict.violations} == {None}
 
@@ -81,13 +81,17 @@ def test_importing_from_a_terminal_is_rejected(kvctl: Command) -> None:
 
 
 def test_importing_with_the_wrong_workload_reports_the_cause_once(kvctl: Command) -> None:
-    outcome = kvctl("check", "set", "--import", "-", stdin=b"\n" + (JEPSENS % "nil").encode() * 50)
+    outcome = kvctl(
+        "check", "set", "--import", "-", stdin=b"\n" + (JEPSEN_HISTORY % "nil").encode() * 50
+    )
     assert outcome.code == 2
     assert "50 lines (2, 6, 10, 14, 18, ...): invalid write" in outcome.stderr
     assert outcome.stderr.count("invalid write") == 1
 
 
-def test_another_demand_leaves_what_a_run_is_measured_by(kvctl: Command, recorded: Path) -> None:
+def test_demand_option_does_not_change_the_recorded_guarantees(
+    kvctl: Command, recorded: Path
+) -> None:
     arguments = ("check", "--analyse", str(recorded))
     assert kvctl(*arguments).code == 0
     assert kvctl(*arguments, "--demand", "recency", "--edn").code == 1
@@ -117,7 +121,7 @@ def test_piped_and_json_results_are_not_annotated(kvctl: Command, recorded: Path
     assert {row["name"]: row["result"] for row in guarantees}["linearizability"] == "invalid"
 
 
-def test_a_demand_that_does_not_apply_is_named(kvctl: Command, recorded: Path) -> None:
+def test_inapplicable_demanded_guarantee_is_reported(kvctl: Command, recorded: Path) -> None:
     outcome = kvctl("check", "--analyse", str(recorded), "--demand", "refusals,serializability")
     assert outcome.code == 0
     assert "serializability was not checked" in outcome.stderr
@@ -125,7 +129,7 @@ def test_a_demand_that_does_not_apply_is_named(kvctl: Command, recorded: Path) -
 
 
 @pytest.mark.parametrize("damage", ['{"workload"', '{"workload":"set","seed":1,"new":2}', "[]"])
-def test_a_plan_that_cannot_be_read_is_told_with_a_way_to_go_on(
+def test_unreadable_plan_is_reported_with_an_import_hint(
     kvctl: Command, recorded: Path, damage: str
 ) -> None:
     (recorded / "plan.json").write_text(damage)
@@ -136,7 +140,7 @@ def test_a_plan_that_cannot_be_read_is_told_with_a_way_to_go_on(
 
 
 @pytest.mark.parametrize("damage", ["{", "{}", '{"guarantees":[1]}'])
-def test_a_damaged_verdict_is_told(kvctl: Command, recorded: Path, damage: str) -> None:
+def test_corrupt_verdict_is_reported(kvctl: Command, recorded: Path, damage: str) -> None:
     (recorded / "verdict.json").write_text(damage)
     outcome = kvctl("check", "--analyse", str(recorded))
     assert outcome.code == 2
@@ -145,7 +149,7 @@ def test_a_damaged_verdict_is_told(kvctl: Command, recorded: Path, damage: str) 
 
 
 @pytest.mark.parametrize("option", [("--faults", "kill"), ("--time", "5s"), ("--seed", "0")])
-def test_a_recorded_run_takes_no_options_of_another(
+def test_replay_and_analyse_reject_options_for_a_new_run(
     kvctl: Command, recorded: Path, option: tuple[str, str]
 ) -> None:
     for flag in ("--replay", "--analyse"):
@@ -164,7 +168,7 @@ def test_a_recorded_run_takes_no_options_of_another(
         (("--edn", "--import", "x.edn"), "--edn requires --out DIR"),
     ],
 )
-def test_an_option_that_would_do_nothing_is_refused(
+def test_option_without_effect_is_rejected(
     kvctl: Command, options: tuple[str, ...], why: str
 ) -> None:
     outcome = kvctl("check", *options)
@@ -172,7 +176,7 @@ def test_an_option_that_would_do_nothing_is_refused(
     assert why in outcome.stderr
 
 
-def test_the_first_interrupt_under_load_waits_for_the_verdict_and_all_others_are_raised() -> None:
+def test_only_first_interrupt_under_load_stops_gracefully() -> None:
     with GracefulInterrupt() as interrupt:
         with pytest.raises(KeyboardInterrupt):  # The workload has not started yet.
             signal.raise_signal(signal.SIGINT)

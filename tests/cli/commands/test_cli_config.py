@@ -36,12 +36,12 @@ def quorums(draw: st.DrawFn) -> QuorumConfig:
     return QuorumConfig(n, draw(sizes), draw(sizes), draw(st.sampled_from(["strict", "sloppy"])))
 
 
-def test_there_is_a_sample_for_every_expectation_and_no_other() -> None:
+def test_every_sample_config_has_an_expectation() -> None:
     assert {path.stem for path in SAMPLES.glob("*.toml")} == set(EXPECTED)
 
 
 @pytest.mark.parametrize("name", EXPECTED)
-def test_every_sample_configuration_is_valid_and_says_what_it_is(name: str, kvctl: Command) -> None:
+def test_sample_config_is_valid_and_documented(name: str, kvctl: Command) -> None:
     path = SAMPLES / f"{name}.toml"
     nodes, quorum = EXPECTED[name]
     config = load_config(path)
@@ -53,9 +53,7 @@ def test_every_sample_configuration_is_valid_and_says_what_it_is(name: str, kvct
     assert len(document["nodes"]) == nodes
 
 
-def test_check_exits_with_1_and_names_the_file_if_it_is_wrong(
-    kvctl: Command, tmp_path: Path
-) -> None:
+def test_check_exits_with_code_1_and_names_an_invalid_file(kvctl: Command, tmp_path: Path) -> None:
     file = tmp_path / "wrong.toml"
     file.write_text('[quorum]\nr = 9\n[[nodes]]\nname = "n1"\n')
     outcome = kvctl("config", "check", str(file))
@@ -65,7 +63,7 @@ def test_check_exits_with_1_and_names_the_file_if_it_is_wrong(
     assert kvctl("config", "check", str(tmp_path / "absent.toml")).code == 2
 
 
-def test_explain_needs_no_cluster_and_names_what_holds(kvctl: Command) -> None:
+def test_explain_lists_guarantees_without_a_cluster(kvctl: Command) -> None:
     outcome = kvctl("config", "explain", "n=3", "r=1", "w=1", "mode=strict", "-o", "json")
     assert outcome.code == 0
     document = outcome.document
@@ -76,13 +74,13 @@ def test_explain_needs_no_cluster_and_names_what_holds(kvctl: Command) -> None:
     assert "R+W = 2 <= N = 3" in kvctl("config", "explain", "r=1", "w=1").text
 
 
-def test_explain_takes_what_is_not_said_from_the_cluster(kvctl: Command) -> None:
+def test_explain_defaults_to_the_cluster_settings(kvctl: Command) -> None:
     make_cluster("shop", QuorumConfig(5, 4, 2, "strict"))
     document = kvctl("config", "explain", "w=3", "-o", "json").document
     assert (document["n"], document["r"], document["w"], document["mode"]) == (5, 4, 3, "strict")
 
 
-def test_explain_says_at_which_level_the_guarantees_hold(kvctl: Command) -> None:
+def test_explain_names_the_consistency_level_of_its_guarantees(kvctl: Command) -> None:
     """At consistency level `local`, an acknowledged write can be on fewer than W disks."""
     make_cluster("far", QuorumConfig(5, 3, 3), dc="aaabb")
     first, *others = kvctl("config", "explain").text.splitlines()
@@ -113,7 +111,7 @@ def test_explain_says_at_which_level_the_guarantees_hold(kvctl: Command) -> None
         (("set", "durability=os"), "unknown setting 'durability'"),
     ],
 )
-def test_settings_that_make_no_sense_are_refused(
+def test_invalid_settings_are_rejected(
     arguments: tuple[str, ...], message: str, kvctl: Command
 ) -> None:
     make_cluster()
@@ -123,7 +121,7 @@ def test_settings_that_make_no_sense_are_refused(
 
 
 @given(quorums(), st.sampled_from(["os", "fsync"]))
-def test_what_is_promised_follows_from_the_numbers(quorum: QuorumConfig, durability: str) -> None:
+def test_guarantees_follow_from_the_quorum_settings(quorum: QuorumConfig, durability: str) -> None:
     explanation = explain(quorum, durability)
     assert explanation.read_failures_tolerated == quorum.n - quorum.r
     assert explanation.write_failures_tolerated == quorum.n - quorum.w
@@ -142,7 +140,7 @@ def test_show_prints_the_configuration_the_cluster_uses(kvctl: Command) -> None:
     assert "nodes.n1.client_port\t7001" in kvctl("config", "show").text.splitlines()
 
 
-def test_set_passes_r_w_and_mode_on_and_reports_who_confirmed(
+def test_set_applies_quorum_settings_and_reports_unconfirmed_nodes(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     make_cluster()
@@ -173,7 +171,7 @@ def test_set_passes_r_w_and_mode_on_and_reports_who_confirmed(
         (QuorumConfig(3, 2, 2), QuorumConfig(3, 1, 1), False),  # No read guarantee applies.
     ],
 )
-def test_a_promise_about_reads_may_leave_out_earlier_writes(
+def test_quorum_change_may_let_reads_miss_earlier_writes(
     before: QuorumConfig, after: QuorumConfig, leaves_out: bool
 ) -> None:
     assert may_miss_earlier_writes(before, after) == leaves_out
@@ -186,7 +184,7 @@ def test_get_prints_single_settings(kvctl: Command) -> None:
     assert kvctl("config", "get", "w", "-o", "json").document == {"name": "quorum.w", "value": 2}
 
 
-def test_what_nodes_read_at_their_start_is_written_down_if_all_else_is_right(
+def test_startup_setting_is_saved_only_if_all_settings_are_valid(
     kvctl: Command,
 ) -> None:
     make_cluster()
@@ -197,7 +195,7 @@ def test_what_nodes_read_at_their_start_is_written_down_if_all_else_is_right(
     assert kvctl("config", "get", "timing.suspect_after_ms").text == "6000\n"
 
 
-def test_what_no_node_reads_is_in_use_at_once(kvctl: Command) -> None:
+def test_setting_that_nodes_do_not_read_needs_no_restart(kvctl: Command) -> None:
     make_cluster()
     outcome = kvctl("config", "set", "autoscale.max=9")
     assert "autoscale.max changed from 8 to 9\n" in outcome.stderr
@@ -219,7 +217,7 @@ def editor(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.parametrize(
     ("encoding", "end"), [("utf-8", "\n"), ("utf-8-sig", "\r"), ("utf-16", "\r\n")]
 )
-def test_an_editor_changes_settings_in_whatever_way_it_saves(
+def test_edit_accepts_any_encoding_and_line_ending(
     kvctl: Command, editor: Path, encoding: str, end: str
 ) -> None:
     lines = ("# Größen", "repair.keys_per_s = 99  # was more", "", "  # quorum.r = 1")
@@ -237,7 +235,7 @@ def test_an_editor_changes_settings_in_whatever_way_it_saves(
         ("# Größen".encode("latin-1"), 74, "cannot read the edited settings: invalid UTF-8"),
     ],
 )
-def test_what_an_editor_wrote_and_was_refused_is_kept(
+def test_rejected_edit_is_preserved_in_a_file(
     kvctl: Command, editor: Path, content: bytes, code: int, told: str
 ) -> None:
     editor.write_bytes(content)

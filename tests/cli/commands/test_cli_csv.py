@@ -17,13 +17,13 @@ from kvctl.transfer.formats import read_entries
 from kvctl.transfer.jsonl import record_document
 from kvctl_node.causality.dvvset import encode_object
 from tests.cli.cli_run import Command
-from tests.cli.fake_client import FakeClient, stored
+from tests.cli.fake_client import FakeClient, stored_object
 
 COLORS = {"c1": "red", "c2": "grün"}
 TRICKY_TEXT = st.text("'=+-@\t\r\n \",;1a\0\ufeff", min_size=1, max_size=6)
 
 
-def values(store: FakeClient) -> dict[str, str]:
+def stored_values(store: FakeClient) -> dict[str, str]:
     return {key: (store.get(key).value or b"").decode() for key in store.objects}
 
 
@@ -51,18 +51,18 @@ def test_variations_of_a_table_load_the_same_records(
 ) -> None:
     outcome = kvctl("load", *options.split(), stdin=content.encode())
     assert outcome.code == 0, outcome.stderr
-    assert values(store) == COLORS
+    assert stored_values(store) == COLORS
 
 
 def test_an_encoding_is_detected_or_requested(kvctl: Command, store: FakeClient) -> None:
     text = "key,value\nc1,red\nc2,grün\n"
     outcome = kvctl("load", stdin=text.encode("cp1252"))
-    assert (outcome.code, values(store)) == (1, {"c1": "red"})
+    assert (outcome.code, stored_values(store)) == (1, {"c1": "red"})
     assert "line 3: invalid UTF-8" in outcome.stderr and "--encoding" in outcome.stderr
     for encoding, options in (("cp1252", ["--encoding", "windows-1252"]), ("utf-16", [])):
         store.objects.clear()
         assert kvctl("load", *options, stdin=text.encode(encoding)).code == 0
-        assert values(store) == COLORS
+        assert stored_values(store) == COLORS
 
 
 def test_the_columns_and_header_are_reported(kvctl: Command, store: FakeClient) -> None:
@@ -77,7 +77,7 @@ def test_without_a_value_column_the_row_is_stored_as_json(
     kvctl: Command, store: FakeClient
 ) -> None:
     assert kvctl("load", "--key", "id", stdin=b"name;id\nal;007\n").code == 0
-    assert values(store) == {"007": '{"name":"al","id":"007"}'}
+    assert stored_values(store) == {"007": '{"name":"al","id":"007"}'}
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ def test_an_ambiguous_table_stores_nothing_and_names_the_option(
     content: str, options: str, named: str, kvctl: Command, store: FakeClient
 ) -> None:
     outcome = kvctl("load", *options.split(), stdin=content.encode())
-    assert (outcome.code, values(store)) == (2, {})
+    assert (outcome.code, stored_values(store)) == (2, {})
     assert named in outcome.stderr
 
 
@@ -110,7 +110,7 @@ def test_malformed_rows_are_rejected_with_their_line_numbers(
 ) -> None:
     content = b'key,value\na,"1\n2"\nb,1,5\nc\n,x\nkey,value\nd,"x"y\ne,\nf,"open\ng,1\n'
     outcome = kvctl("load", "-o", "json", stdin=content)
-    assert (outcome.code, values(store)) == (1, {"a": "1\n2", "e": ""})
+    assert (outcome.code, stored_values(store)) == (1, {"a": "1\n2", "e": ""})
     assert outcome.document["problems"] == [
         "line 4: too many cells: expected 2, found 3 (at key 'b')",
         "line 5: too few cells: expected 2, found 1 (at key 'c')",
@@ -129,7 +129,7 @@ def test_a_table_is_streamed_and_may_have_large_cells() -> None:
 
 @given(TRICKY_TEXT, st.lists(TRICKY_TEXT.map(str.encode) | st.binary(), min_size=1, max_size=2))
 def test_a_dumped_row_round_trips_and_has_no_formula(key: str, versions: list[bytes]) -> None:
-    result = GetResult(key.encode(), encode_object(stored(*versions)), cluster_id="c")
+    result = GetResult(key.encode(), encode_object(stored_object(*versions)), cluster_id="c")
     row = dump_row(record_document(result))
     [entry] = read_entries(iter([header_row(), row]), ReadOptions(), InputReport())
     assert entry.record == (key, tuple(versions))
@@ -137,11 +137,11 @@ def test_a_dumped_row_round_trips_and_has_no_formula(key: str, versions: list[by
         assert cell.removeprefix("-").isdigit() or not cell.startswith(tuple("=+-@\t\r"))
 
 
-def test_only_a_dump_has_its_apostrophes_removed(kvctl: Command, store: FakeClient) -> None:
+def test_formula_escapes_are_removed_only_from_dumps(kvctl: Command, store: FakeClient) -> None:
     store.put("sum", "=1+1")
     dumped = kvctl("dump", "--format", "csv").stdout
     assert dumped == b"key,value,enc\nsum,'=1+1,utf-8\n"
     store.objects.clear()
     kvctl("load", stdin=dumped)
     kvctl("load", stdin=b"key,value\nother,'=1+1\n")
-    assert values(store) == {"sum": "=1+1", "other": "'=1+1"}
+    assert stored_values(store) == {"sum": "=1+1", "other": "'=1+1"}

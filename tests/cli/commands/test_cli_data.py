@@ -13,7 +13,7 @@ from kvctl.client import GetResult
 from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
-from tests.cli.fake_client import FakeClient, stored
+from tests.cli.fake_client import FakeClient, stored_object
 from tests.cli.stopped_cluster import make_cluster
 
 STORED = {
@@ -75,16 +75,16 @@ STORED = {
         ("resolve two --merge cat>&2", 1, "", '{"key":"two"'),
     ],
 )
-def test_a_pipe_gets_data_on_stdout_and_all_else_on_stderr(
+def test_piped_data_goes_to_stdout_and_messages_to_stderr(
     line: str, code: int, out: str, err: str, kvctl: Command, store: FakeClient
 ) -> None:
     make_cluster()
-    store.objects = {key: stored(*values) for key, values in STORED.items()}
+    store.objects = {key: stored_object(*values) for key, values in STORED.items()}
     outcome = kvctl(*line.split())
     assert (outcome.code, outcome.text) == (code, out)
     assert outcome.stderr.startswith(err) and bool(outcome.stderr) == bool(err)
     if code:
-        assert not (store.of("put") or store.of("delete"))
+        assert not (store.calls_to("put") or store.calls_to("delete"))
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_a_pipe_gets_data_on_stdout_and_all_else_on_stderr(
         ("ls", "no clusters found; run `kvctl up` to create one\n"),
     ],
 )
-def test_a_person_is_told_what_a_script_sees_in_the_exit_code(
+def test_empty_result_is_explained_on_a_terminal(
     line: str, told: str, kvctl: Command, store: FakeClient
 ) -> None:
     if line.startswith("del"):
@@ -113,12 +113,12 @@ def test_a_person_is_told_what_a_script_sees_in_the_exit_code(
     assert outcome.stdout == b"" and outcome.stderr.startswith(told)
 
 
-def test_a_value_is_its_bytes_and_json_is_printed_whatever_was_found(
+def test_get_prints_raw_bytes_and_prints_json_for_every_outcome(
     kvctl: Command, store: FakeClient
 ) -> None:
     """The document's fields are tested in `tests/unit/client/test_results.py`."""
     value = bytes(range(256))
-    store.objects.update(k=stored(value), two=stored(b"\xff", b"text", None))
+    store.objects.update(k=stored_object(value), two=stored_object(b"\xff", b"text", None))
     assert kvctl("get", "k") == (0, value, "")
     for key, code, kind in (("two", 6, "conflict"), ("nope", 1, "not_found")):
         outcome = kvctl("get", key, "-o", "json")
@@ -132,7 +132,7 @@ def test_options_of_a_get_reach_the_client(kvctl: Command, store: FakeClient) ->
     line = "get k -r 3 --mode strict --via n2 --repair blocking --explain"
     kvctl(*line.split())
     options = {"r": 3, "mode": "strict", "repair": "blocking", "via": "n2", "explain": True}
-    assert store.of("get") == [("k", options)]
+    assert store.calls_to("get") == [("k", options)]
 
 
 def test_only_a_dash_reads_the_value_from_standard_input(kvctl: Command, store: FakeClient) -> None:
@@ -141,10 +141,10 @@ def test_only_a_dash_reads_the_value_from_standard_input(kvctl: Command, store: 
     assert kvctl("put", "k", "", stdin=b"not read").code == 0
     assert kvctl("put", "k", stdin=b"not read").code == 2
     assert kvctl("put", "k", "-", stdin=b"x" * 2_000_000).code == 2
-    assert [options["value"] for _, options in store.of("put")] == [b"\x00\xff\n", b""]
+    assert [options["value"] for _, options in store.calls_to("put")] == [b"\x00\xff\n", b""]
 
 
-def test_a_put_and_a_delete_have_the_promised_fields(kvctl: Command, store: FakeClient) -> None:
+def test_put_and_delete_json_has_the_documented_fields(kvctl: Command, store: FakeClient) -> None:
     make_cluster()
     document = kvctl("put", "k", "v", "-o", "json").document
     assert {"key", "context", "coordinator", "degraded"} <= set(document)
@@ -157,12 +157,12 @@ def test_a_put_and_a_delete_have_the_promised_fields(kvctl: Command, store: Fake
     assert document.items() >= expected.items()
     assert "found" not in kvctl("del", "k", "-o", "json").document
     assert kvctl("del", "nosuch", "-o", "json").document["found"] is False
-    store.objects["n5"] = stored(b"v")
+    store.objects["n5"] = stored_object(b"v")
     assert kvctl("rm", "n5") == (0, b"", "")
     assert not store.get("n5").found
 
 
-def test_a_put_names_the_owners_that_are_away_and_who_keeps_their_hints(
+def test_put_reports_unreachable_replicas_and_their_hint_holders(
     kvctl: Command, store: FakeClient
 ) -> None:
     store.away = {"n3": "n4", "n6": "n1", "n7": "n1"}
@@ -176,7 +176,7 @@ def test_a_put_names_the_owners_that_are_away_and_who_keeps_their_hints(
 def test_conflicts_prints_a_table_on_a_terminal(
     kvctl: Command, store: FakeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    store.objects = {key: stored(*values) for key, values in STORED.items()}
+    store.objects = {key: stored_object(*values) for key, values in STORED.items()}
     table = kvctl("conflicts", "--no-color", terminal=True).text
     header = ["KEY", "VERSION", "VALUE"]
     gone = [["gone", "n1:1", "v"], ["gone", "n1:2", "(deleted)"]]
@@ -195,8 +195,8 @@ def test_a_version_is_described_by_its_ordinal(ordinal: str) -> None:
     assert f" the {ordinal} write " in describe_dot(f"n1:{ordinal[:-2]}")
 
 
-def test_lists_in_json_are_lines(kvctl: Command, store: FakeClient) -> None:
-    store.objects = {key: stored(*values) for key, values in STORED.items()}
+def test_scan_and_conflicts_print_json_lines(kvctl: Command, store: FakeClient) -> None:
+    store.objects = {key: stored_object(*values) for key, values in STORED.items()}
     scanned = kvctl("scan", "-o", "json")
     assert scanned.error["code"] == 6
     assert [line["key"] for line in scanned.lines] == ["a:1", "a:2", "gone", "two"]
@@ -205,7 +205,7 @@ def test_lists_in_json_are_lines(kvctl: Command, store: FakeClient) -> None:
     assert [sibling["dot"] for sibling in two["siblings"]] == [["n1", 1], ["n1", 2]]
 
 
-VERSIONS = "import sys,json; print([json.loads(l)['value'] for l in sys.stdin], end='')"
+PRINT_VERSIONS = "import sys,json; print([json.loads(l)['value'] for l in sys.stdin], end='')"
 
 
 @pytest.mark.parametrize(
@@ -214,26 +214,26 @@ VERSIONS = "import sys,json; print([json.loads(l)['value'] for l in sys.stdin], 
         (("--pick", "n1:2"), "put", b"b"),
         (("--pick", "n1:3"), "delete", None),
         (("--value", ""), "put", b""),
-        (("--merge", f'{sys.executable} -c "{VERSIONS}"'), "put", b"['a', 'b', None]"),
+        (("--merge", f'{sys.executable} -c "{PRINT_VERSIONS}"'), "put", b"['a', 'b', None]"),
     ],
 )
-def test_resolve_writes_with_the_context_of_what_it_read(
+def test_resolve_writes_with_the_causal_context_of_its_read(
     rule: tuple[str, str], call: str, value: bytes | None, kvctl: Command, store: FakeClient
 ) -> None:
-    store.objects["k"] = stored(b"a", b"b", None)
+    store.objects["k"] = stored_object(b"a", b"b", None)
     context = store.get("k").context
     outcome = kvctl("resolve", "k", *rule)
     assert outcome.code == 0
     assert outcome.stderr.startswith("replacing n1:1=a\nreplacing n1:2=b\nreplacing n1:3=(del")
-    ((key, options),) = store.of(call)
+    ((key, options),) = store.calls_to(call)
     assert (key, options["value"], options["context"]) == ("k", value, context)
 
 
-def test_whatever_reads_or_writes_keys_takes_a_level_and_a_data_center(
+def test_data_commands_accept_level_and_dc_options(
     kvctl: Command, store: FakeClient, tmp_path: Path
 ) -> None:
     make_cluster()
-    store.objects["k"] = stored(b"a")
+    store.objects["k"] = stored_object(b"a")
     for line, code in {
         "conflicts": 0,
         "resolve k": 0,
@@ -243,23 +243,23 @@ def test_whatever_reads_or_writes_keys_takes_a_level_and_a_data_center(
         store.connected = {}
         assert kvctl(*line.split(), "--level", "local", "--dc", "b").code == code
         assert (store.connected["level"], store.connected["dc"]) == ("local", "b")
-    assert store.of("scan")[1][1]["r"] is None, "the consistency level should determine R"
+    assert store.calls_to("scan")[1][1]["r"] is None, "the consistency level should determine R"
     assert kvctl("backup", str(tmp_path / "x"), "--level", "each", "-r", "2").code == 2
 
 
 # ------------------------------------------------------------ get --explain
 
 
-def explained(quorum: QuorumConfig | None = None, **explanation: Any) -> list[str]:
+def explain_lines(quorum: QuorumConfig | None = None, **explanation: Any) -> list[str]:
     fields = {"partition": 7, "primaries": ["n1", "n2", "n3"], "r": 2, **explanation}
     result = GetResult(b"k", b"", cluster_id="c", coordinator="n1", explanation=fields)
     return list(explain_read(result, quorum))
 
 
-def test_explain_tells_who_answered_with_what() -> None:
+def test_explain_reports_each_replica_response() -> None:
     newest, absent = {"version": [["n1", 2]], "current": True}, {"version": None, "current": False}
     unreachable = {"unreachable": ["n3"], "silent": ["n3"]}
-    assert explained(answers={"n1": newest, "n2": absent}, **unreachable) == [
+    assert explain_lines(answers={"n1": newest, "n2": absent}, **unreachable) == [
         "The key is in token range 7, replicated on n1, n2 and n3.",
         "n1 coordinated the read and waited for R=2 responses.",
         "n3 could not be reached.",
@@ -267,20 +267,20 @@ def test_explain_tells_who_answered_with_what() -> None:
         "n2 has no record of the key.",
         "The key was deleted: a tombstone supersedes all earlier versions.",
     ]
-    assert explained(answers={"n1": absent})[-1].startswith("No responding node has the key")
+    assert explain_lines(answers={"n1": absent})[-1].startswith("No responding node has the key")
 
 
-def test_explain_tells_a_stand_in_from_an_owner_and_what_its_answer_is_worth() -> None:
+def test_explain_distinguishes_fallback_nodes_from_primary_replicas() -> None:
     """R + W > N counts primary replicas, so it does not apply if fewer than R of them respond."""
     response, quorum = {"version": [["n1", 1]], "current": True}, QuorumConfig()
     fallbacks = {"n5": "n3", "n4": "n2"}
     text = " ".join(
-        explained(quorum, answers={"n1": response, "n5": response}, stand_ins=fallbacks)
+        explain_lines(quorum, answers={"n1": response, "n5": response}, stand_ins=fallbacks)
     )
     assert "n5, the fallback node for n3, returned version {n1:1}" in text
     assert "it counts primary replicas, and only n1 responded in time" in text
     assert describe_overlap(3, 2, 2, quorum.mode) not in text
     text = " ".join(
-        explained(quorum, answers={"n1": response, "n2": response}, stand_ins=fallbacks)
+        explain_lines(quorum, answers={"n1": response, "n2": response}, stand_ins=fallbacks)
     )
     assert describe_overlap(3, 2, 2, quorum.mode) in text

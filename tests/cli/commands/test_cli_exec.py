@@ -18,7 +18,7 @@ from kvctl_node.runtime.curve_keys import create_keys
 from tests.cli.cli_run import Command
 from tests.ports import free_ports
 
-SHOW = """
+PRINT_ENVIRONMENT = """
 import os
 print(*(os.environ.get(name) for name in ("KVCTL_CLUSTER", "KVCTL_HOME", "REDIS_URL")))
 """
@@ -32,7 +32,11 @@ def execute(*arguments: str) -> subprocess.CompletedProcess[str]:
 def test_the_program_finds_the_cluster_and_its_gateway(
     shop: ClusterDirectory, home: Path, tmp_path: Path
 ) -> None:
-    assert execute(sys.executable, "-c", SHOW).stdout.split() == ["shop", str(home), "None"]
+    assert execute(sys.executable, "-c", PRINT_ENVIRONMENT).stdout.split() == [
+        "shop",
+        str(home),
+        "None",
+    ]
     secret = tmp_path / "secret"
     secret.write_text("a/b c\n")
     create_keys(shop.keys, shop.load().names)
@@ -40,7 +44,7 @@ def test_the_program_finds_the_cluster_and_its_gateway(
     cluster = Cluster(name="shop", home=home)
     try:
         cluster.set_gateway(GatewaySettings(port=port, password_file=str(secret)))
-        url = execute(sys.executable, "-c", SHOW).stdout.split()[2]
+        url = execute(sys.executable, "-c", PRINT_ENVIRONMENT).stdout.split()[2]
     finally:
         cluster.set_gateway(None)
     assert url == f"redis://default:a%2Fb%20c@127.0.0.1:{port}/0"
@@ -66,17 +70,17 @@ def test_nothing_runs_if_the_gateway_settings_are_corrupt(shop: ClusterDirectory
     assert SETTINGS_FILE in outcome.stderr
 
 
-def test_exit_code_and_signals_are_those_of_the_program(shop: ClusterDirectory) -> None:
+def test_exit_code_and_signal_come_from_the_program(shop: ClusterDirectory) -> None:
     assert execute("sh", "-c", "exit 7").returncode == 7
     assert execute("sh", "-c", "kill -PIPE $$").returncode == -signal.SIGPIPE
 
 
-def test_a_program_that_is_not_there_is_named(kvctl: Command, shop: ClusterDirectory) -> None:
+def test_missing_program_is_reported(kvctl: Command, shop: ClusterDirectory) -> None:
     outcome = kvctl("exec", "--", "no-such-program", "-x")
     assert outcome.code == 2
     assert "cannot run 'no-such-program': No such file" in outcome.stderr
 
 
-def test_without_a_cluster_nothing_runs(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nothing_runs_without_a_cluster(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "execvpe", lambda *_: pytest.fail("the program was executed"))
     assert kvctl("exec", "--", "true").code == 5

@@ -21,7 +21,7 @@ CUT = LinkFault(
 pytestmark = pytest.mark.usefixtures("shop")
 
 
-def test_links_are_shortened_and_effects_are_told_in_words(
+def test_faults_abbreviates_links_and_describes_effects(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     many = tuple(("n1", f"n{number}") for number in range(2, 12))
@@ -39,7 +39,7 @@ def test_faults_are_listed_with_their_hits(kvctl: Command, monkeypatch: pytest.M
     assert kvctl("faults").text == "f3\tpartition\tn1<>n2 n1>n3\tcut\t7\twhen healed\n"
 
 
-def test_a_new_fault_prints_its_id_alone_in_a_pipe_and_names_who_does_not_answer(
+def test_partition_prints_fault_id_and_reports_unresponsive_nodes(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     inject = Mock(return_value=Injected(CUT, ("n1",), ("n2",)))
@@ -55,13 +55,13 @@ def test_a_new_fault_prints_its_id_alone_in_a_pipe_and_names_who_does_not_answer
 
 
 @pytest.mark.parametrize(("option", "link"), [("--in", ["n2", "n1"]), ("--out", ["n1", "n2"])])
-def test_isolate_cuts_the_direction_asked_for(kvctl: Command, option: str, link: list[str]) -> None:
+def test_isolate_cuts_the_requested_direction(kvctl: Command, option: str, link: list[str]) -> None:
     kvctl("isolate", "n1", option)
     [fault] = kvctl("faults", "-o", "json").document["faults"]
     assert link in fault["links"] and len(fault["links"]) == 4
 
 
-def test_heal_says_what_it_lifted_and_where_it_could_not_yet(
+def test_heal_reports_healed_faults_and_unresponsive_nodes(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Network, "heal", lambda self, fault_id: Healed((CUT,), ("n4",)))
@@ -72,7 +72,7 @@ def test_heal_says_what_it_lifted_and_where_it_could_not_yet(
     assert "no response from n4" in outcome.stderr
 
 
-def test_a_fault_can_be_set_and_healed_while_no_node_runs(kvctl: Command) -> None:
+def test_faults_can_be_injected_and_healed_on_a_stopped_cluster(kvctl: Command) -> None:
     assert kvctl("link", "n1>n2", "--delay", "20ms", "--for", "1h").text == "f1\n"
     assert kvctl("isolate", "n3").text == "f2\n"
     listed = kvctl("faults", "-o", "json").document["faults"]
@@ -87,7 +87,7 @@ def test_a_fault_can_be_set_and_healed_while_no_node_runs(kvctl: Command) -> Non
     assert kvctl("isolate", "n3").text == "f3\n", "fault IDs must not be reused"
 
 
-def test_a_wait_for_a_cluster_that_is_stopped_says_so_at_once(kvctl: Command) -> None:
+def test_wait_reports_a_stopped_cluster_immediately(kvctl: Command) -> None:
     create_keys(cluster_directory("shop").keys, ["n1", "n2", "n3", "n4", "n5"])
     outcome = kvctl("wait", "ready", "--timeout", "1ms")
     assert outcome.code == 124
@@ -100,7 +100,7 @@ def test_a_wait_for_a_cluster_that_is_stopped_says_so_at_once(kvctl: Command) ->
     "arguments",
     [("gossip",), ("hints",), ("handoff",), ("repair",), ("get", "k"), ("node", "changes")],
 )
-def test_what_asks_nodes_ends_with_5_when_none_answers(
+def test_commands_that_query_nodes_exit_with_code_5_if_none_responds(
     kvctl: Command, arguments: tuple[str, ...]
 ) -> None:
     create_keys(cluster_directory("shop").keys, ["n1", "n2", "n3", "n4", "n5"])

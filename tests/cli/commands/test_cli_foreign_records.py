@@ -12,7 +12,7 @@ from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
 
 
-def test_one_record_that_cannot_be_read_is_one_refusal(kvctl: Command, store: FakeClient) -> None:
+def test_each_unreadable_record_is_rejected_individually(kvctl: Command, store: FakeClient) -> None:
     deep = b"[" * 300_000 + b"]" * 300_000  # Deep enough to overflow an 8 MiB stack.
     lines = (
         b'{"key":"a","value":"1"}\n'
@@ -42,7 +42,7 @@ ETCD_PAIR = '{"key":"YQ==","create_revision":2,"mod_revision":2,"version":1,"val
 CONSUL = '[{"key":"a","flags":0,"value":"MQ=="}]'
 
 
-def values(store: FakeClient) -> dict[str, str]:
+def stored_values(store: FakeClient) -> dict[str, str]:
     return {key: (store.get(key).value or b"").decode() for key in store.objects}
 
 
@@ -72,7 +72,7 @@ def test_json_in_other_shapes_is_loaded_exactly(
 ) -> None:
     outcome = kvctl("load", *options.split(), stdin=content.encode())
     assert outcome.code == 0, outcome.stderr
-    assert values(store) == expected
+    assert stored_values(store) == expected
 
 
 @pytest.mark.parametrize(
@@ -96,7 +96,7 @@ def test_json_that_could_be_misread_is_rejected(
     content: str, named: str, kvctl: Command, store: FakeClient
 ) -> None:
     outcome = kvctl("load", stdin=content.encode())
-    assert (outcome.code, values(store)) == (1, {})
+    assert (outcome.code, stored_values(store)) == (1, {})
     assert named in outcome.stderr
 
 
@@ -112,7 +112,7 @@ def test_json_that_could_be_misread_is_rejected(
         ('{"key":"a","flags":42,"value":"MQ==","namespace":"n","partition":"p"}', "consul", "a"),
     ],
 )
-def test_an_export_that_is_also_a_valid_record_is_decoded_only_on_request(
+def test_ambiguous_export_is_decoded_only_on_request(
     content: str,
     name: str,
     key: str,
@@ -126,17 +126,17 @@ def test_an_export_that_is_also_a_valid_record_is_decoded_only_on_request(
     source, stdin = (str(file), b"") if from_file else ("-", content.encode())
 
     outcome = kvctl("load", source, stdin=stdin)
-    assert (outcome.code, values(store)) == (2, {})
+    assert (outcome.code, stored_values(store)) == (2, {})
     error, hint = outcome.stderr.splitlines()
     assert "base64" in error
     assert f"`--format {name}` to decode" in hint
     assert "`--format json`" in hint
 
     assert kvctl("load", source, "--format", name, stdin=stdin).code == 0
-    assert values(store) == {"a": "1"}
+    assert stored_values(store) == {"a": "1"}
     store.objects.clear()
     assert kvctl("load", source, "--format", "json", stdin=stdin).code == 0
-    assert values(store) == {key: "MQ=="}
+    assert stored_values(store) == {key: "MQ=="}
 
 
 @pytest.mark.parametrize(
@@ -149,7 +149,7 @@ def test_an_export_is_recognized_when_its_first_line_has_no_value(
 ) -> None:
     second = ETCD_PAIR if "mod_revision" in first else CONSUL.strip("[]")
     outcome = kvctl("load", stdin=f"{first}\n{second}\n".encode())
-    assert (outcome.code, values(store)) == (2, {})
+    assert (outcome.code, stored_values(store)) == (2, {})
     assert "`--format json`" in outcome.stderr
 
 
@@ -165,12 +165,12 @@ def test_an_export_is_recognized_when_its_first_line_has_no_value(
         '{"key":"YQ==","mod_revision":2,"value":"MQ==","enc":"utf-8"}',
     ],
 )
-def test_a_record_that_only_resembles_an_export_is_loaded_as_it_is(
+def test_record_that_only_resembles_an_export_is_loaded_unchanged(
     content: str, kvctl: Command, store: FakeClient
 ) -> None:
     record = json.loads(content)
     outcome = kvctl("load", stdin=content.encode())
-    assert (outcome.code, values(store)) == (0, {record["key"]: record["value"]})
+    assert (outcome.code, stored_values(store)) == (0, {record["key"]: record["value"]})
 
 
 @pytest.mark.parametrize(
@@ -180,7 +180,7 @@ def test_a_record_that_only_resembles_an_export_is_loaded_as_it_is(
         (b"PK\x03\x04\n", "is a zip archive, not UTF-8 text", "unzip -p "),
     ],
 )
-def test_a_file_that_is_no_json_at_all_is_one_sentence_and_the_way_to_load_it(
+def test_compressed_input_is_rejected_with_a_decompression_hint(
     content: bytes, what: str, way: str, kvctl: Command, store: FakeClient, tmp_path: Path
 ) -> None:
     file = tmp_path / "it's.jsonl"
@@ -199,7 +199,7 @@ def test_a_file_that_is_no_json_at_all_is_one_sentence_and_the_way_to_load_it(
 
 
 @pytest.mark.parametrize("first", [b'ey":"a","value":"1"}\n', b"10:15:02, started\n"])
-def test_a_first_line_that_is_no_record_is_refused_alone(
+def test_invalid_first_line_does_not_stop_the_load(
     first: bytes, kvctl: Command, store: FakeClient
 ) -> None:
     outcome = kvctl("load", stdin=first + b'{"key":"b","value":"2"}\n')
@@ -210,7 +210,7 @@ def test_a_first_line_that_is_no_record_is_refused_alone(
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
 @pytest.mark.parametrize("layout", [{}, {"indent": 2}], ids=["in a line", "over several lines"])
 @pytest.mark.parametrize("array", [False, True], ids=["one by one", "array"])
-def test_what_was_dumped_can_be_loaded_after_other_tools_had_it(
+def test_dump_loads_after_reformatting_and_reencoding(
     encoding: str, layout: dict[str, int], array: bool, kvctl: Command, store: FakeClient
 ) -> None:
     for key in ("a", "größe", "[{"):

@@ -23,7 +23,7 @@ def test_steps_come_from_a_pipe_a_file_or_an_example(kvctl: Command, tmp_path: P
     assert "sequenceDiagram" in kvctl("lab", "hint", "-o", "mermaid").text
 
 
-def test_each_event_has_its_own_line_except_in_formats_with_one_record_per_step(
+def test_events_are_listed_per_line_in_tables_and_joined_in_other_formats(
     kvctl: Command,
 ) -> None:
     step = "put cart apples --via n1"
@@ -37,7 +37,9 @@ def test_each_event_has_its_own_line_except_in_formats_with_one_record_per_step(
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_steps_that_an_editor_of_windows_saved_are_the_same(kvctl: Command, encoding: str) -> None:
+def test_script_with_windows_encoding_and_line_endings_is_accepted(
+    kvctl: Command, encoding: str
+) -> None:
     steps = "cluster nodes=5\nput cart apples --via n1\n"
     saved = steps.replace("\n", "\r\n").encode(encoding)
     assert kvctl("lab", stdin=saved) == kvctl("lab", stdin=steps.encode())
@@ -46,7 +48,7 @@ def test_steps_that_an_editor_of_windows_saved_are_the_same(kvctl: Command, enco
     assert "compressed with gzip, not plain text" in compressed.stderr
 
 
-def test_a_wrong_line_is_named_with_what_is_possible(kvctl: Command) -> None:
+def test_invalid_step_is_reported_with_its_line_and_alternatives(kvctl: Command) -> None:
     outcome = kvctl("lab", stdin=b"put cart apples --via n1\ndeliver n3>n1\n")
     assert outcome.code == 2
     assert "line 2 of stdin" in outcome.stderr
@@ -54,12 +56,12 @@ def test_a_wrong_line_is_named_with_what_is_possible(kvctl: Command) -> None:
     assert "hint, join" in kvctl("lab", "no-such-file", stdin=b"").stderr
 
 
-def test_a_demo_is_played_in_the_lab(kvctl: Command) -> None:
+def test_demo_runs_in_the_lab(kvctl: Command) -> None:
     assert kvctl("demo", "quorums", "--lab", "-o", "json").document["verdict"] == "holds"
     assert kvctl("demo", "quorums", "--lab", "-c", "mine").code == 2
 
 
-def test_a_scenario_that_needs_processes_is_refused_before_it_begins(
+def test_scenario_that_needs_real_processes_is_rejected_up_front(
     kvctl: Command, tmp_path: Path
 ) -> None:
     file = tmp_path / "backup.toml"
@@ -85,7 +87,7 @@ def test_steps_from_a_pipe_solve_a_puzzle(kvctl: Command) -> None:
     assert (second["solved"], second["hints"]) == (False, [])
 
 
-def test_steps_from_a_pipe_that_do_not_solve_it_end_with_1(kvctl: Command) -> None:
+def test_piped_steps_that_do_not_solve_the_puzzle_exit_with_code_1(kvctl: Command) -> None:
     unsolved = kvctl("lab", "puzzles", "1", stdin=b"# a try\nput cart apples\n")
     assert unsolved.code == 1
     assert "not solved: expected old(cart) > 0, got 0" in unsolved.text
@@ -94,14 +96,14 @@ def test_steps_from_a_pipe_that_do_not_solve_it_end_with_1(kvctl: Command) -> No
     assert invalid.code == 2
 
 
-def test_a_solution_is_played_with_its_explanation(kvctl: Command) -> None:
+def test_solution_is_printed_with_its_explanation(kvctl: Command) -> None:
     text = kvctl("lab", "puzzles", "old-value", "--solution").text
     assert "n2 has not received the write." in text
     assert "> get cart --via n2\n    n2 sent a read request for cart to n1 and n3\n" in text
     assert "This is a stale read." in text
 
 
-def test_what_is_found_is_a_file_to_play(kvctl: Command) -> None:
+def test_find_prints_a_runnable_script(kvctl: Command) -> None:
     found = kvctl("lab", "find", "siblings(cart) > 1")
     assert found.text.endswith("expect siblings(cart) > 1\n")
     assert kvctl("lab", "--script", "-", stdin=found.stdout).code == 0
@@ -109,14 +111,14 @@ def test_what_is_found_is_a_file_to_play(kvctl: Command) -> None:
     assert document["script"] == found.text
 
 
-def test_a_search_in_vain_says_how_much_it_tried(kvctl: Command) -> None:
+def test_unsuccessful_search_reports_the_number_of_runs(kvctl: Command) -> None:
     found = kvctl("lab", "find", "clients(cart) > 9", "--runs", "2")
     assert (found.code, found.text) == (1, "")
     assert "no match found after 2 runs (" in found.stderr
     assert "search" not in found.stderr, "progress should appear only on a terminal"
 
 
-def test_a_terminal_shows_how_far_a_search_is(
+def test_search_shows_progress_on_a_terminal(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("tests.cli.cli_run._Stream.isatty", lambda _: True)

@@ -33,13 +33,13 @@ from tests.cli.fake_client import FakeClient
 from tests.node_statuses import node_status
 
 CONFIG = ClusterConfig(nodes=(NodeSpec("n1"),), quorum=QuorumConfig(1, 1, 1))
-Supervised = Callable[[str, Any], Mock]
+MockMethod = Callable[[str, Any], Mock]
 
 pytestmark = pytest.mark.usefixtures("shop")
 
 
 @pytest.fixture
-def supervised(monkeypatch: pytest.MonkeyPatch) -> Supervised:
+def supervised(monkeypatch: pytest.MonkeyPatch) -> MockMethod:
     """A function that mocks a `Cluster` or `Home` method's result and returns the mock."""
 
     def mock_method(method: str, result: Any) -> Mock:
@@ -56,13 +56,13 @@ def up_report(cluster: str = "default", **fields: Any) -> UpReport:
     )
 
 
-def status_of(*nodes: NodeStatus) -> ClusterStatus:
+def cluster_status(*nodes: NodeStatus) -> ClusterStatus:
     return ClusterStatus(
         cluster="shop", quorum=QuorumConfig(3, 2, 2, "sloppy"), epoch=1, nodes=tuple(nodes)
     )
 
 
-def test_up_lists_active_faults(supervised: Supervised, kvctl: Command) -> None:
+def test_up_lists_active_faults(supervised: MockMethod, kvctl: Command) -> None:
     fault = LinkFault(id="f1", kind="link", links=(("n1", "n2"),), drop=True)
     supervised(
         "up", up_report(created=False, started=(), seconds=0.1, faults=("f1",), in_force=(fault,))
@@ -71,8 +71,8 @@ def test_up_lists_active_faults(supervised: Supervised, kvctl: Command) -> None:
     assert kvctl("up", "-o", "json").document["faults"] == ["f1"]
 
 
-def test_up_passes_on_what_is_asked_for_and_tells_what_came_of_it(
-    supervised: Supervised, kvctl: Command, tmp_path: Path
+def test_up_forwards_its_options_and_reports_the_result(
+    supervised: MockMethod, kvctl: Command, tmp_path: Path
 ) -> None:
     messages = {"announcements": ("one node: R=1, W=1.",), "warnings": ("n1 takes no writes.",)}
     mock = supervised("up", up_report(created=True, started=("n1",), seconds=0.5, **messages))
@@ -89,8 +89,8 @@ def test_up_passes_on_what_is_asked_for_and_tells_what_came_of_it(
     assert mock.mock_calls == [call(from_config, wait=False), call(multi_dc, wait=True)]
 
 
-def test_up_without_options_leaves_everything_as_it_is(
-    supervised: Supervised, kvctl: Command
+def test_up_without_options_leaves_a_running_cluster_unchanged(
+    supervised: MockMethod, kvctl: Command
 ) -> None:
     report = up_report(created=False, started=(), seconds=0.1)
     mock = supervised("up", report)
@@ -102,8 +102,8 @@ def test_up_without_options_leaves_everything_as_it_is(
     assert "will stop automatically in 1m30s" in kvctl("up").stderr
 
 
-def test_up_in_the_foreground_ends_with_130_when_interrupted(
-    supervised: Supervised, kvctl: Command
+def test_foreground_up_exits_with_code_130_when_interrupted(
+    supervised: MockMethod, kvctl: Command
 ) -> None:
     supervised("up", up_report(created=True, started=("n1",), seconds=1.0))
     supervised("running_pids", {}).side_effect = [{}, KeyboardInterrupt]
@@ -114,7 +114,7 @@ def test_up_in_the_foreground_ends_with_130_when_interrupted(
     down.assert_called_once_with(purge=False, grace_s=10.0)
 
 
-def test_down_reports_what_it_did(supervised: Supervised, kvctl: Command) -> None:
+def test_down_reports_stopped_and_killed_nodes(supervised: MockMethod, kvctl: Command) -> None:
     report = DownDocument("shop", stopped=["n1"], killed=["n2"], purged=True)
     mock = supervised("down", report)
     outcome = kvctl("down", "-c", "shop", "--purge", "-o", "json")
@@ -138,8 +138,8 @@ def test_down_reports_what_it_did(supervised: Supervised, kvctl: Command) -> Non
         ("wipe n1 --timeout 9s", "n1", {"wait": True}),
     ],
 )
-def test_commands_on_nodes_ask_the_cluster_for_just_that(
-    line: str, nodes: str, options: dict[str, Any], supervised: Supervised, kvctl: Command
+def test_node_commands_forward_their_arguments(
+    line: str, nodes: str, options: dict[str, Any], supervised: MockMethod, kvctl: Command
 ) -> None:
     method = line.split(maxsplit=1)[0]
     mock = supervised(method, ("n1",))
@@ -160,7 +160,7 @@ def test_commands_on_nodes_ask_the_cluster_for_just_that(
     ],
 )
 def test_node_commands_print_a_sentence_on_a_terminal_and_names_in_a_pipe(
-    name: str, verb: str, supervised: Supervised, kvctl: Command
+    name: str, verb: str, supervised: MockMethod, kvctl: Command
 ) -> None:
     supervised(name, ("n1", "n2"))
     assert kvctl(name, "n1,n2", terminal=True).text == f"{verb} n1, n2\n"
@@ -176,22 +176,22 @@ def test_node_commands_print_a_sentence_on_a_terminal_and_names_in_a_pipe(
 @pytest.mark.parametrize(
     ("name", "undo"), [("kill", "restart"), ("stop", "restart"), ("pause", "resume")]
 )
-def test_a_timed_node_command_says_when_it_is_undone(
-    name: str, undo: str, supervised: Supervised, kvctl: Command
+def test_timed_node_command_reports_when_it_will_be_undone(
+    name: str, undo: str, supervised: MockMethod, kvctl: Command
 ) -> None:
     supervised(name, ("n1",))
     outcome = kvctl(name, "n1", "--for", "10s", terminal=True)
     assert outcome.stderr == f"n1 will {undo} automatically in 10s\n"
 
 
-def test_status_has_the_promised_fields_and_the_exit_code_of_health(
-    supervised: Supervised, kvctl: Command
+def test_status_has_the_documented_fields_and_check_reflects_health(
+    supervised: MockMethod, kvctl: Command
 ) -> None:
     counts = {"pid": 7, "keys": 3, "hints": 0, "conflicts": 1}
     up = node_status("n1", "up", **counts, snapshot=NodeSnapshot(nonce="secret"))
-    supervised("status", status_of(up))
+    supervised("status", cluster_status(up))
     assert kvctl("status", "--check").code == 0
-    supervised("status", status_of(up, node_status("n2", "dead", reason="it was killed")))
+    supervised("status", cluster_status(up, node_status("n2", "dead", reason="it was killed")))
     assert (kvctl("status").code, kvctl("status", "--check").code) == (0, 1)
     document = kvctl("status", "-o", "json").document
     cluster_fields = {
@@ -206,10 +206,10 @@ def test_status_has_the_promised_fields_and_the_exit_code_of_health(
     assert (second["pid"], second["reason"]) == (None, "it was killed")
 
 
-def test_status_and_doctor_name_faults_in_force_and_what_should_run_beside_the_nodes(
-    supervised: Supervised, kvctl: Command, monkeypatch: pytest.MonkeyPatch
+def test_status_and_doctor_report_active_faults_and_missing_sidecars(
+    supervised: MockMethod, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    status = status_of(node_status("n1", "up", pid=7))
+    status = cluster_status(node_status("n1", "up", pid=7))
     monkeypatch.setattr("kvctl.cluster.manager.run_health_check", lambda *_, **__: status)
     document = kvctl("status", "-o", "json").document
     assert (document["faults"], document["missing"]) == ([], [])
@@ -230,8 +230,8 @@ def test_status_and_doctor_name_faults_in_force_and_what_should_run_beside_the_n
     assert "`kvctl -c shop heal`" in doctor.stderr
 
 
-def test_a_node_that_does_not_run_is_said_not_to(
-    supervised: Supervised, kvctl: Command, store: FakeClient
+def test_request_via_a_stopped_node_reports_that_it_is_not_running(
+    supervised: MockMethod, kvctl: Command, store: FakeClient
 ) -> None:
     store.failures["k"] = ClusterUnreachableError("n1 could not be asked: it refused.")
     supervised("running_pids", {"n2": 7})
@@ -242,7 +242,9 @@ def test_a_node_that_does_not_run_is_said_not_to(
     assert "it refused" in kvctl("get", "k", "--via", "n1").stderr
 
 
-def test_autoscaling_is_told_in_sentences_and_a_pipe_gets_the_fields(kvctl: Command) -> None:
+def test_autoscale_status_prints_sentences_on_a_terminal_and_fields_in_a_pipe(
+    kvctl: Command,
+) -> None:
     off = kvctl("autoscale", "status", terminal=True).text
     assert off == "autoscaling is off; run `kvctl autoscale on` to enable it\n"
     directory, config = open_cluster()
@@ -255,20 +257,20 @@ def test_autoscaling_is_told_in_sentences_and_a_pipe_gets_the_fields(kvctl: Comm
     assert "enabled\tTrue\n" in kvctl("autoscale", "status").text
 
 
-def test_status_is_bare_rows_in_a_pipe_and_coloured_at_a_terminal_that_may_be(
-    supervised: Supervised, kvctl: Command
+def test_status_prints_plain_rows_in_a_pipe_and_color_on_a_terminal(
+    supervised: MockMethod, kvctl: Command
 ) -> None:
-    supervised("status", status_of(node_status("n1", "up", pid=7, keys=3)))
+    supervised("status", cluster_status(node_status("n1", "up", pid=7, keys=3)))
     assert kvctl("status").text == "n1\tup\t7\ttcp://127.0.0.1:n1\t-\t1\t50.0%\t3\t-\t-\t\n"
     assert "\x1b[" in kvctl("status", terminal=True).text
     assert "\x1b[" not in kvctl("status", "--no-color", terminal=True).text
     assert "\x1b[" not in kvctl("status", "-o", "table").text
 
 
-def test_watching_prints_a_document_each_time_until_it_is_interrupted(
-    supervised: Supervised, kvctl: Command, monkeypatch: pytest.MonkeyPatch
+def test_status_watch_prints_a_document_per_poll_until_interrupted(
+    supervised: MockMethod, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    supervised("status", status_of(node_status("n1", "up")))
+    supervised("status", cluster_status(node_status("n1", "up")))
     sleep = Mock(side_effect=[None, None, KeyboardInterrupt])
     monkeypatch.setattr("kvctl.cli.commands.status.time.sleep", sleep)
     outcome = kvctl("status", "--watch", "-o", "jsonl")
@@ -276,13 +278,13 @@ def test_watching_prints_a_document_each_time_until_it_is_interrupted(
     assert [line["cluster"] for line in outcome.lines] == ["shop"] * 3
 
 
-def test_ls_lists_clusters(supervised: Supervised, kvctl: Command) -> None:
+def test_ls_lists_clusters(supervised: MockMethod, kvctl: Command) -> None:
     supervised("clusters", [ClusterSummary(name="a", nodes=3, running=2, problem="odd")])
     assert kvctl("ls").text == "a\t3\t2\tno\t-\todd\n"
     assert kvctl("ls", "-o", "json").document["clusters"][0]["running"] == 2
 
 
-def test_doctor_fails_while_something_is_wrong(supervised: Supervised, kvctl: Command) -> None:
+def test_doctor_fails_until_its_findings_are_fixed(supervised: MockMethod, kvctl: Command) -> None:
     doctor = supervised("doctor", [])
     assert kvctl("doctor").code == 0
     finding = DoctorFinding(kind="orphan", subject="n1", message="is left over.", fix="kills it")
@@ -309,7 +311,9 @@ def test_a_rolling_restart_waits_for_convergence_around_each_node(
     assert len(calls) == 5  # An unknown name prevents all restarts.
 
 
-def test_an_interrupted_start_says_what_runs(supervised: Supervised, kvctl: Command) -> None:
+def test_interrupted_start_reports_which_nodes_are_running(
+    supervised: MockMethod, kvctl: Command
+) -> None:
     for method in ("up", "restart"):
         supervised(method, None).side_effect = KeyboardInterrupt
     supervised("running_pids", {"n1": 7})

@@ -21,7 +21,7 @@ from tests.cli.cli_run import Command
 from tests.cli.stopped_cluster import make_cluster
 
 
-def event(at: int, node: str, kind: str, **fields: object) -> bytes:
+def event_line(at: int, node: str, kind: str, **fields: object) -> bytes:
     document = {**fields, "at": at, "node": node, "generation": 1, "seq": at, "kind": kind}
     return json.dumps(document).encode() + b"\n"
 
@@ -37,10 +37,10 @@ def nodes(shop: ClusterDirectory) -> Path:
 def test_events_of_several_nodes_are_merged_by_time_and_filtered(
     nodes: Path, kvctl: Command
 ) -> None:
-    (nodes / "n1" / "events.jsonl.1").write_bytes(event(10, "n1", "copy_lost", key="k"))
-    (nodes / "n1" / "events.jsonl").write_bytes(event(30, "n1", "member_down", keys=["other"]))
+    (nodes / "n1" / "events.jsonl.1").write_bytes(event_line(10, "n1", "copy_lost", key="k"))
+    (nodes / "n1" / "events.jsonl").write_bytes(event_line(30, "n1", "member_down", keys=["other"]))
     (nodes / "n2" / "events.jsonl").write_bytes(
-        event(20, "n2", "sibling_created", key="k") + b'{"torn":'
+        event_line(20, "n2", "sibling_created", key="k") + b'{"torn":'
     )
 
     def kinds(*arguments: str) -> list[str]:
@@ -57,11 +57,11 @@ def test_events_of_several_nodes_are_merged_by_time_and_filtered(
     assert kvctl("events", "--key", "").code == 2  # Such as an unset shell variable.
 
 
-def test_a_terminal_leaves_out_comparisons_that_found_nothing_unless_they_are_asked_for(
+def test_terminal_hides_uneventful_background_exchanges_unless_requested(
     nodes: Path, kvctl: Command
 ) -> None:
     rounds = [
-        event(at, "n1", "merkle_round", trigger=trigger, state=state, peer="n2")
+        event_line(at, "n1", "merkle_round", trigger=trigger, state=state, peer="n2")
         for at, (trigger, state) in enumerate(
             [("background", "equal"), ("background", "repaired"), ("command", "equal")], 1
         )
@@ -73,11 +73,11 @@ def test_a_terminal_leaves_out_comparisons_that_found_nothing_unless_they_are_as
     assert len(requested.text.splitlines()) == 3
 
 
-def test_logs_and_events_show_one_time_zone(
+def test_logs_and_events_use_the_same_time_zone(
     nodes: Path, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (nodes / "n1" / "node.log").write_text("2026-01-01T00:00:01.250Z started\n  and more\n")
-    (nodes / "n1" / "events.jsonl").write_bytes(event(1_767_225_601_250, "n1", "node_started"))
+    (nodes / "n1" / "events.jsonl").write_bytes(event_line(1_767_225_601_250, "n1", "node_started"))
     with monkeypatch.context() as patch:
         patch.setenv("TZ", "IST-5:30")
         time.tzset()
@@ -89,7 +89,7 @@ def test_logs_and_events_show_one_time_zone(
     time.tzset()
 
 
-def test_whoever_follows_hears_of_nodes_that_join_and_of_the_end_of_the_cluster(
+def test_follow_picks_up_new_nodes_and_stops_when_the_cluster_is_deleted(
     nodes: Path, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     directory, config = open_cluster()
@@ -109,14 +109,12 @@ def test_whoever_follows_hears_of_nodes_that_join_and_of_the_end_of_the_cluster(
     assert outcome.stderr == "stopped following because the cluster was deleted\n"
 
 
-def test_a_look_back_may_begin_so_long_ago(
-    nodes: Path, kvctl: Command, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_since_filters_by_age(nodes: Path, kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(time, "time", lambda: 1_767_225_700.0)  # 00:01:40 UTC
     stamps = ("00:00:30.000", "00:00:41.500")
     lines = "".join(f"2026-01-01T{stamp}Z at {stamp}\n" for stamp in stamps)
     (nodes / "n1" / "node.log").write_text(lines)
-    events = [event(at, "n1", "node_started") for at in (1_767_225_630_000, 1_767_225_641_500)]
+    events = [event_line(at, "n1", "node_started") for at in (1_767_225_630_000, 1_767_225_641_500)]
     (nodes / "n1" / "events.jsonl").write_bytes(b"".join(events))
     for command in ("logs", "events"):
         assert len(kvctl(command, "--since", "1m").text.splitlines()) == 1, command
@@ -128,7 +126,7 @@ def test_a_look_back_may_begin_so_long_ago(
 def test_no_file_is_left_open(
     command: tuple[str, ...], nodes: Path, kvctl: Command, recwarn: pytest.WarningsRecorder
 ) -> None:
-    (nodes / "n1" / "events.jsonl").write_bytes(event(10, "n1", "copy_lost", key="k"))
+    (nodes / "n1" / "events.jsonl").write_bytes(event_line(10, "n1", "copy_lost", key="k"))
     (nodes / "n1" / "node.log").write_text("2026-01-01T00:00:01.250Z started\n")
     warnings.simplefilter("always")
     kvctl(*command)
@@ -138,12 +136,12 @@ def test_no_file_is_left_open(
     ] == []
 
 
-def test_a_data_center_names_all_its_nodes(kvctl: Command) -> None:
+def test_data_center_selector_matches_all_its_nodes(kvctl: Command) -> None:
     cluster = make_cluster("far", QuorumConfig(5, 3, 3), dc="aaabb")
     for name in ("n3", "n4", "n5"):
         directory = cluster.node(name)
         directory.mkdir(parents=True)
-        (directory / "events.jsonl").write_bytes(event(int(name[1]), name, "member_down"))
+        (directory / "events.jsonl").write_bytes(event_line(int(name[1]), name, "member_down"))
     lines = kvctl("events", "--node", "@b", "-o", "jsonl").lines
     assert [line["node"] for line in lines] == ["n4", "n5"]
 
@@ -168,12 +166,12 @@ def test_log_lines_are_merged_and_a_continuation_stays_with_its_line(
     }
 
 
-def test_following_prints_what_comes_until_it_is_interrupted(
+def test_follow_prints_new_events_until_interrupted(
     nodes: Path, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = nodes / "n1" / "events.jsonl"
-    path.write_bytes(event(10, "n1", "old"))
-    steps = iter((event(20, "n1", "new"), event(30, "n1", "newer")))
+    path.write_bytes(event_line(10, "n1", "old"))
+    steps = iter((event_line(20, "n1", "new"), event_line(30, "n1", "newer")))
 
     def append_next_event(seconds: float) -> None:
         following = next(steps, None)
@@ -188,7 +186,7 @@ def test_following_prints_what_comes_until_it_is_interrupted(
     assert [line["kind"] for line in outcome.lines] == ["new", "newer"]
 
 
-def test_a_follower_loses_and_repeats_no_line_over_rotations(tmp_path: Path) -> None:
+def test_tail_neither_loses_nor_repeats_lines_across_rotations(tmp_path: Path) -> None:
     path = tmp_path / "events.jsonl"
     file = RotatingFile(path, bytes_max=50, files_kept=3)
     reader = LogTail(path)
@@ -203,7 +201,7 @@ def test_a_follower_loses_and_repeats_no_line_over_rotations(tmp_path: Path) -> 
     reader.close()
 
 
-def test_a_follower_that_was_overtaken_goes_on_with_the_oldest_it_can_find(tmp_path: Path) -> None:
+def test_tail_that_falls_behind_resumes_at_the_oldest_remaining_file(tmp_path: Path) -> None:
     path = tmp_path / "events.jsonl"
     file = RotatingFile(path, bytes_max=20, files_kept=2)
     reader = LogTail(path)
@@ -219,7 +217,7 @@ def test_a_follower_that_was_overtaken_goes_on_with_the_oldest_it_can_find(tmp_p
     reader.close()
 
 
-def test_a_line_still_being_written_waits_until_it_is_whole(tmp_path: Path) -> None:
+def test_tail_withholds_an_incomplete_line(tmp_path: Path) -> None:
     path = tmp_path / "events.jsonl"
     path.write_bytes(b"whole\nhal")
     reader = LogTail(path)
@@ -230,7 +228,7 @@ def test_a_line_still_being_written_waits_until_it_is_whole(tmp_path: Path) -> N
     reader.close()
 
 
-def test_a_file_that_is_wiped_and_begun_again_is_read_from_its_beginning(tmp_path: Path) -> None:
+def test_tail_reads_a_recreated_file_from_the_start(tmp_path: Path) -> None:
     path = tmp_path / "events.jsonl"
     path.write_bytes(b"before, and long\n")
     reader = LogTail(path)

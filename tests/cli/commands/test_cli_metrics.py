@@ -32,7 +32,7 @@ from tests.cli.cli_run import Command
 from tests.cli.stopped_cluster import make_cluster
 from tests.node_statuses import node_status
 
-CROWD = 300
+IDLE_CONNECTIONS = 300
 Serve = Callable[[Collect], ScrapeServer]
 SNAPSHOT = msgspec.convert(
     {
@@ -62,7 +62,7 @@ SAMPLES = {
 SAMPLES |= set(CLUSTER_METRICS)
 
 
-OLDER_TYPES = {"counter", "gauge", "histogram", "summary", "untyped"}
+PROMETHEUS_TYPES = {"counter", "gauge", "histogram", "summary", "untyped"}
 """The only metric types that parsers of the Prometheus text format accept."""
 
 
@@ -73,7 +73,7 @@ OLDER_TYPES = {"counter", "gauge", "histogram", "summary", "untyped"}
         (TextFormat.PROMETHEUS, "prometheus_client.parser"),
     ],
 )
-def test_the_parsers_of_prometheus_accept_the_text(form: TextFormat, parser_name: str) -> None:
+def test_prometheus_parsers_accept_the_output(form: TextFormat, parser_name: str) -> None:
     parser = pytest.importorskip(parser_name, reason="a dev dependency: pip install -e .[dev]")
     text = format_metrics(STATUS, form)
     families = {metric.name: metric for metric in parser.text_string_to_metric_families(text)}
@@ -82,7 +82,7 @@ def test_the_parsers_of_prometheus_accept_the_text(form: TextFormat, parser_name
     assert (keys.value, keys.labels) == (3, {"cluster": 'a "shop"\\', "node": "n1"})
     declared = dict(re.findall(r"^# TYPE (\S+) (\S+)$", text, re.MULTILINE))
     if form is TextFormat.PROMETHEUS:
-        assert set(declared.values()) <= OLDER_TYPES
+        assert set(declared.values()) <= PROMETHEUS_TYPES
         assert declared["kvctl_flushes_total"] == "counter"
 
 
@@ -99,17 +99,17 @@ def test_the_parsers_of_prometheus_accept_the_text(form: TextFormat, parser_name
         ("", TextFormat.PROMETHEUS),
     ],
 )
-def test_each_reader_gets_the_format_it_asks_for(accept: str, form: TextFormat) -> None:
+def test_format_is_negotiated_from_the_accept_header(accept: str, form: TextFormat) -> None:
     assert negotiate_format(accept) is form
 
 
-def test_an_address_that_is_not_ours_is_refused(kvctl: Command) -> None:
+def test_non_local_listen_address_is_rejected(kvctl: Command) -> None:
     make_cluster()
     outcome = kvctl("metrics", "--listen", "a..b:0")
     assert outcome.code == 2 and "not a local address" in outcome.stderr
 
 
-def test_every_metric_has_a_panel_and_no_panel_lies_on_another(kvctl: Command) -> None:
+def test_every_metric_has_a_panel_and_panels_do_not_overlap(kvctl: Command) -> None:
     panels = kvctl("metrics", "--grafana").document["panels"]
     queries = " ".join(panel["targets"][0]["expr"] for panel in panels)
     assert set(re.findall(r"kvctl_\w+", queries)) == SAMPLES
@@ -122,7 +122,7 @@ def test_every_metric_has_a_panel_and_no_panel_lies_on_another(kvctl: Command) -
         )
 
 
-def test_alarms_are_about_metrics_that_there_are(kvctl: Command) -> None:
+def test_alert_rules_refer_to_existing_metrics(kvctl: Command) -> None:
     rules = re.sub(r"\{.*?\}", " ", kvctl("metrics", "--alerts").text)
     named = set(re.findall(r"\bkvctl_\w+(?=[{\[ ])", rules))
     assert named
@@ -152,7 +152,7 @@ def fetch(server: ScrapeServer, path: str = "/metrics", **headers: str) -> tuple
         return response, response.read().decode()
 
 
-def test_a_scrape_gets_the_figures_of_that_moment(serve: Serve) -> None:
+def test_each_scrape_collects_fresh_metrics(serve: Serve) -> None:
     texts = iter(("first", "second"))
     server = serve(lambda form, _: f"{next(texts)} in {form}")
     for text, form in (("first", TextFormat.OPEN_METRICS), ("second", TextFormat.PROMETHEUS)):
@@ -163,7 +163,7 @@ def test_a_scrape_gets_the_figures_of_that_moment(serve: Serve) -> None:
 
 
 @pytest.mark.parametrize(("told", "patience_s"), [("2", 1.0), ("", inf), ("soon", inf)])
-def test_nodes_take_less_time_than_prometheus_waits(
+def test_collection_timeout_is_shorter_than_the_scrape_timeout(
     serve: Serve, told: str, patience_s: float
 ) -> None:
     server = serve(lambda _, given_s: str(given_s))
@@ -171,7 +171,7 @@ def test_nodes_take_less_time_than_prometheus_waits(
     assert fetch(server, **header)[1] == str(patience_s)
 
 
-def test_a_head_has_all_but_the_text(serve: Serve) -> None:
+def test_head_request_returns_headers_without_a_body(serve: Serve) -> None:
     server = serve(lambda *_: "the figures")
     with closing(HTTPConnection("127.0.0.1", server.server_address[1], timeout=10)) as connection:
         for method, text in (("HEAD", b""), ("GET", b"the figures")):  # On the same connection.
@@ -196,11 +196,11 @@ def test_a_head_has_all_but_the_text(serve: Serve) -> None:
         ("", 403),
     ],
 )
-def test_only_names_of_this_machine_are_answered(serve: Serve, host: str, status: int) -> None:
+def test_only_local_host_headers_are_accepted(serve: Serve, host: str, status: int) -> None:
     assert fetch(serve(lambda *_: "secret"), Host=host)[0].status == status
 
 
-def test_pages_of_other_sites_and_bad_requests_learn_nothing(
+def test_cross_origin_malformed_and_idle_connections_are_handled_safely(
     serve: Serve, capfd: pytest.CaptureFixture[str]
 ) -> None:
     server = serve(lambda *_: "secret")
@@ -210,21 +210,23 @@ def test_pages_of_other_sites_and_bad_requests_learn_nothing(
     with socket.create_connection(server.server_address[:2]) as connection:
         connection.sendall(b"\x16\x03\x01\x02\r\n\r\n")
         assert "400" in connection.makefile().read()
-    assert reserve_connection_fds(2 * CROWD, 100) == 2 * CROWD
+    assert reserve_connection_fds(2 * IDLE_CONNECTIONS, 100) == 2 * IDLE_CONNECTIONS
     with ExitStack() as stack:
-        for _ in range(CROWD // 50):  # Use batches: a full backlog delays a connect by 1 s.
+        for _ in range(
+            IDLE_CONNECTIONS // 50
+        ):  # Use batches: a full backlog delays a connect by 1 s.
             for _ in range(50):
                 stack.enter_context(socket.create_connection(server.server_address[:2]))
             assert fetch(server)[1] == "secret"
     assert capfd.readouterr().err == ""
 
 
-def test_a_cluster_that_is_gone_is_an_error_with_its_reason(serve: Serve) -> None:
+def test_missing_cluster_returns_503_with_the_reason(serve: Serve) -> None:
     response, text = fetch(serve(Mock(side_effect=UnavailableError("there is no cluster."))))
     assert (response.status, text) == (503, "there is no cluster.\n")
 
 
-def test_the_cluster_that_is_served_stays_the_same_when_another_is_made(
+def test_server_keeps_its_cluster_when_a_default_cluster_is_created(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def scrape_later(server: ScrapeServer, poll_interval: float) -> None:
@@ -236,7 +238,7 @@ def test_the_cluster_that_is_served_stays_the_same_when_another_is_made(
     assert kvctl("metrics", "--listen", ":0").code == 0
 
 
-def test_an_address_may_leave_out_the_host() -> None:
+def test_listen_address_defaults_to_loopback() -> None:
     assert parse_address(":9464") == parse_address("9464") == ("127.0.0.1", 9464)
     assert parse_address("0.0.0.0:1") == ("0.0.0.0", 1)
     assert parse_address("[::1]:9464") == ("::1", 9464)

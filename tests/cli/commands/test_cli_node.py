@@ -11,7 +11,7 @@ from kvctl.cluster.membership.data_loss import DataLossEstimate
 from kvctl.cluster.membership.manager import Members
 from kvctl_node.protocol.admin_messages import ChangesAnswer, PlanAnswer, ShareChange
 from tests.cli.cli_run import Command
-from tests.unit.cluster.membership.test_progress import NAMES, answer
+from tests.unit.cluster.membership.test_progress import NAMES, changes_response
 
 pytestmark = pytest.mark.usefixtures("shop")
 
@@ -19,34 +19,34 @@ pytestmark = pytest.mark.usefixtures("shop")
 @pytest.fixture
 def answers(monkeypatch: pytest.MonkeyPatch) -> dict[str, ChangesAnswer]:
     """Each node's mocked response to a query for changes. Tests may modify the dictionary."""
-    responses = {name: answer(name) for name in NAMES}
+    responses = {name: changes_response(name) for name in NAMES}
     commands = "kvctl.cluster.monitoring.admin_client"
     monkeypatch.setattr(f"{commands}.AdminConnections", lambda *_: StringIO())
     monkeypatch.setattr(f"{commands}.AdminClient.query_all", lambda *_: responses)
     return responses
 
 
-def test_something_pending_exits_with_one_and_names_who_holds_it_up(
+def test_pending_change_exits_with_code_1_and_names_the_blocking_node(
     answers: dict[str, ChangesAnswer], kvctl: Command
 ) -> None:
     assert kvctl("node", "changes").code == 0
-    answers["n2"] = answer("n2", uuid="new")
+    answers["n2"] = changes_response("n2", uuid="new")
     outcome = kvctl("node", "changes", "-o", "json")
     assert outcome.code == 1
     assert [blocker["node"] for blocker in outcome.document["blocked_by"]] == ["n2"]
 
 
-def test_what_a_silent_node_lacks_is_unknown(
+def test_progress_of_an_unresponsive_node_is_unknown(
     answers: dict[str, ChangesAnswer], kvctl: Command
 ) -> None:
-    answers["n1"] = answer("n1", phase="pending", pending=True)
+    answers["n1"] = changes_response("n1", phase="pending", pending=True)
     del answers["n3"]
     assert "n3\t-\tnot responding\n" in kvctl("node", "changes").text
     document = kvctl("node", "changes", "-o", "json").document
     assert {"node": "n3", "keys_left": None, "bytes_left": None} in document["nodes"]
 
 
-def test_a_pipe_gets_the_rows_and_stderr_the_rest(
+def test_plan_rows_go_to_stdout_and_messages_to_stderr(
     answers: dict[str, ChangesAnswer], kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shares = {"n1": ShareChange(0.5, 0.25)}
@@ -65,8 +65,8 @@ def test_a_pipe_gets_the_rows_and_stderr_the_rest(
 
 
 PLAN = PlanAnswer(version="1-a", epoch=1, moves=4, keys=9, bytes=0, shares={}, quorum=(2, 2, 2))
-LAST_COPIES = DataLossEstimate(partitions=4, of=16, keys=70)
-GIVE_UP = ("node", "rm", "n1", "n3", "--lost")
+DATA_LOSS = DataLossEstimate(partitions=4, of=16, keys=70)
+FORCE_REMOVE = ("node", "rm", "n1", "n3", "--lost")
 
 
 @pytest.fixture
@@ -78,14 +78,14 @@ def begun(monkeypatch: pytest.MonkeyPatch) -> list[str | None]:
         versions.append(version)
         return PLAN
 
-    monkeypatch.setattr(Members, "cost", lambda *_: LAST_COPIES)
+    monkeypatch.setattr(Members, "cost", lambda *_: DATA_LOSS)
     monkeypatch.setattr(Members, "plan", lambda *_: PLAN)
     monkeypatch.setattr(Members, "begin", begin)
     monkeypatch.setattr(Members, "follow", lambda *_, **__: iter(()))
     return versions
 
 
-def test_quiet_leaves_out_what_moves_at_a_terminal_unless_that_was_asked_for(
+def test_quiet_hides_the_plan_on_a_terminal_unless_plan_is_requested(
     begun: list[str | None], kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Members, "cost", lambda *_: None)
@@ -96,56 +96,56 @@ def test_quiet_leaves_out_what_moves_at_a_terminal_unless_that_was_asked_for(
     assert quiet.text + quiet.stderr == ""
 
 
-def test_a_plan_tells_what_is_lost_and_that_n_follows_the_number_of_nodes(
+def test_plan_reports_data_loss_and_the_reduced_replication_factor(
     begun: list[str | None], kvctl: Command
 ) -> None:
-    plain = kvctl(*GIVE_UP, "--plan")
+    plain = kvctl(*FORCE_REMOVE, "--plan")
     assert "4 of 16 token ranges (about 70 keys) would lose all of their replicas" in plain.stderr
     assert "after this change: N=2 R=2 W=2" in plain.stderr
-    document = kvctl(*GIVE_UP, "--plan", "-o", "json").document
+    document = kvctl(*FORCE_REMOVE, "--plan", "-o", "json").document
     assert (document["partitions_lost"], document["keys_lost"]) == (4, 70)
     assert document["quorum"] == {"n": 2, "r": 2, "w": 2, "mode": "sloppy"}
     assert begun == []
 
 
-def test_a_script_gives_up_the_last_copies_only_by_force_and_is_warned(
+def test_non_interactive_data_loss_requires_force_and_warns(
     begun: list[str | None], kvctl: Command
 ) -> None:
-    assert kvctl(*GIVE_UP, stdin=b"").code == 2
+    assert kvctl(*FORCE_REMOVE, stdin=b"").code == 2
     assert begun == []
-    forced = kvctl(*GIVE_UP, "--force", stdin=b"")
+    forced = kvctl(*FORCE_REMOVE, "--force", stdin=b"")
     assert (forced.code, begun) == (0, [None])
     assert "warning: 4 of 16 token ranges" in forced.stderr
 
 
-def test_a_person_is_asked_before_the_last_copies_are_given_up(
+def test_interactive_data_loss_requires_confirmation(
     begun: list[str | None], kvctl: Command
 ) -> None:
     for typed in (b"", b"\n", b"no\n"):
-        assert kvctl(*GIVE_UP, "--force", typed=typed, terminal=True).code == 1
+        assert kvctl(*FORCE_REMOVE, "--force", typed=typed, terminal=True).code == 1
     assert begun == []
-    assert kvctl(*GIVE_UP, typed=b"yes\n", terminal=True).code == 0
-    committed = kvctl(*GIVE_UP, "--force", "--commit", "1-a", terminal=True)
+    assert kvctl(*FORCE_REMOVE, typed=b"yes\n", terminal=True).code == 0
+    committed = kvctl(*FORCE_REMOVE, "--force", "--commit", "1-a", terminal=True)
     assert (committed.code, begun) == (0, [None, "1-a"])
 
 
-def test_a_node_that_runs_is_given_up_only_by_force(
+def test_force_removing_a_running_node_requires_force(
     begun: list[str | None], kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Members, "cost", lambda *_: DataLossEstimate(running=("n1",)))
-    rejected = kvctl(*GIVE_UP)
+    rejected = kvctl(*FORCE_REMOVE)
     assert rejected.code == 2
     assert "n1 is still running; without --lost, its data would be streamed" in rejected.stderr
     replace = ("node", "replace", "n1", "--lost")
     assert kvctl(*replace).code == 2
     assert begun == []
-    assert kvctl(*GIVE_UP, "--force").code == 0
+    assert kvctl(*FORCE_REMOVE, "--force").code == 0
     replaced = kvctl(*replace, "--force")
     assert replaced.code == 0
     assert "replacing n1 with n6" in replaced.stderr
 
 
-def test_who_interrupts_a_change_hears_that_it_goes_on_and_how_to_take_it_back(
+def test_interrupted_change_reports_that_it_continues_and_how_to_cancel(
     begun: list[str | None], kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Members, "follow", Mock(side_effect=KeyboardInterrupt))
@@ -158,7 +158,7 @@ def test_who_interrupts_a_change_hears_that_it_goes_on_and_how_to_take_it_back(
     assert "`kvctl node cancel` to roll it back" in outcome.stderr
 
 
-def test_what_a_killed_command_left_is_tidied_up_before_its_name_is_refused(
+def test_interrupted_change_is_resumed_before_a_duplicate_name_is_rejected(
     begun: list[str | None], kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Members, "resume", resume := Mock())

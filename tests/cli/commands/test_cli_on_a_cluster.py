@@ -37,14 +37,12 @@ def test_any_bytes_round_trip_through_pipes() -> None:
     assert (got.stdout, got.stderr) == (value, b"")
 
 
-def test_a_traced_request_leaves_the_spans_of_all_who_took_part(
-    kvctl: Command, tmp_path: Path
-) -> None:
+def test_trace_contains_spans_from_every_participant(kvctl: Command, tmp_path: Path) -> None:
     file = tmp_path / "traces.jsonl"
     started_ns = time.time_ns()
     assert kvctl("put", "traced", "x", "--trace", str(file)).code == 0
     assert kvctl("get", "traced", "traced", "--trace", str(file)).text.count("x") == 2
-    traces = [spans_of(json.loads(line)) for line in file.read_text().splitlines()]
+    traces = [spans_by_name(json.loads(line)) for line in file.read_text().splitlines()]
     assert [sorted(spans) for spans in traces] == [
         ["commit", "coordinate put", "put", "store copy"],
         ["coordinate get", "get", "read copy"],
@@ -68,7 +66,7 @@ def test_a_traced_request_leaves_the_spans_of_all_who_took_part(
         assert started_ns - 1e9 < int(span["startTimeUnixNano"]) < time.time_ns() + 1e9
 
 
-def spans_of(request: dict[str, Any]) -> dict[str, list[dict[str, Any]]]:
+def spans_by_name(request: dict[str, Any]) -> dict[str, list[dict[str, Any]]]:
     """Group the spans of an `ExportTraceServiceRequest` by name."""
     found: dict[str, list[dict[str, Any]]] = {}
     for resource in request["resourceSpans"]:
@@ -81,7 +79,7 @@ def duration_ns(span: dict[str, Any]) -> int:
     return int(span["endTimeUnixNano"]) - int(span["startTimeUnixNano"])
 
 
-def test_a_trace_that_cannot_be_written_does_not_hide_what_became_of_the_request(
+def test_trace_write_failure_does_not_hide_the_request_outcome(
     kvctl: Command, tmp_path: Path
 ) -> None:
     outcome = kvctl("put", "untraced", "x", "--trace", "/dev/full")
@@ -103,7 +101,7 @@ def test_a_dump_loads_into_another_prefix_with_all_bytes_and_siblings(kvctl: Com
     assert sorted(sibling["value"] for sibling in lines["dst:2"]["siblings"]) == ["a", "b"]
 
 
-def test_a_dry_run_takes_a_link_that_loses_everything_for_cut(kvctl: Command) -> None:
+def test_dry_run_treats_total_packet_loss_as_a_cut_link(kvctl: Command) -> None:
     predictions = []
     for effect in ("--drop", "--loss=100%"):
         kvctl("link", "n2<>n3", effect)
@@ -114,7 +112,7 @@ def test_a_dry_run_takes_a_link_that_loses_everything_for_cut(kvctl: Command) ->
     assert predictions[1] == predictions[0]
 
 
-def test_who_holds_hints_back_is_told_so_even_if_there_are_none(kvctl: Command) -> None:
+def test_hold_and_release_are_confirmed_without_pending_hints(kvctl: Command) -> None:
     held, released = (
         kvctl("hints", action, "-o", "table").stderr for action in ("hold", "release")
     )
@@ -124,7 +122,7 @@ def test_who_holds_hints_back_is_told_so_even_if_there_are_none(kvctl: Command) 
     assert released.endswith("resumed hint delivery\n")
 
 
-def test_whoever_asks_while_a_node_is_dead_is_told_of_it(kvctl: Command) -> None:
+def test_commands_report_a_dead_node(kvctl: Command) -> None:
     kvctl("kill", "n2")
     try:
         assert kvctl("put", "during", "x", "-o", "json").document["degraded"] is True
@@ -139,7 +137,7 @@ def test_whoever_asks_while_a_node_is_dead_is_told_of_it(kvctl: Command) -> None
         kvctl("start", "n2")
 
 
-def test_the_echoes_of_a_short_benchmark_take_no_longer_than_it(
+def test_echo_baseline_is_no_longer_than_a_short_benchmark(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(runner, "measure_echo", echo := Mock(wraps=runner.measure_echo))
@@ -148,7 +146,7 @@ def test_the_echoes_of_a_short_benchmark_take_no_longer_than_it(
     assert echo.call_args_list == [call(0.05)] * 2  # Before and after, at two depths each.
 
 
-def test_a_benchmark_tells_its_figures_though_its_keys_cannot_be_removed(
+def test_benchmark_reports_results_when_cleanup_fails(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patch:
@@ -159,7 +157,7 @@ def test_a_benchmark_tells_its_figures_though_its_keys_cannot_be_removed(
     assert "kvctl bench --cleanup" in measured.stderr
 
 
-def test_a_benchmark_removes_its_keys_and_an_interrupted_one_says_what_it_measured(
+def test_benchmark_removes_its_keys_and_reports_partial_results_when_interrupted(
     kvctl: Command,
 ) -> None:
     measure = ("bench", "--keys", "200", "-o", "json", "--time")

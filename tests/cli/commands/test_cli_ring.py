@@ -29,7 +29,7 @@ def test_ring_shares_add_up_and_meet_their_targets(kvctl: Command) -> None:
         assert owner["share"] == pytest.approx(owner["target"], abs=0.001)
 
 
-def test_where_names_owners_then_fallbacks_in_the_promised_form(kvctl: Command) -> None:
+def test_where_lists_primary_replicas_and_fallback_nodes(kvctl: Command) -> None:
     document = kvctl("where", "user:1", "-o", "json").document
     assert set(document) == {"key", "partition", "primaries", "fallbacks"}
     assert len(document["primaries"]) == 3
@@ -37,7 +37,7 @@ def test_where_names_owners_then_fallbacks_in_the_promised_form(kvctl: Command) 
     assert all_nodes == {"n1", "n2", "n3", "n4", "n5"}
 
 
-def test_without_binds_each_stand_in_to_the_owner_it_stands_for(kvctl: Command) -> None:
+def test_without_assigns_a_fallback_node_to_the_missing_replica(kvctl: Command) -> None:
     plain = kvctl("where", "user:1", "-o", "json").document
     missing, second, last = plain["primaries"]
     first_fallback = plain["fallbacks"][0]
@@ -53,7 +53,7 @@ def test_without_binds_each_stand_in_to_the_owner_it_stands_for(kvctl: Command) 
     assert table.rstrip().endswith(f"{first_fallback} (for {missing}), {second}, {last}")
 
 
-def test_several_keys_are_one_line_each_whatever_is_in_them(kvctl: Command) -> None:
+def test_where_prints_one_escaped_line_per_key(kvctl: Command) -> None:
     keys = [NEW_LINE, ESCAPES]
     assert [line["key"] for line in kvctl("where", *keys, "-o", "jsonl").lines] == keys
     for terminal in (False, True):
@@ -64,13 +64,13 @@ def test_several_keys_are_one_line_each_whatever_is_in_them(kvctl: Command) -> N
         assert second.startswith(escape_line(ESCAPES.encode()))
 
 
-def test_a_node_nobody_has_is_refused(kvctl: Command) -> None:
+def test_unknown_node_is_rejected(kvctl: Command) -> None:
     outcome = kvctl("where", "a", "--without", "n9")
     assert outcome.code == 2
     assert outcome.stderr.endswith("hint: valid nodes: n1, n2, n3, n4, n5\n")
 
 
-def test_where_explains_the_preference_list_by_that_name(kvctl: Command) -> None:
+def test_where_explains_the_preference_list(kvctl: Command) -> None:
     document = kvctl("where", "user:1", "-o", "json").document
     stderr = kvctl("where", "user:1", "--explain").stderr
     primaries, fallbacks = ", ".join(document["primaries"]), ", ".join(document["fallbacks"])

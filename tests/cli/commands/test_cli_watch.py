@@ -18,14 +18,14 @@ from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import EVENT_FILE
 
 
-class Told:
+class EventLogCluster:
     """A cluster directory with event logs but no processes."""
 
     def __init__(self, path: Path) -> None:
         self.directory = ClusterDirectory(path)
         self.directory.write_format()
 
-    def have(self, *names: str) -> None:
+    def set_nodes(self, *names: str) -> None:
         """Set the cluster's nodes, and delete the directories of all other nodes."""
         specs = tuple(NodeSpec(name) for name in names)
         self.directory.save(ClusterConfig(specs, QuorumConfig(1, 1, 1)))
@@ -33,7 +33,7 @@ class Told:
             if node.name not in names:
                 shutil.rmtree(node)
 
-    def tell(self, node: str, *numbers: int) -> None:
+    def append_events(self, node: str, *numbers: int) -> None:
         path = self.directory.node(node) / EVENT_FILE
         path.parent.mkdir(parents=True, exist_ok=True)
         with path.open("a") as file:
@@ -43,21 +43,21 @@ class Told:
 
 
 @pytest.fixture
-def told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Told:
+def told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> EventLogCluster:
     monkeypatch.setattr(logs, "MEMBERSHIP_POLL_INTERVAL_S", 0.0)
     monkeypatch.setattr(watch, "POLL_INTERVAL_S", 0.0)
-    return Told(tmp_path)
+    return EventLogCluster(tmp_path)
 
 
-def test_a_watch_that_goes_on_does_not_pass_over_a_node_that_has_left(told: Told) -> None:
-    told.have("n1", "n2")
-    told.tell("n1", 1, 2)
-    told.tell("n2", 1, 2)
+def test_resumed_watch_fails_if_a_node_has_left(told: EventLogCluster) -> None:
+    told.set_nodes("n1", "n2")
+    told.append_events("n1", 1, 2)
+    told.append_events("n2", 1, 2)
     after = parse_position("n1:1:1,n2:1:1")
     assert [event.seq for event in islice(ChangeFeed(told.directory, after).events(), 2)] == [2, 2]
 
     open_feed = ChangeFeed(told.directory, after)
-    told.have("n1")
+    told.set_nodes("n1")
     assert [event.seq for event in islice(open_feed.events(), 2)] == [2, 2], (
         "the logs were already open"
     )
@@ -65,20 +65,22 @@ def test_a_watch_that_goes_on_does_not_pass_over_a_node_that_has_left(told: Told
         ChangeFeed(told.directory, after)
 
 
-def test_a_running_watch_reads_a_leaving_node_to_its_end_and_names_it_no_longer(told: Told) -> None:
-    told.have("n1", "n2")
-    told.tell("n1", 1)
-    told.tell("n2", 1)
+def test_running_watch_drains_a_leaving_node_and_drops_it_from_the_position(
+    told: EventLogCluster,
+) -> None:
+    told.set_nodes("n1", "n2")
+    told.append_events("n1", 1)
+    told.append_events("n2", 1)
     feed = ChangeFeed(told.directory, None)
     events = feed.events()
-    told.tell("n1", 2)
+    told.append_events("n1", 2)
     assert next(events).node == "n1"
-    told.tell("n2", 2)
-    told.have("n1")
+    told.append_events("n2", 2)
+    told.set_nodes("n1")
     assert next(events).node == "n2"
     assert feed.position == "n1:1:2,n2:1:2"
-    told.tell("n1", 3)
+    told.append_events("n1", 3)
     assert next(events).node == "n1"
-    told.tell("n1", 4)
+    told.append_events("n1", 4)
     assert next(events).node == "n1"
     assert feed.position == "n1:1:4"

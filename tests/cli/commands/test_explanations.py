@@ -34,7 +34,7 @@ from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.topology.initial import initial_topology
-from tests.cli.commands.test_cli_lifecycle import status_of
+from tests.cli.commands.test_cli_lifecycle import cluster_status
 from tests.node_statuses import node_status
 
 
@@ -46,7 +46,7 @@ from tests.node_statuses import node_status
         ("down", ("n3",), "n1 considers n3 down.\nFallback nodes accept writes for n3"),
     ],
 )
-def test_a_silent_node_is_never_said_to_be_there(
+def test_unresponsive_node_is_never_described_as_healthy(
     seen: LivenessState, silent: tuple[str, ...], last: str
 ) -> None:
     liveness = BeliefDocument(state=seen, generation=1)
@@ -61,7 +61,7 @@ def test_a_cluster_without_fallback_nodes_stores_hints_on_its_replicas() -> None
     assert "fallback" not in " ".join(lines).lower()
 
 
-def test_a_suspicion_says_since_when_and_what_kvctl_sees_of_the_reason() -> None:
+def test_suspicion_is_described_with_its_start_time_and_reason() -> None:
     cluster = cluster_directory("shop")
     cluster.node("n1").mkdir(parents=True)
     timeline = [
@@ -98,11 +98,13 @@ def test_a_suspicion_says_since_when_and_what_kvctl_sees_of_the_reason() -> None
     ],
 )
 def test_the_cause_of_a_suspicion_is_a_process_or_a_fault(state: str, cause: str) -> None:
-    status = status_of(node_status("n1", "up"), node_status("n3", state, reason="it was killed"))
+    status = cluster_status(
+        node_status("n1", "up"), node_status("n3", state, reason="it was killed")
+    )
     faults = [LinkFault(id="f7", kind="link", links=(("n1", "n3"),), drop=True)]
     assert list(explain_suspicion_causes(["n3"], ["n1"], status, faults)) == [cause]
     [elsewhere] = explain_suspicion_causes(
-        ["n3"], ["n2"], status_of(node_status("n3", "up")), faults
+        ["n3"], ["n2"], cluster_status(node_status("n3", "up")), faults
     )
     assert "no injected fault affects these links" in elsewhere
 
@@ -117,17 +119,19 @@ def test_the_cause_of_a_suspicion_is_a_process_or_a_fault(state: str, cause: str
         (2, 1, "strict", "(2+1 <= 3), so read and write quorums do not always overlap"),
     ],
 )
-def test_overlap_is_said_for_the_setting_in_force(r: int, w: int, mode: str, told: str) -> None:
+def test_quorum_overlap_is_described_for_the_active_settings(
+    r: int, w: int, mode: str, told: str
+) -> None:
     assert told in describe_overlap(3, r, w, mode)
 
 
-def test_data_centers_that_stop_the_same_requests_are_named_together() -> None:
+def test_data_centers_with_the_same_outage_impact_are_grouped() -> None:
     config, _ = new_config("shop", UpOptions(dc={"eu": 3, "us": 3}))
     quorum = next(level for level in explain_levels(config) if level.level == "quorum")
     assert quorum.dark == "If data center eu or us is unreachable, writes and reads fail."
 
 
-def test_the_numbers_of_a_clock_and_the_ring_are_read_out() -> None:
+def test_vector_clocks_dots_and_ring_shares_are_described() -> None:
     assert describe_clock([("n1", 3), ("n2", 1)]) == (
         "Vector clock {n1:3, n2:1} records 3 writes coordinated by n1 and 1 by n2."
     )
@@ -141,7 +145,7 @@ def test_the_numbers_of_a_clock_and_the_ring_are_read_out() -> None:
     assert "No node in this cluster holds more than its target share." in lines
 
 
-def test_siblings_are_named_with_the_command_that_tells_their_story() -> None:
+def test_siblings_are_listed_with_the_why_and_resolve_commands() -> None:
     *_, description, more, resolve_hint, _ = explain_siblings(
         {"my cart": ["n1:3", "n2:1", "n3:1"]}, 4
     )
@@ -176,7 +180,7 @@ PAIR = ComparisonRow(
         ("repaired", 2, 3, 3, "repaired 3. n1 and n2 exchanged 90 bytes of hashes, keys and rec"),
     ],
 )
-def test_a_pair_says_who_mended_what_differed(
+def test_exchange_explanation_distinguishes_own_and_concurrent_repairs(
     state: str, leaves: int, keys: int, repaired: int, expected: str
 ) -> None:
     differing = {"leaves_differing": leaves, "keys_differing": keys, "keys_repaired": repaired}
@@ -195,7 +199,7 @@ def test_a_pair_says_who_mended_what_differed(
         (300, 15_000, 15_679, False),  # an empty disk
     ],
 )
-def test_a_few_small_keys_that_cost_much_are_explained(
+def test_high_exchange_cost_for_few_small_keys_is_explained(
     keys: int, size_bytes: int, full_copy_bytes: int, explained: bool
 ) -> None:
     row = replace(PAIR, leaves_differing=keys, keys_differing=keys)
@@ -208,7 +212,7 @@ def test_a_few_small_keys_that_cost_much_are_explained(
 @pytest.mark.parametrize(
     ("level", "waits"), [("quorum", "W=3 of the replicas"), ("local", "the replicas in one data")]
 )
-def test_a_place_in_a_data_center_is_taken_by_a_node_of_the_same(level: str, waits: str) -> None:
+def test_fallback_node_is_chosen_from_the_same_data_center(level: str, waits: str) -> None:
     config, _ = new_config("far", UpOptions(dc={"a": 3, "b": 3}, replicas=2, level=level))
     lines = list(
         explain_placement(initial_topology(config).ring, b"k", config.quorum, config.level)

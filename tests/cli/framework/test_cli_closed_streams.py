@@ -14,23 +14,23 @@ from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import ReaderGoneError, print_error
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command, CommandResult, without_reader
-from tests.cli.fake_client import FakeClient, stored
+from tests.cli.fake_client import FakeClient, stored_object
 from tests.cli.stopped_cluster import make_cluster
 
 KVCTL = (sys.executable, "-m", "kvctl")
-HALF_WRONG = b"".join(b'{"key":"k%d","value":"v"}\nnonsense\n' % number for number in range(50))
+HALF_INVALID = b"".join(b'{"key":"k%d","value":"v"}\nnonsense\n' % number for number in range(50))
 SCENARIO = 'title = "t"\nquestion = "q"\nconclusion = "c"\n[[step]]\nrun = "kvctl status"\n'
 
 
-def test_no_closed_or_full_stderr_ends_a_load_or_hides_how_it_ended(
+def test_load_completes_with_a_closed_or_full_stderr(
     kvctl: Command, store: FakeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert kvctl("load", stdin=HALF_WRONG, closed=["stderr"]).code == 1
+    assert kvctl("load", stdin=HALF_INVALID, closed=["stderr"]).code == 1
     assert len(store.objects) == 50
     if Path("/dev/full").exists():
         with Path("/dev/full").open("w") as full:
             monkeypatch.setattr("tests.cli.cli_run.without_reader", lambda: full)
-            assert kvctl("load", stdin=HALF_WRONG, closed=["stderr"]).code == 1
+            assert kvctl("load", stdin=HALF_INVALID, closed=["stderr"]).code == 1
 
 
 @pytest.mark.parametrize(
@@ -50,12 +50,12 @@ def test_no_closed_or_full_stderr_ends_a_load_or_hides_how_it_ended(
     ],
 )
 @pytest.mark.parametrize("options", [(), ("-o", "json")], ids=["text", "json"])
-def test_a_closed_stderr_changes_no_exit_code(
+def test_closed_stderr_does_not_change_the_exit_code(
     line: str, options: tuple[str, ...], code: int, kvctl: Command, store: FakeClient
 ) -> None:
     baseline: CommandResult | None = None
     for closed in ((), ("stderr",)):
-        store.objects = {"twice": stored(b"a", b"b"), "once": stored(b"c")}
+        store.objects = {"twice": stored_object(b"a", b"b"), "once": stored_object(b"c")}
         store.failures = {"down": UnavailableError("too few replicas.")}
         store.failures["defect"] = RuntimeError("boom")  # type: ignore[assignment]
         outcome = kvctl(*line.split(), *options, closed=closed)
@@ -65,23 +65,25 @@ def test_a_closed_stderr_changes_no_exit_code(
 
 
 @pytest.mark.parametrize("line", ["dump", "scan", "conflicts", "--help"])
-def test_a_command_that_reads_ends_quietly_when_nobody_reads_it(
+def test_read_only_command_exits_quietly_when_stdout_is_closed(
     line: str, kvctl: Command, store: FakeClient
 ) -> None:
-    store.objects = {"a": stored(b"1", b"2"), "b": stored(b"3")}
+    store.objects = {"a": stored_object(b"1", b"2"), "b": stored_object(b"3")}
     assert kvctl(line, closed=["stdout"])[::2] == (0, "")
 
 
-def test_no_closed_stdout_hides_what_a_change_came_to(kvctl: Command, store: FakeClient) -> None:
-    outcome = kvctl("load", "-o", "json", stdin=HALF_WRONG, closed=["stdout", "stderr"])
+def test_closed_stdout_does_not_hide_the_outcome_of_a_write(
+    kvctl: Command, store: FakeClient
+) -> None:
+    outcome = kvctl("load", "-o", "json", stdin=HALF_INVALID, closed=["stdout", "stderr"])
     assert outcome.code == 1
     assert len(store.objects) == 50
-    store.objects["twice"] = stored(b"a", b"b")
+    store.objects["twice"] = stored_object(b"a", b"b")
     assert kvctl("resolve", "twice", "-o", "json", closed=["stdout"]).code == 6
     assert kvctl("put", "k", "v", "-o", "json", closed=["stdout"]).code == 0
 
 
-def test_a_demo_that_lost_its_audience_before_the_verdict_is_undecided(
+def test_demo_is_undecided_if_stdout_closes_before_the_verdict(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr("kvctl.demos.cli.run_scenario", Mock(side_effect=ReaderGoneError))
@@ -97,7 +99,7 @@ class Terminal(io.StringIO):
         return True
 
 
-def test_sentences_are_said_beside_a_progress_bar(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_messages_are_printed_alongside_a_progress_bar(monkeypatch: pytest.MonkeyPatch) -> None:
     terminal = Terminal()
     monkeypatch.setattr(sys, "stderr", terminal)
     with Progress("load", total=10, enabled=True) as progress:
@@ -109,7 +111,7 @@ def test_sentences_are_said_beside_a_progress_bar(monkeypatch: pytest.MonkeyPatc
     assert output.endswith("1 refused.\n")
 
 
-def test_a_progress_bar_whose_terminal_is_gone_ends_no_work(
+def test_progress_bar_survives_a_closed_terminal(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     with without_reader() as stderr:
@@ -121,14 +123,14 @@ def test_a_progress_bar_whose_terminal_is_gone_ends_no_work(
         assert progress.records == 1
 
 
-def test_a_shell_sees_the_exit_code_of_a_command_whose_stderr_it_cut_off() -> None:
+def test_process_exit_code_is_preserved_when_stderr_is_closed() -> None:
     """As in `kvctl ... 2>&1 | head -0`, the pipe is closed before the first write."""
     with without_reader() as stderr:
         process = subprocess.run([*KVCTL, "frobnicate"], stderr=stderr, check=False)
     assert process.returncode == 2
 
 
-def test_who_waits_for_news_ends_when_nobody_reads_them_any_more() -> None:
+def test_follow_exits_when_stdout_is_closed() -> None:
     """`kvctl events -f --key job | head -1` must exit without waiting for another event."""
     make_cluster()
     with without_reader() as stdout:

@@ -33,7 +33,7 @@ def completed(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> Callable[[str]
 
 
 @pytest.mark.parametrize("line", ["kvctl kill n", "kvctl status -c s"])
-def test_whatever_is_wrong_the_prompt_is_left_alone(
+def test_completion_errors_print_nothing(
     line: str, completed: Callable[[str], CommandResult], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("cluster_names", "open_cluster"):
@@ -63,7 +63,7 @@ def test_whatever_is_wrong_the_prompt_is_left_alone(
         ("kvctl --out", ["--output"]),
     ],
 )
-def test_the_shell_is_offered_what_fits(
+def test_completion_offers_matching_candidates(
     line: str, offered: list[str], completed: Callable[[str], CommandResult]
 ) -> None:
     outcome = completed(line)
@@ -82,7 +82,7 @@ def test_the_shell_is_offered_what_fits(
         ("kvctl kill n1,n", "n1,n1 n1,n2 n1,n3 n1,n4 n1,n5 "),
     ],
 )
-def test_bash_inserts_what_is_missing_and_a_blank_only_where_a_word_ends(
+def test_bash_appends_a_space_only_after_a_complete_word(
     line: str, inserted: str, kvctl: Command, tmp_path: Path
 ) -> None:
     program = tmp_path / "kvctl"
@@ -99,7 +99,7 @@ def test_bash_inserts_what_is_missing_and_a_blank_only_where_a_word_ends(
     assert (process.stdout, process.stderr) == (inserted, "")
 
 
-def test_a_user_without_a_home_is_told_how_to_have_completion(
+def test_install_without_a_home_directory_suggests_completion_show(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("HOME")
@@ -109,7 +109,7 @@ def test_a_user_without_a_home_is_told_how_to_have_completion(
     assert "kvctl completion show bash" in outcome.stderr
 
 
-def test_there_is_a_script_for_each_shell_and_it_is_installed_once(
+def test_each_shell_has_a_script_and_installing_is_idempotent(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -137,7 +137,7 @@ def test_there_is_a_script_for_each_shell_and_it_is_installed_once(
         ("fish", "kvctl get k", "", 1),
     ],
 )
-def test_each_shell_is_answered_in_its_own_way(
+def test_completions_use_each_shells_format(
     shell: str, typed: str, printed: str, code: int, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Also check the environment variable that the scripts of earlier releases set."""
@@ -149,7 +149,7 @@ def test_each_shell_is_answered_in_its_own_way(
         assert outcome.text.startswith(printed) and bool(outcome.text) == bool(printed)
 
 
-FREE = {
+FREE_FORM_METAVARS = {
     *("KEY", "K", "VALUE", "V", "PREFIX", "TOKEN", "DOT", "CMD", "CMD...", "DURATION", "P%", "ID"),
     *("URL", "[HOST]:PORT", "POSITION", "VERSION", "LINK", "N", "Z", "DC=K,...", "NODE=X,..."),
     *("NODE=Z,...", "[NAME]", "CLAIM", "FILE", "DIR", "FIELD", "CHAR", "CHARSET"),
@@ -157,10 +157,14 @@ FREE = {
 """The metavars of parameters whose values cannot be enumerated."""
 
 
-def test_where_only_certain_words_fit_no_files_are_offered() -> None:
+def test_every_enumerable_parameter_has_a_completer() -> None:
     """Without a completer, the shell would offer file names."""
     for command in all_commands():
         for parameter in command.parameters:
             is_text = parameter.kind in (str, bytes, list[str], list[bytes], tuple[str, ...])
-            if is_text and parameter.metavar not in FREE and command.path != "node add":
+            if (
+                is_text
+                and parameter.metavar not in FREE_FORM_METAVARS
+                and command.path != "node add"
+            ):
                 assert parameter.completer, (command.path, parameter.name)

@@ -16,7 +16,7 @@ from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
 
 
-def test_a_failure_is_told_with_its_exit_code_and_kind(kvctl: Command, store: FakeClient) -> None:
+def test_failure_is_reported_with_its_exit_code_and_kind(kvctl: Command, store: FakeClient) -> None:
     """The code and kind of each error class are tested in `tests/unit/test_errors.py`."""
     store.failures["k"] = IndeterminateError("nobody knows.")
     assert kvctl("put", "k", "v") == (4, b"", "error: nobody knows.\n")
@@ -25,7 +25,7 @@ def test_a_failure_is_told_with_its_exit_code_and_kind(kvctl: Command, store: Fa
     assert (as_json.code, as_json.error) == (4, expected)
 
 
-def test_no_cluster_is_exit_code_5_with_a_hint(kvctl: Command) -> None:
+def test_missing_cluster_exits_with_code_5_and_a_hint(kvctl: Command) -> None:
     expected = "error: no cluster exists yet\nhint: run `kvctl up` to create one\n"
     assert kvctl("get", "k") == (5, b"", expected)
     assert kvctl("get", "k", "-c", "shop", "-o", "json").error["kind"] == "no_such_cluster"
@@ -57,7 +57,7 @@ def test_an_unreachable_node_that_is_stopped_is_recognized_in_any_wording(
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is full")
-def test_a_full_disk_behind_stdout_is_a_sentence() -> None:
+def test_full_disk_on_stdout_is_reported_in_one_line() -> None:
     command = [sys.executable, "-m", "kvctl", "config", "explain", "r=1"]
     with Path("/dev/full").open("wb") as full:
         process = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, check=False)
@@ -65,14 +65,14 @@ def test_a_full_disk_behind_stdout_is_a_sentence() -> None:
     assert process.stderr == b"error: cannot write to standard output: No space left on device\n"
 
 
-WHILE_A_STRING_IS_EVALUATED = """
+INTERRUPT_IN_EXEC = """
 def run():
     try:
         exec("raise KeyboardInterrupt")
     except KeyboardInterrupt:
         return 130
 """
-IN_A_FINALIZER = """
+INTERRUPT_IN_FINALIZER = """
 class Garbage:
     def __del__(self):
         signal.raise_signal(signal.SIGINT)
@@ -84,9 +84,9 @@ def run():
 
 
 @pytest.mark.parametrize(
-    "run", [WHILE_A_STRING_IS_EVALUATED, IN_A_FINALIZER], ids=["string", "finalizer"]
+    "run", [INTERRUPT_IN_EXEC, INTERRUPT_IN_FINALIZER], ids=["string", "finalizer"]
 )
-def test_an_interrupt_ends_with_130_wherever_it_comes(run: str, tmp_path: Path) -> None:
+def test_interrupt_always_exits_with_code_130(run: str, tmp_path: Path) -> None:
     """By default, CPython dies of the signal in the first case and ignores it in the second."""
     (tmp_path / "interrupted.py").write_text(
         "import signal, time\n"
@@ -102,19 +102,19 @@ def test_an_interrupt_ends_with_130_wherever_it_comes(run: str, tmp_path: Path) 
     assert (process.returncode, process.stderr) == (130, b"")
 
 
-DEFECT = "error: internal error: RuntimeError: Boom\n"
-WHERE = "hint: run the command again with --debug to see the traceback\n"
+INTERNAL_ERROR = "error: internal error: RuntimeError: Boom\n"
+DEBUG_HINT = "hint: run the command again with --debug to see the traceback\n"
 
 
 @pytest.mark.parametrize(
     ("error", "code", "told"),
     [
-        (RuntimeError("Boom"), 74, DEFECT + WHERE),
+        (RuntimeError("Boom"), 74, INTERNAL_ERROR + DEBUG_HINT),
         (BrokenPipeError(32, "Broken pipe"), 74, "error: system error: Broken pipe\n"),
         (KeyboardInterrupt(), 130, ""),
     ],
 )
-def test_whatever_happens_is_a_sentence_and_a_traceback_only_with_debug(
+def test_unexpected_error_shows_a_traceback_only_with_debug(
     error: BaseException, code: int, told: str, kvctl: Command, store: FakeClient
 ) -> None:
     store.failures["k"] = error  # type: ignore[assignment]
@@ -134,11 +134,11 @@ def test_whatever_happens_is_a_sentence_and_a_traceback_only_with_debug(
         ("put k -- -o json", False),
     ],
 )
-def test_json_is_recognised_on_a_command_line_that_cannot_be_read(line: str, json: bool) -> None:
+def test_json_output_is_detected_on_an_unparsable_command_line(line: str, json: bool) -> None:
     assert wants_json(line.split()) is json
 
 
-def test_a_backup_that_is_there_is_a_usage_error_also_without_a_cluster(
+def test_existing_backup_is_a_usage_error_even_without_a_cluster(
     kvctl: Command, tmp_path: Path
 ) -> None:
     (tmp_path / "backup.json").touch()

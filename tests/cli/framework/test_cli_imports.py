@@ -33,7 +33,7 @@ def modules_loaded_by(*arguments: str) -> tuple[int, set[str]]:
     [("get", "k", "-r", "1"), ("put", "k", "v"), ("del", "k"), ("scan", "--limit", "3")],
     ids=lambda a: a[0],
 )
-def test_a_data_command_loads_nothing_it_does_not_need(arguments: tuple[str, ...]) -> None:
+def test_data_command_imports_only_what_it_needs(arguments: tuple[str, ...]) -> None:
     code, modules = modules_loaded_by(*arguments)
     assert code == 5, "no cluster should exist"
     assert "kvctl.client" in modules, "the probe must get as far as the client"
@@ -45,7 +45,7 @@ def test_a_data_command_loads_nothing_it_does_not_need(arguments: tuple[str, ...
 
 
 @pytest.mark.parametrize("arguments", [("--help",), ("get", "--help")], ids=lambda a: a[0])
-def test_help_loads_no_client_and_nothing_heavy(arguments: tuple[str, ...]) -> None:
+def test_help_imports_no_client_or_heavy_modules(arguments: tuple[str, ...]) -> None:
     code, modules = modules_loaded_by(*arguments)
     assert code == 0
     assert modules.isdisjoint({*HEAVY, "zmq", "kvctl.client"})

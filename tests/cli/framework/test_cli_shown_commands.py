@@ -11,13 +11,13 @@ from kvctl.cli.registry import COMMANDS
 from kvctl.text.command_hints import CLUSTERLESS_COMMANDS, add_cluster_option, kvctl_command
 from kvctl.text.wrap import wrap_text
 from tests.cli.cli_run import Command
-from tests.cli.fake_client import FakeClient, stored
+from tests.cli.fake_client import FakeClient, stored_object
 from tests.cli.hostile_keys import HOSTILE_KEYS, OTHER_COMMAND
 from tests.cli.shown_lines import (
     IN_BACKTICKS,
     command_words,
     commands_in_text,
-    problem_of,
+    find_problem,
     shown_commands,
 )
 
@@ -50,9 +50,9 @@ def test_every_shown_command_exists_with_its_options_and_arguments() -> None:
         ("run `kvctl get '`a`'\n--explian`", "unknown option --explian"),
     ],
 )
-def test_a_command_that_does_not_exist_is_noticed(text: str, problem: str) -> None:
+def test_invalid_shown_command_is_detected(text: str, problem: str) -> None:
     (words,) = command_words(text)
-    assert problem in problem_of(words)
+    assert problem in find_problem(words)
 
 
 @pytest.mark.parametrize(
@@ -64,11 +64,13 @@ def test_a_command_that_does_not_exist_is_noticed(text: str, problem: str) -> No
         ("run `kvctl check --out` first", ["--out requires a value"]),
     ],
 )
-def test_only_a_command_to_run_needs_its_arguments(text: str, problems: list[str]) -> None:
+def test_arguments_are_required_only_in_instructions_to_run_a_command(
+    text: str, problems: list[str]
+) -> None:
     assert [shown.problem for shown in commands_in_text("a hint", text)] == problems
 
 
-def pasted(line: str) -> list[str]:
+def shell_arguments(line: str) -> list[str]:
     """Return the arguments that bash would pass to kvctl for this line."""
     assert BASH is not None
     script = f'kvctl() {{ printf "%s\\0" "$@"; }}\n{line}'
@@ -80,21 +82,21 @@ def pasted(line: str) -> list[str]:
 @pytest.mark.skipif(BASH is None, reason="needs bash")
 @pytest.mark.parametrize("cluster", [(), ("-c", "shop")], ids=["one", "named"])
 @pytest.mark.parametrize("key", HOSTILE_KEYS, ids=ascii)
-def test_a_hint_about_any_key_pasted_does_what_it_says(
+def test_pasted_hint_works_for_any_key(
     key: str, cluster: tuple[str, ...], kvctl: Command, store: FakeClient
 ) -> None:
     for command in (("put", "--blind", *cluster, "--", key, "b"), ("get", *cluster, "--", key)):
-        store.objects = {key: stored(b"a", b"c")}
+        store.objects = {key: stored_object(b"a", b"c")}
         stderr = kvctl(*command).stderr
         hint = IN_BACKTICKS.search(stderr, stderr.index("\nhint: "))
         assert hint is not None
         rows = wrap_text(stderr.splitlines()[-1], 20)
         assert any(hint[0] in row for row in rows), "a narrow terminal does not break the command"
-        words = pasted(hint[1])
+        words = shell_arguments(hint[1])
         store.connected = {}
         again = kvctl(*words)
         assert store.connected["cluster"] == (cluster[1] if cluster else None)
-        assert store.of("get")[-1][0] == key
+        assert store.calls_to("get")[-1][0] == key
         if command[0] == "put":
             assert again.code == 6, "the hint should list the siblings without resolving them"
         else:
@@ -102,7 +104,7 @@ def test_a_hint_about_any_key_pasted_does_what_it_says(
             assert store.get(key).value == b"a"
 
 
-def test_a_named_cluster_is_named_in_every_command() -> None:
+def test_cluster_option_is_added_to_every_suggested_command() -> None:
     known = list(COMMANDS)
     text = (
         "kvctl status shows why; `kvctl up` starts it. this kvctl keeps kvctl -c a down, kvctl ls."
@@ -120,9 +122,9 @@ def test_apostrophes_do_not_hide_a_command_from_the_cluster_option() -> None:
     assert "`kvctl -c shop status`" in add_cluster_option(text, "shop", list(COMMANDS))
 
 
-def test_a_key_that_reads_like_a_command_is_left_alone() -> None:
+def test_key_that_looks_like_a_command_is_not_rewritten() -> None:
     for key in (OTHER_COMMAND, f"it's {OTHER_COMMAND}", f"\n{OTHER_COMMAND}", f"`{OTHER_COMMAND}`"):
         line = kvctl_command("resolve", key, options=("--pick", "n1:1"))
         named = add_cluster_option(f"it's safe to run `{line}`", "shop", list(COMMANDS))
         (shown,) = IN_BACKTICKS.findall(named)
-        assert pasted(shown) == ["-c", "shop", *pasted(line)]
+        assert shell_arguments(shown) == ["-c", "shop", *shell_arguments(line)]

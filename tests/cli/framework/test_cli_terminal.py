@@ -14,7 +14,7 @@ from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.link_fault import LinkFault
 from tests.cli.cli_run import Command
-from tests.cli.fake_client import FakeClient, stored
+from tests.cli.fake_client import FakeClient, stored_object
 from tests.cli.hostile_keys import (
     CLOSING_MARKUP,
     ESCAPES,
@@ -26,7 +26,7 @@ from tests.cli.hostile_keys import (
 LARGE = 1_000_000
 
 
-def test_quiet_leaves_out_what_a_command_did_at_a_terminal_only(
+def test_quiet_suppresses_results_only_on_a_terminal(
     kvctl: Command, shop: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Scripts rely on the piped result."""
@@ -48,18 +48,18 @@ def test_quiet_leaves_out_what_a_command_did_at_a_terminal_only(
     ],
 )
 @pytest.mark.parametrize("key", [UNPRINTABLE, CLOSING_MARKUP], ids=["unprintable", "markup"])
-def test_no_key_or_value_drives_a_terminal(
+def test_keys_and_values_cannot_inject_terminal_escapes(
     key: str, before: str, kvctl: Command, store: FakeClient
 ) -> None:
     value = key.encode() + b"\xff"
     written = [value.decode("utf-8", "surrogateescape")] * before.startswith("put")
     for versions in (1, 2):
-        store.objects = {key: stored(*[value] * versions), "other": stored(value)}
+        store.objects = {key: stored_object(*[value] * versions), "other": stored_object(value)}
         assert_harmless(kvctl(*before.split(), "--no-color", "--", key, *written, terminal=True))
 
 
 @pytest.mark.parametrize("key", HOSTILE_KEYS, ids=ascii)
-def test_no_failure_that_names_a_key_drives_a_terminal(
+def test_error_messages_cannot_inject_terminal_escapes(
     key: str, kvctl: Command, store: FakeClient
 ) -> None:
     assert f"error: key '{escape_unprintable(key)}' not found" in kvctl("get", "--", key).stderr
@@ -74,7 +74,9 @@ def test_no_failure_that_names_a_key_drives_a_terminal(
         assert_harmless(kvctl(*arguments))
 
 
-def test_titles_columns_and_cells_are_text(capsys: pytest.CaptureFixture[str]) -> None:
+def test_table_titles_columns_and_cells_are_not_parsed_as_markup(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     Output(OutputFormat.TABLE).result({}, Table(("[b]", ">[/]"), [("[i]x", "y\n")], "a [/] b"))
     title, header, row = capsys.readouterr().out.splitlines()
     assert title.strip() == "a [/] b"
@@ -82,7 +84,9 @@ def test_titles_columns_and_cells_are_text(capsys: pytest.CaptureFixture[str]) -
     assert row.split() == ["[i]x", "y\\n"]
 
 
-def test_logs_and_events_drive_no_terminal(kvctl: Command, shop: ClusterDirectory) -> None:
+def test_logs_and_events_cannot_inject_terminal_escapes(
+    kvctl: Command, shop: ClusterDirectory
+) -> None:
     directory = shop.node("n1")
     directory.mkdir(parents=True)
     envelope = {"at": 1, "node": ESCAPES, "generation": 1, "seq": 1, "clock": {}}
@@ -97,58 +101,61 @@ def test_logs_and_events_drive_no_terminal(kvctl: Command, shop: ClusterDirector
     assert kvctl("events", "-o", "json").lines == [event]
 
 
-def test_a_pipe_gets_every_byte_and_json_is_the_same_document_on_a_terminal(
+def test_pipe_gets_raw_bytes_and_terminal_gets_equivalent_json(
     kvctl: Command, store: FakeClient
 ) -> None:
     value = ESCAPES.encode() + b"\xff\xfe\r\n"
-    store.objects = {ESCAPES: stored(value)}
+    store.objects = {ESCAPES: stored_object(value)}
     assert kvctl("get", ESCAPES).stdout == value
-    store.objects = {key: stored(key.encode()) for key in HOSTILE_KEYS}
+    store.objects = {key: stored_object(key.encode()) for key in HOSTILE_KEYS}
     piped = kvctl("dump")
     assert "\u202e".encode() in piped.stdout
     assert kvctl("dump", terminal=True).lines == piped.lines
 
 
-def test_a_value_on_a_terminal_keeps_its_lines_and_ends_with_one(
+def test_value_on_a_terminal_keeps_its_lines_and_ends_with_a_newline(
     kvctl: Command, store: FakeClient
 ) -> None:
-    store.objects = {"k": stored(b"one\n\ttwo \x1b[2J \xff"), "whole": stored(b"whole\n")}
+    store.objects = {
+        "k": stored_object(b"one\n\ttwo \x1b[2J \xff"),
+        "whole": stored_object(b"whole\n"),
+    }
     assert kvctl("get", "k", terminal=True).text == "one\n\ttwo \\x1b[2J \\xff\n"
     assert kvctl("get", "whole", terminal=True).text == "whole\n"
 
 
 @pytest.mark.parametrize("line", ["conflicts", "scan", "get one k", "get k", "resolve k"])
-def test_a_list_on_a_terminal_shortens_large_values_and_says_how_to_see_them(
+def test_lists_on_a_terminal_truncate_large_values_with_a_hint(
     line: str, kvctl: Command, store: FakeClient
 ) -> None:
-    store.objects = {"k": stored(b"a" * LARGE, "\u00fc".encode() * LARGE)}
-    store.objects["one"] = stored(b"c" * LARGE)
+    store.objects = {"k": stored_object(b"a" * LARGE, "\u00fc".encode() * LARGE)}
+    store.objects["one"] = stored_object(b"c" * LARGE)
     outcome = kvctl(*line.split(), terminal=True)
     assert len(outcome.text) < 4000
     assert "truncated; use -o jsonl or a pipe to get the full output\n" in outcome.stderr
     assert len(kvctl(*line.split(), "-o", "json", terminal=True).text) > LARGE
 
 
-def test_a_conflict_goes_whole_into_a_pipe(kvctl: Command, store: FakeClient) -> None:
-    store.objects = {"k": stored(b"a" * LARGE, b"b")}
+def test_piped_conflicts_are_not_truncated(kvctl: Command, store: FakeClient) -> None:
+    store.objects = {"k": stored_object(b"a" * LARGE, b"b")}
     assert kvctl("conflicts") == (0, b"k\tn1:1=" + b"a" * LARGE + b"\tn1:2=b\n", "")
 
 
 @pytest.mark.parametrize("letter", ["a", "\u00fc", "\u4e2d", "\U0001f6d2"])
-def test_a_shortened_value_holds_whole_characters(
+def test_truncation_does_not_split_characters(
     letter: str, kvctl: Command, store: FakeClient
 ) -> None:
     for extra, end in ((1, "...("), (0, "kn1:2")):
-        store.objects = {"k": stored(letter.encode() * (VALUE_PREVIEW_CHARS + extra), b"b")}
+        store.objects = {"k": stored_object(letter.encode() * (VALUE_PREVIEW_CHARS + extra), b"b")}
         cells = "".join(kvctl("conflicts", terminal=True).text.split())  # Long cells wrap.
         assert f"n1:1{letter * VALUE_PREVIEW_CHARS}{end}" in cells
 
 
 @pytest.mark.parametrize("is_terminal", [True, False])
-def test_what_resolve_replaces_is_shortened_where_it_is_read(
+def test_resolve_truncates_replaced_values_only_on_a_terminal(
     is_terminal: bool, kvctl: Command, store: FakeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    store.objects = {"k": stored(b"a" * LARGE, b"b")}
+    store.objects = {"k": stored_object(b"a" * LARGE, b"b")}
     monkeypatch.setattr("tests.cli.cli_run._Stream.isatty", lambda _: is_terminal)
     stderr = kvctl("resolve", "k", "--pick", "n1:2").stderr
     assert stderr.startswith("replacing n1:1=aaaa")

@@ -12,8 +12,8 @@ from kvctl.cli.registry import ALIASES, COMMANDS
 from kvctl.cli.suggestions import equivalents, hint_for_command
 from kvctl_node import VERSION
 from tests.cli.cli_run import Command
-from tests.cli.fake_client import FakeClient, stored
-from tests.cli.shown_lines import command_words, problem_of
+from tests.cli.fake_client import FakeClient, stored_object
+from tests.cli.shown_lines import command_words, find_problem
 from tests.cli.stopped_cluster import make_cluster
 
 HELP = "run `kvctl get --help` for usage"
@@ -22,7 +22,7 @@ DASH = "use -- before a value that starts with a dash: `kvctl put KEY -- -5`"
 QUORUMS = "use -r to set the read quorum and -w to set the write quorum"
 
 
-def test_every_command_explains_itself_and_each_of_its_options(kvctl: Command) -> None:
+def test_every_command_and_option_has_help(kvctl: Command) -> None:
     found = list(all_commands())
     for command in found:
         outcome = kvctl(*command.path.split(), "--help")
@@ -74,9 +74,7 @@ def test_help_lists_every_command_with_its_summary(kvctl: Command) -> None:
 
 
 @pytest.mark.parametrize("line", [(), ("config",), ("-o", "json", "node")])
-def test_without_a_command_the_help_is_shown_as_an_error(
-    line: tuple[str, ...], kvctl: Command
-) -> None:
+def test_missing_command_prints_help_as_an_error(line: tuple[str, ...], kvctl: Command) -> None:
     outcome = kvctl(*line)
     assert (outcome.code, outcome.stdout) == (2, b"")
     assert outcome.stderr.startswith("Usage: kvctl")
@@ -143,7 +141,7 @@ def test_version_works_before_and_after_a_command(kvctl: Command) -> None:
         ),
     ],
 )
-def test_a_usage_error_is_one_sentence_a_hint_and_exit_code_2(
+def test_usage_error_prints_a_message_and_hint_and_exits_with_code_2(
     line: str, message: str, hint: str, kvctl: Command
 ) -> None:
     outcome = kvctl(*line.split())
@@ -182,7 +180,7 @@ def test_a_usage_error_is_one_sentence_a_hint_and_exit_code_2(
         ("check --analyse FILE", "pass a directory created by `kvctl check --out`"),
     ],
 )
-def test_what_is_mistaken_for_something_else_leads_to_the_right_command(
+def test_common_mistake_gets_a_hint_with_the_right_command(
     line: str, hint: str, kvctl: Command, tmp_path: Path
 ) -> None:
     for name in ("people.csv", "backup.json"):
@@ -195,13 +193,13 @@ def test_what_is_mistaken_for_something_else_leads_to_the_right_command(
     assert outcome.stderr.splitlines()[1] == f"hint: {hint}"
 
 
-def test_every_command_that_is_suggested_for_a_habit_exists() -> None:
+def test_every_equivalent_of_a_foreign_command_exists() -> None:
     cells = {equivalent for _, equivalent in equivalents()}
     suggested = [cell.strip("`").split() for cell in cells if re.fullmatch("`[a-z][^`]*`", cell)]
     suggested += [words for cell in cells for words in command_words(cell)]
     assert len(suggested) > 50
-    assert problem_of(["frobnicate"]).startswith("unknown")
-    assert [words for words in suggested if problem_of(words).startswith("unknown")] == []
+    assert find_problem(["frobnicate"]).startswith("unknown")
+    assert [words for words in suggested if find_problem(words).startswith("unknown")] == []
 
 
 def test_each_foreign_name_has_one_equivalent() -> None:
@@ -249,11 +247,11 @@ def test_a_suggestion_is_given_only_when_it_is_plausible(
         ("write", "did you mean `put`?"),  # Not `wait`.
     ],
 )
-def test_a_suggestion_never_leads_from_reading_to_changing(wrong: str, hint: str) -> None:
+def test_read_only_intent_never_suggests_a_mutating_command(wrong: str, hint: str) -> None:
     assert hint_for_command(wrong) == hint
 
 
-def test_help_knows_topics_before_commands_then_words_and_commands(kvctl: Command) -> None:
+def test_help_resolves_topics_commands_and_glossary_terms(kvctl: Command) -> None:
     for query, expected in {
         "events": "| `hint_stored` |",  # Error hints refer to this topic.
         "config explain": "Usage: kvctl config explain",
@@ -271,7 +269,7 @@ def test_help_knows_topics_before_commands_then_words_and_commands(kvctl: Comman
     assert kvctl("help", "put", "-o", "json").document["text"] == kvctl("put", "--help").text
 
 
-def test_words_of_other_tools_that_mean_the_same_work(kvctl: Command, store: FakeClient) -> None:
+def test_aliases_from_other_tools_work(kvctl: Command, store: FakeClient) -> None:
     for alias in ("rm", "delete"):
         store.put("k", "v")
         assert kvctl(alias, "k").code == 0
@@ -282,10 +280,10 @@ def test_words_of_other_tools_that_mean_the_same_work(kvctl: Command, store: Fak
     assert not ALIASES.keys() & COMMANDS.keys()
 
 
-def test_global_options_stand_anywhere_and_the_later_one_wins(
+def test_global_options_work_in_any_position_and_the_last_wins(
     kvctl: Command, store: FakeClient
 ) -> None:
-    store.objects["k"] = stored(b"v")
+    store.objects["k"] = stored_object(b"v")
     assert kvctl("-o", "json", "get", "k").document["key"] == "k"
     assert kvctl("-ojson", "get", "k", "--output=plain").stdout == b"v"
     kvctl("-c", "a", "--timeout", "2s", "get", "k", "-c", "b")

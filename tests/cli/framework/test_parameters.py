@@ -48,7 +48,7 @@ DIGITS = "9" * 5000
         (dict[str, float], ["n1=2,n2=1", "n3=0.5"], {"n1": 2.0, "n2": 1.0, "n3": 0.5}),
     ],
 )
-def test_the_type_says_how_words_are_read(kind: Any, words: list[str], value: object) -> None:
+def test_parameter_type_determines_parsing(kind: Any, words: list[str], value: object) -> None:
     assert Parameter("x", Annotated[kind, "x"], None).parse(words) == value
 
 
@@ -65,12 +65,12 @@ def test_the_type_says_how_words_are_read(kind: Any, words: list[str], value: ob
         *((dict[str, int], word) for word in ("a", "a=", "=1", "a=x", "a=1,a=2")),
     ],
 )
-def test_what_cannot_be_meant_is_refused(kind: Any, word: str) -> None:
+def test_invalid_value_is_rejected(kind: Any, word: str) -> None:
     with pytest.raises(InvalidRequestError, match=r"--x|empty name"):
         Parameter("x", Annotated[kind, "x", Between(1, 10)], None).parse([word])
 
 
-def test_a_count_beyond_64_bits_means_the_largest_that_fits_and_a_seed_stays() -> None:
+def test_huge_count_is_clamped_to_64_bits_but_a_seed_is_not() -> None:
     huge = [str(10**30)]
     assert Parameter("limit", Annotated[int, "x", Between(1)], None).parse(huge) == 2**63 - 1
     assert Parameter("seed", Annotated[int, "x"], None).parse(huge) == 10**30
@@ -81,7 +81,7 @@ def test_a_formatted_duration_parses_to_itself(seconds: int) -> None:
     assert parse_duration(format_duration(seconds), option="-") == pytest.approx(seconds)
 
 
-def test_no_parameter_takes_an_empty_text_unless_that_means_something() -> None:
+def test_empty_string_is_rejected_unless_it_is_meaningful() -> None:
     """An empty argument usually comes from an unset shell variable."""
     rejected = 0
     for parameter in (parameter for command in all_commands() for parameter in command.parameters):
@@ -104,7 +104,7 @@ def test_no_parameter_takes_an_empty_text_unless_that_means_something() -> None:
         (("put", "", "v"), "KEY"),
     ],
 )
-def test_an_empty_argument_is_named(line: tuple[str, ...], named: str, kvctl: Command) -> None:
+def test_error_names_the_empty_argument(line: tuple[str, ...], named: str, kvctl: Command) -> None:
     outcome = kvctl(*line)
     assert (outcome.code, outcome.stdout) == (2, b"")
     assert outcome.stderr.startswith(f"error: {named} must not be empty\nhint: check for an unset")
@@ -121,7 +121,7 @@ def stopped(shop: object, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> No
     monkeypatch.chdir(tmp_path)
 
 
-def every_place() -> Iterator[tuple[str, ...]]:
+def argument_prefixes() -> Iterator[tuple[str, ...]]:
     """Yield the command-line prefix for every argument and option. Global options appear once."""
     for command in all_commands():
         path, parameters = command.path.split(), command.parameters
@@ -140,8 +140,8 @@ def every_place() -> Iterator[tuple[str, ...]]:
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("stopped")
-def test_no_argument_is_ever_a_defect(kvctl: Command) -> None:
-    for prefix in every_place():
+def test_no_argument_causes_an_internal_error(kvctl: Command) -> None:
+    for prefix in argument_prefixes():
         outcome = kvctl(
             *prefix, f"{NOT_UTF_8}\x1b[2J\n", "--timeout", "50ms", "-o", "json", stdin=b""
         )
@@ -167,7 +167,9 @@ def test_no_argument_is_ever_a_defect(kvctl: Command) -> None:
     ids=lambda line: ascii(" ".join(line))[:40],
 )
 @pytest.mark.usefixtures("stopped")
-def test_an_odd_argument_is_refused_in_one_sentence(line: tuple[str, ...], kvctl: Command) -> None:
+def test_malformed_argument_is_rejected_with_one_error(
+    line: tuple[str, ...], kvctl: Command
+) -> None:
     outcome = kvctl(*line)
     assert (outcome.code, outcome.stdout, outcome.stderr.count("error: ")) == (2, b"", 1)
     assert kvctl(*line, "-o", "json").error["code"] == 2
@@ -181,7 +183,7 @@ def test_values_are_bytes(kvctl: Command, store: FakeClient) -> None:
     assert store.get("k").value == b"c\xff"
 
 
-def test_a_lock_is_held_by_a_command_of_any_bytes(
+def test_lock_records_a_command_line_with_arbitrary_bytes(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr("sys.argv", ["/usr/bin/kvctl", "kill", "it's", f"{NOT_UTF_8}\x1b"])
@@ -191,7 +193,7 @@ def test_a_lock_is_held_by_a_command_of_any_bytes(
     assert holder.command == "kvctl kill 'it'\"'\"'s' $'\\377\\033'"
 
 
-def test_a_home_whose_name_is_no_text_is_refused_before_anything_is_made(
+def test_non_utf8_home_is_rejected_before_anything_is_created(
     kvctl: Command, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     home = tmp_path / f"home{NOT_UTF_8}"
@@ -207,7 +209,7 @@ def test_a_home_whose_name_is_no_text_is_refused_before_anything_is_made(
 
 
 @given(st.binary())
-def test_a_value_on_a_line_can_be_read_back_and_breaks_nothing(value: bytes) -> None:
+def test_escaped_line_is_reversible_and_has_no_control_characters(value: bytes) -> None:
     letters = {b"t": b"\t", b"n": b"\n", b"r": b"\r", b"\\": b"\\"}
 
     def unescape(match: re.Match[bytes]) -> bytes:
@@ -219,7 +221,7 @@ def test_a_value_on_a_line_can_be_read_back_and_breaks_nothing(value: bytes) -> 
     assert re.sub(rb"\\(x[0-9a-f]{2}|[tnr\\])", unescape, escaped.encode("utf-8")) == value
 
 
-def test_ordinary_text_stays_and_controls_are_shown_as_in_messages() -> None:
+def test_escape_line_keeps_plain_text_and_escapes_controls_like_messages() -> None:
     assert escape_line("grüße, 世界 🙂".encode()) == "grüße, 世界 🙂"
     controls = [chr(code) for code in (*range(0x20), *range(0x7F, 0xA0))]
     assert [escape_line(char.encode()) for char in controls] == [

@@ -25,26 +25,26 @@ from pathlib import Path
 
 from platformdirs import user_cache_path
 
-from tests.cluster.check.external_stores import free_ports, listens, servers_in, wait_until
+from tests.cluster.check.external_stores import free_ports, is_listening, run_servers, wait_until
 
 JARS = Path(
     os.environ.get("KVCTL_TEST_CASSANDRA") or user_cache_path("kvctl-tests") / "cassandra-5.0.9"
 )
 """The directory where Maven installs Cassandra and where tests look for it."""
-OPENED = """
+ADD_OPENS = """
 java.base/java.io java.base/java.lang java.base/java.lang.module java.base/java.lang.reflect
 java.base/java.math java.base/java.nio java.base/java.util java.base/java.util.concurrent
 java.base/java.util.concurrent.atomic java.base/jdk.internal.loader java.base/jdk.internal.math
 java.base/jdk.internal.module java.base/jdk.internal.ref java.base/jdk.internal.reflect
 java.base/jdk.internal.util.jar java.base/sun.nio.ch jdk.management/com.sun.management.internal
 """
-EXPORTED = """
+ADD_EXPORTS = """
 java.base/java.lang.ref java.base/jdk.internal.misc java.base/jdk.internal.ref
 java.base/jdk.internal.util java.base/sun.nio.ch java.management.rmi/com.sun.jmx.remote.internal.rmi
 java.rmi/sun.rmi.registry java.rmi/sun.rmi.server java.sql/java.sql
 jdk.compiler/com.sun.tools.javac.file jdk.unsupported/sun.misc
 """
-LOG = """
+LOGBACK_CONFIG = """
 <configuration>
   <appender name="OUT" class="ch.qos.logback.core.ConsoleAppender">
     <encoder><pattern>%d %-5level %logger{0}: %msg%n</pattern></encoder>
@@ -54,7 +54,7 @@ LOG = """
 """
 
 
-def why_none() -> str:
+def unavailable_reason() -> str:
     """Return why Cassandra cannot run on this host, or "" if it can."""
     if not shutil.which("java"):
         return "Java is not installed"
@@ -92,7 +92,7 @@ def cassandra_cluster(
     port = port or free_port
     directory.mkdir(parents=True)
     log = directory / "logback.xml"
-    log.write_text(LOG)
+    log.write_text(LOGBACK_CONFIG)
     commands = []
     for number, host in enumerate(hosts):
         config = directory / f"{host}.yaml"
@@ -104,19 +104,21 @@ def cassandra_cluster(
             "native_transport_port": port,
             "seed_provider": "[{class_name: org.apache.cassandra.locator.SimpleSeedProvider, "
             f'parameters: [{{seeds: "{hosts[0]}:{storage_port}"}}]}}]',
-            **USUAL,
+            **BASE_SETTINGS,
             **settings,
         }
         config.write_text("".join(f"{name}: {value}\n" for name, value in lines.items()))
-        commands.append([*_java(heap_mb, quick=quick), *_where(config, log), DAEMON])
+        commands.append(
+            [*_java_command(heap_mb, quick=quick), *_node_properties(config, log), DAEMON]
+        )
 
     def are_up() -> bool:
         for log_path, java in servers.items():
             code = java.poll()
             assert code is None, f"Java exited with code {code}:\n{log_path.read_text()[-2000:]}"
-        return all(listens(host, port) for host in hosts)
+        return all(is_listening(host, port) for host in hosts)
 
-    with servers_in(directory, commands) as servers:
+    with run_servers(directory, commands) as servers:
         wait_until(are_up, START_TIMEOUT_S)
         yield f"cassandra://{','.join(hosts)}:{port}"
 
@@ -124,7 +126,7 @@ def cassandra_cluster(
 START_TIMEOUT_S = 600.0
 """A node needs about ten seconds of CPU time to start, which takes far longer on a busy host."""
 DAEMON = "org.apache.cassandra.service.CassandraDaemon"
-USUAL = {
+BASE_SETTINGS = {
     "cluster_name": "test",
     "num_tokens": 1,
     "auto_bootstrap": "false",
@@ -137,7 +139,7 @@ USUAL = {
 """Acknowledged writes are in the commit log, and the operating system flushes it. A killed process
 therefore loses nothing, as with kvctl's `os` durability.
 """
-QUICK = (
+QUICK_START_OPTIONS = (
     "-XX:TieredStopAtLevel=1",
     "-XX:+UseSerialGC",
     "-XX:+UnlockDiagnosticVMOptions",
@@ -151,15 +153,15 @@ QUICK = (
 """JVM options that disable JMX metrics and schema flushes, and use cheap password hashes."""
 
 
-def _java(heap_mb: int, *, quick: bool) -> list[str]:
+def _java_command(heap_mb: int, *, quick: bool) -> list[str]:
     return [
         "java",
         f"-Xms{heap_mb}m",
         f"-Xmx{heap_mb}m",
-        *(QUICK if quick else ["-XX:+UseG1GC"]),
+        *(QUICK_START_OPTIONS if quick else ["-XX:+UseG1GC"]),
         "-XX:+PerfDisableSharedMem",
-        *(f"--add-opens={module}=ALL-UNNAMED" for module in OPENED.split()),
-        *(f"--add-exports={module}=ALL-UNNAMED" for module in EXPORTED.split()),
+        *(f"--add-opens={module}=ALL-UNNAMED" for module in ADD_OPENS.split()),
+        *(f"--add-exports={module}=ALL-UNNAMED" for module in ADD_EXPORTS.split()),
         "-Djdk.attach.allowAttachSelf=true",
         "-Dio.netty.tryReflectionSetAccessible=true",
         "-Djava.net.preferIPv4Stack=true",
@@ -169,7 +171,7 @@ def _java(heap_mb: int, *, quick: bool) -> list[str]:
     ]
 
 
-def _where(config: Path, log: Path) -> list[str]:
+def _node_properties(config: Path, log: Path) -> list[str]:
     return [
         f"-Dcassandra.config={config.as_uri()}",
         "-Dcassandra.storagedir=.",
@@ -192,8 +194,8 @@ def main() -> None:
     if arguments.install:
         install()
         return
-    if why_none():
-        sys.exit(why_none())
+    if unavailable_reason():
+        sys.exit(unavailable_reason())
     directory = Path(tempfile.mkdtemp(prefix="cassandra-")) / "nodes"
     nodes = cassandra_cluster(
         directory,

@@ -18,7 +18,7 @@ START_TIMEOUT_S = 30.0
 
 
 @contextmanager
-def servers_in(
+def run_servers(
     directory: Path, commands: Sequence[Sequence[str]]
 ) -> Iterator[dict[Path, subprocess.Popen[bytes]]]:
     """Run each command in its own subdirectory, and yield the processes by log path.
@@ -36,12 +36,12 @@ def servers_in(
     try:
         yield servers
     finally:
-        for process in working_in(directory):
+        for process in processes_in(directory):
             process.kill()
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def working_in(directory: Path) -> Iterator[psutil.Process]:
+def processes_in(directory: Path) -> Iterator[psutil.Process]:
     """Yield the processes whose working directory is under `directory`.
 
     Servers that a fault restarted are not children of the test process.
@@ -59,7 +59,7 @@ def wait_until(condition: Callable[[], bool], timeout_s: float = START_TIMEOUT_S
         time.sleep(0.05)
 
 
-def listens(host: str, port: int) -> bool:
+def is_listening(host: str, port: int) -> bool:
     """Return True if the port accepts TCP connections."""
     try:
         socket.create_connection((host, port)).close()
@@ -73,8 +73,8 @@ def redis_server(directory: Path, options: str = "") -> Iterator[str]:
     """Run a single Redis server and yield its URL."""
     [port] = free_ports(1)
     command = f"redis-server --port {port} --bind 127.0.0.1 {options} --save"
-    with servers_in(directory, [command.split()]):
-        wait_until(lambda: listens("127.0.0.1", port))
+    with run_servers(directory, [command.split()]):
+        wait_until(lambda: is_listening("127.0.0.1", port))
         yield f"redis://127.0.0.1:{port}"
 
 
@@ -110,7 +110,7 @@ def etcd_cluster(directory: Path, members: int = 3) -> Iterator[str]:
         except UnavailableError:
             return False
 
-    with servers_in(directory, commands):
+    with run_servers(directory, commands):
         wait_until(lambda: all(map(is_up, clients)))
         yield url
 
@@ -131,7 +131,7 @@ def redis_cluster(directory: Path, masters: int = 3) -> Iterator[str]:
         "--repl-diskless-sync-delay 0".split()
         for client, bus in zip(clients, buses, strict=True)
     ]
-    with servers_in(directory, commands):
+    with run_servers(directory, commands):
         _join(clients, buses)
         yield f"redis://127.0.0.1:{clients[0]}"
 

@@ -17,7 +17,7 @@ from kvctl_node.replication.handoff.cleanup import StrayCleanup
 from tests.simulation.mutants import hint_is_deleted_when_sent
 
 ROOT = Path(__file__).parents[3]
-AS_A_NODE_STARTS = """\
+STARTUP_HOOK = """\
 import os, sys, traceback
 if "kvctl_node" in sys.orig_argv:
     try:
@@ -30,7 +30,7 @@ if "kvctl_node" in sys.orig_argv:
 """
 
 
-def reads_ask_one_replica(patch: pytest.MonkeyPatch) -> None:
+def reads_wait_for_one_replica(patch: pytest.MonkeyPatch) -> None:
     """Complete every read after the first response, regardless of R."""
     first = property(lambda self: 1, lambda self, r: None)
     patch.setattr(GetCoordinator, "_r", first, raising=False)  # Normally an instance attribute.
@@ -49,12 +49,12 @@ def hints_are_deleted_when_sent(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(StrayCleanup, "enqueue", drop_copy)
 
 
-def plant(
-    bug: Callable[[pytest.MonkeyPatch], None], place: Path, patch: pytest.MonkeyPatch
+def install_mutant(
+    mutant: Callable[[pytest.MonkeyPatch], None], directory: Path, patch: pytest.MonkeyPatch
 ) -> None:
     """Enable a mutant in all nodes that start later. The hook is written to `directory`."""
-    place.mkdir(parents=True)
-    hook = AS_A_NODE_STARTS.format(module=bug.__module__, name=bug.__name__)
-    (place / "sitecustomize.py").write_text(hook)
-    paths = [str(place), str(ROOT), str(ROOT / "node"), os.environ.get("PYTHONPATH", "")]
+    directory.mkdir(parents=True)
+    hook = STARTUP_HOOK.format(module=mutant.__module__, name=mutant.__name__)
+    (directory / "sitecustomize.py").write_text(hook)
+    paths = [str(directory), str(ROOT), str(ROOT / "node"), os.environ.get("PYTHONPATH", "")]
     patch.setenv("PYTHONPATH", os.pathsep.join(filter(None, paths)))

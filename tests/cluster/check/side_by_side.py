@@ -31,31 +31,31 @@ from kvctl.bench.workload import WorkloadClient, WorkloadOptions
 from kvctl.client import Client
 from kvctl.stores.client_adapter import StoreClient, connect_external
 from tests.cluster.check.cassandra_nodes import cassandra_cluster
-from tests.cluster.check.external_stores import working_in
+from tests.cluster.check.external_stores import processes_in
 
 KEYS = 2000
 LOADS = [("put", 256), ("get", 256), ("put", 1), ("get", 1)]
 
 
-class Figures(NamedTuple):
+class Measurement(NamedTuple):
     """The results of one run."""
 
     rate: float
     """Operations per second."""
     latency_ms: float
     """The median latency."""
-    processor_ms: float
+    cpu_ms: float
     """CPU time per operation, summed over all nodes and the client."""
 
 
-class Side(NamedTuple):
+class StoreUnderTest(NamedTuple):
     """A store's client and node processes."""
 
     name: str
     client: Client
     nodes: list[psutil.Process]
 
-    def measure(self, workload: str, in_flight: int, seconds: float, run: int) -> Figures:
+    def measure(self, workload: str, in_flight: int, seconds: float, run: int) -> Measurement:
         """Run a workload against the store, then delete the workload's keys."""
         options = WorkloadOptions(
             workload=workload,
@@ -67,17 +67,17 @@ class Side(NamedTuple):
         )
         load = WorkloadClient(self.client, options, 1)
         load.preload()
-        before_s = self._processor_s()
+        before_s = self._cpu_s()
         measured = load.run()
-        spent_s = self._processor_s() - before_s
+        spent_s = self._cpu_s() - before_s
         remove_keys(self.client, run)
         assert not measured.errors, measured.samples
         latency_s = LatencyHistogram(measured.histogram).percentile_s(50) or 0.0
-        return Figures(
+        return Measurement(
             measured.ops / seconds, latency_s * 1000, spent_s * 1000 / max(measured.ops, 1)
         )
 
-    def _processor_s(self) -> float:
+    def _cpu_s(self) -> float:
         return sum(sum(process.cpu_times()[:2]) for process in (psutil.Process(), *self.nodes))
 
 
@@ -90,11 +90,11 @@ def main() -> None:
     parser.add_argument("--heap", type=int, default=512, help="Heap size per JVM in megabytes.")
     arguments = parser.parse_args()
     with ExitStack() as stack:
-        stores = started(stack, arguments.heap)
+        stores = start_stores(stack, arguments.heap)
         number = count(1)
         for workload, in_flight in LOADS:
             stores[1].measure(workload, in_flight, arguments.warm_up, next(number))
-        results: dict[tuple[str, int, str], list[Figures]] = {}
+        results: dict[tuple[str, int, str], list[Measurement]] = {}
         for round_number in range(arguments.rounds):
             for workload, in_flight in LOADS:
                 for store in stores if round_number % 2 == 0 else reversed(stores):
@@ -113,7 +113,7 @@ def main() -> None:
         )
 
 
-def started(stack: ExitStack, heap_mb: int) -> list[Side]:
+def start_stores(stack: ExitStack, heap_mb: int) -> list[StoreUnderTest]:
     """Start three nodes each of kvctl and Cassandra, which run until `stack` is closed."""
     cluster = stack.enter_context(Cluster(nodes=3))
     client = stack.enter_context(cluster.client(timeout_s=30.0))
@@ -122,8 +122,10 @@ def started(stack: ExitStack, heap_mb: int) -> list[Side]:
     cassandra = stack.enter_context(connect_external(url))
     cast(StoreClient, cassandra).target.create_schema()
     return [
-        Side("kvctl", client, [psutil.Process(pid) for pid in cluster.running_pids().values()]),
-        Side("Cassandra", cassandra, list(working_in(directory))),
+        StoreUnderTest(
+            "kvctl", client, [psutil.Process(pid) for pid in cluster.running_pids().values()]
+        ),
+        StoreUnderTest("Cassandra", cassandra, list(processes_in(directory))),
     ]
 
 

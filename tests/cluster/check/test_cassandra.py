@@ -18,7 +18,7 @@ from kvctl.harness.runner import run_check
 from kvctl.stores.client_adapter import connect_external
 from kvctl.stores.fault_schedule import FaultKind
 from tests.cli.cli_run import Command
-from tests.cluster.check.cassandra_nodes import cassandra_cluster, why_none
+from tests.cluster.check.cassandra_nodes import cassandra_cluster, unavailable_reason
 
 pytestmark = pytest.mark.slow
 
@@ -29,8 +29,8 @@ PASSWORD = "cassandra"
 @pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[str, Path]]:
     """The URL and certificate of a node that the tests share."""
-    if why_none():
-        pytest.skip(why_none())
+    if unavailable_reason():
+        pytest.skip(unavailable_reason())
     directory = tmp_path_factory.mktemp("stores")
     keystore, certificate = directory / "keys.p12", directory / "node.pem"
     for arguments in (
@@ -58,14 +58,14 @@ def url(node: tuple[str, Path], monkeypatch: pytest.MonkeyPatch) -> str:
     return node[0]
 
 
-@pytest.mark.skipif(bool(why_none()), reason=why_none())
-def test_a_node_whose_java_ends_is_not_waited_for(tmp_path: Path) -> None:
+@pytest.mark.skipif(bool(unavailable_reason()), reason=unavailable_reason())
+def test_startup_fails_immediately_if_java_exits(tmp_path: Path) -> None:
     without_memory = cassandra_cluster(tmp_path / "cassandra", heap_mb=1)
     with pytest.raises(AssertionError, match="Java exited with code 1"), without_memory:
         pass
 
 
-def test_records_move_there_and_back_and_the_table_is_told_before_it_is_made(
+def test_load_and_dump_round_trip_and_dry_run_prints_the_schema(
     url: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     kvctl, target = Command(monkeypatch), f"{url}/moved"
@@ -84,7 +84,7 @@ def test_records_move_there_and_back_and_the_table_is_told_before_it_is_made(
     assert (dumped.code, dumped.lines) == (0, lines)
 
 
-def test_siblings_are_refused_by_key_or_decided_by_a_rule(
+def test_siblings_are_rejected_unless_a_merge_rule_resolves_them(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kvctl = Command(monkeypatch)
@@ -97,7 +97,7 @@ def test_siblings_are_refused_by_key_or_decided_by_a_rule(
     assert line["value"].strip() == "2"
 
 
-def test_a_value_that_a_clock_ahead_has_written_is_named_after_a_load(
+def test_load_verification_reports_a_value_with_a_future_timestamp(
     url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with connect_external(f"{url}/ahead") as client:
@@ -119,14 +119,16 @@ def test_a_value_that_a_clock_ahead_has_written_is_named_after_a_load(
         ({"key": "k", "value": "v" * 17_000_000}, 1, "exceeds"),
     ],
 )
-def test_what_is_over_a_limit_is_refused(
+def test_oversized_key_or_value_is_rejected(
     record: dict[str, str], code: int, told: str, url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     rejected = Command(monkeypatch)("load", "--target", url, stdin=json.dumps(record).encode())
     assert (rejected.code, told in rejected.stderr) == (code, True), rejected.stderr
 
 
-def test_a_wrong_password_is_told_and_not_shown(url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_wrong_password_is_reported_without_being_printed(
+    url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("CASSANDRA_PASSWORD", "s3cret")
     rejected = Command(monkeypatch)("dump", "--target", url)
     assert rejected.code == 3
@@ -142,7 +144,7 @@ def test_a_wrong_password_is_told_and_not_shown(url: str, monkeypatch: pytest.Mo
         ("set", (), Result.INVALID),
     ],
 )
-def test_a_check_shows_what_the_last_writer_costs(
+def test_check_detects_last_write_wins_anomalies(
     workload: str,
     faults: tuple[FaultKind, ...],
     result: Result,
@@ -171,7 +173,7 @@ def test_a_check_shows_what_the_last_writer_costs(
         assert "was acknowledged and then lost" in verdict.why
 
 
-def test_it_is_measured_and_left_as_it_was(url: str) -> None:
+def test_benchmark_runs_and_removes_its_keys(url: str) -> None:
     options = WorkloadOptions(workload="mixed", seconds=0.5, in_flight=16, keys=50)
     report = run_bench(WorkerConfig(options, target=url, r=1, w=1))
     assert report.ops > 0

@@ -30,7 +30,7 @@ def without_reports(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "matplotlib", None)
 
 
-def test_the_files_of_a_run_say_the_same_as_its_verdict(
+def test_run_artifacts_agree_with_the_verdict(
     three_nodes: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The README's example covers a check that creates its own cluster and kills nodes."""
@@ -57,7 +57,7 @@ def test_the_files_of_a_run_say_the_same_as_its_verdict(
     assert imported.document["operations"] == verdict["operations"]
 
 
-def test_an_interrupt_ends_the_load_and_still_gives_the_verdict(tmp_path: Path) -> None:
+def test_interrupt_stops_the_workload_and_still_prints_a_verdict(tmp_path: Path) -> None:
     history = tmp_path / "run" / "history.jsonl"
     options = ("--nodes", "1", "--faults", "none", "--rate", "400", "--out", str(history.parent))
     process = start_kvctl(tmp_path, "check", "register", *options, "-o", "json")
@@ -86,7 +86,7 @@ def test_a_running_cluster_is_checked_with_c_and_left_running(
     assert three_nodes.status().healthy
 
 
-def test_a_program_checks_its_cluster_by_a_method(three_nodes: Cluster, tmp_path: Path) -> None:
+def test_cluster_check_method_runs_a_check(three_nodes: Cluster, tmp_path: Path) -> None:
     verdict = three_nodes.check("set", time="300ms", out=str(tmp_path / "run"))
     assert verdict.result is Result.VALID
     assert (tmp_path / "run" / "history.jsonl").stat().st_size > 0
@@ -94,7 +94,7 @@ def test_a_program_checks_its_cluster_by_a_method(three_nodes: Cluster, tmp_path
         three_nodes.check(faults="fire")
 
 
-def test_a_node_whose_disk_forgot_its_last_writes_has_them_again(three_nodes: Cluster) -> None:
+def test_node_recovers_writes_lost_from_the_tail_of_its_disk(three_nodes: Cluster) -> None:
     client = three_nodes.client()
     keys = [f"kept{number}" for number in range(100)]
     for key in keys:
@@ -107,7 +107,7 @@ def test_a_node_whose_disk_forgot_its_last_writes_has_them_again(three_nodes: Cl
         assert client.get(key, via="n2", r=1).value
 
 
-def test_a_cluster_that_never_came_up_is_unknown(tmp_path: Path) -> None:
+def test_cluster_that_fails_to_start_gives_an_unknown_verdict(tmp_path: Path) -> None:
     (tmp_path / "sitecustomize.py").write_text(
         'import sys\nif "kvctl_node" in sys.orig_argv:\n    sys.exit("no")\n'
     )
@@ -117,7 +117,7 @@ def test_a_cluster_that_never_came_up_is_unknown(tmp_path: Path) -> None:
     assert "the cluster failed to start, so nothing was checked" in err
 
 
-def test_the_fixture_passes_a_store_that_keeps_its_promises_and_keeps_the_files(
+def test_fixture_passes_a_correct_store_and_keeps_the_artifacts(
     kvctl_check: Callable[..., Verdict],
     three_nodes: Cluster,
     tmp_path: Path,
@@ -132,7 +132,7 @@ def test_the_fixture_passes_a_store_that_keeps_its_promises_and_keeps_the_files(
     assert "record_property" not in request.fixturenames, "it warns with JUnit reports"
 
 
-def test_the_fixture_fails_on_a_broken_promise_with_the_first_lines_of_the_report(
+def test_fixture_fails_with_the_start_of_the_report_on_a_violation(
     kvctl_check: Callable[..., Verdict], three_nodes: Cluster
 ) -> None:
     with pytest.raises(
@@ -149,7 +149,7 @@ def test_the_fixture_fails_on_a_broken_promise_with_the_first_lines_of_the_repor
         )
 
 
-def test_a_pause_ends_though_another_fault_has_killed_one_of_its_nodes(
+def test_pause_fault_ends_even_if_one_of_its_nodes_was_killed(
     three_nodes: Cluster,
 ) -> None:
     """Faults can overlap: disk faults always target the same node, even while it is paused."""

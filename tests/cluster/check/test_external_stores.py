@@ -34,7 +34,7 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
         yield url
 
 
-def answers(url: str) -> bool:
+def is_reachable(url: str) -> bool:
     try:
         return bool(open_target(url))
     except UnavailableError:
@@ -59,19 +59,19 @@ def test_etcd_is_linearizable_while_members_are_killed(etcd: str, tmp_path: Path
 
 
 @REDIS
-def test_a_single_redis_that_nobody_breaks_is_valid(tmp_path: Path) -> None:
+def test_single_redis_server_without_faults_is_valid(tmp_path: Path) -> None:
     with redis_server(tmp_path / "redis") as url:
         plan = Plan(workload="counter", seed=1, seconds=1, target=url)
         assert run_check(plan).verdict.result is Result.VALID
 
 
 @REDIS
-def test_a_redis_that_hides_how_it_was_started_is_not_killed(tmp_path: Path) -> None:
+def test_redis_is_not_killed_if_its_command_line_is_unknown(tmp_path: Path) -> None:
     """It could not be restarted. By default, Redis replaces its command line with a title."""
     with redis_server(tmp_path / "redis") as url:
         plan = Plan(workload="register", seed=1, seconds=1, faults=(FaultKind.KILL,), target=url)
         verdict = run_check(plan, out=tmp_path / "run").verdict
-        assert answers(url)
+        assert is_reachable(url)
     assert verdict.result is Result.UNKNOWN
     assert "cannot read the original command line" in verdict.why
 
@@ -86,7 +86,7 @@ def url(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[str]:
         yield url
 
 
-def test_what_is_dumped_can_be_loaded_into_another_store_and_back(
+def test_records_round_trip_through_an_external_store(
     url: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.setattr("kvctl.stores.etcd.KEYS_PER_PAGE", 50)
@@ -106,7 +106,7 @@ def test_what_is_dumped_can_be_loaded_into_another_store_and_back(
     assert "siblings" in rejected.stderr
 
 
-def test_another_store_is_measured_by_the_same_load_and_left_as_it_was(url: str) -> None:
+def test_benchmark_runs_on_an_external_store_and_removes_its_keys(url: str) -> None:
     options = WorkloadOptions(workload="mixed", seconds=0.3, in_flight=8, keys=50)
     report = run_bench(WorkerConfig(options, target=url), clients=2)
     assert report.ops > 0
@@ -124,11 +124,11 @@ def test_a_check_deletes_its_own_keys_and_no_others(url: str) -> None:
         assert [record.key for record in client.scan("check-")] == [b"check-mine"]
 
 
-LOCKED = "--requirepass s3cr:t --maxmemory 3mb --maxmemory-policy noeviction"
+RESTRICTED_REDIS_OPTIONS = "--requirepass s3cr:t --maxmemory 3mb --maxmemory-policy noeviction"
 
 
 @REDIS
-def test_a_redis_cluster_of_one_server_is_a_target(
+def test_single_server_redis_cluster_works_as_a_target(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     [bus] = free_ports(1)
@@ -146,10 +146,8 @@ def test_a_redis_cluster_of_one_server_is_a_target(
 
 
 @REDIS
-def test_what_a_dump_of_redis_lacks_is_told(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    with redis_server(tmp_path / "redis", LOCKED) as server:
+def test_redis_dump_reports_omitted_data(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    with redis_server(tmp_path / "redis", RESTRICTED_REDIS_OPTIONS) as server:
         url = server.replace("//", "//default:s3cr%3At@") + "/1"
         with redis.from_url(url) as client:
             client.mset({"a": 1, b"\xff": 1})
@@ -166,8 +164,8 @@ def test_what_a_dump_of_redis_lacks_is_told(
 
 
 @REDIS
-def test_what_redis_refuses_was_not_stored(tmp_path: Path) -> None:
-    with redis_server(tmp_path / "redis", LOCKED) as server:
+def test_redis_rejections_are_definite_failures(tmp_path: Path) -> None:
+    with redis_server(tmp_path / "redis", RESTRICTED_REDIS_OPTIONS) as server:
         url = server.replace("//", "//:s3cr:t@")
         with pytest.raises(UnavailableError) as caught:
             open_target(server)
@@ -177,18 +175,18 @@ def test_what_redis_refuses_was_not_stored(tmp_path: Path) -> None:
         with pytest.raises(UnavailableError, match="maxmemory"):
             for number in range(40):
                 store.write(f"full{number}", bytes(100_000))
-    wait_until(lambda: not answers(url))
+    wait_until(lambda: not is_reachable(url))
     with pytest.raises(UnavailableError, match="refused"):
         store.write("a", b"2")
 
 
 @ETCD
-def test_what_etcd_refuses_was_not_stored(tmp_path: Path) -> None:
+def test_etcd_rejections_are_definite_failures(tmp_path: Path) -> None:
     with etcd_cluster(tmp_path / "etcd", members=1) as url:
         store = open_target(url).open_store()
         with pytest.raises(UnavailableError, match=r"too large|larger than max"):
             store.write("large", bytes(3_000_000))
         assert store.read("large").values == ()
-    wait_until(lambda: not answers(url))
+    wait_until(lambda: not is_reachable(url))
     with pytest.raises(UnavailableError, match="refused"):
         store.write("a", b"1")

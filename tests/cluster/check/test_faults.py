@@ -20,7 +20,7 @@ from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command, CommandResult
 
 Eventually = Callable[[Callable[[], object]], None]
-QUICK = TimingConfig(
+FAST_TIMING = TimingConfig(
     gossip_interval_ms=150,
     link_dead_after_ms=450,
     suspect_after_ms=700,
@@ -36,7 +36,7 @@ def cluster() -> Iterator[Cluster]:
         nodes=tuple(NodeSpec(f"n{number}") for number in range(1, 4)),
         quorum=QuorumConfig(3, 2, 2),
         partitions=64,
-        timing=QUICK,
+        timing=FAST_TIMING,
         repair=RepairConfig(compare_interval_ms=0),
     )
     with Cluster(config=config) as running:
@@ -62,20 +62,20 @@ def healed_afterwards(cluster: Cluster) -> Iterator[None]:
     cluster.wait("ready")
 
 
-def transport(cluster: Cluster, node: str, figure: str) -> Any:
+def transport_field(cluster: Cluster, node: str, field: str) -> Any:
     """Return a field of a node's transport snapshot, or None if the node does not respond."""
     snapshot = cluster.status().node(node).snapshot
-    return None if snapshot is None else getattr(snapshot.transport, figure)
+    return None if snapshot is None else getattr(snapshot.transport, field)
 
 
-def sees(client: Client, observer: str, peer: str) -> bool:
+def can_reach(client: Client, observer: str, peer: str) -> bool:
     return bool(client.status(observer).peers[peer].reachable)
 
 
-def apart(client: Client, *groups: tuple[str, ...]) -> bool:
+def are_partitioned(client: Client, *groups: tuple[str, ...]) -> bool:
     """Return True if no node can reach any node in another group."""
     return not any(
-        sees(client, observer, peer)
+        can_reach(client, observer, peer)
         for group in groups
         for observer in group
         for other_group in groups
@@ -84,38 +84,40 @@ def apart(client: Client, *groups: tuple[str, ...]) -> bool:
     )
 
 
-def documents(done: CommandResult) -> list[Any]:
-    assert done.code == 0, done.stderr
-    return done.lines
+def documents(outcome: CommandResult) -> list[Any]:
+    assert outcome.code == 0, outcome.stderr
+    return outcome.lines
 
 
-def test_a_fault_outlives_kill_and_restart_and_the_start_does_not_wait_for_the_cut_link(
+def test_fault_survives_a_restart_and_does_not_block_startup(
     cluster: Cluster, client: Client, eventually: Eventually
 ) -> None:
     cluster.isolate("n3")
-    eventually(lambda: apart(client, ("n3",), ("n1", "n2")))
+    eventually(lambda: are_partitioned(client, ("n3",), ("n1", "n2")))
     cluster.kill("n3")
     assert [fault.kind for fault in cluster.faults()] == ["isolate"]
     cluster.start("n3")
-    assert transport(cluster, "n3", "cut_peers") == ("n1", "n2")
-    assert apart(cluster.client(), ("n3",), ("n1", "n2"))
+    assert transport_field(cluster, "n3", "cut_peers") == ("n1", "n2")
+    assert are_partitioned(cluster.client(), ("n3",), ("n1", "n2"))
 
 
-def test_a_fault_ends_by_itself_with_no_kvctl_left_to_end_it(
+def test_timed_fault_expires_without_a_kvctl_process(
     cluster: Cluster, client: Client, eventually: Eventually, kvctl: Command
 ) -> None:
     outcome = kvctl("isolate", "n2", "--out", "--for", "800ms", "-o", "json")
     (fault,) = documents(outcome)
     assert {receiver for _, receiver in fault["links"]} == {"n1", "n3"}
     assert {sender for sender, _ in fault["links"]} == {"n2"}
-    eventually(lambda: all(transport(cluster, node, "faults") == () for node in cluster.nodes))
+    eventually(
+        lambda: all(transport_field(cluster, node, "faults") == () for node in cluster.nodes)
+    )
     assert not (cluster.directory.node("n2") / FAULTS_FILE).exists()
     cluster.wait("ready")
     events = documents(kvctl("events", "--node", "n2", "--kind", "fault_lifted", "-o", "jsonl"))
     assert (events[-1]["fault"], events[-1]["by"]) == (fault["id"], "expired")
 
 
-def test_nodes_that_are_down_or_paused_are_given_the_fault_and_healed_all_the_same(
+def test_faults_are_applied_and_healed_on_dead_and_paused_nodes(
     cluster: Cluster, client: Client, eventually: Eventually
 ) -> None:
     cluster.kill("n2")
@@ -124,17 +126,17 @@ def test_nodes_that_are_down_or_paused_are_given_the_fault_and_healed_all_the_sa
     assert (injected.told, set(injected.later)) == ((), {"n2", "n3"})
     assert [fault.links for fault in cluster.faults()] == [(("n2", "n3"),)]
     cluster.resume("n3")
-    eventually(lambda: transport(cluster, "n3", "cut_peers") == ("n2",))
+    eventually(lambda: transport_field(cluster, "n3", "cut_peers") == ("n2",))
     cluster.start("n2")
-    assert transport(cluster, "n2", "cut_peers") == ("n3",)
+    assert transport_field(cluster, "n2", "cut_peers") == ("n3",)
     cluster.pause("n3")
     assert [fault.id for fault in cluster.heal(injected)] == [injected]
     cluster.resume("n3")
-    eventually(lambda: transport(cluster, "n3", "faults") == ())
-    assert transport(cluster, "n2", "faults") == ()
+    eventually(lambda: transport_field(cluster, "n3", "faults") == ())
+    assert transport_field(cluster, "n2", "faults") == ()
 
 
-def test_healing_lifts_what_kvctl_has_forgotten_and_ids_are_not_given_out_twice(
+def test_faults_can_be_healed_and_ids_stay_unique_after_registry_loss(
     cluster: Cluster,
 ) -> None:
     first = cluster.isolate("n1", inward=False)
@@ -149,7 +151,7 @@ def test_healing_lifts_what_kvctl_has_forgotten_and_ids_are_not_given_out_twice(
     assert cluster.isolate("n3", inward=False) not in (first, second)
 
 
-def test_healing_does_not_wait_for_a_command_that_holds_the_cluster(cluster: Cluster) -> None:
+def test_heal_does_not_wait_for_the_cluster_lock(cluster: Cluster) -> None:
     with hold_lock(cluster.directory.lock_path, wait_s=5):
         fault_id = cluster.partition("n1", "n2,n3")
         assert [fault.id for fault in cluster.heal()] == [fault_id]
@@ -173,7 +175,7 @@ def test_healing_does_not_wait_for_a_command_that_holds_the_cluster(cluster: Clu
     ],
     ids=" ".join,
 )
-def test_what_makes_no_sense_is_a_usage_error_and_changes_nothing(
+def test_invalid_arguments_are_a_usage_error_and_change_nothing(
     cluster: Cluster, arguments: tuple[str, ...], kvctl: Command
 ) -> None:
     outcome = kvctl(*arguments, "-o", "json")
@@ -186,7 +188,7 @@ def test_what_makes_no_sense_is_a_usage_error_and_changes_nothing(
 # ------------------------------------------------------------ Hinted handoff
 
 
-def test_hints_wait_while_held_and_go_home_when_told(
+def test_held_hints_are_delivered_only_after_release(
     cluster: Cluster, client: Client, kvctl: Command
 ) -> None:
     assert documents(kvctl("hints", "hold", "-o", "json"))

@@ -18,14 +18,14 @@ from kvctl.harness.runner import run_check
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, TimingConfig
 from tests.cluster.check.mutant_nodes import (
     hints_are_deleted_when_sent,
-    plant,
-    reads_ask_one_replica,
+    install_mutant,
+    reads_wait_for_one_replica,
 )
 
 KEYS = 40
 HINTS_LOST = 10
 """The maximum number to drop, out of about 20. Each node is the replica for half of the keys."""
-QUICK = TimingConfig(
+FAST_TIMING = TimingConfig(
     gossip_interval_ms=250, link_dead_after_ms=750, suspect_after_ms=1500, handoff_interval_ms=250
 )
 
@@ -36,46 +36,46 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("KVCTL_HOME", str(tmp_path / "home"))
 
 
-def quick_cluster(nodes: int, quorum: QuorumConfig) -> Cluster:
+def fast_cluster(nodes: int, quorum: QuorumConfig) -> Cluster:
     specs = tuple(NodeSpec(f"n{number}") for number in range(1, nodes + 1))
-    return Cluster(config=ClusterConfig(specs, quorum, partitions=16, timing=QUICK))
+    return Cluster(config=ClusterConfig(specs, quorum, partitions=16, timing=FAST_TIMING))
 
 
-def verdict_on(cluster: Cluster) -> Verdict:
+def check_cluster(cluster: Cluster) -> Verdict:
     plan = Plan(workload="register", seed=1, seconds=1, clients=4, rate_hz=400, keys=KEYS)
     return run_check(plan, cluster=cluster.name, home=cluster.home).verdict
 
 
-def test_a_quorum_that_is_none_shows_as_reads_that_are_not_recent(
+def test_ignored_read_quorum_is_detected_as_stale_reads(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    plant(reads_ask_one_replica, tmp_path / "hook", monkeypatch)
-    with quick_cluster(3, QuorumConfig(3, 2, 2, "strict")) as cluster:
+    install_mutant(reads_wait_for_one_replica, tmp_path / "hook", monkeypatch)
+    with fast_cluster(3, QuorumConfig(3, 2, 2, "strict")) as cluster:
         cluster.link("*>n3", loss=1.0, messages="put")
-        verdict = verdict_on(cluster)
+        verdict = check_cluster(cluster)
     assert verdict.result is Result.INVALID, verdict.why
     assert Guarantee.RECENCY in {violation.guarantee for violation in verdict.violations}
     assert len(verdict.violations[0].operations) == 2
 
 
-def written_while_its_home_is_gone(cluster: Cluster) -> Verdict:
+def check_with_lossy_handoff(cluster: Cluster) -> Verdict:
     """Check the cluster with N = 1 while n1 is down, and drop some of n2's hints for n1."""
     cluster.heal()
     cluster.link("n2>n1", loss=1.0, messages="hint", first=HINTS_LOST)
     cluster.kill("n1")
     cluster.wait("seen n1=suspect")
-    return verdict_on(cluster)
+    return check_cluster(cluster)
 
 
-def test_hints_that_are_lost_on_their_way_are_sent_again_unless_sending_deletes_them(
+def test_dropped_hints_are_resent_unless_the_mutant_deletes_them(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with quick_cluster(2, QuorumConfig(1, 1, 1)) as cluster:
-        verdict = written_while_its_home_is_gone(cluster)
+    with fast_cluster(2, QuorumConfig(1, 1, 1)) as cluster:
+        verdict = check_with_lossy_handoff(cluster)
         assert verdict.result is Result.VALID, verdict.why
         assert cluster.faults()[0].hits, "no hint was lost"
-        plant(hints_are_deleted_when_sent, tmp_path / "hook", monkeypatch)
+        install_mutant(hints_are_deleted_when_sent, tmp_path / "hook", monkeypatch)
         cluster.restart("n2")
-        verdict = written_while_its_home_is_gone(cluster)
+        verdict = check_with_lossy_handoff(cluster)
     assert verdict.result is Result.INVALID, verdict.why
     assert verdict.violations[0].guarantee is Guarantee.DURABILITY

@@ -16,14 +16,14 @@ from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl.stores.process_faults import ExternalTarget
 from tests.cluster.check.external_stores import redis_cluster, wait_until
 
-A_REPLICA_RETURNS_WHILE_ITS_MASTER_IS_GONE = 38356
+STALE_FAILOVER_SEED = 38356
 """With this seed, the replicas are stopped while writes continue. The first master is killed just
 before they return, so a stale replica takes over.
 """
 
 
 @pytest.mark.skipif(not shutil.which("redis-server"), reason="Redis is not installed")
-def test_redis_cluster_loses_acknowledged_writes_when_a_master_is_killed_at_the_wrong_moment(
+def test_redis_cluster_loses_acknowledged_writes_on_failover_to_a_stale_replica(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fault_lifecycle = ExternalTarget.fault_lifecycle
@@ -41,7 +41,7 @@ def test_redis_cluster_loses_acknowledged_writes_when_a_master_is_killed_at_the_
     with redis_cluster(tmp_path / "redis") as url:
         plan = Plan(
             workload="set",
-            seed=A_REPLICA_RETURNS_WHILE_ITS_MASTER_IS_GONE,
+            seed=STALE_FAILOVER_SEED,
             seconds=8,
             clients=4,
             rate_hz=200,

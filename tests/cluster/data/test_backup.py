@@ -19,7 +19,7 @@ def kvctl_command(monkeypatch: pytest.MonkeyPatch) -> Command:
     return Command(monkeypatch)
 
 
-def records(command: Command, cluster: Cluster) -> dict[str, Any]:
+def dump_values(command: Command, cluster: Cluster) -> dict[str, Any]:
     """Return the values of each key. Clocks are omitted, since rewriting a key advances them."""
     lines = map(json.loads, command("dump", "-c", cluster.name).stdout.splitlines())
     return {
@@ -30,7 +30,7 @@ def records(command: Command, cluster: Cluster) -> dict[str, Any]:
     }
 
 
-def test_a_backup_fills_any_cluster_with_what_was_there(
+def test_backup_restores_the_same_data_to_any_cluster(
     two_nodes: Cluster,
     kvctl_command: Command,
     monkeypatch: pytest.MonkeyPatch,
@@ -43,7 +43,7 @@ def test_a_backup_fills_any_cluster_with_what_was_there(
         client.put("torn", "red", blind=True)
         client.put("torn", "blue", blind=True)
         client.delete("gone")
-        before = records(kvctl_command, two_nodes)
+        before = dump_values(kvctl_command, two_nodes)
         dump_before = kvctl_command("dump", "--sort", "-c", two_nodes.name).stdout
         assert len(before["torn"]) == 2
         backup_dir = tmp_path / "new" / "backup"
@@ -54,7 +54,7 @@ def test_a_backup_fills_any_cluster_with_what_was_there(
         client.put("k1", "changed")
         client.delete("k2")
         client.put("later", "new")
-        changed = records(kvctl_command, two_nodes)
+        changed = dump_values(kvctl_command, two_nodes)
 
         corrupt_dir = tmp_path / "broken"
         shutil.copytree(backup_dir, corrupt_dir)
@@ -70,10 +70,10 @@ def test_a_backup_fills_any_cluster_with_what_was_there(
             outcome = kvctl_command("restore", str(directory), *options)
             assert outcome.code == 2
             assert reason in outcome.stderr
-        assert records(kvctl_command, two_nodes) == changed
+        assert dump_values(kvctl_command, two_nodes) == changed
 
         assert kvctl_command("restore", str(backup_dir), "--replace").code == 0
-        assert records(kvctl_command, two_nodes) == before
+        assert dump_values(kvctl_command, two_nodes) == before
 
     with Cluster(nodes=1) as other:
         monkeypatch.setenv("KVCTL_HOME", str(other.home))

@@ -17,7 +17,7 @@ Eventually = Callable[[Callable[[], object]], None]
 
 
 @pytest.mark.parametrize("wall_s", [0.0, 4e9], ids=["1970", "2096"])
-def test_a_client_whose_clock_stands_still_is_served_and_gives_up_in_time(
+def test_client_with_a_frozen_clock_works_and_still_times_out(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch, wall_s: float
 ) -> None:
     gettime = time.clock_gettime
@@ -49,7 +49,7 @@ def test_a_client_whose_clock_stands_still_is_served_and_gives_up_in_time(
         three_nodes.wait("ready")
 
 
-def test_a_strict_put_without_its_quorum_is_indefinite_until_the_dead_are_known_then_definite(
+def test_strict_put_without_quorum_fails_definitely_once_failures_are_detected(
     three_nodes: Cluster, eventually: Eventually
 ) -> None:
     client = three_nodes.client()
@@ -70,7 +70,7 @@ def test_a_strict_put_without_its_quorum_is_indefinite_until_the_dead_are_known_
         assert not [v for v in read.siblings if (v.value or b"").startswith(b"refused")]
 
 
-def test_a_client_that_was_idle_while_a_node_restarted_asks_it_anew(three_nodes: Cluster) -> None:
+def test_idle_client_reconnects_to_a_restarted_node(three_nodes: Cluster) -> None:
     client = three_nodes.client()
     client.put("anew", "value", w=3)
     for node in three_nodes.nodes:

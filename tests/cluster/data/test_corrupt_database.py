@@ -18,13 +18,13 @@ from tests.cli.cli_run import Command
 Eventually = Callable[[Callable[[], object]], None]
 
 
-def flip(path: Path, place: int) -> None:
+def flip_bit(path: Path, offset: int) -> None:
     content = bytearray(path.read_bytes())
-    content[place] ^= 0x10
+    content[offset] ^= 0x10
     path.write_bytes(content)
 
 
-def test_a_damaged_database_is_said_wherever_one_looks_and_the_way_out_works(
+def test_corrupt_database_is_reported_everywhere_and_wipe_recovers_it(
     two_nodes: Cluster, eventually: Eventually, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     expected = {f"k{number}": f"{number}" * 500 for number in range(200)}
@@ -33,7 +33,7 @@ def test_a_damaged_database_is_said_wherever_one_looks_and_the_way_out_works(
         for key, value in expected.items():
             batch.put(key, value, w=2)
     two_nodes.stop("n1")
-    flip(two_nodes.directory.node("n1") / "data.sqlite", place=4099)
+    flip_bit(two_nodes.directory.node("n1") / "data.sqlite", offset=4099)
     with pytest.raises(NodeStartError, match="is corrupt") as caught:
         two_nodes.start("n1")
     recovery = f"kvctl -c {two_nodes.name} wipe n1"

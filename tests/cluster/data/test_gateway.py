@@ -46,7 +46,7 @@ def client(port: int) -> Iterator[redis.Redis]:
         yield opened
 
 
-def test_clients_of_redis_work_unchanged(client: redis.Redis) -> None:
+def test_redis_client_works_unmodified(client: redis.Redis) -> None:
     before = client.dbsize()
     pipeline = client.pipeline(transaction=False)
     for number in range(300):
@@ -62,7 +62,7 @@ def test_clients_of_redis_work_unchanged(client: redis.Redis) -> None:
     assert client.get("large") == large
 
 
-def test_siblings_are_refused_until_they_are_resolved(
+def test_get_fails_on_siblings_until_they_are_resolved(
     two_nodes: Cluster, client: redis.Redis
 ) -> None:
     with two_nodes.client() as other:
@@ -74,7 +74,7 @@ def test_siblings_are_refused_until_they_are_resolved(
         assert other.get("seat").value == b"purple"
 
 
-def test_who_has_said_all_still_gets_every_answer(port: int) -> None:
+def test_half_closed_connection_receives_every_response(port: int) -> None:
     with socket.create_connection(("127.0.0.1", port)) as connection:
         connection.sendall(AUTH + b"GET nobody\r\n")
         connection.shutdown(socket.SHUT_WR)
@@ -89,7 +89,7 @@ def test_who_has_said_all_still_gets_every_answer(port: int) -> None:
         assert len(connection.makefile("rb").read()) == len(response) - 1
 
 
-def test_a_crowd_of_strangers_reads_nothing_and_writes_nothing(
+def test_many_unauthenticated_connections_cannot_read_or_write(
     port: int, client: redis.Redis
 ) -> None:
     client.set("mine", "kept")
@@ -109,7 +109,7 @@ def test_a_crowd_of_strangers_reads_nothing_and_writes_nothing(
 
 
 @pytest.mark.skipif(not shutil.which("redis-cli"), reason="redis-cli is not installed")
-def test_redis_cli_works_and_is_told_what_is_refused(port: int) -> None:
+def test_redis_cli_works_and_shows_unsupported_commands(port: int) -> None:
     command = ["redis-cli", "-p", str(port), "-a", PASSWORD, "--no-auth-warning"]
     process = subprocess.run(
         command, input=b"set k v\nget k\nincr k\n", capture_output=True, check=False
@@ -118,7 +118,7 @@ def test_redis_cli_works_and_is_told_what_is_refused(port: int) -> None:
     assert b"INCR is not supported" in process.stdout
 
 
-def test_a_port_that_is_taken_is_named_and_the_gateway_stays_where_it_was(
+def test_port_in_use_is_reported_and_the_gateway_keeps_its_old_port(
     two_nodes: Cluster, port: int
 ) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -145,7 +145,7 @@ def test_another_server_on_the_port_is_not_mistaken_for_the_gateway(
             two_nodes.set_gateway(original)
 
 
-def test_a_gateway_that_died_is_missed_by_doctor_and_brought_back_by_up(
+def test_dead_gateway_is_reported_by_doctor_and_restarted_by_up(
     two_nodes: Cluster, port: int, client: redis.Redis
 ) -> None:
     client.set("before", "its end")

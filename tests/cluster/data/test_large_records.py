@@ -15,7 +15,7 @@ VALUE_BYTES = {"n1": LIMITS.value_bytes_max, **dict.fromkeys(("n2", "n3", "n4", 
 NODES = tuple(VALUE_BYTES)
 
 
-def fill(client: Client, via: str) -> list[bytes]:
+def fill_record(client: Client, via: str) -> list[bytes]:
     """Write siblings through a node until it rejects one, and return the accepted values."""
     accepted: list[bytes] = []
     for number in range(LIMITS.siblings_max):
@@ -29,7 +29,7 @@ def fill(client: Client, via: str) -> list[bytes]:
     raise AssertionError("no put was rejected")
 
 
-def test_what_five_sides_of_a_partition_filled_is_read_and_repaired_after_it() -> None:
+def test_record_filled_on_five_partitioned_nodes_is_readable_and_repairable() -> None:
     """The merged record is larger than a multi-message frame, and than three full records."""
     config = ClusterConfig(
         nodes=tuple(map(NodeSpec, NODES)), quorum=QuorumConfig(5, 1, 1), partitions=8, limits=LIMITS
@@ -37,7 +37,7 @@ def test_what_five_sides_of_a_partition_filled_is_read_and_repaired_after_it() -
     with Cluster(config=config) as cluster:
         client = cluster.client()
         cluster.partition(*NODES)
-        accepted = [value for via in NODES for value in fill(client, via)]
+        accepted = [value for via in NODES for value in fill_record(client, via)]
         assert sum(map(len, accepted)) > 3 * LIMITS.record_bytes_max
         cluster.heal()
         cluster.wait("converged")

@@ -12,7 +12,7 @@ import tempfile
 from pathlib import Path
 
 import kvctl
-from tests.cluster.examples.shown_commands import reader_of, shown_commands
+from tests.cluster.examples.shown_commands import open_reader, shown_commands
 from tests.unit.manual.generated import with_tables
 
 ROOT = Path(__file__).parents[3]
@@ -27,7 +27,7 @@ def with_outputs(page: str, shared: kvctl.Cluster) -> str:
     lines = page.splitlines()
     examples = shown_commands(page)
     printed = []
-    with tempfile.TemporaryDirectory() as folder, reader_of(page, shared, Path(folder)) as reader:
+    with tempfile.TemporaryDirectory() as folder, open_reader(page, shared, Path(folder)) as reader:
         for example in examples:
             text, code = reader.type(example)
             printed.append(text)

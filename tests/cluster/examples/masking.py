@@ -63,13 +63,15 @@ _IN_FIELDS = (
 _COORDINATOR = rf'coordinator(?:":")?({_NODE})'
 
 
-def agrees(shown: str, printed: str, command: str = "") -> bool:
+def output_matches(shown: str, printed: str, command: str = "") -> bool:
     """Return whether `printed` matches the output that a page shows for `command`."""
-    parts = _masked(shown.replace("...", _ELLIPSIS), command).split(_ELLIPSIS)
-    return re.fullmatch(".*".join(map(re.escape, parts)), _masked(printed, command)) is not None
+    parts = _mask_output(shown.replace("...", _ELLIPSIS), command).split(_ELLIPSIS)
+    return (
+        re.fullmatch(".*".join(map(re.escape, parts)), _mask_output(printed, command)) is not None
+    )
 
 
-def _masked(output: str, command: str) -> str:
+def _mask_output(output: str, command: str) -> str:
     """Return the output without whitespace and with its varying values masked."""
     text = " ".join(_mask_columns(output).split())
     for pattern in _IN_TEXT:

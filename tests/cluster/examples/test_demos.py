@@ -16,11 +16,11 @@ import pytest
 
 from tests.cluster.command_process import start_kvctl
 
-PLAY_TIMEOUT_S = 240
-PLAYED = ("merkle", "partition", "quorums", "replace")
+DEMO_TIMEOUT_S = 240
+DEMOS = ("merkle", "partition", "quorums", "replace")
 
 
-def left_in(home: Path) -> list[str]:
+def leftovers_in(home: Path) -> list[str]:
     """Return the processes and temporary clusters that remain in this home."""
     processes = [
         " ".join(process.info["cmdline"])
@@ -30,18 +30,18 @@ def left_in(home: Path) -> list[str]:
     return processes + [str(path) for path in home.glob("kvctl-*")]
 
 
-def played(home: Path, *arguments: str) -> tuple[dict[str, Any], int]:
+def run_demo(home: Path, *arguments: str) -> tuple[dict[str, Any], int]:
     """Run a demo, check that it cleaned up, and return its result and exit code."""
     process = start_kvctl(home, *arguments, "-o", "json")
-    out, err = process.communicate(timeout=PLAY_TIMEOUT_S)
+    out, err = process.communicate(timeout=DEMO_TIMEOUT_S)
     assert out, err
-    assert left_in(home) == []
+    assert leftovers_in(home) == []
     return json.loads(out), process.returncode
 
 
-@pytest.mark.parametrize("name", PLAYED)
-def test_the_demo_holds_on_real_processes(name: str, tmp_path: Path) -> None:
-    result, code = played(tmp_path, "demo", name, "--timing", "fast")
+@pytest.mark.parametrize("name", DEMOS)
+def test_demo_passes_on_real_processes(name: str, tmp_path: Path) -> None:
+    result, code = run_demo(tmp_path, "demo", name, "--timing", "fast")
     assert (result["verdict"], code) == ("holds", 0), result
     assert len(result["checks"]) >= 5
 
@@ -52,8 +52,8 @@ def test_an_interrupted_demo_leaves_nothing_behind(tmp_path: Path) -> None:
     for line in process.stdout:
         if line.startswith("3/"):
             break
-    assert len(left_in(tmp_path)) > 4, "the cluster should be running at this point"
+    assert len(leftovers_in(tmp_path)) > 4, "the cluster should be running at this point"
     process.send_signal(signal.SIGINT)
-    _, err = process.communicate(timeout=PLAY_TIMEOUT_S)
+    _, err = process.communicate(timeout=DEMO_TIMEOUT_S)
     assert (process.returncode, err) == (130, "")
-    assert left_in(tmp_path) == []
+    assert leftovers_in(tmp_path) == []

@@ -19,17 +19,19 @@ from tests.cluster.examples.shown_commands import (
 )
 
 TEXTS = {name: path.read_text(encoding="utf-8") for name, path in PAGES.items() if name != README}
-SHARING = [name for name, text in TEXTS.items() if has_examples(text) and not has_own_cluster(text)]
+SHARED_CLUSTER_PAGES = [
+    name for name, text in TEXTS.items() if has_examples(text) and not has_own_cluster(text)
+]
 
 
-@pytest.mark.parametrize("name", SHARING)
-def test_what_a_page_shows_works_and_prints_what_stands_there(
+@pytest.mark.parametrize("name", SHARED_CLUSTER_PAGES)
+def test_page_examples_run_and_print_the_documented_output(
     name: str, three_nodes: Cluster, tmp_path: Path
 ) -> None:
     check_page(TEXTS[name], three_nodes, tmp_path)
 
 
-def test_commands_and_their_outputs_are_found_in_both_kinds_of_code() -> None:
+def test_examples_are_found_in_indented_and_fenced_blocks() -> None:
     page = (
         "    $ kvctl ls\n    none\n\n    yet\n\ntext\n```console\n$ a\nb\n$ c\n```\n"
         "```sh\npip install . && kvctl up\n```\nsays\n```text\n5 nodes\n```\n"

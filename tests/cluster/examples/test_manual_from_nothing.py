@@ -12,5 +12,5 @@ from tests.cluster.examples.test_manual import TEXTS
 
 
 @pytest.mark.parametrize("name", [name for name, text in TEXTS.items() if has_own_cluster(text)])
-def test_what_a_page_shows_works_and_prints_what_stands_there(name: str, tmp_path: Path) -> None:
+def test_page_examples_run_and_print_the_documented_output(name: str, tmp_path: Path) -> None:
     check_page(TEXTS[name], Cluster(), tmp_path)

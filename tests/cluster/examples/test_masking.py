@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cluster.examples.masking import agrees
+from tests.cluster.examples.masking import output_matches
 
 UP = "cluster 'default' is up: 5 nodes ready in 1.28s (N=3 R=2 W=2, sloppy quorum)"
 PUT = "stored user:1 on n1, n2 (coordinator n1, clock n1:1)"
@@ -51,7 +51,7 @@ CHECK = "GUARANTEE  CHECKED  VIOLATIONS\ndurability  48  0\nsiblings  442  0"
 )
 def test_a_value_that_varies_between_runs_may_differ(shown: str, old: str, new: str) -> None:
     assert old in shown
-    assert agrees(shown, shown.replace(old, new))
+    assert output_matches(shown, shown.replace(old, new))
 
 
 @pytest.mark.parametrize(
@@ -83,20 +83,20 @@ def test_a_value_that_varies_between_runs_may_differ(shown: str, old: str, new: 
     ],
 )
 def test_any_other_value_must_match(shown: str, old: str, new: str) -> None:
-    assert agrees(shown, shown)
-    assert not agrees(shown, shown.replace(old, new))
+    assert output_matches(shown, shown)
+    assert not output_matches(shown, shown.replace(old, new))
 
 
 @pytest.mark.parametrize("shown", [PUT, PUT_JSON])
 def test_the_coordinator_must_match_if_the_command_chooses_it(shown: str) -> None:
     printed = shown.replace("n1", "n2")
-    assert agrees(shown, printed, "kvctl put user:1 alice")
-    assert not agrees(shown, printed, "kvctl put user:1 alice --via n1")
+    assert output_matches(shown, printed, "kvctl put user:1 alice")
+    assert not output_matches(shown, printed, "kvctl put user:1 alice --via n1")
 
 
 def test_an_ellipsis_matches_any_text() -> None:
-    assert agrees("one ... end", "one and\nmore end")
-    assert agrees("A sentence.\n...", "A sentence.\nand more")
-    assert agrees('{"context":"...","version":[...],"siblings":1,...}', PUT_JSON)
-    assert not agrees('{...,"siblings":2,...}', PUT_JSON)
-    assert agrees("GUARANTEE  CHECKED  VIOLATIONS\n...\nsiblings  7  0", CHECK)
+    assert output_matches("one ... end", "one and\nmore end")
+    assert output_matches("A sentence.\n...", "A sentence.\nand more")
+    assert output_matches('{"context":"...","version":[...],"siblings":1,...}', PUT_JSON)
+    assert not output_matches('{...,"siblings":2,...}', PUT_JSON)
+    assert output_matches("GUARANTEE  CHECKED  VIOLATIONS\n...\nsiblings  7  0", CHECK)

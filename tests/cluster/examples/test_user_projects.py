@@ -21,7 +21,7 @@ COMMON_NAMES = (
     "ring", "runtime", "storage", "tests", "text", "tui", "view",
 )  # fmt: skip
 """Common package names in user projects that are also names within kvctl."""
-OURS = ("kvctl", "kvctl_node")
+KVCTL_PACKAGES = ("kvctl", "kvctl_node")
 DEPENDENCIES = ("mmh3", "msgspec", "psutil", "sqlitedict", "textual", "zmq")
 """platformdirs is omitted because it has its own pytest plugin."""
 
@@ -33,7 +33,7 @@ import pytest
 def test_the_projects_own_package_is_imported(name):
     assert importlib.import_module(name).OWNER == "the user"
 """
-SEES_WHAT_IS_LOADED = """
+CHECKS_LOADED_MODULES = """
 import sys
 
 def test_only_the_plugin_itself_is_loaded():
@@ -72,7 +72,7 @@ def test_fails_with_only_the_client_fixture(kvctl_client):
     kvctl_client.put("alone", "x")
     assert not "alone"
 """
-EACH_TEST_BEGINS_AFRESH = """
+CHECKS_RESET_BETWEEN_TESTS = """
 import pytest
 
 def put(cluster, key):
@@ -122,7 +122,7 @@ def test_cluster_recovers_from_down_and_remove(kvctl_proc, end):
     assert len(kvctl_proc.nodes) == 3 and not keys(kvctl_proc)
     getattr(kvctl_proc, end)()
 """
-CALLS_ITS_OWN_ALIKE = """
+REUSES_THE_FIXTURE_NAME = """
 from kvctl.pytest_plugin import factories
 
 kvctl_proc = factories.kvctl_proc(nodes=1)
@@ -179,7 +179,7 @@ def test_the_plugin_is_loaded_by_its_entry_point() -> None:
     assert plugin.value == "kvctl.pytest_plugin"
 
 
-def test_a_project_with_packages_of_common_names_is_tested_with_and_without_a_cluster(
+def test_project_with_common_package_names_runs_with_and_without_a_cluster(
     project: Project,
 ) -> None:
     project.write("tests/test_own.py", USES_ITS_OWN_MODULES.format(names=COMMON_NAMES))
@@ -189,7 +189,7 @@ def test_a_project_with_packages_of_common_names_is_tested_with_and_without_a_cl
     assert f"{len(COMMON_NAMES) + 1} passed" in output
 
 
-def test_modules_of_common_names_do_not_disturb_the_commands(project: Project) -> None:
+def test_user_modules_with_common_names_do_not_break_commands(project: Project) -> None:
     for name in ("node", "tests", "cli"):
         (project.directory / name / "__init__.py").unlink()
         (project.directory / name).rmdir()
@@ -203,12 +203,14 @@ def test_modules_of_common_names_do_not_disturb_the_commands(project: Project) -
     assert down.returncode == 0, down.stderr
 
 
-def test_kvctl_is_loaded_by_the_first_test_that_uses_a_cluster_and_if_broken_fails_no_other(
+def test_kvctl_loads_lazily_and_a_broken_install_fails_only_cluster_tests(
     project: Project,
 ) -> None:
     for name in DEPENDENCIES:
         project.write(f"{name}.py", "raise ImportError('a broken installation')")
-    project.write("tests/test_1.py", SEES_WHAT_IS_LOADED.format(names=(*OURS, *DEPENDENCIES)))
+    project.write(
+        "tests/test_1.py", CHECKS_LOADED_MODULES.format(names=(*KVCTL_PACKAGES, *DEPENDENCIES))
+    )
     project.write("tests/test_2.py", USES_THE_FIXTURE)
     code, output = project.pytest()
     assert code == 1
@@ -216,10 +218,10 @@ def test_kvctl_is_loaded_by_the_first_test_that_uses_a_cluster_and_if_broken_fai
     assert "a broken installation" in output
 
 
-def test_tests_of_a_worker_share_a_cluster_and_a_failure_tells_of_it(project: Project) -> None:
+def test_worker_shares_a_cluster_and_failures_include_its_report(project: Project) -> None:
     project.write("pytest.ini", "[pytest]\nkvctl_mode = sloppy\n")
     project.write("tests/test_one.py", BREAKS_THE_SHARED_CLUSTER)
-    project.write("tests/test_other.py", CALLS_ITS_OWN_ALIKE)
+    project.write("tests/test_other.py", REUSES_THE_FIXTURE_NAME)
     code, output = project.pytest("--kvctl-nodes", "3", "--kvctl-mode", "strict", "-n", "1")
     assert code == 1
     assert "3 failed, 1 passed" in output, output
@@ -234,18 +236,18 @@ def test_tests_of_a_worker_share_a_cluster_and_a_failure_tells_of_it(project: Pr
     assert "put alone 'x': acknowledged by n1" in output
 
 
-def test_a_failure_is_told_though_its_cluster_is_gone() -> None:
+def test_failure_report_works_without_a_running_cluster() -> None:
     sections = dict(report_sections("own", Cluster(nodes=1), since_ms=0))
     assert sections["own: events"] == "unavailable: the cluster has not been started"
 
 
-def test_each_test_has_the_shared_cluster_whole_and_empty(project: Project) -> None:
-    project.write("tests/test_afresh.py", EACH_TEST_BEGINS_AFRESH)
+def test_shared_cluster_is_healthy_and_empty_for_each_test(project: Project) -> None:
+    project.write("tests/test_afresh.py", CHECKS_RESET_BETWEEN_TESTS)
     code, output = project.pytest()
     assert code == 0, output
 
 
-def test_nothing_but_our_own_two_packages_is_installed() -> None:
+def test_only_the_two_kvctl_packages_are_installed() -> None:
     settings = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["setuptools"]
     assert set(settings) == {"dynamic", "packages", "package-data"}
     found = settings["packages"]["find"]
@@ -256,7 +258,7 @@ def test_nothing_but_our_own_two_packages_is_installed() -> None:
         if any(fnmatchcase(path.name, pattern) for pattern in found["include"])
         and any(path.glob("*.py"))
     }
-    assert packages == set(OURS)
+    assert packages == set(KVCTL_PACKAGES)
     top_level = distribution("kvctl").read_text("top_level.txt")
     assert top_level is not None
-    assert set(top_level.split()) == set(OURS)
+    assert set(top_level.split()) == set(KVCTL_PACKAGES)

@@ -12,7 +12,7 @@ from kvctl_node.config import ClusterConfig, LimitsConfig, NodeSpec, QuorumConfi
 from kvctl_node.errors import InvalidRequestError
 from tests.cli.cli_run import Command
 
-FLOOD = 500
+WRITE_COUNT = 500
 CONFIG = ClusterConfig(
     nodes=tuple(NodeSpec(name) for name in ("n1", "n2")),
     quorum=QuorumConfig(2, 2, 2),
@@ -32,7 +32,7 @@ def cluster(running: Cluster, monkeypatch: pytest.MonkeyPatch) -> Cluster:
     return running
 
 
-def test_every_write_is_told_once_over_restarts_of_nodes_and_watches(
+def test_watch_reports_each_write_once_across_node_and_watch_restarts(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     command = Command(monkeypatch)
@@ -44,13 +44,13 @@ def test_every_write_is_told_once_over_restarts_of_nodes_and_watches(
     start = ChangeFeed(cluster.directory, None).position
     with cluster.client() as client:
         with client.batch() as batch:
-            batch.put_all((f"k{number}", b"v") for number in range(FLOOD))
+            batch.put_all((f"k{number}", b"v") for number in range(WRITE_COUNT))
         client.put("user:1", "alice")
         client.delete("k7")
-        changes = watch(start, FLOOD // 2, "--keys-only")
-        changes += watch(str(changes[-1]["position"]), FLOOD - len(changes), "--keys-only")
+        changes = watch(start, WRITE_COUNT // 2, "--keys-only")
+        changes += watch(str(changes[-1]["position"]), WRITE_COUNT - len(changes), "--keys-only")
         assert sorted(str(change["key"]) for change in changes) == sorted(
-            f"k{n}" for n in range(FLOOD)
+            f"k{n}" for n in range(WRITE_COUNT)
         )
 
         cluster.restart("n1")
@@ -74,7 +74,7 @@ def test_every_write_is_told_once_over_restarts_of_nodes_and_watches(
 
 
 @pytest.mark.usefixtures("cluster")
-def test_why_tells_how_siblings_came_and_went_and_what_is_left_of_a_deleted_key(
+def test_why_reports_siblings_and_the_tombstone_of_a_deleted_key(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     command = Command(monkeypatch)
@@ -90,6 +90,6 @@ def test_why_tells_how_siblings_came_and_went_and_what_is_left_of_a_deleted_key(
 
 
 @pytest.mark.parametrize("wrong", ["", "n1", "n1:1", "n1:1:x", "n1:1:1,", f"n1:1:{'9' * 5000}"])
-def test_a_position_that_is_none_is_refused(wrong: str) -> None:
+def test_invalid_position_is_rejected(wrong: str) -> None:
     with pytest.raises(InvalidRequestError, match="invalid watch position"):
         parse_position(wrong)

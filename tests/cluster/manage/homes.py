@@ -10,7 +10,7 @@ from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.processes.discovery import NodeProcess, find_nodes
 
 
-class Home:
+class ShopHome:
     """A home directory with a cluster named "shop". Tests may replace the directory's contents."""
 
     def __init__(self, path: Path, nodes: int) -> None:

@@ -17,7 +17,7 @@ from kvctl.cluster.membership.propose import start_new_nodes
 from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
 from kvctl.cluster.state.lock import hold_lock
 from kvctl.cluster.state.locked_state import LockedState
-from tests.cluster.fast_timing import quick
+from tests.cluster.fast_timing import fast_config
 
 Eventually = Callable[[Callable[[], object]], None]
 
@@ -69,13 +69,13 @@ def load(cluster: kvctl.Cluster) -> Iterator[None]:
 
 
 @pytest.mark.usefixtures("hurried")
-def test_a_server_is_added_under_load_and_goes_when_it_is_quiet(
+def test_node_is_added_under_load_and_removed_when_idle(
     monkeypatch: pytest.MonkeyPatch, eventually: Eventually
 ) -> None:
-    with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
+    with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
         settings = {"autoscale.ops_per_s": "30", "autoscale.max": "4"}
         cluster.change_settings(settings)
-        _be_killed_amid_adding(cluster)
+        _simulate_interrupted_scale_out(cluster)
         with autoscaling(cluster, monkeypatch):
             eventually(lambda: cluster.nodes == ("n1", "n2", "n3"))
             with load(cluster):
@@ -85,7 +85,7 @@ def test_a_server_is_added_under_load_and_goes_when_it_is_quiet(
             eventually(lambda: read_state(cluster.directory).added == ())
 
 
-def _be_killed_amid_adding(cluster: kvctl.Cluster) -> None:
+def _simulate_interrupted_scale_out(cluster: kvctl.Cluster) -> None:
     """Leave the state of a worker that was killed after starting a node but before adding it."""
     write_state(cluster.directory, AutoscaleState(added=("n4",)))
     with hold_lock(cluster.directory.lock_path, wait_s=10):

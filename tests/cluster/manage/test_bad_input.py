@@ -28,7 +28,7 @@ from kvctl_node.runtime.curve_keys import (
 from tests.cluster.command_process import start_kvctl
 
 Eventually = Callable[[Callable[[], object]], None]
-NO_LINGER_S = 10
+TIMEOUT_S = 10
 
 
 @pytest.fixture
@@ -62,12 +62,12 @@ def dealer() -> Iterator[Callable[[str, CurveKey | None, CurveKey | None], zmq.S
     context.destroy(linger=0)
 
 
-def stranger() -> CurveKey:
+def unknown_key() -> CurveKey:
     public, secret = zmq.curve_keypair()
     return CurveKey(public.decode(), secret.decode())
 
 
-def test_a_node_serves_on_whatever_arrives_at_its_sockets_and_counts_it(
+def test_node_survives_and_counts_malformed_input(
     two_nodes: Cluster,
     client: Client,
     eventually: Eventually,
@@ -85,7 +85,7 @@ def test_a_node_serves_on_whatever_arrives_at_its_sockets_and_counts_it(
     plain = []
     for port in (spec.client_port, spec.peer_port):
         for noise in (b"GET / HTTP/1.1\r\n\r\n", b"\xff" * 70_000, os.urandom(4096)):
-            connection = socket.create_connection((spec.host, port), timeout=NO_LINGER_S)
+            connection = socket.create_connection((spec.host, port), timeout=TIMEOUT_S)
             plain.append(connection)
             try:
                 connection.sendall(noise)
@@ -93,7 +93,7 @@ def test_a_node_serves_on_whatever_arrives_at_its_sockets_and_counts_it(
                 pass  # The node closed the connection early, as it should.
     for endpoint in (spec.client_endpoint, spec.peer_endpoint):
         dealer(endpoint).send(b"no key at all")
-        dealer(endpoint, server, stranger()).send(b"a stranger's key")
+        dealer(endpoint, server, unknown_key()).send(b"a stranger's key")
     # Peers authenticate with their own keys, so the client key is valid only on the client port.
     dealer(spec.peer_endpoint, server, client_key).send(b"not a peer")
     eventually(lambda: transport().handshakes_refused >= before.handshakes_refused + 3)
@@ -114,7 +114,7 @@ def test_a_node_serves_on_whatever_arrives_at_its_sockets_and_counts_it(
 # ------------------------------------------------------------ Processes and directories
 
 
-def test_a_second_process_on_a_data_directory_is_refused_and_leaves_no_word_of_its_own(
+def test_second_process_on_a_data_directory_is_rejected_without_side_effects(
     two_nodes: Cluster, client: Client
 ) -> None:
     directory = two_nodes.directory
@@ -140,7 +140,7 @@ def test_a_second_process_on_a_data_directory_is_refused_and_leaves_no_word_of_i
 # ------------------------------------------------------------ Disks
 
 
-def test_a_reserve_that_the_disk_does_not_have_refuses_writes_definitely() -> None:
+def test_writes_fail_definitely_when_the_disk_reserve_is_not_met() -> None:
     config = ClusterConfig(
         nodes=(NodeSpec("n1"),),
         quorum=QuorumConfig(1, 1, 1),
@@ -160,7 +160,7 @@ def test_a_reserve_that_the_disk_does_not_have_refuses_writes_definitely() -> No
 # ------------------------------------------------------------ Standard streams
 
 
-def test_closed_standard_streams_are_refused_rather_than_mistaken_for_empty_ones(
+def test_closed_standard_streams_are_errors_instead_of_empty_streams(
     two_nodes: Cluster,
 ) -> None:
     two_nodes.client().put("line1", "x")
@@ -179,7 +179,7 @@ def test_closed_standard_streams_are_refused_rather_than_mistaken_for_empty_ones
     assert not two_nodes.client().get("nothing").found
 
 
-def test_ctrl_c_ends_a_load_with_130_and_says_how_far_it_came(
+def test_interrupted_load_exits_with_code_130_and_reports_progress(
     two_nodes: Cluster, eventually: Eventually
 ) -> None:
     load = start_kvctl(two_nodes.home, "load", stdin=subprocess.PIPE)
@@ -191,7 +191,7 @@ def test_ctrl_c_ends_a_load_with_130_and_says_how_far_it_came(
     client = two_nodes.client()
     eventually(lambda: client.get("begun too").found)
     load.send_signal(signal.SIGINT)
-    _, errors = load.communicate(timeout=NO_LINGER_S)
+    _, errors = load.communicate(timeout=TIMEOUT_S)
     assert load.returncode == 130
     assert "line 2: value is too large: 2097152 bytes" in errors
     assert "interrupted\n" in errors

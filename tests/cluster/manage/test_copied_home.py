@@ -11,15 +11,15 @@ import pytest
 import kvctl
 from kvctl.errors import CopiedClusterError
 from kvctl.paths import open_cluster
-from tests.cluster.manage.homes import Home
+from tests.cluster.manage.homes import ShopHome
 
 KEYS = [f"k{number}" for number in range(20)]
 
 
 @pytest.fixture
-def homes(tmp_path: Path) -> Iterator[tuple[Home, Home]]:
+def homes(tmp_path: Path) -> Iterator[tuple[ShopHome, ShopHome]]:
     """A home with a stopped cluster that stores `KEYS`, and a copy of that home."""
-    first, copy = (Home(tmp_path / name, nodes=2) for name in ("first", "copy"))
+    first, copy = (ShopHome(tmp_path / name, nodes=2) for name in ("first", "copy"))
     try:
         first.up()
         with first.connect() as client:
@@ -34,7 +34,7 @@ def homes(tmp_path: Path) -> Iterator[tuple[Home, Home]]:
                 home.shop.down(purge=True)
 
 
-def test_a_copied_home_is_a_cluster_of_its_own(homes: tuple[Home, Home]) -> None:
+def test_copied_home_becomes_an_independent_cluster(homes: tuple[ShopHome, ShopHome]) -> None:
     first, copy = homes
     with pytest.raises(CopiedClusterError, match="copied from"):
         open_cluster("shop", copy.path)
@@ -62,11 +62,11 @@ def test_a_copied_home_is_a_cluster_of_its_own(homes: tuple[Home, Home]) -> None
         assert {node.state for node in first.shop.status().nodes} == {"up"}
 
 
-def test_a_moved_home_is_the_same_cluster_and_one_put_back_file_by_file_is_rebuilt(
-    homes: tuple[Home, Home], tmp_path: Path
+def test_moved_home_keeps_its_identity_and_restored_files_trigger_a_rebuild(
+    homes: tuple[ShopHome, ShopHome], tmp_path: Path
 ) -> None:
     first, backup = homes
-    moved = Home(first.path.rename(tmp_path / "moved"), nodes=2)
+    moved = ShopHome(first.path.rename(tmp_path / "moved"), nodes=2)
     try:
         assert moved.up() == ()
         with moved.connect() as client:

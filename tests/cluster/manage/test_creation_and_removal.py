@@ -43,7 +43,7 @@ def shop(tmp_path: Path) -> Iterator[Cluster]:
     cluster.remove()
 
 
-def test_down_leaves_no_process_and_purge_no_file(shop: Cluster) -> None:
+def test_down_stops_all_processes_and_purge_removes_all_files(shop: Cluster) -> None:
     directory = shop.directory
     shop.up(UpOptions(nodes=1))
     shop.pause("n1", for_s=60)
@@ -65,7 +65,7 @@ def test_down_leaves_no_process_and_purge_no_file(shop: Cluster) -> None:
         shop.status()
 
 
-def test_a_cluster_stops_and_removes_itself_when_its_time_is_over(
+def test_ephemeral_cluster_is_removed_when_its_ttl_expires(
     shop: Cluster, eventually: Eventually
 ) -> None:
     report = shop.up(UpOptions(nodes=1, ephemeral=True, ttl_s=0.2))
@@ -75,7 +75,7 @@ def test_a_cluster_stops_and_removes_itself_when_its_time_is_over(
     eventually(lambda: process_count(directory.path) == 0)
 
 
-def test_a_cluster_that_was_not_ready_in_time_still_stops_itself(shop: Cluster) -> None:
+def test_ttl_is_scheduled_even_if_startup_times_out(shop: Cluster) -> None:
     late = mock.patch.object(up_down, "start_all", side_effect=WaitTimeoutError("not ready."))
     with late, pytest.raises(WaitTimeoutError):
         shop.up(UpOptions(nodes=1, ttl_s=600))
@@ -83,7 +83,7 @@ def test_a_cluster_that_was_not_ready_in_time_still_stops_itself(shop: Cluster) 
 
 
 @pytest.mark.parametrize("left_s", [600, -1])
-def test_after_a_reboot_up_sees_to_an_end_that_is_ahead_and_forgets_one_that_is_past(
+def test_up_after_a_reboot_reschedules_a_future_expiry_and_drops_a_past_one(
     shop: Cluster, left_s: int
 ) -> None:
     shop.up(UpOptions(nodes=1), wait=False)
@@ -95,7 +95,7 @@ def test_after_a_reboot_up_sees_to_an_end_that_is_ahead_and_forgets_one_that_is_
     assert ends_in_s == (pytest.approx(left_s, abs=120) if left_s > 0 else None)
 
 
-def test_a_port_that_a_person_chose_is_waited_for_by_name(shop: Cluster) -> None:
+def test_conflict_on_a_user_chosen_port_names_the_port_and_process(shop: Cluster) -> None:
     [free] = choose_ports((NodeSpec(name="n1"),))
     shop.up(UpOptions(nodes=1, base_port=free.client_port))
     shop.down()
@@ -107,7 +107,7 @@ def test_a_port_that_a_person_chose_is_waited_for_by_name(shop: Cluster) -> None
     assert shop.up().started == ("n1",)
 
 
-def test_a_port_that_kvctl_chose_and_that_was_taken_meanwhile_is_given_up(
+def test_conflict_on_an_assigned_port_causes_new_ports_to_be_assigned(
     shop: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     config = shop.up(UpOptions(nodes=1)).config
@@ -125,7 +125,7 @@ def test_a_port_that_kvctl_chose_and_that_was_taken_meanwhile_is_given_up(
             assert client.get("k").value == b"v"
 
 
-OWNER = """
+OWNER_SCRIPT = """
 import os, signal, sys, kvctl
 with kvctl.Cluster(nodes=1) as cluster:
     client = cluster.client()
@@ -145,11 +145,14 @@ with kvctl.Cluster(nodes=1) as cluster:
 """
 
 
-def test_a_cluster_ends_with_the_process_that_made_it_and_not_with_its_children(
+def test_cluster_stops_with_its_owner_process_but_not_with_forked_children(
     eventually: Eventually,
 ) -> None:
     with subprocess.Popen(
-        [sys.executable, "-c", OWNER], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        [sys.executable, "-c", OWNER_SCRIPT],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
     ) as owner:
         assert owner.stdout is not None
         path, value = owner.stdout.readline().split()
@@ -165,7 +168,7 @@ def test_a_cluster_ends_with_the_process_that_made_it_and_not_with_its_children(
                     Cluster(name=name, home=home).down(purge=True)
 
 
-def test_all_clusters_of_a_temporary_home_end_with_it() -> None:
+def test_removing_a_temporary_home_stops_all_of_its_clusters() -> None:
     with Cluster(nodes=1) as first:
         second = Cluster(nodes=1, name="second", home=first.home)
         second.start_all()
@@ -176,7 +179,7 @@ def test_all_clusters_of_a_temporary_home_end_with_it() -> None:
         second.remove()
 
 
-FOREGROUND = """
+FOREGROUND_SCRIPT = """
 import sys, pathlib
 from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
@@ -190,9 +193,9 @@ except KeyboardInterrupt as error:
 """
 
 
-def test_a_cluster_in_the_foreground_ends_with_its_command(tmp_path: Path) -> None:
+def test_foreground_cluster_stops_with_its_command(tmp_path: Path) -> None:
     with subprocess.Popen(
-        [sys.executable, "-c", FOREGROUND, str(tmp_path)], stdout=subprocess.PIPE, text=True
+        [sys.executable, "-c", FOREGROUND_SCRIPT, str(tmp_path)], stdout=subprocess.PIPE, text=True
     ) as command:
         assert command.stdout is not None
         assert command.stdout.readline() == "ready\n"

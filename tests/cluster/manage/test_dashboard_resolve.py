@@ -21,7 +21,7 @@ def cluster() -> Iterator[Cluster]:
 
 
 @pytest.mark.parametrize("chosen", [b"green", None])
-def test_the_versions_of_a_settled_key_come_back_unless_it_was_written_since(
+def test_undo_restores_siblings_unless_the_key_was_written_since(
     cluster: Cluster, chosen: bytes | None
 ) -> None:
     key = f"color{chosen!r}"

@@ -16,7 +16,7 @@ from kvctl.client import connect
 from kvctl.cluster.state.lock import Caller
 from kvctl.errors import HomeError
 from kvctl_node.storage.migrations import FORMAT_VERSION
-from tests.old_formats.stores import expected, unpack
+from tests.old_formats.stores import expected_values, unpack
 
 
 @pytest.fixture
@@ -28,7 +28,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     Cluster(name="shop", home=path).down(purge=True)
 
 
-def test_a_store_killed_under_a_partition_opens_whole(home: Path) -> None:
+def test_cluster_killed_during_a_partition_migrates_without_data_loss(home: Path) -> None:
     """The host has rebooted since, so the nodes rebuild, which finishes only after healing."""
     messages: list[str] = []
     cluster = Cluster(name="shop", home=home, caller=Caller(notify=messages.append))
@@ -47,7 +47,7 @@ def test_a_store_killed_under_a_partition_opens_whole(home: Path) -> None:
     cluster.wait("converged")
     with connect("shop") as client:
         found = {result.text: sorted(map(bytes.decode, result.values)) for result in client.scan()}
-        known = expected(home)
+        known = expected_values(home)
         assert found == {key: values for key, values in known.items() if values}
         assert not any(client.get(key, r=3).found for key, values in known.items() if not values)
     assert cluster.up().announcements == ()
@@ -55,7 +55,7 @@ def test_a_store_killed_under_a_partition_opens_whole(home: Path) -> None:
 
 
 @pytest.mark.parametrize("command", [Cluster.up, Cluster.restart])
-def test_too_little_room_is_told_before_anything_changes(
+def test_insufficient_disk_space_is_reported_before_anything_changes(
     home: Path, monkeypatch: pytest.MonkeyPatch, command: Callable[[Cluster], object]
 ) -> None:
     before = {path: path.read_bytes() for path in home.rglob("*") if path.is_file()}

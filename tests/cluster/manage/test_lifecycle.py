@@ -28,7 +28,7 @@ from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, HoldHints
 from kvctl_node.protocol.status import QuorumSnapshot
 
-Located = dict[str, ProcessIdentity]
+ProcessesByNode = dict[str, ProcessIdentity]
 Eventually = Callable[[Callable[[], object]], None]
 
 
@@ -36,7 +36,7 @@ def states(cluster: Cluster) -> dict[str, str]:
     return {node.id: node.state for node in cluster.status().nodes}
 
 
-def test_a_cluster_that_is_up_serves_and_everyone_sees_everyone(three_nodes: Cluster) -> None:
+def test_running_cluster_is_healthy_and_fully_connected(three_nodes: Cluster) -> None:
     status = three_nodes.status()
     assert status.healthy
     assert [node.id for node in status.nodes] == ["n1", "n2", "n3"]
@@ -48,14 +48,14 @@ def test_a_cluster_that_is_up_serves_and_everyone_sees_everyone(three_nodes: Clu
         assert (node.keys, node.hints, node.conflicts) == (0, 0, 0)
 
 
-def test_a_cluster_with_a_name_outlives_the_block(three_nodes: Cluster) -> None:
+def test_named_cluster_outlives_its_with_block(three_nodes: Cluster) -> None:
     with Cluster(name=three_nodes.name, home=three_nodes.home) as same:
         client = same.client()
     assert client.closed
     assert three_nodes.status().healthy
 
 
-def test_up_again_changes_nothing_and_a_contradiction_is_refused(three_nodes: Cluster) -> None:
+def test_up_is_idempotent_and_rejects_conflicting_options(three_nodes: Cluster) -> None:
     before = three_nodes.running_pids()
     report = three_nodes.up(UpOptions(nodes=3, r=2))
     assert (report.created, report.started) == (False, ())
@@ -64,7 +64,7 @@ def test_up_again_changes_nothing_and_a_contradiction_is_refused(three_nodes: Cl
     assert three_nodes.running_pids() == before
 
 
-def test_a_changed_file_counts_from_the_next_start_and_is_refused_before(
+def test_changed_config_is_rejected_while_running_and_applied_at_next_start(
     three_nodes: Cluster,
 ) -> None:
     config = three_nodes.config
@@ -102,7 +102,7 @@ def test_a_killed_node_is_dead_and_serves_again_after_a_start(three_nodes: Clust
         assert snapshot.peers["n2"].reachable
 
 
-def test_a_paused_node_stands_still_until_it_is_resumed(three_nodes: Cluster) -> None:
+def test_paused_node_stays_paused_until_resumed(three_nodes: Cluster) -> None:
     three_nodes.pause("n1")
     started_s = time.monotonic()
     status = three_nodes.status(timeout_s=600)
@@ -116,15 +116,13 @@ def test_a_paused_node_stands_still_until_it_is_resumed(three_nodes: Cluster) ->
     assert states(three_nodes)["n1"] == "up"
 
 
-def test_a_pause_for_a_time_is_lifted_by_itself(
-    three_nodes: Cluster, eventually: Eventually
-) -> None:
+def test_timed_pause_resumes_automatically(three_nodes: Cluster, eventually: Eventually) -> None:
     assert three_nodes.pause("n1", for_s=0.3) == ("n1",)
     eventually(lambda: states(three_nodes)["n1"] == "up")
     eventually(lambda: find_background_processes(three_nodes.directory.path) == [])
 
 
-def test_what_was_deferred_is_off_when_another_command_came_first(
+def test_later_command_cancels_a_scheduled_action(
     three_nodes: Cluster, eventually: Eventually
 ) -> None:
     three_nodes.kill("n2", for_s=0.3)
@@ -134,7 +132,7 @@ def test_what_was_deferred_is_off_when_another_command_came_first(
     assert three_nodes.up().started == ("n2",)
 
 
-def test_only_the_action_that_was_deferred_last_is_done(three_nodes: Cluster) -> None:
+def test_only_the_latest_scheduled_action_runs(three_nodes: Cluster) -> None:
     three_nodes.kill("n2", for_s=600)
     action = Registry(three_nodes.home).read("local").node("n2").deferred
     assert action is not None
@@ -146,7 +144,7 @@ def test_only_the_action_that_was_deferred_last_is_done(three_nodes: Cluster) ->
 
 
 @pytest.mark.parametrize("verb", ["pause", "stop"])
-def test_a_node_that_is_away_for_a_time_returns_though_that_was_asked_for_twice(
+def test_repeating_a_timed_pause_or_stop_keeps_a_scheduled_recovery(
     three_nodes: Cluster, verb: str
 ) -> None:
     assert getattr(three_nodes, verb)("n2", for_s=600) == ("n2",)
@@ -157,7 +155,7 @@ def test_a_node_that_is_away_for_a_time_returns_though_that_was_asked_for_twice(
     assert action is not None
 
 
-def test_a_node_that_hangs_is_unresponsive_and_delays_nobody(
+def test_hung_node_is_unresponsive_and_does_not_block_status(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pid = three_nodes.running_pids()["n3"]
@@ -171,14 +169,14 @@ def test_a_node_that_hangs_is_unresponsive_and_delays_nobody(
         os.kill(pid, signal.SIGCONT)
 
 
-def test_a_node_that_dies_just_when_it_is_started_is_started(
+def test_start_restarts_a_node_that_dies_during_the_command(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A process remains visible for a moment after SIGKILL."""
     locate = LockedState.processes
     killed: list[int] = []
 
-    def processes(state: LockedState, names: Iterable[str] | None = None) -> Located:
+    def processes(state: LockedState, names: Iterable[str] | None = None) -> ProcessesByNode:
         found = locate(state, names)
         if not killed:
             killed.append(found["n2"].pid)
@@ -191,7 +189,7 @@ def test_a_node_that_dies_just_when_it_is_started_is_started(
     assert three_nodes.running_pids()["n2"] not in killed
 
 
-def test_a_wipe_that_was_interrupted_starts_the_node_when_it_is_repeated(
+def test_repeating_an_interrupted_wipe_starts_the_node(
     three_nodes: Cluster,
 ) -> None:
     interrupt = mock.patch.object(single_nodes, "_delete_data", side_effect=KeyboardInterrupt)
@@ -202,7 +200,7 @@ def test_a_wipe_that_was_interrupted_starts_the_node_when_it_is_repeated(
     three_nodes.wait("converged")
 
 
-def test_a_node_wiped_after_a_crash_and_a_lost_registry_still_gets_higher_numbers(
+def test_wipe_advances_generation_and_actor_epoch_after_registry_loss(
     three_nodes: Cluster,
 ) -> None:
     old = three_nodes.status().node("n2").snapshot
@@ -232,7 +230,7 @@ def test_nodes_are_found_again_when_the_registry_is_lost(three_nodes: Cluster) -
     assert Registry(three_nodes.home).read("local").node("n1").pid == before["n1"]
 
 
-def test_a_quorum_is_changed_live_and_kept_for_later_starts(three_nodes: Cluster) -> None:
+def test_quorum_change_applies_live_and_persists_across_restarts(three_nodes: Cluster) -> None:
     change = three_nodes.set_quorum(r=1, w=3, mode="strict")
     assert (change.confirmed, change.unconfirmed) == (("n1", "n2", "n3"), ())
     three_nodes.restart("n1")
@@ -251,7 +249,7 @@ def test_a_quorum_is_changed_live_and_kept_for_later_starts(three_nodes: Cluster
     )
 
 
-def test_a_cluster_is_not_ready_while_one_of_its_nodes_cannot_answer(three_nodes: Cluster) -> None:
+def test_start_skips_stopped_peers_but_waits_for_the_started_node(three_nodes: Cluster) -> None:
     pid = three_nodes.running_pids()["n1"]
     three_nodes.kill("n2")
     os.kill(pid, signal.SIGSTOP)
@@ -269,7 +267,7 @@ def test_a_cluster_is_not_ready_while_one_of_its_nodes_cannot_answer(three_nodes
     assert three_nodes.status().healthy
 
 
-def test_a_reset_waits_until_a_wiped_node_knows_what_it_holds(three_nodes: Cluster) -> None:
+def test_reset_waits_for_a_wiped_node_to_rebuild(three_nodes: Cluster) -> None:
     with three_nodes.client() as client:
         with client.batch() as batch:
             for number in range(3000):
@@ -279,7 +277,7 @@ def test_a_reset_waits_until_a_wiped_node_knows_what_it_holds(three_nodes: Clust
         assert list(client.scan()) == []
 
 
-def test_a_reset_lets_hints_go_home_that_a_test_held_back(three_nodes: Cluster) -> None:
+def test_reset_releases_held_hints(three_nodes: Cluster) -> None:
     with AdminClient(three_nodes.directory, three_nodes.config) as nodes:
         nodes.query_all(HINTS_HOLD, HoldHints(True))
     three_nodes.kill("n3")

@@ -12,7 +12,7 @@ import pytest
 
 import kvctl
 from kvctl.cluster.processes.discovery import terminate_processes
-from tests.cluster.manage.homes import Home
+from tests.cluster.manage.homes import ShopHome
 
 Eventually = Callable[[Callable[[], object]], None]
 NOT_ACKNOWLEDGED = (
@@ -23,9 +23,9 @@ NOT_ACKNOWLEDGED = (
 
 
 @pytest.fixture
-def home(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Home]:
+def home(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[ShopHome]:
     """A home with a running cluster of one node, or of the parametrized size."""
-    home = Home(tmp_path / "home", getattr(request, "param", 1))
+    home = ShopHome(tmp_path / "home", getattr(request, "param", 1))
     try:
         home.up()
         yield home
@@ -34,7 +34,7 @@ def home(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Home]:
 
 
 @pytest.mark.parametrize("home", [2], indirect=True)
-def test_up_in_the_place_of_a_removed_home_is_not_disturbed_by_its_nodes(home: Home) -> None:
+def test_up_after_home_removal_is_not_disturbed_by_the_old_nodes(home: ShopHome) -> None:
     before = home.processes()
     os.kill(before[0].identity.pid, signal.SIGSTOP)  # The other node exits on its own shortly.
     shutil.rmtree(home.path)
@@ -46,13 +46,13 @@ def test_up_in_the_place_of_a_removed_home_is_not_disturbed_by_its_nodes(home: H
     assert {node.identity for node in home.processes()}.isdisjoint(node.identity for node in before)
 
 
-def test_nodes_whose_home_was_removed_end_by_themselves(home: Home, eventually: Eventually) -> None:
+def test_nodes_exit_when_their_home_is_removed(home: ShopHome, eventually: Eventually) -> None:
     shutil.rmtree(home.path)
     eventually(lambda: home.processes() == [])
     assert not home.path.exists()
 
 
-def test_a_write_into_a_removed_directory_is_not_acknowledged_and_its_node_starts_anew(
+def test_write_to_a_removed_directory_is_not_acknowledged_and_node_can_restart(
     two_nodes: kvctl.Cluster, eventually: Eventually
 ) -> None:
     def states() -> list[str]:
@@ -77,12 +77,12 @@ def test_a_write_into_a_removed_directory_is_not_acknowledged_and_its_node_start
     assert (node_dir / "data.sqlite").exists()
 
 
-def test_a_cluster_that_was_moved_while_it_ran_goes_on_in_its_new_place(
-    home: Home, tmp_path: Path
+def test_cluster_moved_while_running_continues_at_its_new_path(
+    home: ShopHome, tmp_path: Path
 ) -> None:
     with home.connect() as client:
         client.put("k", "v")
-    moved = Home(tmp_path / "moved", home.nodes)
+    moved = ShopHome(tmp_path / "moved", home.nodes)
     home.path.rename(moved.path)
     try:
         moved.up()
@@ -95,10 +95,10 @@ def test_a_cluster_that_was_moved_while_it_ran_goes_on_in_its_new_place(
         moved.shop.down(purge=True)
 
 
-def test_a_new_cluster_in_the_place_of_one_that_was_moved_away_is_left_alone_by_it(
-    home: Home, tmp_path: Path
+def test_moved_cluster_does_not_disturb_a_new_cluster_at_its_old_path(
+    home: ShopHome, tmp_path: Path
 ) -> None:
-    moved = Home(tmp_path / "moved", home.nodes)
+    moved = ShopHome(tmp_path / "moved", home.nodes)
     home.path.rename(moved.path)
     try:
         home.up()

@@ -20,7 +20,7 @@ def open_files(cluster: Cluster) -> list[int]:
     return [psutil.Process(pid).num_fds() for pid in pids]
 
 
-def test_a_node_opens_no_more_than_is_reckoned_for_its_cluster(three_nodes: Cluster) -> None:
+def test_nodes_and_clients_stay_within_their_fd_budgets(three_nodes: Cluster) -> None:
     files = node_fd_budget(three_nodes.config)
     before = psutil.Process().num_fds()
     clients = [three_nodes.client() for _ in range(5)]
@@ -35,7 +35,7 @@ def test_a_node_opens_no_more_than_is_reckoned_for_its_cluster(three_nodes: Clus
         client.close()
 
 
-def test_a_node_with_many_tables_stays_within_the_reckoning() -> None:
+def test_node_with_many_sstables_stays_within_its_fd_budget() -> None:
     config = ClusterConfig(
         nodes=(NodeSpec(name="n1"),),
         quorum=QuorumConfig(n=1, r=1, w=1),
@@ -55,7 +55,7 @@ def test_a_node_with_many_tables_stays_within_the_reckoning() -> None:
         assert peak <= node_fd_budget(cluster.config).total
 
 
-def kvctl(home: Path, limit: int, *arguments: str) -> subprocess.CompletedProcess[str]:
+def run_with_fd_limit(home: Path, limit: int, *arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "kvctl", "-c", "few", *arguments],
         env={**os.environ, "KVCTL_HOME": str(home)},
@@ -67,24 +67,24 @@ def kvctl(home: Path, limit: int, *arguments: str) -> subprocess.CompletedProces
     )
 
 
-def test_up_under_a_low_limit_makes_and_starts_nothing(tmp_path: Path) -> None:
-    process = kvctl(tmp_path, 60, "up", "-n", "5")
+def test_up_with_a_low_fd_limit_creates_and_starts_nothing(tmp_path: Path) -> None:
+    process = run_with_fd_limit(tmp_path, 60, "up", "-n", "5")
     assert process.returncode == 5
     assert "error: each of the 5 nodes needs up to" in process.stderr
     assert "limit is 60" in process.stderr
     assert not (tmp_path / "clusters" / "few").exists()
 
 
-def test_start_and_bench_under_a_low_limit_are_refused_before_they_begin_and_stop_is_not(
+def test_low_fd_limit_rejects_start_and_bench_but_not_stop(
     three_nodes: Cluster,
 ) -> None:
     in_cluster = ("-c", three_nodes.name)
-    process = kvctl(three_nodes.home, 24, *in_cluster, "stop", "n1")
+    process = run_with_fd_limit(three_nodes.home, 24, *in_cluster, "stop", "n1")
     assert process.returncode == 0, process.stderr
-    process = kvctl(three_nodes.home, 60, *in_cluster, "start", "n1")
+    process = run_with_fd_limit(three_nodes.home, 60, *in_cluster, "start", "n1")
     assert process.returncode == 5
     assert "error: each of the 3 nodes needs up to" in process.stderr
     assert three_nodes.status().node("n1").state == "stopped"
-    process = kvctl(three_nodes.home, 60, *in_cluster, "bench", "--clients", "64")
+    process = run_with_fd_limit(three_nodes.home, 60, *in_cluster, "bench", "--clients", "64")
     assert process.returncode == 5
     assert "error: this benchmark (64 clients) needs up to" in process.stderr

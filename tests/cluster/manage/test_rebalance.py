@@ -16,10 +16,10 @@ from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.state.lock import Caller, hold_lock
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl_node.errors import UnavailableError
-from tests.cluster.fast_timing import quick
+from tests.cluster.fast_timing import fast_config
 
 
-def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
+def test_bootstrap_and_decommission_are_transparent_to_clients() -> None:
     finished = threading.Event()
 
     def write_and_read(cluster: kvctl.Cluster, worker: int) -> int:
@@ -33,7 +33,7 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
                 writes += 1
         return writes
 
-    config = quick(UpOptions(nodes=3))
+    config = fast_config(UpOptions(nodes=3))
     with kvctl.Cluster(config=config) as cluster, ThreadPoolExecutor(2) as workers:
         counts = [workers.submit(write_and_read, cluster, worker) for worker in range(2)]
         try:
@@ -62,8 +62,8 @@ def test_a_server_joins_and_another_leaves_and_no_client_notices() -> None:
         assert cluster.client().get("0-0").found
 
 
-def test_the_disk_of_a_lost_node_is_kept_though_it_was_started_again() -> None:
-    with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
+def test_disk_of_a_force_removed_node_is_kept_even_if_it_was_restarted() -> None:
+    with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
         directory = cluster.directory
         with (
             lock_cluster(directory, Caller()) as state,
@@ -75,8 +75,8 @@ def test_the_disk_of_a_lost_node_is_kept_though_it_was_started_again() -> None:
         assert (directory.path / "removed" / "n3.1").exists()
 
 
-def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() -> None:
-    with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
+def test_change_admits_a_majority_of_wiped_disks_but_a_plan_does_not() -> None:
+    with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
         cluster.client().put("k", "v", w=3)
         cluster.wipe("n1", "n2")
         cluster.wait("converged")
@@ -87,8 +87,8 @@ def test_after_most_disks_were_wiped_a_change_admits_them_and_a_plan_does_not() 
         assert cluster.client().get("k").value == b"v"
 
 
-def test_the_doctor_takes_away_a_server_that_a_killed_command_had_started() -> None:
-    with kvctl.Cluster(config=quick(UpOptions(nodes=1))) as cluster:
+def test_doctor_removes_a_node_left_by_a_killed_command() -> None:
+    with kvctl.Cluster(config=fast_config(UpOptions(nodes=1))) as cluster:
         with lock_cluster(cluster.directory, Caller()) as state:
             start_new_nodes(state, bootstrap_request(cluster.config).joining, timeout_s=30)
         fixed = [finding for finding in Home(cluster.home).doctor(fix=True) if finding.fixed]
@@ -96,8 +96,8 @@ def test_the_doctor_takes_away_a_server_that_a_killed_command_had_started() -> N
         assert cluster.nodes == ("n1",)
 
 
-def test_up_tidies_up_after_commands_that_were_killed_amid_a_change() -> None:
-    with kvctl.Cluster(config=quick(UpOptions(nodes=3))) as cluster:
+def test_up_cleans_up_after_an_interrupted_membership_change() -> None:
+    with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
         new = bootstrap_request(cluster.config).joining
         with hold_lock(cluster.directory.lock_path, wait_s=10):
             state = LockedState(cluster.directory, cluster.config)

@@ -5,11 +5,11 @@ from __future__ import annotations
 from kvctl.api import Cluster
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.membership.change_request import bootstrap_request
-from tests.cluster.fast_timing import quick
+from tests.cluster.fast_timing import fast_config
 
 
 def test_the_epoch_and_active_faults_are_reported_across_a_restart() -> None:
-    with Cluster(config=quick(UpOptions(nodes=1))) as cluster:
+    with Cluster(config=fast_config(UpOptions(nodes=1))) as cluster:
         cluster.members.execute(bootstrap_request(cluster.config), timeout_s=30)
         epoch = cluster.status().epoch
         assert epoch > 1

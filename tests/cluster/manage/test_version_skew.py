@@ -14,7 +14,7 @@ from kvctl.errors import ClusterUnreachableError
 from kvctl.paths import ClusterDirectory
 from kvctl_node import VERSION
 
-EARLIER = "0.2.9"
+EARLIER_VERSION = "0.2.9"
 
 
 def restart_with(
@@ -27,30 +27,30 @@ def restart_with(
         cluster.restart(*nodes)
 
 
-def test_nodes_of_another_version_are_named_until_they_are_restarted(
+def test_nodes_of_another_version_are_reported_until_restarted(
     two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    restart_with(Release(EARLIER, CURRENT_RELEASE.protocol), two_nodes, monkeypatch, "n2")
+    restart_with(Release(EARLIER_VERSION, CURRENT_RELEASE.protocol), two_nodes, monkeypatch, "n2")
     assert [node.state for node in two_nodes.status().nodes] == ["up"] * 2
     assert [node.reason for node in two_nodes.status().nodes] == [
         "",
-        f"still running kvctl {EARLIER}; run `kvctl restart --all` to switch versions",
+        f"still running kvctl {EARLIER_VERSION}; run `kvctl restart --all` to switch versions",
     ]
     (warning,) = two_nodes.up().warnings
-    assert warning.startswith(f"n2 still runs kvctl {EARLIER}; run `kvctl restart --all")
+    assert warning.startswith(f"n2 still runs kvctl {EARLIER_VERSION}; run `kvctl restart --all")
     findings = {finding.kind: finding.fixable for finding in Home(two_nodes.home).doctor()}
     assert findings["other_version"] is False
     two_nodes.restart("n2")
     assert not any(node.reason for node in two_nodes.status().nodes)
 
 
-def test_the_first_write_replaces_what_an_earlier_version_left_waiting(
+def test_first_write_replaces_a_scheduled_action_process_of_an_earlier_release(
     two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The old process could not open the upgraded cluster, so it would never stop it."""
     two_nodes.up(UpOptions(ttl_s=600))
     [earlier] = find_background_processes(two_nodes.directory.path)
-    monkeypatch.setattr(ClusterDirectory, "written_by", lambda _: EARLIER)
+    monkeypatch.setattr(ClusterDirectory, "written_by", lambda _: EARLIER_VERSION)
     monkeypatch.setattr(ClusterDirectory, "has_older_layout", lambda _: True)
     two_nodes.restart("n1")
     [waiting] = find_background_processes(two_nodes.directory.path)
@@ -58,12 +58,12 @@ def test_the_first_write_replaces_what_an_earlier_version_left_waiting(
     assert waiting.pid != earlier.pid and waiting.nonce == earlier.nonce
 
 
-def test_beside_nodes_of_another_protocol_none_is_started_alone(
+def test_single_node_cannot_restart_among_nodes_with_an_incompatible_protocol(
     two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    restart_with(Release(EARLIER, "1"), two_nodes, monkeypatch)
+    restart_with(Release(EARLIER_VERSION, "1"), two_nodes, monkeypatch)
     before = two_nodes.running_pids()
-    message = f"still runs? kvctl {EARLIER}, whose protocol is incompatible with {VERSION}"
+    message = f"still runs? kvctl {EARLIER_VERSION}, whose protocol is incompatible with {VERSION}"
     for change in (two_nodes.restart, two_nodes.wipe):
         with pytest.raises(ClusterUnreachableError, match=message):
             change("n1")

@@ -27,24 +27,24 @@ from tests.dashboard.dashboard_pilot import (
 from tests.unit.analysis.model.scripted_cluster import (
     BEGAN_MS,
     all_up,
-    answered,
-    cluster_seen,
-    silent,
+    cluster_observation,
+    no_response,
+    node_response,
 )
 
 STRICT = {"n": 3, "r": 2, "w": 2, "mode": "strict"}
 
 
 def strict_cluster() -> list[Observation]:
-    responses = (answered(name, BEGAN_MS + 1000, quorum=STRICT) for name in NAMES)
-    return [cluster_seen(mode="strict"), *responses]
+    responses = (node_response(name, BEGAN_MS + 1000, quorum=STRICT) for name in NAMES)
+    return [cluster_observation(mode="strict"), *responses]
 
 
-def asks(dashboard: Dashboard) -> bool:
+def is_confirming(dashboard: Dashboard) -> bool:
     return isinstance(dashboard.app.screen, ConfirmDialog)
 
 
-def test_what_keys_do_to_a_node_is_told_with_its_command_and_undone(tmp_path: Path) -> None:
+def test_node_keys_act_show_their_command_and_can_be_undone(tmp_path: Path) -> None:
     usage_marker = tmp_path / "used"
 
     async def scenario(dashboard: Dashboard) -> None:
@@ -73,17 +73,17 @@ def test_what_keys_do_to_a_node_is_told_with_its_command_and_undone(tmp_path: Pa
         await dashboard.press("P")
         assert "still in progress" in dashboard.notice, "P is ambiguous until then"
         await dashboard.press("2")
-        await dashboard.tell(silent("n4", NOW_MS + 10**6))
+        await dashboard.observe(no_response("n4", NOW_MS + 10**6))
         assert "○ down" in dashboard.text, "an action must not block rendering"
         dashboard.cluster.calls.clear()
         dashboard.cluster.gate.set()
         await dashboard.until(lambda: dashboard.cluster.calls == [("pause", "n2")])
 
     now_ms = iter(range(NOW_MS, NOW_MS + 10**6))
-    run_dashboard(scenario, *all_up(), used_mark=usage_marker, clock=lambda: next(now_ms))
+    run_dashboard(scenario, *all_up(), usage_marker=usage_marker, clock=lambda: next(now_ms))
 
 
-def test_typed_commands_do_the_same() -> None:
+def test_typed_commands_act_and_can_be_undone() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.play(
             (
@@ -115,9 +115,9 @@ def test_typed_commands_do_the_same() -> None:
     run_dashboard(scenario, *all_up())
 
 
-def test_only_nodes_that_a_command_changed_are_named_and_undone() -> None:
+def test_only_nodes_that_a_command_changed_are_reported_and_undone() -> None:
     async def scenario(dashboard: Dashboard) -> None:
-        dashboard.cluster.left_alone = {"n1"}
+        dashboard.cluster.unchanged_nodes = {"n1"}
         await dashboard.play(
             (":start n1", ("start", "n1"), "no nodes to start"),
             ("U", None, "nothing to undo"),
@@ -128,11 +128,11 @@ def test_only_nodes_that_a_command_changed_are_named_and_undone() -> None:
     run_dashboard(scenario, *all_up())
 
 
-def test_what_would_take_a_quorum_away_is_asked_first_and_cancel_has_the_focus() -> None:
+def test_action_that_loses_a_quorum_needs_confirmation_with_cancel_focused() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.play(("K", ("kill", "n1"), "killed n1"))  # Losing one of five is safe.
         await dashboard.press("down", "K")
-        assert asks(dashboard) and "kvctl kill n2" in dashboard.text
+        assert is_confirming(dashboard) and "kvctl kill n2" in dashboard.text
         assert "would have no write quorum" in dashboard.text
         assert "n3,n4,n5 can read and write" in dashboard.text
         assert isinstance(dashboard.app.focused, Button) and dashboard.app.focused.id == "cancel"
@@ -142,22 +142,22 @@ def test_what_would_take_a_quorum_away_is_asked_first_and_cancel_has_the_focus()
             ("K tab enter", ("kill", "n2"), "killed n2"),
             ("R", ("start", "n2"), "started n2  [kvctl start n2]"),
         )
-        await dashboard.tell(answered("n2", NOW_MS + 10**6, quorum=STRICT))
+        await dashboard.observe(node_response("n2", NOW_MS + 10**6, quorum=STRICT))
         await dashboard.press("U")
-        assert asks(dashboard), "the undo would also lose a quorum"
+        assert is_confirming(dashboard), "the undo would also lose a quorum"
 
     run_dashboard(scenario, *strict_cluster(), clock=iter(range(NOW_MS, NOW_MS + 10**6)).__next__)
 
 
-def test_members_change_after_the_plan_was_shown_and_who_takes_something_away_types_it() -> None:
-    cluster = cluster_seen()
+def test_membership_change_shows_its_plan_and_removal_needs_a_typed_name() -> None:
+    cluster = cluster_observation()
     nodes = tuple(replace(node, dc="ab"[index % 2]) for index, node in enumerate(cluster.nodes))
 
     async def scenario(dashboard: Dashboard) -> None:
         specs = tuple(NodeSpec(node.name, dc=node.dc) for node in nodes)
         dashboard.cluster.config = ClusterConfig(nodes=specs, replicas={"a": 2, "b": 1})
         await dashboard.press("A")
-        await dashboard.until(lambda: asks(dashboard))
+        await dashboard.until(lambda: is_confirming(dashboard))
         assert "12 range replicas will move (about 340 keys)." in dashboard.text
         assert "kvctl node add --dc a --commit 7-ab" in dashboard.text
         await dashboard.play(("enter", ("begin", "7-ab", "a"), "adding a node"))
@@ -165,7 +165,7 @@ def test_members_change_after_the_plan_was_shown_and_who_takes_something_away_ty
         await dashboard.press("down", "D")
         await dashboard.until(lambda: "type n2 to confirm" in dashboard.text)
         await dashboard.press("n", "1", "enter")
-        assert asks(dashboard), "the wrong node name must not confirm"
+        assert is_confirming(dashboard), "the wrong node name must not confirm"
         await dashboard.play(("backspace 2 enter", ("begin", "7-ab", "n2"), "decommissioning n2"))
         await dashboard.press("W")
         assert "All data on n2 will be deleted" in dashboard.text
@@ -174,7 +174,7 @@ def test_members_change_after_the_plan_was_shown_and_who_takes_something_away_ty
     run_dashboard(scenario, replace(cluster, nodes=nodes), *all_up()[1:])
 
 
-def test_a_plan_names_nodes_with_equal_shares_together() -> None:
+def test_plan_groups_nodes_with_equal_shares() -> None:
     class ManyNodes(FakeCluster):
         def plan(self, change: MembershipChange) -> PlanAnswer:
             shares = {
@@ -189,7 +189,7 @@ def test_a_plan_names_nodes_with_equal_shares_together() -> None:
 
 
 @pytest.mark.parametrize("read_only", [True, False])
-def test_what_cannot_be_done_is_said_and_leaves_nothing_to_undo(read_only: bool) -> None:
+def test_rejected_action_is_reported_and_leaves_nothing_to_undo(read_only: bool) -> None:
     rejections = {
         ":config set r=9": "R must be between 1 and N=3, not 9",
         ":config set n=9 r=9": "replication factor (N) of cluster 'demo' from 3 to 9",
@@ -213,6 +213,6 @@ def test_what_cannot_be_done_is_said_and_leaves_nothing_to_undo(read_only: bool)
         dashboard.cluster.error = None if read_only else UnavailableError("no quorum.", "heal it.")
         for keys, notice in (read_only_notices if read_only else rejections).items():
             await dashboard.play((keys, None, notice))
-            assert not asks(dashboard)
+            assert not is_confirming(dashboard)
 
     run_dashboard(scenario, *busy_cluster(), read_only=read_only)

@@ -19,12 +19,12 @@ from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.footer import footer_lines
 from kvctl.dashboard.widgets.replay_control import MARKS
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
-from tests.dashboard.pages.hostile_text import CLEARS, flaws
+from tests.dashboard.pages.hostile_text import CLEAR_SCREEN, misrendered_lines
 from tests.dashboard.scripted_feed import ScriptedFeed
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, all_up, answered, silent
+from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, all_up, no_response, node_response
 
 
-def test_every_key_works_by_itself_and_by_a_click_on_its_name() -> None:
+def test_keys_work_when_pressed_and_when_their_labels_are_clicked() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         async def click(name: str, widget: str) -> None:
             [(x, y)] = [
@@ -49,7 +49,7 @@ def test_every_key_works_by_itself_and_by_a_click_on_its_name() -> None:
     run_dashboard(scenario, *all_up())
 
 
-def test_help_and_a_wide_screen_name_every_key_and_mark() -> None:
+def test_help_and_wide_footer_list_every_key_and_symbol() -> None:
     legend = help_text(OverviewPage()).plain.partition("Legend")[2]
     assert all(f"  {symbol}" in legend for symbol, _ in MARKS.values())
     keys = active_keys(ConflictsPage(), can_act=True)
@@ -64,12 +64,12 @@ def test_help_and_a_wide_screen_name_every_key_and_mark() -> None:
     )
 
 
-def test_a_picture_stands_still_when_it_is_frozen_or_its_feed_tells_nothing() -> None:
+def test_view_stops_updating_when_frozen_and_is_marked_stale_without_data() -> None:
     feed, now_ms = ScriptedFeed(*all_up()), [NOW_MS]
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("space")
-        await dashboard.tell(silent("n1", NOW_MS), silent("n2", NOW_MS))
+        await dashboard.observe(no_response("n1", NOW_MS), no_response("n2", NOW_MS))
         assert "FROZEN +2" in dashboard.header and "○ down" not in dashboard.text
         await dashboard.press("space")
         assert "LIVE" in dashboard.header and "○ down" in dashboard.text
@@ -77,18 +77,18 @@ def test_a_picture_stands_still_when_it_is_frozen_or_its_feed_tells_nothing() ->
         now_ms[0] += STALE_AFTER_MS + 1
         await dashboard.settle()
         assert "STALE" in dashboard.header
-        await dashboard.tell(answered("n1", now_ms[0]))
+        await dashboard.observe(node_response("n1", now_ms[0]))
         assert "LIVE" in dashboard.header
-        feed.fail(f"{CLEARS} is gone.")
+        feed.fail(f"{CLEAR_SCREEN} is gone.")
         await dashboard.until(lambda: r"a\x1b[2J" in dashboard.header)
-        assert "STALE" in dashboard.header and flaws(dashboard.lines, 120) == []
-        dashboard.app.monitor.observe(answered("n1", now_ms[0] + 1))
+        assert "STALE" in dashboard.header and misrendered_lines(dashboard.lines, 120) == []
+        dashboard.app.monitor.observe(node_response("n1", now_ms[0] + 1))
         await dashboard.until(lambda: "LIVE" in dashboard.header)
 
     run_dashboard(scenario, feed=feed, clock=lambda: now_ms[0])
 
 
-def test_a_filter_belongs_to_its_page_and_escape_goes_back_step_by_step() -> None:
+def test_filters_are_per_page_and_escape_goes_back_one_step() -> None:
     table_by_page = {"2": "#node-list", "4": "#hint-queues", "5": "#pairs", "1": "#operations"}
 
     async def scenario(dashboard: Dashboard) -> None:
@@ -129,12 +129,12 @@ def test_a_filter_belongs_to_its_page_and_escape_goes_back_step_by_step() -> Non
     run_dashboard(scenario, *busy_cluster())
 
 
-def test_what_was_watched_can_be_recorded_and_replayed(tmp_path: Path) -> None:
+def test_session_can_be_recorded_and_replayed(tmp_path: Path) -> None:
     path = tmp_path / "r"
 
     async def watch(dashboard: Dashboard) -> None:
         assert "REC" in dashboard.header
-        await dashboard.tell(silent("n1", BEGAN_MS + 60_000))
+        await dashboard.observe(no_response("n1", BEGAN_MS + 60_000))
 
     with FeedRecorder(path, cluster="demo", began_ms=BEGAN_MS) as recorder:
         run_dashboard(watch, *busy_cluster(), recorder=recorder)

@@ -18,16 +18,30 @@ from kvctl.dashboard.dialogs.edit import (
     unescape_text,
 )
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
-from tests.dashboard.pages.hostile_text import KEYS, flaws
+from tests.dashboard.pages.hostile_text import KEYS, misrendered_lines
 
-ENDS = ("\n", "\r\n", "\r", "\u2028", "\u2029", "\f", "\v", "\x85", "\x1c", "\t", "\\", "\\n")
+SPECIAL_SEQUENCES = (
+    "\n",
+    "\r\n",
+    "\r",
+    "\u2028",
+    "\u2029",
+    "\f",
+    "\v",
+    "\x85",
+    "\x1c",
+    "\t",
+    "\\",
+    "\\n",
+)
 texts = st.lists(
-    st.one_of(st.text(max_size=5), st.sampled_from(ENDS), st.sampled_from(KEYS)), max_size=8
+    st.one_of(st.text(max_size=5), st.sampled_from(SPECIAL_SEQUENCES), st.sampled_from(KEYS)),
+    max_size=8,
 ).map("".join)
 
 
 @given(texts)
-def test_what_an_editor_holds_of_any_text_is_that_text(text: str) -> None:
+def test_any_text_round_trips_through_the_editor(text: str) -> None:
     if needs_escaping(text):
         escaped = escape_text(text)
         assert not needs_escaping(escaped)
@@ -47,14 +61,14 @@ EDITS = {
 }
 
 
-def test_only_what_is_changed_is_changed() -> None:
+def test_editor_changes_only_the_edited_text() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         dashboard.cluster.stored = {("n1", 1): b"", ("n2", 1): None}
         await dashboard.press("3")
         for number, (name, (before, keys, after)) in enumerate(EDITS.items()):
             versions = (SiblingVersion(("n1", 1), before), SiblingVersion(("n2", 1), None))
             conflict = KeyConflict("k", (("n1", 1), ("n2", 1)), versions)
-            await dashboard.tell(ConflictScan(NOW_MS + number, (conflict,)))
+            await dashboard.observe(ConflictScan(NOW_MS + number, (conflict,)))
             await dashboard.press("e")
             area = dashboard.app.screen.query_one(SteadyTextArea)
             assert area.text == (escape_text(before) if needs_escaping(before) else before)
@@ -64,7 +78,7 @@ def test_only_what_is_changed_is_changed() -> None:
                 assert ("cannot insert text" in dashboard.text) == (after == ""), name
             else:
                 await dashboard.press(*keys.split())
-            assert flaws(dashboard.lines, 120) == []
+            assert misrendered_lines(dashboard.lines, 120) == []
             await dashboard.press("ctrl+s")
             await dashboard.until(lambda: dashboard.cluster.calls)
             assert dashboard.cluster.calls.pop()[-1] == after.encode(), name
@@ -79,6 +93,6 @@ def test_only_what_is_changed_is_changed() -> None:
 
 
 @pytest.mark.parametrize("form", ["\\", "\\q", "\\x1", "\\u12", "\\Uffffffff", "\\ud800", "a\\\nb"])
-def test_half_a_code_means_nothing(form: str) -> None:
+def test_incomplete_escape_sequence_is_rejected(form: str) -> None:
     with pytest.raises(WrittenFormError, match="invalid escape sequence"):
         unescape_text(form)

@@ -11,16 +11,16 @@ from kvctl.dashboard.widgets.fixed_table import FixedTable
 from tests.dashboard.dashboard_pilot import (
     NOW_MS,
     Dashboard,
-    FakeReader,
+    FakeLookups,
     busy_cluster,
     run_dashboard,
 )
-from tests.unit.analysis.model.scripted_cluster import all_up, event, put_seen, silent
+from tests.unit.analysis.model.scripted_cluster import all_up, event, no_response, put_observation
 
 
-def test_enter_shows_what_can_be_done_and_a_letter_or_a_click_does_it() -> None:
+def test_enter_opens_an_action_menu_that_accepts_letters_and_clicks() -> None:
     versions = (SiblingVersion(("n1", 4), "a"), SiblingVersion(("n2", 2), "b"))
-    reader = FakeReader(KeyConflict("cart", (("n1", 4), ("n2", 2)), versions))
+    reader = FakeLookups(KeyConflict("cart", (("n1", 4), ("n2", 2)), versions))
 
     async def scenario(dashboard: Dashboard) -> None:
         table = dashboard.app.query_one("#nodes", FixedTable)
@@ -53,7 +53,7 @@ def test_enter_shows_what_can_be_done_and_a_letter_or_a_click_does_it() -> None:
 
 
 @pytest.mark.parametrize("key", ["enter", "escape", "slash"])
-def test_a_menu_closes_once_if_another_key_comes_with_enter(key: str) -> None:
+def test_menu_closes_once_when_another_key_arrives_with_enter(key: str) -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("enter")
         dashboard.app.post_message(Key("enter", None))
@@ -64,9 +64,9 @@ def test_a_menu_closes_once_if_another_key_comes_with_enter(key: str) -> None:
     run_dashboard(scenario, *busy_cluster())
 
 
-def test_enter_shows_what_a_row_has_cut_and_who_only_watches_is_offered_only_what_looks() -> None:
+def test_menu_shows_truncated_text_and_hides_actions_when_read_only() -> None:
     long_line = "2026-12-24T08:49:02.858Z INFO " + " ".join(f"word{number}" for number in range(90))
-    reader = FakeReader()
+    reader = FakeLookups()
     reader.lines = [LogLine("n1", 1, "2026-12-24T08:49:02.858Z", long_line)]
 
     async def scenario(dashboard: Dashboard) -> None:
@@ -86,19 +86,21 @@ def test_enter_shows_what_a_row_has_cut_and_who_only_watches_is_offered_only_wha
     run_dashboard(scenario, *busy_cluster(), reader=reader, size=(80, 24), read_only=True)
 
 
-def test_a_cursor_stays_where_it_was_put_and_says_when_it_moved_by_itself() -> None:
+def test_cursor_keeps_its_row_and_warns_after_moving_automatically() -> None:
     async def scenario(dashboard: Dashboard) -> None:
-        await dashboard.tell(*(put_seen(f"key{number}", NOW_MS + number) for number in range(30)))
+        await dashboard.observe(
+            *(put_observation(f"key{number}", NOW_MS + number) for number in range(30))
+        )
         table = dashboard.app.query_one("#operations", FixedTable)
         assert table.scroll_offset.y == 0 and "put key29" in dashboard.text, "the newest is first"
         await dashboard.press("tab", "tab", "down")
         chosen = table.cursor_key
-        await dashboard.tell(put_seen("key30", NOW_MS + 30))
+        await dashboard.observe(put_observation("key30", NOW_MS + 30))
         assert table.cursor_key == chosen
 
         await dashboard.press("2", "1", "G", "slash")
         await dashboard.type("up")
-        await dashboard.tell(silent("n5", NOW_MS, ProcessStatus.PAUSED))
+        await dashboard.observe(no_response("n5", NOW_MS, ProcessStatus.PAUSED))
         await dashboard.play(("K", None, "the selection moved to n4  press the same key again"))
         await dashboard.press("K")
         assert "kvctl kill n4" in dashboard.text, "a second failure needs confirmation"
@@ -107,7 +109,7 @@ def test_a_cursor_stays_where_it_was_put_and_says_when_it_moved_by_itself() -> N
         await dashboard.press("K")
         assert "kvctl kill n1" in dashboard.text, "filtering is an explicit selection"
         await dashboard.press("n", "6")
-        await dashboard.tell(event("n2", 7, "member_down", at_ms=NOW_MS, member="n3"))
+        await dashboard.observe(event("n2", 7, "member_down", at_ms=NOW_MS, member="n3"))
         await dashboard.play(("K", None, "the selection moved to n3"))
 
     run_dashboard(scenario, *all_up(), event("n1", 7, "was_stalled", at_ms=NOW_MS, stalled_ms=1))

@@ -8,10 +8,10 @@ from textual.widgets import Static
 
 from kvctl.dashboard.dialogs.partition import PartitionDialog, PlanPane
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, answered, silent
+from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, no_response, node_response
 
 
-def test_a_partition_is_planned_by_keys_or_mouse_and_cut_by_enter() -> None:
+def test_partition_is_planned_with_keys_or_mouse_and_applied_with_enter() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         def dialog() -> PartitionDialog:
             screen = dashboard.app.screen
@@ -44,10 +44,10 @@ def test_a_partition_is_planned_by_keys_or_mouse_and_cut_by_enter() -> None:
         # confirmation.
         await dashboard.press("X", "i")
         assert "n2,n3,n4,n5 can read and write all keys" in preview()
-        await dashboard.tell(silent("n5", BEGAN_MS + 2900))
+        await dashboard.observe(no_response("n5", BEGAN_MS + 2900))
         assert "n2,n3,n4 can write all keys" in preview()
         strict = {"n": 3, "r": 2, "w": 3, "mode": "strict"}
-        await dashboard.tell(answered("n1", BEGAN_MS + 2950, quorum=strict))
+        await dashboard.observe(node_response("n1", BEGAN_MS + 2950, quorum=strict))
         assert re.search(r" [1-9]\d* with no write quorum", preview())
         await dashboard.press("enter")
         assert "would have no write quorum" in dashboard.text

@@ -34,16 +34,18 @@ from kvctl.text.wrap import wrap_command
 from kvctl_node.errors import InvalidRequestError
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import KEYS
-from tests.unit.analysis.model.scripted_cluster import all_up, cluster_seen, view_after
+from tests.unit.analysis.model.scripted_cluster import all_up, cluster_observation, view_after
 
 BASH = shutil.which("bash")
 VIEW = view_after(*all_up())
-OF_THE_DASHBOARD = {"help", "quit"}
+DASHBOARD_ONLY_COMMANDS = {"help", "quit"}
 """Commands that exist only at the `:` prompt."""
-words = st.text(st.characters(codec="utf-8", exclude_characters="\0"), min_size=1, max_size=12)
+argument_texts = st.text(
+    st.characters(codec="utf-8", exclude_characters="\0"), min_size=1, max_size=12
+)
 
 
-def taken_by_kvctl(line: Sequence[str]) -> dict[str, Any]:
+def parse_with_cli(line: Sequence[str]) -> dict[str, Any]:
     """Parse the arguments after `kvctl` as the CLI does, raising its usage errors."""
     given: RawValues = {}
     command, rest = find_command(line, given)
@@ -59,22 +61,22 @@ def as_text(value: Any) -> Any:
     return fsdecode(value) if isinstance(value, bytes) else value
 
 
-def done_by(name: str, *arguments: str) -> Action:
+def action_for(name: str, *arguments: str) -> Action:
     action = resolve_command(VIEW, name, *arguments)
     assert isinstance(action, Action)
     return action
 
 
-def actions_about_a_key(key: str, value: str) -> list[tuple[Action, dict[str, object]]]:
+def key_actions(key: str, value: str) -> list[tuple[Action, dict[str, object]]]:
     """Return the actions on a key, each with the values that the CLI should parse from it."""
     versions = (SiblingVersion(("n1", 1), value), SiblingVersion(("n2", 1), f"{value}\n"))
     conflict = KeyConflict(key, (("n1", 1), ("n2", 1)), versions)
     resolve_values = {"command": "resolve", "key": key}
-    put = done_by("put", key, f"{value}.")  # a dash alone is standard input
+    put = action_for("put", key, f"{value}.")  # a dash alone is standard input
     return [
         (put, {"command": "put", "key": key, "value": f"{value}."}),
-        (done_by("get", key), {"command": "get", "keys": [key]}),
-        (done_by("del", key), {"command": "del", "key": key}),
+        (action_for("get", key), {"command": "get", "keys": [key]}),
+        (action_for("del", key), {"command": "del", "key": key}),
         (resolve.keep_sibling(conflict, ("n2", 1)), {**resolve_values, "pick": "n2:1"}),
         (
             resolve.merge_siblings(conflict),
@@ -85,7 +87,7 @@ def actions_about_a_key(key: str, value: str) -> list[tuple[Action, dict[str, ob
 
 
 @pytest.mark.parametrize("cluster", [None, VIEW.cluster])
-def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str | None) -> None:
+def test_every_action_command_parses_the_same_in_cli_and_dashboard(cluster: str | None) -> None:
     node_commands = ("kill", "start", "stop", "pause", "resume", "restart", "wipe", "isolate")
     for line in (
         *(f"{command} n2" for command in node_commands),
@@ -98,7 +100,7 @@ def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str 
         action = parse_command(line, VIEW, ())
         assert isinstance(action, Action)
         shown = command_line(action.words, cluster or "")
-        parsed = taken_by_kvctl(split_command_line(shown)[1:])
+        parsed = parse_with_cli(split_command_line(shown)[1:])
         assert line.startswith(parsed["command"]) and parsed["cluster"] == cluster
         again = parse_command(shown, VIEW, ())
         assert isinstance(again, Action) and again.words == action.words
@@ -115,8 +117,8 @@ def test_every_action_has_a_command_that_means_the_same_everywhere(cluster: str 
         ("link n1>@b --drop", "link n1>n2 n1>n4 --drop"),
     ],
 )
-def test_a_word_for_many_nodes_means_them_behind_the_colon_too(line: str, same: str) -> None:
-    observation = cluster_seen()
+def test_node_selectors_expand_at_the_prompt(line: str, same: str) -> None:
+    observation = cluster_observation()
     nodes = tuple(replace(node, dc="ab"[index % 2]) for index, node in enumerate(observation.nodes))
     view = view_after(replace(observation, nodes=nodes))
     actual, expected = (parse_command(text, view, ()) for text in (line, same))
@@ -135,21 +137,21 @@ def test_a_word_for_many_nodes_means_them_behind_the_colon_too(line: str, same: 
 def test_link_options_reach_the_cluster_and_only_a_cut_is_previewed(
     line: str, options: dict[str, object], cut: set[tuple[str, str]]
 ) -> None:
-    action, cluster = done_by(*line.split()), Mock(**{"link.return_value": "f1"})
+    action, cluster = action_for(*line.split()), Mock(**{"link.return_value": "f1"})
     undo = action.perform(cluster).undo
     cluster.link.assert_called_once_with("n1>n2", **options)
     assert action.cut_links == cut
     assert undo is not None and undo.words == ("heal", "f1")
 
 
-@given(words, words)
+@given(argument_texts, argument_texts)
 @example("-dash", "--value")
 @example("it's", "$(touch pwned)")
 @example("a\x1b[2J", "\u202e\n")
-def test_a_command_about_any_key_is_taken_as_that_key(key: str, value: str) -> None:
-    for action, expected in actions_about_a_key(key, value):
+def test_command_preserves_any_key_and_value(key: str, value: str) -> None:
+    for action, expected in key_actions(key, value):
         shown = command_line(action.words)
-        parsed = taken_by_kvctl(split_command_line(shown)[1:])
+        parsed = parse_with_cli(split_command_line(shown)[1:])
         assert {name: parsed[name] for name in expected} == expected
         if action.words[0] != "resolve":
             again = parse_command(shown, VIEW, ())
@@ -157,12 +159,12 @@ def test_a_command_about_any_key_is_taken_as_that_key(key: str, value: str) -> N
 
 
 @pytest.mark.skipif(BASH is None, reason="needs bash")
-def test_a_shell_gives_kvctl_the_very_arguments() -> None:
+def test_shell_passes_the_exact_arguments_to_kvctl() -> None:
     assert BASH is not None
     script = 'kvctl() { printf "%s\\0" "$@" END; }\n'
     expected: list[str] = []
     for key in KEYS:
-        for action, _ in actions_about_a_key(key, f"{key}'$(touch pwned)`id`\\"):
+        for action, _ in key_actions(key, f"{key}'$(touch pwned)`id`\\"):
             script += "\n".join([command_line(action.words, "demo"), ""])
             script += "\n".join([*wrap_command(action.words, "demo", width=30), ""])
             expected += [*("-c", "demo", *action.words, "END") * 2]
@@ -170,8 +172,8 @@ def test_a_shell_gives_kvctl_the_very_arguments() -> None:
     assert process.stdout.decode().split("\0")[:-1] == expected
 
 
-def test_no_command_is_shown_that_no_shell_can_pass() -> None:
-    for action, _ in actions_about_a_key("a\0b", "v"):
+def test_command_is_omitted_if_a_shell_cannot_express_it() -> None:
+    for action, _ in key_actions("a\0b", "v"):
         assert command_line(action.words) == ""
     versions = (SiblingVersion(("n1", 1), "a", is_cut=True), SiblingVersion(("n2", 1), "b"))
     assert resolve.merge_siblings(KeyConflict("k", (("n1", 1), ("n2", 1)), versions)).words == ()
@@ -197,12 +199,12 @@ def test_no_command_is_shown_that_no_shell_can_pass() -> None:
         ("kill 'n1", "unterminated quoted string"),
     ],
 )
-def test_what_cannot_be_done_behind_the_colon_is_said(line: str, refusal: str) -> None:
+def test_invalid_prompt_command_is_rejected(line: str, refusal: str) -> None:
     with pytest.raises(InvalidRequestError, match=refusal):
         parse_command(line, VIEW, ())
 
 
-def test_every_command_of_kvctl_does_something_behind_the_colon_or_is_said_not_to() -> None:
+def test_every_cli_command_works_at_the_prompt_or_is_marked_shell_only() -> None:
     pages = tuple(PAGES.values())
     assert CLI_COMMANDS.keys() - COMMANDS.keys() - set(pages) == SHELL_ONLY_COMMANDS
     for name, page in (("status", "nodes"), ("events", "timeline"), ("status -o json", "nodes")):
@@ -210,15 +212,15 @@ def test_every_command_of_kvctl_does_something_behind_the_colon_or_is_said_not_t
     assert parse_command("logs n2", VIEW, pages) == "app.show_node('logs', 'n2')"
 
 
-def test_every_usage_is_one_that_kvctl_takes_and_a_shell_reads_as_words() -> None:
-    for name in COMMANDS.keys() - OF_THE_DASHBOARD:
+def test_every_usage_line_parses_and_has_no_shell_metacharacters() -> None:
+    for name in COMMANDS.keys() - DASHBOARD_ONLY_COMMANDS:
         line = COMMANDS[name].usage.replace("...", "")
         bare = re.sub(r"\[[^]]*\]", "", line)
         choices = [
             choice for group in re.findall(r"\[([^]]*)\]", line) for choice in group.split("|")
         ]
         for shown in (bare, *(bare + choice for choice in choices)):
-            taken_by_kvctl(split_command_line(shown))
+            parse_with_cli(split_command_line(shown))
             unquoted = re.sub(r"'[^']*'", "", shown)
             assert not set("<>|&;()$`*?!#") & set(unquoted), f"a shell would act on {shown}"
 
@@ -226,7 +228,7 @@ def test_every_usage_is_one_that_kvctl_takes_and_a_shell_reads_as_words() -> Non
 # ------------------------------------------------------------ Rendering
 
 
-def test_commands_on_the_screen_are_whole_and_name_the_cluster_that_was_named() -> None:
+def test_displayed_commands_are_never_truncated_and_keep_the_cluster_option() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("ctrl+p")
         dashboard.app.screen.query_one("Input", Input).value = "handoff"
@@ -245,7 +247,7 @@ def test_commands_on_the_screen_are_whole_and_name_the_cluster_that_was_named() 
     run_dashboard(scenario, *busy_cluster(), size=(80, 24))
 
 
-def test_a_cut_of_many_links_is_shown_in_rows_that_a_shell_joins() -> None:
+def test_long_command_wraps_with_line_continuations() -> None:
     plan = connected_plan(tuple(f"node-{index}" for index in range(8)))
     for index in range(7):
         plan = plan.with_link_toggled((f"node-{index}", f"node-{index + 1}"))

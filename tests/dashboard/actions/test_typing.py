@@ -14,16 +14,16 @@ from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets.prompt import PromptLine
 from tests.dashboard.dashboard_pilot import Dashboard, run_dashboard
-from tests.unit.analysis.model.scripted_cluster import all_up, cluster_seen, view_after
+from tests.unit.analysis.model.scripted_cluster import all_up, cluster_observation, view_after
 
-TWELVE = view_after(cluster_seen(tuple(f"n{number}" for number in range(1, 13))))
+TWELVE_NODES = view_after(cluster_observation(tuple(f"n{number}" for number in range(1, 13))))
 
 
 def prompt(dashboard: Dashboard) -> Input:
     return dashboard.app.query_one(PromptLine).query_one(Input)
 
 
-def test_a_field_keeps_the_keys_completes_and_remembers() -> None:
+def test_prompt_captures_keys_completes_and_keeps_history() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("colon", *"whe", "tab", *"K1", "tab", "shift+tab", "K")
         assert prompt(dashboard).value == "where K1K"
@@ -64,11 +64,11 @@ def test_a_field_keeps_the_keys_completes_and_remembers() -> None:
         *((nothing, "") for nothing in ("", "kill ", "kill x", "put a", "nothing")),
     ],
 )
-def test_what_completes_a_command(typed: str, whole: str) -> None:
-    assert complete_line(typed, TWELVE, tuple(PAGES.values())) == whole
+def test_command_completion(typed: str, whole: str) -> None:
+    assert complete_line(typed, TWELVE_NODES, tuple(PAGES.values())) == whole
 
 
-def test_above_a_dialog_text_presses_no_key_and_ctrl_c_leaves(
+def test_prompt_over_a_dialog_captures_keys_and_ctrl_c_quits(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     calls: list[str] = []

@@ -26,11 +26,11 @@ import aiohttp
 from tests.dashboard.end_to_end.terminal import Screen
 
 DEADLINE_S = 60.0
-NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
-VARIABLE = "KVCTL_TEST_BROWSER"
+BROWSER_NAMES = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
+BROWSER_VARIABLE = "KVCTL_TEST_BROWSER"
 """The variable that selects the browser. If it is set, a missing browser is an error, not a skip.
 """
-REBOUND = "rebound.example"
+REBOUND_HOST = "rebound.example"
 """A host name that the browser resolves to loopback, to simulate DNS rebinding."""
 _FLAGS = (
     "--headless",
@@ -47,7 +47,7 @@ _FLAGS = (
     "--disable-component-update",
     "--disable-sync",
     "--disable-dev-shm-usage",
-    f"--host-resolver-rules=MAP {REBOUND} 127.0.0.1, MAP * ~NOTFOUND, "
+    f"--host-resolver-rules=MAP {REBOUND_HOST} 127.0.0.1, MAP * ~NOTFOUND, "
     "EXCLUDE 127.0.0.1, EXCLUDE localhost",
     "--remote-debugging-port=0",
     "--window-size=1280,800",
@@ -56,7 +56,9 @@ _FLAGS = (
 
 def find_browser() -> str | None:
     """Return the browser that the environment selects, or else a Chromium on the PATH."""
-    return os.environ.get(VARIABLE) or next(filter(None, map(shutil.which, NAMES)), None)
+    return os.environ.get(BROWSER_VARIABLE) or next(
+        filter(None, map(shutil.which, BROWSER_NAMES)), None
+    )
 
 
 class Browser:
@@ -74,9 +76,9 @@ class Browser:
         self._directory = directory
         self._session = aiohttp.ClientSession()
         self._process: subprocess.Popen[bytes] | None = None
-        self._reading: asyncio.Task[None] | None = None
+        self._reader_task: asyncio.Task[None] | None = None
         self._ids = count(1)
-        self._answers: dict[int, asyncio.Future[dict[str, Any]]] = {}
+        self._pending: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self._screen: Screen | None = None
 
     async def start(self) -> None:
@@ -87,21 +89,21 @@ class Browser:
             stderr=subprocess.DEVNULL,
             start_new_session=True,
         )
-        self._socket = await self._session.ws_connect(await self._address(), max_msg_size=0)
-        self._reading = asyncio.create_task(self._read())
+        self._socket = await self._session.ws_connect(await self._devtools_url(), max_msg_size=0)
+        self._reader_task = asyncio.create_task(self._read())
         for domain in ("Page", "Network", "Runtime", "Log"):
             await self.call(f"{domain}.enable")
 
-    async def end(self) -> None:
+    async def close(self) -> None:
         """Kill the browser and close the session."""
-        if self._reading is not None:
-            self._reading.cancel()
+        if self._reader_task is not None:
+            self._reader_task.cancel()
         await self._session.close()
         if self._process is not None:
             os.killpg(self._process.pid, signal.SIGKILL)
             self._process.wait(DEADLINE_S)
 
-    async def _address(self) -> str:
+    async def _devtools_url(self) -> str:
         """Wait for the browser to listen, and return the DevTools URL of its first page."""
         port_file = self._directory / "DevToolsActivePort"
         async with asyncio.timeout(DEADLINE_S):
@@ -122,7 +124,7 @@ class Browser:
     async def call(self, method: str, **parameters: Any) -> dict[str, Any]:
         """Call a DevTools method and return its result."""
         call_id = next(self._ids)
-        future = self._answers[call_id] = asyncio.get_running_loop().create_future()
+        future = self._pending[call_id] = asyncio.get_running_loop().create_future()
         await self._socket.send_json({"id": call_id, "method": method, "params": parameters})
         async with asyncio.timeout(DEADLINE_S):
             response = await future
@@ -133,25 +135,25 @@ class Browser:
         async for message in self._socket:
             payload = message.json()
             if "id" in payload:
-                self._answers.pop(payload["id"]).set_result(payload)
+                self._pending.pop(payload["id"]).set_result(payload)
             else:
                 self._on_event(payload["method"], payload["params"])
 
-    def _on_event(self, method: str, said: dict[str, Any]) -> None:
+    def _on_event(self, method: str, params: dict[str, Any]) -> None:
         if method == "Network.requestWillBeSent":
-            self.requested.append(said["request"]["url"])
+            self.requested.append(params["request"]["url"])
         elif method == "Network.webSocketCreated":
-            self.requested.append(said["url"])
+            self.requested.append(params["url"])
         elif method == "Network.loadingFailed":
-            self.failed.append(f"{said['errorText']} {said.get('blockedReason', '')}")
+            self.failed.append(f"{params['errorText']} {params.get('blockedReason', '')}")
         elif method == "Network.webSocketFrameSent":
-            self._on_sent(said["response"]["payloadData"])
+            self._on_sent(params["response"]["payloadData"])
         elif method == "Network.webSocketFrameReceived":
-            self._on_received(said["response"])
+            self._on_received(params["response"])
         elif method == "Log.entryAdded":
-            self.console.append(said["entry"]["text"])
+            self.console.append(params["entry"]["text"])
         elif method == "Runtime.exceptionThrown":
-            self.console.append(said["exceptionDetails"]["text"])
+            self.console.append(params["exceptionDetails"]["text"])
 
     def _on_sent(self, payload: str) -> None:
         """Track the terminal size that the page sends to the server as `["resize", {...}]`."""
@@ -213,7 +215,7 @@ Browse = Callable[[Scenario], None]
 
 
 @contextmanager
-def browsing(program: str, directory: Path) -> Iterator[Browse]:
+def browser_session(program: str, directory: Path) -> Iterator[Browse]:
     """Yield a function that runs scenarios in one browser, resetting it for each."""
 
     async def create_browser() -> Browser:
@@ -233,4 +235,4 @@ def browsing(program: str, directory: Path) -> Iterator[Browse]:
             loop.run(browser.start())
             yield browse
         finally:
-            loop.run(browser.end())
+            loop.run(browser.close())

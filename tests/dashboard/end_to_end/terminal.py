@@ -20,7 +20,7 @@ import pyte
 
 DEADLINE_S = 60.0
 ROOT = Path(__file__).parents[3]
-_OF_OTHERS = {"NO_COLOR", "COLUMNS", "LINES"}
+_IGNORED_VARIABLES = {"NO_COLOR", "COLUMNS", "LINES"}
 """Environment variables that describe the test runner's terminal instead of this one."""
 _KEYBOARD_PROTOCOL = (b"\x1b[>25u", b"\x1b[>1u", b"\x1b[<u", b"\x1b[?2026$p", b"\x1b[?2048$p")
 """Escape sequences that pyte would print as text."""
@@ -82,7 +82,11 @@ class Terminal:
             cwd=folder,
             start_new_session=True,
             env={
-                **{name: value for name, value in os.environ.items() if name not in _OF_OTHERS},
+                **{
+                    name: value
+                    for name, value in os.environ.items()
+                    if name not in _IGNORED_VARIABLES
+                },
                 "TERM": "xterm-256color",
                 **(environment or {}),
             },
@@ -139,7 +143,7 @@ class Terminal:
             assert time.monotonic() < deadline_s, f"the screen shows\n{self.text}"
             self.read(0.1)
 
-    def until_ended(self, *, within_s: float = DEADLINE_S) -> int:
+    def wait_for_exit(self, *, within_s: float = DEADLINE_S) -> int:
         """Wait for the process to exit, and return its exit code."""
         deadline_s = time.monotonic() + within_s
         while self.process.poll() is None:

@@ -19,10 +19,10 @@ from kvctl.cluster.monitoring.models import UP
 from tests.cluster.command_process import start_kvctl
 from tests.dashboard.end_to_end.browser import (
     DEADLINE_S,
-    REBOUND,
+    REBOUND_HOST,
     Browse,
     Browser,
-    browsing,
+    browser_session,
     find_browser,
 )
 from tests.dashboard.end_to_end.test_dashboard_pty import shows_all_up, states
@@ -30,7 +30,7 @@ from tests.ports import free_ports
 
 LOOPBACK = {"127.0.0.1", "localhost"}
 
-AN_EVENT = re.compile(r"\d\d:\d\d:\d\d\.\d\d\d +[●◇│]")
+TIMELINE_EVENT = re.compile(r"\d\d:\d\d:\d\d\.\d\d\d +[●◇│]")
 """A timeline row: the event's time, followed by the node lanes."""
 
 
@@ -40,7 +40,7 @@ def browse(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browse]:
     found = find_browser()
     if found is None:
         pytest.skip("Chromium is not installed")
-    with browsing(found, tmp_path_factory.mktemp("browser") / "profile") as browse:
+    with browser_session(found, tmp_path_factory.mktemp("browser") / "profile") as browse:
         yield browse
 
 
@@ -50,7 +50,7 @@ def cluster(three_nodes: Cluster) -> Cluster:
     return three_nodes
 
 
-class Served:
+class DashboardServer:
     """A running `kvctl dashboard --web` process."""
 
     def __init__(self, port: int, process: subprocess.Popen[str]) -> None:
@@ -61,18 +61,18 @@ class Served:
     def tabs(self) -> list[psutil.Process]:
         """Return the dashboard process of each tab, excluding any nodes that it started."""
         children = psutil.Process(self.process.pid).children(recursive=True)
-        return [child for child in children if "dashboard" in command_of(child)]
+        return [child for child in children if "dashboard" in command_line_of(child)]
 
-    def end(self, by: signal.Signals) -> None:
+    def stop(self, signal_number: signal.Signals) -> None:
         """Stop the server with a signal, and check that no tab process remains."""
         tabs = self.tabs()
-        self.process.send_signal(by)
+        self.process.send_signal(signal_number)
         self.process.wait(DEADLINE_S)
         _, remaining = psutil.wait_procs(tabs, DEADLINE_S)
         assert not remaining, f"still running: {remaining}"
 
 
-def command_of(process: psutil.Process) -> list[str]:
+def command_line_of(process: psutil.Process) -> list[str]:
     """Return a process's command line, or an empty list if it has exited."""
     try:
         return process.cmdline()
@@ -81,7 +81,7 @@ def command_of(process: psutil.Process) -> list[str]:
 
 
 @contextmanager
-def served(cluster: Cluster, *options: str) -> Iterator[Served]:
+def serve_dashboard(cluster: Cluster, *options: str) -> Iterator[DashboardServer]:
     """Serve a cluster's dashboard, and stop it with SIGINT unless the test already has."""
     [port] = free_ports(1)
     arguments = ["-c", cluster.name, "dashboard", "--web", "--port", str(port), *options]
@@ -90,20 +90,18 @@ def served(cluster: Cluster, *options: str) -> Iterator[Served]:
     try:
         first_line = process.stderr.readline()
         assert f"http://127.0.0.1:{port}" in first_line, first_line
-        server = Served(port, process)
+        server = DashboardServer(port, process)
         yield server
         if process.returncode is None:
-            server.end(signal.SIGINT)
+            server.stop(signal.SIGINT)
     finally:
         process.kill()
         process.wait(DEADLINE_S)
         process.stderr.close()
 
 
-def test_a_page_shows_the_live_cluster_and_changes_nothing(
-    browse: Browse, cluster: Cluster
-) -> None:
-    with served(cluster) as server:
+def test_browser_shows_the_live_cluster_read_only(browse: Browse, cluster: Cluster) -> None:
+    with serve_dashboard(cluster) as server:
 
         async def scenario(browser: Browser) -> None:
             await browser.open(server.url)
@@ -115,7 +113,7 @@ def test_a_page_shows_the_live_cluster_and_changes_nothing(
             cluster.client().put("from-a-terminal", b"1")
             await browser.until(lambda text: "put from-a-terminal" in text)
             await browser.press("6")
-            await browser.until(AN_EVENT.search)
+            await browser.until(TIMELINE_EVENT.search)
             await browser.press("s")
             await browser.until(lambda text: "cannot save files" in text)
             await browser.open("about:blank")
@@ -132,7 +130,7 @@ def test_a_page_shows_the_live_cluster_and_changes_nothing(
 
 Page = Callable[[web.Request], Coroutine[Any, Any, web.Response]]
 
-FOREIGN = """<!DOCTYPE html><title>elsewhere</title><iframe src="{url}"></iframe><script>
+CROSS_ORIGIN_PAGE = """<!DOCTYPE html><title>elsewhere</title><iframe src="{url}"></iframe><script>
 async function tries() {{
   const opened = await new Promise((resolve) => {{
     const socket = new WebSocket("{url}ws?width=80&height=24".replace("http", "ws"));
@@ -144,14 +142,16 @@ async function tries() {{
 </script>"""
 
 
-def test_other_pages_and_other_names_for_this_machine_are_refused(
+def test_cross_origin_pages_and_rebound_host_names_are_rejected(
     browse: Browse, cluster: Cluster
 ) -> None:
-    with served(cluster) as server:
+    with serve_dashboard(cluster) as server:
 
         async def scenario(browser: Browser) -> None:
             async def page(request: web.Request) -> web.Response:
-                return web.Response(text=FOREIGN.format(url=server.url), content_type="text/html")
+                return web.Response(
+                    text=CROSS_ORIGIN_PAGE.format(url=server.url), content_type="text/html"
+                )
 
             other_site = web.Application()
             other_site.router.add_get("/", page)
@@ -169,7 +169,7 @@ def test_other_pages_and_other_names_for_this_machine_are_refused(
                 )
             finally:
                 await runner.cleanup()
-            await browser.open(f"http://{REBOUND}:{server.port}/")
+            await browser.open(f"http://{REBOUND_HOST}:{server.port}/")
             await browser.until_true("document.body.innerText.includes('must match the dashboard')")
             assert not server.tabs(), "rejected requests must not start a dashboard"
             await browser.open(f"http://localhost:{server.port}/")

@@ -36,7 +36,7 @@ def cluster(three_nodes: Cluster) -> Cluster:
     return three_nodes
 
 
-def dashboard(cluster: Cluster) -> Terminal:
+def open_dashboard(cluster: Cluster) -> Terminal:
     """Start the cluster's dashboard in a terminal."""
     environment = {"KVCTL_HOME": str(cluster.home), "KVCTL_CLUSTER": cluster.name}
     return Terminal(["dashboard"], environment=environment)
@@ -52,8 +52,8 @@ def shows_all_up(text: str) -> bool:
     return text.count("● up") == 3 and "1024 ok" in text
 
 
-def test_what_keys_do_to_nodes_and_links_is_shown_and_undone(cluster: Cluster) -> None:
-    with dashboard(cluster) as terminal:
+def test_node_and_link_actions_are_displayed_and_undone(cluster: Cluster) -> None:
+    with open_dashboard(cluster) as terminal:
         terminal.until(shows_all_up)
         terminal.press("\x1b[B")  # Down arrow.
         terminal.press("K")
@@ -67,14 +67,14 @@ def test_what_keys_do_to_nodes_and_links_is_shown_and_undone(cluster: Cluster) -
         terminal.press(":heal\r")
         terminal.until(lambda text: "healed 1 fault" in text and shows_all_up(text))
         terminal.press("q")
-        assert terminal.until_ended() == 0
+        assert terminal.wait_for_exit() == 0
         assert LEAVE_ALTERNATE_SCREEN in terminal.output
         assert terminal.settings == terminal.settings_before
     assert set(states(cluster).values()) == {UP}, "the cluster should outlive the dashboard"
 
 
-def test_a_dashboard_that_is_killed_leaves_the_cluster_as_it_was(cluster: Cluster) -> None:
-    with dashboard(cluster) as terminal:
+def test_killing_the_dashboard_leaves_the_cluster_running(cluster: Cluster) -> None:
+    with open_dashboard(cluster) as terminal:
         terminal.until(shows_all_up)
         terminal.press("\x1b[B\x1b[BK")
         terminal.until(lambda text: "killed n3" in text)
@@ -96,7 +96,7 @@ def recording(tmp_path: Path) -> Path:
     return path
 
 
-def test_without_colours_not_a_single_colour_is_sent(recording: Path) -> None:
+def test_no_color_option_emits_no_color_sequences(recording: Path) -> None:
     assert COLOR.search(b"\x1b[1;38;5;253;48;5;233m"), "the pattern must match a color"
     arguments = ["dashboard", "--replay", str(recording), "--no-color"]  # Sets NO_COLOR.
     with Terminal(arguments, columns=80, rows=24) as terminal:
@@ -108,7 +108,7 @@ def test_without_colours_not_a_single_colour_is_sent(recording: Path) -> None:
         assert COLOR.search(terminal.output) is None
 
 
-def test_a_cast_shows_in_any_terminal_what_the_replay_showed(recording: Path) -> None:
+def test_asciicast_export_reproduces_the_replay(recording: Path) -> None:
     cast = recording.with_suffix(".cast")
     command = [sys.executable, "-m", "kvctl", "dashboard", "--replay", str(recording)]
     subprocess.run([*command, "--cast", str(cast)], check=True)
@@ -124,7 +124,7 @@ def test_a_cast_shows_in_any_terminal_what_the_replay_showed(recording: Path) ->
     assert "REPLAY" in screen.display[0]
 
 
-def test_sixteen_colours_can_be_read_whatever_the_ground_of_the_terminal_is(
+def test_sixteen_color_output_is_readable_on_any_background(
     recording: Path,
 ) -> None:
     environment = {"TERM": "xterm", "COLORTERM": ""}
@@ -138,12 +138,12 @@ def test_sixteen_colours_can_be_read_whatever_the_ground_of_the_terminal_is(
             assert (color, background) != ("blue", "black")
 
 
-def test_contradicting_options_are_refused(capsys: pytest.CaptureFixture[str]) -> None:
+def test_conflicting_options_are_rejected(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["dashboard", "--record", "a", "--replay", "b"]) == 2
     assert "cannot be used together" in capsys.readouterr().err
 
 
-def test_where_its_pictures_would_go_to_a_file_it_is_refused(
+def test_dashboard_is_rejected_if_stderr_is_not_a_terminal(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.delenv("TEXTUAL_DRIVER", raising=False)

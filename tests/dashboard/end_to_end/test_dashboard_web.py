@@ -31,11 +31,11 @@ DEADLINE_S = 30.0
         ("", None, False),
     ],
 )
-def test_only_this_very_page_may_ask(host: str, origin: str | None, is_own: bool) -> None:
+def test_only_same_origin_requests_are_allowed(host: str, origin: str | None, is_own: bool) -> None:
     assert origin_policy.is_same_origin(host, origin, 8765) is is_own
 
 
-def test_dashboards_behind_a_browser_are_read_only_unless_asked_otherwise() -> None:
+def test_web_dashboard_is_read_only_by_default() -> None:
     arguments = shlex.split(
         launch.dashboard_command(cluster="demo", replay=None, writable=False, ascii_only=False)
     )
@@ -44,14 +44,14 @@ def test_dashboards_behind_a_browser_are_read_only_unless_asked_otherwise() -> N
     assert "--read-only" not in writable and writable.endswith("--ascii")
 
 
-def test_a_file_name_is_one_word_of_the_shell() -> None:
+def test_replay_path_is_quoted_for_the_shell() -> None:
     command = launch.dashboard_command(
         cluster="", replay="/a b/$(rm).rec", writable=False, ascii_only=False
     )
     assert shlex.split(command)[-2:] == ["--replay", "/a b/$(rm).rec"]
 
 
-def test_the_page_has_a_title_and_fetches_nothing_from_other_servers() -> None:
+def test_page_has_a_title_and_no_external_resources() -> None:
     page = (
         "<head>\n"
         '<link rel="stylesheet" href="http://127.0.0.1:8765/static/css/xterm.css" />\n'
@@ -62,7 +62,7 @@ def test_the_page_has_a_title_and_fetches_nothing_from_other_servers() -> None:
     assert "xterm.css" in rewritten and "fonts.example.com" not in rewritten
 
 
-def test_without_textual_serve_one_is_told_what_to_install(
+def test_missing_textual_serve_is_reported_with_an_install_hint(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(launch, "find_spec", lambda _: None)
@@ -71,7 +71,7 @@ def test_without_textual_serve_one_is_told_what_to_install(
     assert "pip install textual-serve" in caught.value.hint
 
 
-def test_a_port_that_is_taken_is_said_before_anything_is_served() -> None:
+def test_port_in_use_is_reported_before_serving() -> None:
     pytest.importorskip("textual_serve")
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
@@ -93,7 +93,7 @@ while True:
 
 
 @pytest.mark.parametrize("how", ["server gone", "SIGTERM"])
-def test_a_busy_dashboard_behind_a_tab_ends(how: str) -> None:
+def test_blocked_tab_process_exits_on_server_exit_or_sigterm(how: str) -> None:
     tab = subprocess.Popen(
         [sys.executable, "-c", BUSY_TAB],
         stdin=subprocess.PIPE,
@@ -120,15 +120,15 @@ from kvctl.dashboard.web import launch
 announce = functools.partial(print, flush=True)
 launch.serve(sys.argv[1], port=int(sys.argv[2]), title="kvctl", announce=announce)
 """
-DEAF_TAB = "import sys; print('__GANGLION__', flush=True); sys.stdin.buffer.read()"
+UNRESPONSIVE_TAB = "import sys; print('__GANGLION__', flush=True); sys.stdin.buffer.read()"
 
 
-def test_ctrl_c_ends_the_server_although_a_tab_is_open() -> None:
+def test_ctrl_c_stops_the_server_while_a_tab_is_open() -> None:
     pytest.importorskip("textual_serve")
     import aiohttp
 
     [port] = free_ports(1)
-    command = shlex.join([sys.executable, "-c", DEAF_TAB])
+    command = shlex.join([sys.executable, "-c", UNRESPONSIVE_TAB])
     server = subprocess.Popen(
         [sys.executable, "-c", SERVER, command, str(port)], stdout=subprocess.PIPE, text=True
     )

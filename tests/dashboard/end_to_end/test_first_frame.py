@@ -15,25 +15,25 @@ from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
 from tests.dashboard.dashboard_pilot import DEADLINE_S, NOW_MS
 from tests.dashboard.scripted_feed import ScriptedFeed
-from tests.unit.analysis.model.scripted_cluster import all_up, cluster_seen
+from tests.unit.analysis.model.scripted_cluster import all_up, cluster_observation
 
-LATER = (
+DEFERRED_MODULES = (
     *(f"kvctl.dashboard.pages.{name}" for name in PAGES.values() if name != "overview"),
     "textual.widgets._text_area",
 )
 
 
-def test_the_application_is_imported_without_what_the_first_picture_does_not_need() -> None:
+def test_app_imports_only_what_the_first_frame_needs() -> None:
     code = "import sys, kvctl.dashboard.app; print(*sys.modules)"
     process = subprocess.run(
         [sys.executable, "-c", code], check=True, capture_output=True, text=True
     )
     loaded = set(process.stdout.split())
     assert "kvctl.dashboard.pages.overview" in loaded
-    assert loaded.isdisjoint(LATER)
+    assert loaded.isdisjoint(DEFERRED_MODULES)
 
 
-def test_a_key_that_comes_before_the_other_pages_waits_for_them() -> None:
+def test_early_key_press_waits_for_the_other_pages_to_load() -> None:
     async def scenario() -> None:
         app = KvctlApp(ScriptedFeed(*all_up()), clock=lambda: NOW_MS, paints_per_s=0)
         async with app.run_test() as pilot:
@@ -46,8 +46,10 @@ def test_a_key_that_comes_before_the_other_pages_waits_for_them() -> None:
     asyncio.run(scenario())
 
 
-@pytest.mark.parametrize("told", [all_up(), [cluster_seen()], []], ids=["up", "silent", "nothing"])
-def test_the_other_pages_come_by_themselves_whatever_the_nodes_say(
+@pytest.mark.parametrize(
+    "told", [all_up(), [cluster_observation()], []], ids=["up", "silent", "nothing"]
+)
+def test_other_pages_load_automatically_even_if_nodes_do_not_respond(
     told: list[Observation], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(painter, "FIRST_FRAME_TIMEOUT_S", 0.01)

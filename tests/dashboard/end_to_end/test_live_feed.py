@@ -52,7 +52,7 @@ class Watcher:
             while not condition(self.view):
                 await asyncio.sleep(0.02)
 
-    def answers_of(self, node: str) -> int:
+    def response_count(self, node: str) -> int:
         """Return the number of responses observed from a node."""
         return sum(isinstance(item, NodeResponse) and item.node == node for item in self.observed)
 
@@ -63,7 +63,7 @@ def cluster(three_nodes: Cluster) -> Cluster:
     return three_nodes
 
 
-def feed_of(cluster: Cluster) -> LiveFeed:
+def create_feed(cluster: Cluster) -> LiveFeed:
     return LiveFeed(
         cluster.name,
         clock=wall_clock_ms,
@@ -77,7 +77,7 @@ def watch(cluster: Cluster, scenario: Callable[[Watcher], Awaitable[None]]) -> N
 
     async def run() -> None:
         watcher = Watcher()
-        task = asyncio.create_task(feed_of(cluster).run(watcher))
+        task = asyncio.create_task(create_feed(cluster).run(watcher))
         try:
             await watcher.until(is_all_up)
             await scenario(watcher)
@@ -93,7 +93,7 @@ def is_all_up(view: ClusterView) -> bool:
     return len(view.nodes) == 3 and set(node_conditions(view).values()) == {Condition.UP}
 
 
-def test_operations_of_other_clients_are_seen_once_with_their_replicas(cluster: Cluster) -> None:
+def test_requests_from_other_clients_appear_once_with_their_replicas(cluster: Cluster) -> None:
     client = cluster.client()
     keys = [f"traced{number}" for number in range(12)]
 
@@ -114,7 +114,7 @@ def test_operations_of_other_clients_are_seen_once_with_their_replicas(cluster: 
     watch(cluster, scenario)
 
 
-def test_a_running_node_is_not_called_silent_before_it_was_asked_twice(
+def test_running_node_is_not_reported_silent_after_one_missed_poll(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     poll = LiveFeed._poll
@@ -138,7 +138,7 @@ def test_a_running_node_is_not_called_silent_before_it_was_asked_twice(
     watch(cluster, scenario)
 
 
-def test_a_node_is_dead_stopped_or_paused_and_the_others_are_asked_on(cluster: Cluster) -> None:
+def test_feed_tracks_a_node_through_kill_stop_and_restart(cluster: Cluster) -> None:
     async def scenario(watcher: Watcher) -> None:
         await asyncio.to_thread(cluster.kill, "n3")
         await watcher.until(lambda view: view.nodes["n3"].process is ProcessStatus.DEAD)
@@ -157,7 +157,7 @@ def test_a_node_is_dead_stopped_or_paused_and_the_others_are_asked_on(cluster: C
     watch(cluster, scenario)
 
 
-def test_events_have_nodes_asked_before_the_next_round(
+def test_events_trigger_a_poll_before_the_next_scheduled_one(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(PollSchedule, "next_poll_delay_s", lambda *_: 3600.0)
@@ -168,17 +168,17 @@ def test_events_have_nodes_asked_before_the_next_round(
         await asyncio.to_thread(cluster.start, "n2")
         await watcher.until(is_all_up)
         monkeypatch.setattr(PollSchedule, "is_idle", lambda *_: True)
-        before = {name: watcher.answers_of(name) for name in cluster.nodes}
+        before = {name: watcher.response_count(name) for name in cluster.nodes}
         await asyncio.to_thread(lambda: cluster.set_quorum(r=1))
         await watcher.until(
-            lambda _: all(watcher.answers_of(name) > before[name] for name in before)
+            lambda _: all(watcher.response_count(name) > before[name] for name in before)
         )
         await asyncio.to_thread(lambda: cluster.set_quorum(r=2))
 
     watch(cluster, scenario)
 
 
-def test_events_are_seen_on_a_second_host_without_the_files_of_the_nodes(
+def test_events_are_received_on_a_host_without_the_node_files(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     remote = Cluster(name=cluster.name, home=tmp_path)
@@ -196,7 +196,7 @@ def test_events_are_seen_on_a_second_host_without_the_files_of_the_nodes(
     watch(remote, scenario)
 
 
-def test_hints_and_quorum_of_the_nodes_are_seen(cluster: Cluster) -> None:
+def test_feed_reports_hints_and_quorum_settings(cluster: Cluster) -> None:
     client = cluster.client()
 
     async def scenario(watcher: Watcher) -> None:
@@ -216,7 +216,7 @@ def test_hints_and_quorum_of_the_nodes_are_seen(cluster: Cluster) -> None:
     watch(cluster, scenario)
 
 
-def test_nodes_that_still_run_another_version_are_told(
+def test_feed_reports_nodes_that_run_another_version(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(version_skew, "CURRENT_RELEASE", version_skew.Release("99.0.0", "5"))
@@ -228,15 +228,15 @@ def test_nodes_that_still_run_another_version_are_told(
         await asyncio.to_thread(cluster.pause, "n2")
         await watcher.until(lambda view: node_conditions(view)["n2"] is Condition.PAUSED)
         assert watcher.view.nodes["n2"].version == VERSION
-        before = watcher.answers_of("n1")
-        await watcher.until(lambda view: watcher.answers_of("n1") >= before + 2)
+        before = watcher.response_count("n1")
+        await watcher.until(lambda view: watcher.response_count("n1") >= before + 2)
         await asyncio.to_thread(cluster.resume, "n2")
         await watcher.until(is_all_up)
 
     watch(cluster, scenario)
 
 
-def test_a_cluster_that_does_not_exist_is_told(cluster: Cluster) -> None:
+def test_nonexistent_cluster_raises_a_feed_error(cluster: Cluster) -> None:
     feed = LiveFeed(
         "nosuch",
         clock=wall_clock_ms,
@@ -247,20 +247,20 @@ def test_a_cluster_that_does_not_exist_is_told(cluster: Cluster) -> None:
         asyncio.run(feed.run(Watcher()))
 
 
-HEAD = b'{"at":5,"node":"n1","generation":2,"seq":7,"kind":"k"'
+EVENT_PREFIX = b'{"at":5,"node":"n1","generation":2,"seq":7,"kind":"k"'
 
 
 @pytest.mark.parametrize(
     ("line", "fields", "clock"),
     [
-        (HEAD + b',"target":"n3"}', {"target": "n3"}, {}),
-        (HEAD + b',"clock":{"n1":7,"n2":3,"n3":"x","n4":-1}}', {}, {"n1": 7, "n2": 3}),
-        (HEAD + b',"clock":4}', {}, {}),
+        (EVENT_PREFIX + b',"target":"n3"}', {"target": "n3"}, {}),
+        (EVENT_PREFIX + b',"clock":{"n1":7,"n2":3,"n3":"x","n4":-1}}', {}, {"n1": 7, "n2": 3}),
+        (EVENT_PREFIX + b',"clock":4}', {}, {}),
         *((line, None, None) for line in (b"", b"[]", b'{"at": 1}', b"\xff")),
-        (HEAD.replace(b"2", b'"x"') + b"}", None, None),
+        (EVENT_PREFIX.replace(b"2", b'"x"') + b"}", None, None),
     ],
 )
-def test_an_event_has_its_fields_and_its_trace_clock_apart_and_other_bytes_are_none(
+def test_read_event_separates_fields_from_the_clock_and_ignores_invalid_lines(
     line: bytes, fields: dict[str, str] | None, clock: dict[str, int] | None
 ) -> None:
     expected = None if fields is None else NodeEvent(5, "n1", 2, 7, "k", fields, clock or {})

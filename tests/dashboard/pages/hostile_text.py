@@ -7,9 +7,9 @@ from wcwidth import wcswidth
 from kvctl.text.width import stabilize_width
 
 FAMILY = "fam\U0001f468\u200d\U0001f469\u200d\U0001f467"
-CLEARS = "a\x1b[2J\x1b]0;pwned\a"
+CLEAR_SCREEN = "a\x1b[2J\x1b]0;pwned\a"
 KEYS = (
-    CLEARS,
+    CLEAR_SCREEN,
     "line1\nline2",
     "rtl\u202eabc",
     "x[/]",
@@ -25,6 +25,6 @@ KEYS = (
 )
 
 
-def flaws(lines: list[str], width: int) -> list[str]:
+def misrendered_lines(lines: list[str], width: int) -> list[str]:
     """Return the lines that a terminal would not display as they were laid out."""
     return [line for line in lines if stabilize_width(line) != line or wcswidth(line) > width]

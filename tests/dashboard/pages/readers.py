@@ -7,7 +7,7 @@ from typing import Any
 from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, SubtreeDiff, TreeLevel, TreePosition
 from kvctl.analysis.model.observation import KeyConflict, Observation, SiblingVersion
 from kvctl.dashboard.lookups import LogLine
-from tests.dashboard.dashboard_pilot import FakeReader
+from tests.dashboard.dashboard_pilot import FakeLookups
 from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, event
 
 CART = KeyConflict(
@@ -15,21 +15,21 @@ CART = KeyConflict(
     (("n1", 4), ("n2", 2), ("n4", 1)),
     (SiblingVersion(("n1", 4), "apple\nbread\n"), SiblingVersion(("n2", 2), "apple\nmilk\n")),
 )
-GONE = KeyConflict(
+DELETED_USER = KeyConflict(
     "user:1",
     (("n3", 2), ("n5", 1)),
     (SiblingVersion(("n3", 2), None), SiblingVersion(("n5", 1), "Ada")),
 )
-STORED = {("n1", 4): b"apple\nbread\n", ("n2", 2): b"apple\nmilk\n"}
+CART_SIBLINGS = {("n1", 4): b"apple\nbread\n", ("n2", 2): b"apple\nmilk\n"}
 """The stored siblings of `CART`."""
 
 
-def compared(state: str, **fields: Any) -> dict[str, Any]:
+def exchange_status(state: str, **fields: Any) -> dict[str, Any]:
     """Return the status of an anti-entropy exchange between n1 and n2, as n1 reports it."""
     return {"a": "n1", "b": "n2", "state": state, "finished": state != "comparing", **fields}
 
 
-def tree(*conflicts: KeyConflict) -> FakeReader:
+def merkle_lookups(*conflicts: KeyConflict) -> FakeLookups:
     """Return lookups in which n1 and n2 differ on one key, in leaf 17 of token range 3."""
     pair = ("n1", "n2")
     levels = (
@@ -37,7 +37,7 @@ def tree(*conflicts: KeyConflict) -> FakeReader:
         (TreeLevel.GROUPS, 0, 2, 0),
         (TreeLevel.PARTITIONS, 0, 20, 3),
     )
-    reader = FakeReader(*conflicts)
+    reader = FakeLookups(*conflicts)
     for level, parent, count, differs in (*levels, (TreeLevel.LEAVES, 3, 64, 17)):
         position = TreePosition(pair, level, parent)
         hashes = (("a" * 32, "b" * 32 if n == differs else "a" * 32) for n in range(count))
@@ -62,7 +62,7 @@ def log_lines() -> list[LogLine]:
     ]
 
 
-def events() -> list[Observation]:
+def sample_events() -> list[Observation]:
     """Return events in which n3 starts and n1 notices, followed by three unrelated events."""
     member = {"member": "n3", "generation": 1}
     return [

@@ -14,17 +14,17 @@ from tests.dashboard.dashboard_pilot import (
     NOW_MS,
     Dashboard,
     FakeCluster,
-    FakeReader,
+    FakeLookups,
     busy_cluster,
     run_dashboard,
 )
-from tests.dashboard.pages.readers import CART, GONE, STORED
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, answered
+from tests.dashboard.pages.readers import CART, CART_SIBLINGS, DELETED_USER
+from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, node_response
 
 MILK = ("put", "cart:7", b"apple\nmilk\n")
 
 
-def written(conflict: KeyConflict, *at_ms: int) -> KeyConflict:
+def with_write_times(conflict: KeyConflict, *at_ms: int) -> KeyConflict:
     versions = [
         replace(version, written_ms=written_ms)
         for version, written_ms in zip(conflict.versions, at_ms, strict=True)
@@ -32,11 +32,11 @@ def written(conflict: KeyConflict, *at_ms: int) -> KeyConflict:
     return replace(conflict, versions=tuple(versions))
 
 
-def test_a_key_is_settled_after_a_preview_unless_it_has_changed_and_no_edit_is_lost() -> None:
-    reader = FakeReader(CART, GONE)
+def test_resolve_previews_detects_concurrent_changes_and_keeps_edits() -> None:
+    reader = FakeLookups(CART, DELETED_USER)
 
     async def scenario(dashboard: Dashboard) -> None:
-        dashboard.cluster.stored = dict(STORED)
+        dashboard.cluster.stored = dict(CART_SIBLINGS)
         await dashboard.press("3")
         await dashboard.look_up()
         await dashboard.press("t")
@@ -45,7 +45,7 @@ def test_a_key_is_settled_after_a_preview_unless_it_has_changed_and_no_edit_is_l
         await dashboard.press("m")
         assert re.search(r"Merged value:.*\n.*   apple.*\n.*   bread", dashboard.text)
         joined = ("put", "cart:7", b"apple\nbread\nmilk\n")
-        restores = [("put", "cart:7", value) for value in STORED.values()]
+        restores = [("put", "cart:7", value) for value in CART_SIBLINGS.values()]
         await dashboard.play(
             ("enter", joined, "resolved cart:7 (acknowledged by n1, n2)"),
             ("right t enter", MILK, "kvctl resolve cart:7 --pick n2:2"),
@@ -55,28 +55,33 @@ def test_a_key_is_settled_after_a_preview_unless_it_has_changed_and_no_edit_is_l
         await dashboard.press("e")
         assert "bread" in dashboard.text and "milk" in dashboard.text
         await dashboard.play(("escape", None, "cart:7 is unchanged"))
-        dashboard.cluster.stored = {**STORED, ("n5", 1): b"a third one"}
+        dashboard.cluster.stored = {**CART_SIBLINGS, ("n5", 1): b"a third one"}
         changed = "has changed since"
         await dashboard.play(("t enter", None, changed), ("e q ctrl+s", None, changed))
         await dashboard.press("e")
         assert "qapple" in dashboard.text, "the edit must be preserved"
-        dashboard.cluster.stored = dict(STORED)
+        dashboard.cluster.stored = dict(CART_SIBLINGS)
         edited = ("put", "cart:7", b"qapple\nbread\nmilk\n")
         await dashboard.play(("escape e ctrl+s", edited, "resolved cart:7"))
         dashboard.cluster.stored = {("n3", 2): None, ("n5", 1): b"Ada"}
         await dashboard.play(("down t enter", ("put", "user:1", None), "resolved user:1"))
 
-        reader.asked.clear()
+        reader.queries.clear()
         for conflicts, scans in ((0, 1), (0, 1), (1, 2)):
-            await dashboard.tell(answered("n1", BEGAN_MS + 4000 + conflicts, conflicts=conflicts))
+            await dashboard.observe(
+                node_response("n1", BEGAN_MS + 4000 + conflicts, conflicts=conflicts)
+            )
             await dashboard.look_up()
-            assert len(reader.asked) == scans, "rescan when the conflict count changes"
+            assert len(reader.queries) == scans, "rescan when the conflict count changes"
 
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
 
-def test_what_the_list_shows_decides_what_can_be_settled() -> None:
-    known = (written(CART, NOW_MS - 2000, NOW_MS - 1000), written(GONE, NOW_MS - 1, NOW_MS - 2))
+def test_available_resolutions_depend_on_the_listed_siblings() -> None:
+    known = (
+        with_write_times(CART, NOW_MS - 2000, NOW_MS - 1000),
+        with_write_times(DELETED_USER, NOW_MS - 1, NOW_MS - 2),
+    )
     versions = (SiblingVersion(("n1", 1), "/w==", "base64"), SiblingVersion(("n2", 1), "text"))
     binary = KeyConflict("blob", (("n1", 1), ("n2", 1)), versions)
 
@@ -84,9 +89,9 @@ def test_what_the_list_shows_decides_what_can_be_settled() -> None:
         at_ms = iter(range(NOW_MS, NOW_MS + 9))
 
         async def show(*keys: KeyConflict) -> None:
-            await dashboard.tell(ConflictScan(next(at_ms), keys))
+            await dashboard.observe(ConflictScan(next(at_ms), keys))
 
-        dashboard.cluster.stored = dict(STORED)
+        dashboard.cluster.stored = dict(CART_SIBLINGS)
         await dashboard.press("3")
         await show(*known)
         assert "via n1, 2.0s ago, 12B" in dashboard.text
@@ -96,7 +101,7 @@ def test_what_the_list_shows_decides_what_can_be_settled() -> None:
         await dashboard.play(("enter", MILK, "resolved 1 of 2 keys; skipped 1 that changed"))
         await dashboard.press("escape")
 
-        await show(written(CART, NOW_MS - 2000, 0), GONE)
+        await show(with_write_times(CART, NOW_MS - 2000, 0), DELETED_USER)
         rows = [line.split() for line in dashboard.text.splitlines() if "apple" in line]
         assert rows[0][1:4] == ["cart:7", "2", "-"], "n2:2 may be newer"
         await dashboard.play(("v t", None, "skipped 1 key"))
@@ -124,9 +129,9 @@ def test_what_the_list_shows_decides_what_can_be_settled() -> None:
     run_dashboard(scenario, *busy_cluster())
 
 
-def test_many_keys_that_were_settled_at_once_have_their_versions_again_at_once() -> None:
+def test_bulk_resolve_is_undone_in_one_step() -> None:
     cluster = FakeCluster()
-    cluster.stored = dict(STORED)
+    cluster.stored = dict(CART_SIBLINGS)
     parts = {key: resolve.replace_siblings(CART, "milk") for key in "ab"}
     result = resolve.resolve_all(parts).perform(cluster)
     assert result.undo is not None
@@ -135,7 +140,7 @@ def test_many_keys_that_were_settled_at_once_have_their_versions_again_at_once()
 
 
 def test_failed_and_partial_scans_are_shown_on_this_page_only_until_they_recover() -> None:
-    class FaultyReader(FakeReader):
+    class FaultyReader(FakeLookups):
         fails, gaps = True, "no read quorum for 3 of 8 ranges"
 
         def conflicts(self) -> ConflictScan:
@@ -147,7 +152,7 @@ def test_failed_and_partial_scans_are_shown_on_this_page_only_until_they_recover
 
     async def scenario(dashboard: Dashboard) -> None:
         async def retry() -> None:
-            await dashboard.tell(answered("n1", dashboard.app.view.at_ms + RETRY_AFTER_MS))
+            await dashboard.observe(node_response("n1", dashboard.app.view.at_ms + RETRY_AFTER_MS))
             await dashboard.look_up()
 
         await dashboard.press("3")

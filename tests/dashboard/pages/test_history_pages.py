@@ -17,18 +17,18 @@ from kvctl_node.protocol.events import NodeEvent
 from tests.dashboard.dashboard_pilot import (
     NOW_MS,
     Dashboard,
-    FakeReader,
+    FakeLookups,
     busy_cluster,
     run_dashboard,
 )
-from tests.dashboard.pages.readers import events, log_lines
+from tests.dashboard.pages.readers import log_lines, sample_events
 from tests.unit.analysis.model.scripted_cluster import (
     BEGAN_MS,
     all_up,
-    answered,
     cut_fault,
     event,
-    silent,
+    no_response,
+    node_response,
 )
 
 
@@ -36,7 +36,7 @@ def event_rows(dashboard: Dashboard) -> list[str]:
     return [line for line in dashboard.rows if line[2:3] == ":" and "│" in line]
 
 
-def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> None:
+def test_timeline_shows_causal_predecessors_and_filters_by_text() -> None:
     expected_by_filter = {
         "cart:7": "n2 has siblings for cart:7",
         "member_down": "n4 marked n1 down",
@@ -47,14 +47,14 @@ def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> N
         await dashboard.press("6", "up", "up", "up")
         assert "CLOCK n1:1 n3:1" in dashboard.text
         assert "AFTER n3 node_started (event 1)" in dashboard.text
-        await dashboard.tell(event("n5", 1, "node_started", at_ms=BEGAN_MS + 1200))
+        await dashboard.observe(event("n5", 1, "node_started", at_ms=BEGAN_MS + 1200))
         assert "n1 member_alive" in dashboard.text and "paused (press End" in dashboard.text
         await dashboard.press("end")
         assert "n5 node_started" in dashboard.text and "paused (press End" not in dashboard.text
-        await dashboard.tell(event("n5", 2, "member_left", at_ms=BEGAN_MS + 1300))
+        await dashboard.observe(event("n5", 2, "member_left", at_ms=BEGAN_MS + 1300))
         assert "n5 member_left" in dashboard.text
 
-        await dashboard.tell(event("n5", 3, "merkle_built", at_ms=BEGAN_MS + 1400, keys=7))
+        await dashboard.observe(event("n5", 3, "merkle_built", at_ms=BEGAN_MS + 1400, keys=7))
         assert "Merkle" not in dashboard.text, "routine events are left out"
         await dashboard.press("f")
         assert "built its Merkle tree (7 keys)" in dashboard.text
@@ -64,11 +64,11 @@ def test_the_timeline_shows_what_led_to_an_event_and_is_filtered_by_words() -> N
             [row] = event_rows(dashboard)
             assert expected in row
 
-    run_dashboard(scenario, *busy_cluster(), *events())
+    run_dashboard(scenario, *busy_cluster(), *sample_events())
 
 
 @pytest.mark.parametrize("page", ["6", "7"])
-def test_the_newest_row_is_in_sight_unless_somebody_reads_back(page: str) -> None:
+def test_table_follows_the_newest_row_unless_scrolled_back(page: str) -> None:
     def events(first: int, last: int) -> list[NodeEvent]:
         at = range(first, last)
         return [
@@ -80,13 +80,13 @@ def test_the_newest_row_is_in_sight_unless_somebody_reads_back(page: str) -> Non
         at = "2026-01-01T10:00:01.000Z"
         return [LogLine("n1", number, at, f"{at} {number} ms") for number in range(first, last)]
 
-    reader = FakeReader()
+    reader = FakeLookups()
     reader.lines = lines(1, 60)
 
     async def scenario(dashboard: Dashboard) -> None:
         async def append_rows(first: int, last: int) -> None:
             reader.lines = lines(first, last)
-            await dashboard.tell(*events(first, last))
+            await dashboard.observe(*events(first, last))
             await dashboard.look_up()
             await dashboard.settle()
 
@@ -111,7 +111,7 @@ def test_the_newest_row_is_in_sight_unless_somebody_reads_back(page: str) -> Non
     run_dashboard(scenario, *all_up(), *events(1, 60), size=(80, 24), reader=reader)
 
 
-def test_pictures_and_timelines_are_written_to_new_files_that_load_nothing_from_outside(
+def test_exports_go_to_new_files_and_have_no_external_resources(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     removed_dir = tmp_path / "gone"
@@ -126,7 +126,7 @@ def test_pictures_and_timelines_are_written_to_new_files_that_load_nothing_from_
         removed_dir.rmdir()
         await dashboard.play(("s", None, "cannot write"))
 
-    run_dashboard(scenario, *busy_cluster(), *events())
+    run_dashboard(scenario, *busy_cluster(), *sample_events())
     written = {path.name: path.read_text() for path in tmp_path.iterdir()}
     stem = "kvctl-timeline-demo"
     extensions = ("shiviz.log", "svg", "txt")
@@ -144,9 +144,9 @@ def test_pictures_and_timelines_are_written_to_new_files_that_load_nothing_from_
     assert (tmp_path / f"{stem}.svg").stat().st_mode & 0o777 == 0o600
 
 
-def test_logs_are_chosen_by_node_and_severity_and_searched() -> None:
+def test_logs_are_filtered_by_node_severity_and_text() -> None:
     texts = ("n1 serves", "the disk is slow", "and more about it", "it broke")
-    reader = FakeReader()
+    reader = FakeLookups()
     reader.lines = log_lines()
     steps = (
         ("right", "03"),
@@ -173,8 +173,8 @@ def test_logs_are_chosen_by_node_and_severity_and_searched() -> None:
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
 
-def test_logs_have_the_time_zone_of_the_timeline(monkeypatch: pytest.MonkeyPatch) -> None:
-    reader = FakeReader()
+def test_logs_use_the_same_time_zone_as_the_timeline(monkeypatch: pytest.MonkeyPatch) -> None:
+    reader = FakeLookups()
     reader.lines = log_lines()
 
     async def scenario(dashboard: Dashboard) -> None:
@@ -189,14 +189,14 @@ def test_logs_have_the_time_zone_of_the_timeline(monkeypatch: pytest.MonkeyPatch
     time.tzset()
 
 
-def test_the_bar_of_a_replay_marks_what_happened_and_a_click_jumps_there() -> None:
+def test_replay_bar_marks_events_and_seeks_on_click() -> None:
     cut = cut_fault(("n1", "n2"))
     observations = [
         *all_up(),
-        silent("n2", BEGAN_MS + 15_000),
-        answered("n2", BEGAN_MS + 30_000),
-        answered("n1", BEGAN_MS + 45_000, faults=[cut]),
-        answered("n1", BEGAN_MS + 46_000, faults=[cut], conflicts=1),
+        no_response("n2", BEGAN_MS + 15_000),
+        node_response("n2", BEGAN_MS + 30_000),
+        node_response("n1", BEGAN_MS + 45_000, faults=[cut]),
+        node_response("n1", BEGAN_MS + 46_000, faults=[cut], conflicts=1),
         event("n1", 9, "node_started", at_ms=BEGAN_MS + 60_000),
     ]
     header = RecordingHeader(FORMAT_NAME, FORMAT_VERSION, "demo", BEGAN_MS)

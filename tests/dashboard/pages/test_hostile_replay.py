@@ -8,22 +8,22 @@ from kvctl.analysis.feeds.recorder import FeedRecorder
 from kvctl.analysis.model.observation import ConflictScan, KeyConflict, SiblingVersion
 from tests.dashboard.dashboard_pilot import NOW_MS, busy_cluster
 from tests.dashboard.end_to_end.terminal import Terminal
-from tests.dashboard.pages.hostile_text import CLEARS, FAMILY, KEYS
+from tests.dashboard.pages.hostile_text import CLEAR_SCREEN, FAMILY, KEYS
 from tests.unit.analysis.model.scripted_cluster import BEGAN_MS
 
 
-def evil_recording(directory: Path) -> Path:
+def hostile_recording(directory: Path) -> Path:
     path = directory / "evil.kvrec"
-    versions = (SiblingVersion(("n1", 4), CLEARS), SiblingVersion(("n2", 2), FAMILY))
+    versions = (SiblingVersion(("n1", 4), CLEAR_SCREEN), SiblingVersion(("n2", 2), FAMILY))
     keys = tuple(KeyConflict(key, (("n1", 4), ("n2", 2)), versions) for key in KEYS)
-    with FeedRecorder(path, cluster=CLEARS, began_ms=BEGAN_MS) as recorder:
+    with FeedRecorder(path, cluster=CLEAR_SCREEN, began_ms=BEGAN_MS) as recorder:
         for observation in (*busy_cluster(), ConflictScan(NOW_MS, keys)):
             recorder.record(observation)
     return path
 
 
-def test_keys_of_a_recording_neither_clear_the_screen_nor_name_the_window(tmp_path: Path) -> None:
-    recording = evil_recording(tmp_path)
+def test_recorded_keys_cannot_clear_the_screen_or_set_the_window_title(tmp_path: Path) -> None:
+    recording = hostile_recording(tmp_path)
     with Terminal(["dashboard", "--replay", str(recording)], columns=80, rows=24) as terminal:
         terminal.until(lambda text: "REPLAY" in text)
         terminal.press("....3")
@@ -34,7 +34,7 @@ def test_keys_of_a_recording_neither_clear_the_screen_nor_name_the_window(tmp_pa
         assert lines[3].strip().startswith(r"a\x1b[2J\x1b]0;pwned\x07")
         assert "3 conflicts" in lines[-2]
         terminal.press("q")
-        assert terminal.until_ended() == 0
-    assert CLEARS[1:].encode() not in terminal.output
+        assert terminal.wait_for_exit() == 0
+    assert CLEAR_SCREEN[1:].encode() not in terminal.output
     assert b"pwned\a" not in terminal.output
     assert b"\x1b[2J\x1b]" not in terminal.output

@@ -30,12 +30,12 @@ from kvctl_node.errors import UnavailableError
 from tests.dashboard.dashboard_pilot import (
     NOW_MS,
     Dashboard,
-    FakeReader,
+    FakeLookups,
     busy_cluster,
     run_dashboard,
 )
-from tests.dashboard.pages.hostile_text import KEYS, flaws
-from tests.unit.analysis.model.scripted_cluster import event, put_seen
+from tests.dashboard.pages.hostile_text import KEYS, misrendered_lines
+from tests.unit.analysis.model.scripted_cluster import event, put_observation
 
 SIZES = [(80, 24), (120, 35)]
 CLOCK = (("n1", 1), ("n2", 1))
@@ -50,16 +50,16 @@ def conflict(key: str, *values: str | None) -> KeyConflict:
     return KeyConflict(key, CLOCK, versions)
 
 
-def evil_cluster() -> list[Observation]:
+def hostile_cluster() -> list[Observation]:
     observations = busy_cluster()
     for index, key in enumerate(KEYS):
-        observations.append(put_seen(key, NOW_MS - 100 + index))
+        observations.append(put_observation(key, NOW_MS - 100 + index))
         observations.append(event("n1", 200 + index, "sibling_created", key=key, also=[key]))
     return observations
 
 
-def evil_reader() -> FakeReader:
-    reader = FakeReader(*(conflict(key, f"{key}\n{key}", key) for key in KEYS))
+def hostile_lookups() -> FakeLookups:
+    reader = FakeLookups(*(conflict(key, f"{key}\n{key}", key) for key in KEYS))
     reader.lines = [LogLine("n1", index, "", f"INFO {key}") for index, key in enumerate(KEYS)]
     diffs = tuple(KeyDiff(key, ("a", "b"), ("n1:1", None)) for key in KEYS)
     reader.levels = {LEAF: LevelDiff(LEAF, keys=diffs)}
@@ -67,41 +67,41 @@ def evil_reader() -> FakeReader:
 
 
 @pytest.mark.parametrize("size", SIZES, ids=str)
-def test_every_page_shows_evil_text_by_its_codes(size: tuple[int, int]) -> None:
+def test_every_page_escapes_hostile_text(size: tuple[int, int]) -> None:
     async def scenario(dashboard: Dashboard) -> None:
         for key, name in PAGES.items():
             await dashboard.press(key)
             await dashboard.look_up()
-            assert flaws(dashboard.lines, size[0]) == [], name
+            assert misrendered_lines(dashboard.lines, size[0]) == [], name
         await dashboard.press("5")
         dashboard.app.query_one(MerklePage)._navigate_to(LEAF)
         await dashboard.look_up()
         assert r"line1\nline2" in dashboard.text
-        assert flaws(dashboard.lines, size[0]) == []
+        assert misrendered_lines(dashboard.lines, size[0]) == []
         await dashboard.press("3")
         for key in KEYS:
             assert truncate(stabilize_width(key), 20, "") in dashboard.text
             await dashboard.press("down")
-            assert flaws(dashboard.lines, size[0]) == []
+            assert misrendered_lines(dashboard.lines, size[0]) == []
 
-    run_dashboard(scenario, *evil_cluster(), size=size, reader=evil_reader())
+    run_dashboard(scenario, *hostile_cluster(), size=size, reader=hostile_lookups())
 
 
-def walk(dashboard: Dashboard, key: str) -> None:
+def locate_key(dashboard: Dashboard, key: str) -> None:
     """Show a key's position and replicas on the overview page."""
     dashboard.app.action_show_page(OverviewPage.NAME)
     dashboard.app.query_one(OverviewPage).locate(key)
 
 
-def test_walks_dialogs_and_notices_show_evil_text_by_its_codes() -> None:
+def test_key_location_dialogs_and_notices_escape_hostile_text() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         async def assert_renders_safely() -> None:
             await dashboard.settle()
-            assert flaws(dashboard.lines, 80) == []
+            assert misrendered_lines(dashboard.lines, 80) == []
 
         app, cluster = dashboard.app, dashboard.cluster
         for number, key in enumerate(KEYS[:6]):  # One key of each kind.
-            walk(dashboard, key)
+            locate_key(dashboard, key)
             await assert_renders_safely()
             app.navigator.set_filter(key)
             await assert_renders_safely()
@@ -113,7 +113,7 @@ def test_walks_dialogs_and_notices_show_evil_text_by_its_codes() -> None:
             await assert_renders_safely()
             await dashboard.press("escape", "3")
             values = (key, f"{key}\r\n{key}")
-            await dashboard.tell(ConflictScan(NOW_MS + number, (conflict(key, *values),)))
+            await dashboard.observe(ConflictScan(NOW_MS + number, (conflict(key, *values),)))
             await dashboard.press("e")
             assert isinstance(app.screen, EditDialog)
             await assert_renders_safely()
@@ -130,7 +130,7 @@ def test_walks_dialogs_and_notices_show_evil_text_by_its_codes() -> None:
     run_dashboard(scenario, *busy_cluster(), size=(80, 24))
 
 
-def test_what_is_exported_is_free_of_control_characters_and_stays_in_its_directory(
+def test_exports_have_no_control_characters_and_stay_in_their_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     inside = tmp_path / "inside"
@@ -142,7 +142,7 @@ def test_what_is_exported_is_free_of_control_characters_and_stays_in_its_directo
         dashboard.app.monitor.replace(view)
         await dashboard.press("6", "E", "s")
 
-    run_dashboard(scenario, *evil_cluster())
+    run_dashboard(scenario, *hostile_cluster())
     assert [path.name for path in tmp_path.iterdir()] == ["inside"]
     written = sorted(inside.iterdir())
     assert len(written) == 4
@@ -154,14 +154,14 @@ def test_what_is_exported_is_free_of_control_characters_and_stays_in_its_directo
 # ------------------------------------------------------------ Truncation by cell width
 
 
-def test_a_value_that_has_no_room_says_how_large_it_is() -> None:
+def test_truncated_value_shows_its_size() -> None:
     long = conflict("long", "0" * 4000, "short")
     assert "more lines (3.9K total)" in sibling_lines(long, 0, 80, 12)[-1].plain
     assert summarize_value(long.versions[0]) == f"{'0' * 23}…3.9K"
 
 
 @given(texts, st.lists(texts, min_size=2, max_size=3), st.integers(26, 130))
-def test_every_line_of_siblings_is_as_wide_as_the_screen_and_no_character_is_missing(
+def test_sibling_lines_fit_the_width_and_lose_no_characters(
     key: str, values: list[str], width: int
 ) -> None:
     head, *rows = sibling_lines(conflict(key or "k", *values), 0, width, 10_000)
@@ -190,19 +190,19 @@ def _first_cells(text: str, cells: int) -> str:
 
 
 @given(texts, texts, texts, st.integers(20, 120))
-def test_a_notice_fits_and_holds_its_command_whole_or_not_at_all(
+def test_notice_fits_and_shows_its_command_completely_or_not_at_all(
     sentence: str, hint: str, word: str, width: int
 ) -> None:
     command = f"kvctl get {stabilize_width(word)}"
     rendered = status_lines(sentence, "", hint, command, width=width)
     lines = [stabilize_width(line.plain) for line in rendered]
     named = [line for line in lines if f"[{command}]" in line or COMMAND_IS_LONG in line]
-    assert flaws(named, max(width, wcswidth(COMMAND_IS_LONG))) == []
+    assert misrendered_lines(named, max(width, wcswidth(COMMAND_IS_LONG))) == []
     assert named
 
 
 @given(texts, st.lists(st.tuples(st.integers(0, 12), st.integers(0, 12)), max_size=3))
-def test_styles_stay_where_they_were(text: str, places: list[tuple[int, int]]) -> None:
+def test_escaping_preserves_style_spans(text: str, places: list[tuple[int, int]]) -> None:
     line = Text(text)
     text = line.plain  # Rich strips some control characters.
     for start, end in places:
@@ -219,7 +219,7 @@ def test_styles_stay_where_they_were(text: str, places: list[tuple[int, int]]) -
 
 
 @given(texts)
-def test_what_is_typed_is_shown_at_a_certain_width_character_by_character(text: str) -> None:
+def test_masked_input_keeps_its_length_and_has_a_stable_width(text: str) -> None:
     shown = mask_undrawable(text)
     assert len(shown) == len(text)
     assert stabilize_width(f"locate key: {shown}") == f"locate key: {shown}"

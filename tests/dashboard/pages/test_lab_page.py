@@ -14,7 +14,7 @@ from kvctl.lab.tui.page import MESSAGES_SHOWN
 from tests.dashboard.dashboard_pilot import Dashboard, run_app
 
 
-def in_lab(
+def run_in_lab(
     scenario: Callable[[Dashboard, Run], Awaitable[None]], size: tuple[int, int] = (120, 40)
 ) -> None:
     """Open the lab and run a scenario in it."""
@@ -26,7 +26,7 @@ def step_lines(lab: Dashboard) -> list[str]:
     return lab.app.query_one("#lab-told", WrappedText).plain.splitlines()
 
 
-def test_keys_are_steps_on_every_page_and_can_be_taken_back() -> None:
+def test_keys_take_steps_on_every_page_and_can_be_undone() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
         await lab.press("d")
         assert "no messages in flight" in lab.notice
@@ -62,10 +62,10 @@ def test_keys_are_steps_on_every_page_and_can_be_taken_back() -> None:
         await lab.look_up()
         assert "bread" in lab.text and "conflicts 1" in lab.header
 
-    in_lab(scenario)
+    run_in_lab(scenario)
 
 
-def test_keys_of_the_other_pages_take_a_step_or_lead_to_one() -> None:
+def test_dashboard_action_keys_take_or_suggest_a_lab_step() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
         for line in ("put a 1 --blind --via n1", "put a 2 --blind --via n2", "settle"):
             lab.app.interpreter.run(line)
@@ -82,10 +82,10 @@ def test_keys_of_the_other_pages_take_a_step_or_lead_to_one() -> None:
         assert run.lines[3:] == steps
         assert "n4" in run.cluster.running(), "add should use the first free name"
 
-    in_lab(scenario)
+    run_in_lab(scenario)
 
 
-def test_a_key_that_is_held_repeats_the_run_once_for_all_steps_back(
+def test_held_undo_key_replays_the_run_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Run, "prepare_undo", lambda *_, **__: False)
@@ -104,10 +104,10 @@ def test_a_key_that_is_held_repeats_the_run_once_for_all_steps_back(
         assert (len(run.history), len(replays)) == (10, 1)
         assert "n3 stored cart = v9" in lab.text
 
-    in_lab(scenario)
+    run_in_lab(scenario)
 
 
-def test_the_first_step_back_after_opening_repeats_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_first_undo_after_opening_replays_no_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Run(None, ["put cart apples", "time 1s", "settle"])
     LabApp(run)
     repeated: list[str] = []
@@ -116,7 +116,7 @@ def test_the_first_step_back_after_opening_repeats_nothing(monkeypatch: pytest.M
     assert (run.cluster.steps, repeated) == (2, [])
 
 
-def test_of_many_messages_the_first_are_shown_and_the_filter_finds_the_others() -> None:
+def test_message_list_is_capped_and_the_filter_finds_the_rest() -> None:
     async def scenario(lab: Dashboard, run: Run) -> None:
         for number in range(MESSAGES_SHOWN):
             run.take(f"put key{number} v --via n1")
@@ -129,7 +129,7 @@ def test_of_many_messages_the_first_are_shown_and_the_filter_finds_the_others() 
         await lab.press("home", "d")
         assert run.lines[-1] == "deliver n1>n2 put last"
 
-    in_lab(scenario)
+    run_in_lab(scenario)
 
 
 def test_the_events_of_a_long_step_can_be_scrolled_until_the_next_step() -> None:
@@ -143,7 +143,7 @@ def test_the_events_of_a_long_step_can_be_scrolled_until_the_next_step() -> None
         await lab.settle()
         assert "primary replicas for cart" in lab.text
 
-    in_lab(scenario, (80, 24))
+    run_in_lab(scenario, (80, 24))
 
 
 def test_a_small_screen_shows_the_messages_and_the_steps() -> None:
@@ -152,7 +152,7 @@ def test_a_small_screen_shows_the_messages_and_the_steps() -> None:
         await lab.settle()
         assert "n1>n2   put" in lab.text and "n1 stored cart = apples" in lab.text
 
-    in_lab(scenario, (80, 24))
+    run_in_lab(scenario, (80, 24))
 
 
 def test_header_names_the_lab_once() -> None:
@@ -161,4 +161,4 @@ def test_header_names_the_lab_once() -> None:
         await lab.press("2")
         assert "lab › nodes" in lab.header
 
-    in_lab(scenario)
+    run_in_lab(scenario)

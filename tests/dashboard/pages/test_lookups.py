@@ -27,7 +27,7 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterDirecto
     return directory
 
 
-def test_a_line_of_a_log_has_the_time_of_the_one_before_also_over_two_looks(
+def test_continuation_line_inherits_the_timestamp_across_reads(
     directory: ClusterDirectory,
 ) -> None:
     cluster: Any = SimpleNamespace(directory=directory)
@@ -40,7 +40,9 @@ def test_a_line_of_a_log_has_the_time_of_the_one_before_also_over_two_looks(
     assert lookups.new_log_lines() == [LogLine("n2", 2, AT, "Traceback")]
 
 
-def test_new_events_are_told_by_time_and_without_single_writes(directory: ClusterDirectory) -> None:
+def test_new_events_are_sorted_by_time_and_omit_individual_writes(
+    directory: ClusterDirectory,
+) -> None:
     for node, at, kind in (("n2", 3, "fault_set"), ("n1", 1, "key_written"), ("n3", 2, "mended")):
         line = f'{{"at":{at},"node":"{node}","generation":1,"seq":1,"kind":"{kind}"}}\n'
         (directory.node(node) / EVENT_FILE).write_text(line)

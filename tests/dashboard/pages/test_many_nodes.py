@@ -8,22 +8,27 @@ from kvctl.analysis.model.observation import Observation
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.ring_pane import RingPane
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
-from tests.unit.analysis.model.scripted_cluster import answered, beliefs, cluster_seen, event
+from tests.unit.analysis.model.scripted_cluster import (
+    cluster_observation,
+    event,
+    liveness_view,
+    node_response,
+)
 
 THIRTY = tuple(f"n{number}" for number in range(1, 31))
 
 
-def cluster_of(names: tuple[str, ...]) -> list[Observation]:
-    row = beliefs(names, n7="down")
-    responses = (answered(name, NOW_MS - 500, members=row) for name in names)
+def cluster_observations(names: tuple[str, ...]) -> list[Observation]:
+    row = liveness_view(names, n7="down")
+    responses = (node_response(name, NOW_MS - 500, members=row) for name in names)
     return [
-        cluster_seen(names),
+        cluster_observation(names),
         *responses,
         event("n2", 1, "member_down", at_ms=NOW_MS, member="n7"),
     ]
 
 
-def test_thirty_nodes_have_room_on_every_screen() -> None:
+def test_thirty_nodes_fit_every_screen_size() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         headings = "1 2 3 4 5 6 7 8 9 a b c d e f g h i j k l m n o p q r s t u"
         assert f"OBSERVER {headings}" in dashboard.text
@@ -45,10 +50,10 @@ def test_thirty_nodes_have_room_on_every_screen() -> None:
             if size[1] > 10:
                 assert "OBSERVER" in dashboard.text and "recent requests" in dashboard.text
 
-    run_dashboard(scenario, *cluster_of(THIRTY))
+    run_dashboard(scenario, *cluster_observations(THIRTY))
 
 
-def test_the_ring_names_all_of_twelve_nodes_on_every_screen() -> None:
+def test_ring_labels_all_twelve_nodes_at_every_screen_size() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         for size in ((120, 35), (200, 60), (80, 24)):
             await dashboard.pilot.resize_terminal(*size)
@@ -57,10 +62,10 @@ def test_the_ring_names_all_of_twelve_nodes_on_every_screen() -> None:
             drawn = "".join(pane.render_line(y).text for y in range(pane.size.height))
             assert set(re.findall(r"n\d+", drawn)) == set(THIRTY[:12])
 
-    run_dashboard(scenario, *cluster_of(THIRTY[:12]))
+    run_dashboard(scenario, *cluster_observations(THIRTY[:12]))
 
 
-def test_dialogs_can_be_used_on_ten_lines() -> None:
+def test_dialogs_are_usable_on_a_ten_line_screen() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("X", "i")
         assert "kvctl partition n1 n2,n3,n4,n5" in dashboard.text

@@ -23,4 +23,4 @@ def test_the_narration_stays_visible_while_long_output_scrolls(size: tuple[int, 
         assert "output 00" not in dashboard.text
         assert dashboard.header.startswith("LIVE") and "● up" in dashboard.text
 
-    run_dashboard(scenario, *busy_cluster(), size=size, story=narration)
+    run_dashboard(scenario, *busy_cluster(), size=size, narration=narration)

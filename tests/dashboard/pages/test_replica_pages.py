@@ -12,18 +12,23 @@ from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.sorted_table import SortedTable, sort_value
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
-from tests.dashboard.pages.readers import compared, tree
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, answered, silent, view_after
+from tests.dashboard.pages.readers import exchange_status, merkle_lookups
+from tests.unit.analysis.model.scripted_cluster import (
+    BEGAN_MS,
+    no_response,
+    node_response,
+    view_after,
+)
 
 
-def queue(at_ms: int, *, held: bool) -> NodeResponse:
+def hint_queue_response(at_ms: int, *, held: bool) -> NodeResponse:
     """Return n4's status with a draining hint queue for n3."""
     count = 80 if at_ms < 2800 else 40
     hints = {"target": "n3", "count": count, "oldest_ms": 8000, "delivered": 80 - count}
-    return answered("n4", BEGAN_MS + at_ms, hints=[{**hints, "held": held}])
+    return node_response("n4", BEGAN_MS + at_ms, hints=[{**hints, "held": held}])
 
 
-def test_hints_are_pushed_held_and_released_and_the_page_says_until_when_they_drain() -> None:
+def test_hints_page_pushes_holds_and_releases_and_estimates_drain_time() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("4")
         row = next(line for line in dashboard.rows if line.startswith("n4"))
@@ -33,25 +38,29 @@ def test_hints_are_pushed_held_and_released_and_the_page_says_until_when_they_dr
             ("enter h", ("hold_hints", True), "kvctl hints hold"),
             ("U", ("hold_hints", False), "kvctl hints release"),
         )
-        await dashboard.tell(queue(3100, held=True))
+        await dashboard.observe(hint_queue_response(3100, held=True))
         await dashboard.play(
             ("f", None, "hint delivery is paused"),
             ("enter r", ("hold_hints", False), "resumed hint delivery"),
             ("enter R", ("start", "n3"), "started n3"),
         )
 
-    observations = [silent("n3", BEGAN_MS + 2500), queue(2500, held=False), queue(3000, held=False)]
+    observations = [
+        no_response("n3", BEGAN_MS + 2500),
+        hint_queue_response(2500, held=False),
+        hint_queue_response(3000, held=False),
+    ]
     run_dashboard(scenario, *busy_cluster(), *observations)
 
 
-def test_the_ages_of_comparisons_change_together_and_not_every_second() -> None:
+def test_exchange_ages_update_together_instead_of_every_second() -> None:
     began_ms = BEGAN_MS - BEGAN_MS % 10_000
     ages = {"n2": 3, "n5": 8}
     exchanges = [
-        compared("repaired", b=b, last_success_ms=began_ms + age_s * 1000)
+        exchange_status("repaired", b=b, last_success_ms=began_ms + age_s * 1000)
         for b, age_s in ages.items()
     ]
-    view = view_after(*busy_cluster(), answered("n1", began_ms + 10_000, repair=exchanges))
+    view = view_after(*busy_cluster(), node_response("n1", began_ms + 10_000, repair=exchanges))
 
     def ages_at(second: int) -> str:
         context = RenderContext(view, now_ms=began_ms + second * 1000, kind=FeedKind.LIVE)
@@ -67,8 +76,8 @@ def test_the_ages_of_comparisons_change_together_and_not_every_second() -> None:
     ]
 
 
-def test_the_tree_is_descended_to_the_key_that_differs_and_left_again() -> None:
-    reader = tree()
+def test_merkle_tree_can_be_descended_to_a_differing_key_and_back() -> None:
+    reader = merkle_lookups()
     stale_result = reader.levels[TreePosition(("n1", "n2"))]
 
     async def scenario(dashboard: Dashboard) -> None:
@@ -107,8 +116,8 @@ def test_the_tree_is_descended_to_the_key_that_differs_and_left_again() -> None:
     run_dashboard(scenario, *busy_cluster(), reader=reader)
 
 
-def test_pairs_that_differ_stand_first_and_are_compared_repaired_and_explained() -> None:
-    different = compared("different", a="n3", b="n4")
+def test_differing_pairs_sort_first_and_can_be_compared_repaired_and_explained() -> None:
+    different = exchange_status("different", a="n3", b="n4")
 
     async def scenario(dashboard: Dashboard) -> None:
         await dashboard.press("5")
@@ -130,11 +139,11 @@ def test_pairs_that_differ_stand_first_and_are_compared_repaired_and_explained()
         assert "How do n1 and n2 find the keys that differ?" in text
         assert "Key user:1 (" in text and ") has vector clock " in text
 
-    observations = [*busy_cluster(), answered("n3", BEGAN_MS + 2500, repair=[different])]
-    run_dashboard(scenario, *observations, reader=tree())
+    observations = [*busy_cluster(), node_response("n3", BEGAN_MS + 2500, repair=[different])]
+    run_dashboard(scenario, *observations, reader=merkle_lookups())
 
 
-def test_o_sorts_by_the_next_column_and_a_click_on_a_heading_by_that_one() -> None:
+def test_table_sorts_by_the_o_key_and_by_heading_clicks() -> None:
     async def scenario(dashboard: Dashboard) -> None:
         table = dashboard.app.query_one("#nodes", SortedTable)
         x = sum(width + 1 for width in table.widths[:6]) + 2
@@ -149,7 +158,7 @@ def test_o_sorts_by_the_next_column_and_a_click_on_a_heading_by_that_one() -> No
             assert " ".join(row.key for row in table.rows) == order
             assert heading in dashboard.text
 
-    run_dashboard(scenario, *busy_cluster(), answered("n4", BEGAN_MS + 2500, keys=2000))
+    run_dashboard(scenario, *busy_cluster(), node_response("n4", BEGAN_MS + 2500, keys=2000))
 
 
 @pytest.mark.parametrize(
@@ -162,5 +171,5 @@ def test_o_sorts_by_the_next_column_and_a_click_on_a_heading_by_that_one() -> No
         ["n1", "n2", "n10"],
     ],
 )
-def test_cells_stand_in_the_order_of_what_they_mean(cells: list[str]) -> None:
+def test_cells_sort_by_value_instead_of_by_text(cells: list[str]) -> None:
     assert sorted(values := [sort_value(cell) for cell in cells]) == values

@@ -11,28 +11,28 @@ from kvctl.analysis.availability import RangeHealth
 from kvctl.analysis.diagrams.ring_raster import layout_arcs
 from kvctl.dashboard.pages.overview import clip
 from kvctl.dashboard.widgets.ring_pane import Label, RingOverlay, RingPane, RingPicture
-from tests.unit.analysis.model.scripted_cluster import NAMES, ring_of
+from tests.unit.analysis.model.scripted_cluster import NAMES, make_ring
 
 SIZE = (38, 18)
-BARE = RingPicture(layout_arcs(ring_of()), health=(RangeHealth.FULL,) * 64)
+BARE = RingPicture(layout_arcs(make_ring()), health=(RangeHealth.FULL,) * 64)
 WIDE = clip("购物车" * 12, 12)
-MIDDLE = (*((f"a line of middle {number}", "") for number in range(7)), (WIDE, ""))
+CENTER_LINES = (*((f"a line of middle {number}", "") for number in range(7)), (WIDE, ""))
 LABELS = tuple(Label(index / 5, f"{node}(1)") for index, node in enumerate(NAMES))
 
 
-class OnlyARing(App[None]):
+class RingOnlyApp(App[None]):
     """An app that shows only the ring widget."""
 
     def compose(self) -> ComposeResult:
         yield RingPane()
 
 
-def test_a_label_without_room_beside_the_middle_is_left_out_and_the_edge_stays() -> None:
+def test_label_that_does_not_fit_is_omitted_without_shifting_the_edge() -> None:
     async def render() -> list[list[str]]:
-        app, frames = OnlyARing(), []
+        app, frames = RingOnlyApp(), []
         async with app.run_test(size=(60, 28)) as pilot:
             pane = app.query_one(RingPane)
-            for overlay in (RingOverlay(), RingOverlay(MIDDLE, LABELS)):
+            for overlay in (RingOverlay(), RingOverlay(CENTER_LINES, LABELS)):
                 pane.picture = BARE._replace(overlay=overlay)
                 pane.render_line(14)
                 await pilot.resize_terminal(*SIZE)
@@ -44,6 +44,6 @@ def test_a_label_without_room_beside_the_middle_is_left_out_and_the_edge_stays()
     bare, full = asyncio.run(render())
     assert [line[-3:] for line in full] == [line[-3:] for line in bare]
     shown = "\n".join(full)
-    assert all(text in shown for text, _ in MIDDLE)
+    assert all(text in shown for text, _ in CENTER_LINES)
     assert {wcswidth(line) for line in full} == {SIZE[0]}
     assert "n1(1)" in shown and "n2(1)" not in shown

@@ -7,7 +7,7 @@ from textual.events import Key
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 
 
-def test_a_key_that_comes_with_that_of_a_page_is_one_of_that_page() -> None:
+def test_key_typed_right_after_a_page_switch_goes_to_the_new_page() -> None:
     """R starts a repair on the Merkle tree page, and restarts a node on all other pages."""
 
     async def scenario(dashboard: Dashboard) -> None:

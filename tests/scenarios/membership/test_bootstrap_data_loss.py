@@ -13,32 +13,32 @@ import pytest
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.protocol.client_messages import PutDone
 from kvctl_node.protocol.repair_messages import MerkleQuery, RepairKeys
-from tests.scenarios.membership.rebalance_schedules import KEY, Stage
-from tests.scenarios.repair.helpers import damage, events, restart
+from tests.scenarios.membership.rebalance_schedules import KEY, RangeMove
+from tests.scenarios.repair.helpers import corrupt_keys, events, restart
 
 
-def a_table(stage: Stage) -> None:
-    damage(stage.cluster, stage.d, KEY)
+def lose_table(stage: RangeMove) -> None:
+    corrupt_keys(stage.cluster, stage.d, KEY)
     assert stage.cluster.run_until(lambda: bool(events(stage.cluster, "table_given_up")), 10)
 
 
-def a_record(stage: Stage) -> None:
+def lose_record(stage: RangeMove) -> None:
     """Corrupt the record and overwrite it with a write that has not seen it."""
-    damage(stage.cluster, stage.d, KEY)
+    corrupt_keys(stage.cluster, stage.d, KEY)
     assert isinstance(stage.put(stage.b, "beside"), PutDone)
     assert events(stage.cluster, "copy_lost")
 
 
 @pytest.mark.parametrize("restarts", [False, True])
-@pytest.mark.parametrize("loses", [a_table, a_record])
-def test_it_counts_in_no_read_until_it_was_compared_again(
-    loses: Callable[[Stage], None], restarts: bool
+@pytest.mark.parametrize("loses", [lose_table, lose_record])
+def test_replica_is_not_authoritative_until_it_catches_up_again(
+    loses: Callable[[RangeMove], None], restarts: bool
 ) -> None:
-    move = Stage()
+    move = RangeMove()
     cluster = move.cluster
     assert isinstance(move.put(move.a, missing=[move.b]), PutDone)
-    move.learn(move.pending)
-    move.compare(move.d, but=[move.b])
+    move.activate(move.pending)
+    move.bootstrap(move.d, excluding=[move.b])
     original_tap = cluster.tap
     cluster.tap = lambda sender, receiver, message: (
         not isinstance(message, MerkleQuery | RepairKeys)
@@ -47,7 +47,7 @@ def test_it_counts_in_no_read_until_it_was_compared_again(
     loses(move)
     if restarts:
         restart(cluster, move.d)
-    move.learn(move.switched)
+    move.activate(move.switched)
     replica = cluster.node(move.d).parts.replica
     assert not replica.read_for_quorum(move.partition, KEY.encode())[1]
     cluster.tap, move.lost = original_tap, lambda *_: False

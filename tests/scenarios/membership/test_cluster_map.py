@@ -7,12 +7,12 @@ import msgspec
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone
-from tests.scenarios.membership.test_rebalance import newest
+from tests.scenarios.membership.test_rebalance import newest_topology
 from tests.scenarios.repair.helpers import wipe
-from tests.scenarios.responses import failure_of
+from tests.scenarios.responses import failure_kind
 
 
-def agree(cluster: SimulatedCluster, epoch: int) -> bool:
+def all_at_epoch(cluster: SimulatedCluster, epoch: int) -> bool:
     """Return True if all running nodes have the same active topology with this epoch."""
     topologies = [
         cluster.node(name).parts.consensus.topology_log.active for name in cluster.running()
@@ -23,36 +23,36 @@ def agree(cluster: SimulatedCluster, epoch: int) -> bool:
     )
 
 
-def test_a_new_disk_is_voted_in_and_the_ring_stays_as_it_is(cluster):
+def test_new_disk_is_admitted_without_changing_ring(cluster):
     ring = cluster.ring
     old = cluster.node("n2").identity.storage_uuid
     wipe(cluster, "n2")
     new = cluster.node("n2").identity.storage_uuid
-    assert cluster.run_until(lambda: agree(cluster, 2), 20)
-    assert newest(cluster, "n1").has_disk("n2", new)
-    assert newest(cluster, "n1").removed == (old,)
+    assert cluster.run_until(lambda: all_at_epoch(cluster, 2), 20)
+    assert newest_topology(cluster, "n1").has_disk("n2", new)
+    assert newest_topology(cluster, "n1").removed == (old,)
     assert {cluster.node(name).parts.ring.map for name in cluster.running()} == {ring}
     assert cluster.node("n2").ring_epoch == 1
 
 
-def test_the_map_outlives_a_restart_of_everybody(cluster):
+def test_topology_survives_full_cluster_restart(cluster):
     wipe(cluster, "n3")
-    assert cluster.run_until(lambda: agree(cluster, 2), 20)
+    assert cluster.run_until(lambda: all_at_epoch(cluster, 2), 20)
     for name in cluster.running():
         cluster.kill(name)
     for name in cluster.hosts:
         cluster.start(name)
     cluster.run_for(0.1)
-    assert agree(cluster, 2)
+    assert all_at_epoch(cluster, 2)
 
 
-def test_once_members_have_changed_a_new_disk_serves_nothing_before_it_knows_the_map(cluster):
+def test_new_disk_must_learn_topology_after_membership_change(cluster):
     cluster.config = msgspec.structs.replace(cluster.config, members_changed=True)
     cluster.kill("n3")
     wipe(cluster, "n2")
     cluster.run_for(10)
     rejection = cluster.put("n2", "k", "v", w=1)
-    assert failure_of(rejection) == FailureKind.UNAVAILABLE
+    assert failure_kind(rejection) == FailureKind.UNAVAILABLE
     assert "learn the current topology" in rejection.message
     assert isinstance(cluster.put("n1", "k", "v"), Failed), (
         "n2 does not count toward other nodes' quorums"

@@ -14,22 +14,22 @@ from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaPutAck
 from kvctl_node.topology.cluster_map import Goal
 from kvctl_node.topology.placement import split_by_dc
 from kvctl_node.topology.transitions import begin_change
-from tests.scenarios.frames import puts, write_behind_back
+from tests.scenarios.frames import puts, write_to_one_replica
 from tests.scenarios.membership.test_joining_and_leaving import progress
-from tests.scenarios.membership.test_rebalance import at_rest, newest, strays
+from tests.scenarios.membership.test_rebalance import is_stable, newest_topology, stray_records
 from tests.scenarios.responses import values
 
 
-def replicas(cluster: SimulatedCluster, name: str) -> dict[str, int]:
+def replicas_by_dc(cluster: SimulatedCluster, name: str) -> dict[str, int]:
     """Return each data center's replication factor in the node's newest topology."""
-    current = newest(cluster, name)
+    current = newest_topology(cluster, name)
     return {dc: part.n for dc, part in split_by_dc(current.old, current.dc_by_node).items()}
 
 
-def work_in(cluster: SimulatedCluster, via: str, after: int, seconds: float = 90.0) -> int:
+def run_local_load(cluster: SimulatedCluster, via: str, after: int, seconds: float = 90.0) -> int:
     """Write and read at `local` until `via` sees the change finish; return the iteration count."""
     done, ends_s = 0, cluster.time_s + seconds
-    while newest(cluster, via).epoch <= after or progress(cluster, via).pending:
+    while newest_topology(cluster, via).epoch <= after or progress(cluster, via).pending:
         assert cluster.time_s < ends_s, progress(cluster, via)
         done += 1
         key = f"k{done % 30}"
@@ -40,7 +40,7 @@ def work_in(cluster: SimulatedCluster, via: str, after: int, seconds: float = 90
 
 
 @pytest.mark.slow
-def test_a_server_joins_and_another_leaves_in_one_center_while_the_other_is_cut_off() -> None:
+def test_join_and_leave_in_one_dc_while_other_is_partitioned() -> None:
     cluster = SimulatedCluster(dc="aaabbb", partitions=16)
     for number in range(40):
         assert isinstance(
@@ -55,17 +55,17 @@ def test_a_server_joins_and_another_leaves_in_one_center_while_the_other_is_cut_
         **dict.fromkeys(("n1", "n2", "n3", "n7"), 0.125),
         **dict.fromkeys(("n4", "n5", "n6"), 1 / 6),
     }
-    assert work_in(cluster, "n2", plan.epoch) > 5
+    assert run_local_load(cluster, "n2", plan.epoch) > 5
     plan = cluster.change_members("n1", remove=("n3",))
-    assert work_in(cluster, "n7", plan.epoch) > 5
+    assert run_local_load(cluster, "n7", plan.epoch) > 5
     cluster.heal()
     assert cluster.run_until(lambda: progress(cluster, "n3").may_stop, 60)
     cluster.kill("n3")
-    assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)
-    assert cluster.run_until(lambda: {name for name, _ in strays(cluster)} <= {"n3"}, 120)
+    assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch), 60)
+    assert cluster.run_until(lambda: {name for name, _ in stray_records(cluster)} <= {"n3"}, 120)
     liveness = cluster.node("n5").parts.membership.liveness
     assert cluster.run_until(lambda: len(liveness.reachable) == 5, 10)
-    assert replicas(cluster, "n5") == {"a": 3, "b": 3}
+    assert replicas_by_dc(cluster, "n5") == {"a": 3, "b": 3}
     for number in range(40):
         [value] = values(cluster.get("n7", f"k{number}", r=ConsistencyLevel.LOCAL))
         assert values(cluster.get("n5", f"k{number}", r=6)) == [value]
@@ -76,7 +76,7 @@ def test_a_server_joins_and_another_leaves_in_one_center_while_the_other_is_cut_
     [{"remove": ["n6"]}, {"add": [{"name": "n2", "capacity": 1.0, "center": "b"}]}],
     ids=["leaves", "joins with a name freed on the other side"],
 )
-def test_the_side_without_a_majority_of_all_members_says_who_decides(
+def test_minority_side_rejects_change_and_names_majority_side(
     wanted: dict[str, object],
 ) -> None:
     cluster = SimulatedCluster(dc="aaabbb")
@@ -91,7 +91,7 @@ def test_the_side_without_a_majority_of_all_members_says_who_decides(
 
 @pytest.mark.parametrize("level", [ConsistencyLevel.EACH, ConsistencyLevel.QUORUM])
 @pytest.mark.parametrize("is_usual", [False, True], ids=["explicit", "default"])
-def test_a_put_of_a_frame_keeps_its_level_when_owners_change(
+def test_batched_put_keeps_consistency_level_across_topology_change(
     level: ConsistencyLevel, is_usual: bool
 ) -> None:
     """Data center b misses the put, but the three replicas in a are a majority of all four."""
@@ -100,7 +100,7 @@ def test_a_put_of_a_frame_keeps_its_level_when_owners_change(
         defaults = cluster.node("n1").parts.quorum
         defaults.level = level
         defaults.set(defaults.config)
-    write_behind_back(
+    write_to_one_replica(
         cluster, "n2", "k1", b"not known to n1"
     )  # This splits k1's put from the batch.
     cluster.isolate(("n1", "n2", "n3"))
@@ -109,7 +109,7 @@ def test_a_put_of_a_frame_keeps_its_level_when_owners_change(
     cluster.send("n1", *requests)
     cluster.run_for(0.01)
     cluster.tap = None
-    founding = newest(cluster, "n1")
+    founding = newest_topology(cluster, "n1")
     moved = next(index for index, row in enumerate(founding.old.rows) if "n4" in row)
     rows = list(founding.old.rows)
     rows[moved] = tuple("n5" if name == "n4" else name for name in rows[moved])

@@ -20,11 +20,11 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaPuts,
 )
 from kvctl_node.protocol.repair_messages import HandoffPut
-from tests.scenarios.frames import Tap, ask, gets, puts
-from tests.scenarios.repair.helpers import hints, watch
-from tests.scenarios.responses import failure_of, values
+from tests.scenarios.frames import Tap, gets, puts, send_batch
+from tests.scenarios.repair.helpers import hint_count, watch
+from tests.scenarios.responses import failure_kind, values
 from tests.simulation import mutants as broken
-from tests.simulation.mutants import Variant
+from tests.simulation.mutants import Mutant
 from tests.simulation.options import TIMING
 
 A, B = ("n1", "n2", "n3"), ("n4", "n5", "n6")
@@ -35,7 +35,7 @@ def cluster() -> SimulatedCluster:
     return SimulatedCluster(dc="aaabbb")
 
 
-def darken(cluster: SimulatedCluster) -> None:
+def partition_dcs(cluster: SimulatedCluster) -> None:
     """Partition data center b from a and wait until all nodes have detected it."""
     cluster.isolate(A)
     cluster.run_for(10)
@@ -49,12 +49,12 @@ def put_locally(cluster: SimulatedCluster, count: int, value: str = "v") -> list
     return keys
 
 
-def crossing(seen: list[tuple[str, str, PeerMessage]]) -> list[PeerMessage]:
+def cross_dc_messages(seen: list[tuple[str, str, PeerMessage]]) -> list[PeerMessage]:
     """Return the recorded messages that went from one data center to the other."""
     return [message for sender, receiver, message in seen if (sender in A) != (receiver in A)]
 
 
-def test_a_stand_in_is_of_the_same_center() -> None:
+def test_fallback_is_in_same_dc() -> None:
     cluster = SimulatedCluster(dc="aaaabbb", replicas={"a": 3, "b": 2}, mode="sloppy")
     key = next(key for key in map(str, range(99)) if "n5" in cluster.primary_records(key))
     cluster.kill("n5")
@@ -65,18 +65,18 @@ def test_a_stand_in_is_of_the_same_center() -> None:
 
 
 @pytest.mark.parametrize("mode", ["strict", "sloppy"])
-def test_a_center_goes_on_by_itself_and_the_other_learns_of_it_later(mode: str) -> None:
+def test_partitioned_dcs_serve_local_requests_and_converge_after_heal(mode: str) -> None:
     cluster = SimulatedCluster(dc="aaabbb", mode=mode)
-    darken(cluster)
+    partition_dcs(cluster)
     assert isinstance(cluster.put("n1", "k", "of a", w=ConsistencyLevel.LOCAL), PutDone)
     assert isinstance(cluster.put("n4", "k", "of b", w=ConsistencyLevel.LOCAL), PutDone)
     assert values(cluster.get("n2", "k", r=ConsistencyLevel.LOCAL)) == ["of a"]
     assert values(cluster.get("n5", "k", r=ConsistencyLevel.LOCAL)) == ["of b"]
     for level in (ConsistencyLevel.QUORUM, ConsistencyLevel.EACH):
-        assert failure_of(cluster.put("n1", "other", "v", w=level)) == FailureKind.UNAVAILABLE
+        assert failure_kind(cluster.put("n1", "other", "v", w=level)) == FailureKind.UNAVAILABLE
     assert not any(cluster.primary_records("other").values())
     cluster.heal()
-    assert cluster.run_until(lambda: hints(cluster) == 0, 30)
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 30)
     for node in ("n1", "n4"):
         assert sorted(values(cluster.get(node, "k", r=ConsistencyLevel.LOCAL))) == ["of a", "of b"]
 
@@ -88,21 +88,21 @@ def test_a_center_goes_on_by_itself_and_the_other_learns_of_it_later(mode: str) 
         (ConsistencyLevel.QUORUM, "3 of W=4 required replicas acknowledged"),
     ],
 )
-def test_a_put_in_doubt_says_where_acknowledgements_lack(
+def test_indeterminate_put_reports_missing_acknowledgments(
     cluster: SimulatedCluster, level: ConsistencyLevel, said: str
 ) -> None:
     cluster.isolate(A)  # No node has detected the partition yet.
     reply = cluster.put("n1", "k", "v", w=level)
-    assert failure_of(reply) == FailureKind.INDETERMINATE
+    assert failure_kind(reply) == FailureKind.INDETERMINATE
     assert reply.message.startswith(f"write quorum not met: {said}")
 
 
-def test_a_local_read_asks_nobody_far_away(cluster: SimulatedCluster) -> None:
+def test_local_read_stays_in_local_dc(cluster: SimulatedCluster) -> None:
     for number in range(8):
         assert isinstance(cluster.put("n1", f"k{number}", "v", w=ConsistencyLevel.EACH), PutDone)
     queries = watch(cluster, ReplicaGet, ReplicaGets)
     assert values(cluster.get("n1", "k1", r=ConsistencyLevel.LOCAL)) == ["v"]
-    for reply in ask(
+    for reply in send_batch(
         cluster, *gets(cluster, *(f"k{n}" for n in range(8)), r=ConsistencyLevel.LOCAL)
     ):
         assert values(reply) == ["v"]
@@ -110,7 +110,7 @@ def test_a_local_read_asks_nobody_far_away(cluster: SimulatedCluster) -> None:
 
 
 @pytest.mark.parametrize("is_noticed", [False, True])
-def test_puts_of_one_frame_wait_for_their_own_center_only(
+def test_batched_local_puts_wait_only_for_local_dc(
     cluster: SimulatedCluster, is_noticed: bool
 ) -> None:
     """The puts stay batched when the other data center is known to be unreachable."""
@@ -118,68 +118,72 @@ def test_puts_of_one_frame_wait_for_their_own_center_only(
     cluster.run_for(10 if is_noticed else 0)
     tap, keys = Tap(cluster), [f"k{number}" for number in range(8)]
     for value in "v", "w":
-        for reply in ask(cluster, *puts(cluster, *keys, value=value, w=ConsistencyLevel.LOCAL)):
+        for reply in send_batch(
+            cluster, *puts(cluster, *keys, value=value, w=ConsistencyLevel.LOCAL)
+        ):
             assert isinstance(reply, PutDone) and set(reply.acked) <= set(A)
     if is_noticed:
         assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (4, 0), (
             "two batches to each of two replicas"
         )
-    assert cluster.run_until(lambda: hints(cluster) == len(keys), 10)
+    assert cluster.run_until(lambda: hint_count(cluster) == len(keys), 10)
     cluster.heal()
-    assert cluster.run_until(lambda: hints(cluster) == 0, 30)
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 30)
     for key in keys:
         assert values(cluster.get("n4", key, r=ConsistencyLevel.LOCAL)) == [f"w of {key}"]
 
 
 @pytest.mark.slow
-def test_what_a_dark_center_misses_crosses_the_link_once() -> None:
+def test_missed_write_crosses_dc_link_once() -> None:
     """This holds even if the node that receives the hint is not a replica of the key."""
     cluster = SimulatedCluster(dc="aaabbbb", replicas={"a": 3, "b": 2})
-    darken(cluster)
+    partition_dcs(cluster)
     keys = put_locally(cluster, 8)
-    assert hints(cluster) == len(keys)
+    assert hint_count(cluster) == len(keys)
     handoffs = watch(cluster, HandoffPut)
     cluster.heal()
-    assert cluster.run_until(lambda: hints(cluster) == 0, 30)
-    assert sorted(message.key for message in crossing(handoffs)) == [key.encode() for key in keys]
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 30)
+    assert sorted(message.key for message in cross_dc_messages(handoffs)) == [
+        key.encode() for key in keys
+    ]
     assert all(len(cluster.primary_records(key)) == 5 for key in keys)
     assert all(all(cluster.primary_records(key).values()) for key in keys)
 
 
 @pytest.mark.slow
-def test_hints_of_a_center_reach_those_who_are_back_though_others_are_not() -> None:
+def test_dc_hints_reach_live_replicas_while_others_are_down() -> None:
     limits, dead = LimitsConfig(handoff_per_s=10), {"n4", "n5", "n6"}
     cluster = SimulatedCluster(dc="aaabbbb", replicas={"a": 3, "b": 2}, limits=limits)
-    darken(cluster)
+    partition_dcs(cluster)
     keys = put_locally(cluster, 90)
     missed = [node for key in keys for node in cluster.primary_records(key) if node in dead]
     for node in dead:
         cluster.kill(node)
     cluster.heal()
-    assert cluster.run_until(lambda: hints(cluster) == len(missed), 40)
+    assert cluster.run_until(lambda: hint_count(cluster) == len(missed), 40)
     for node in dead:
         cluster.start(node)
-    assert cluster.run_until(lambda: hints(cluster) == 0, 60)
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 60)
     assert all(all(cluster.primary_records(key).values()) for key in keys)
 
 
-def test_a_write_that_an_owner_missed_who_has_left_since_is_kept(cluster: SimulatedCluster) -> None:
+def test_write_missed_by_departed_replica_still_gets_hint(cluster: SimulatedCluster) -> None:
     targets = cluster.node("n1").parts.handoff.targets
     assert targets.for_missed_write(("n4", "n5", "n6", "left"), 0) == ("@b", "left")
 
 
-def with_more_hints_than_room() -> tuple[SimulatedCluster, list[str]]:
+def cluster_with_hint_overflow() -> tuple[SimulatedCluster, list[str]]:
     """Return a cluster whose hints for partitioned data center b overflow, and the missed keys."""
     limits = LimitsConfig(hints_bytes_max=2000)
     cluster = SimulatedCluster(dc="aaabbb", limits=limits, timing=TIMING)
-    darken(cluster)
+    partition_dcs(cluster)
     keys = put_locally(cluster, 40, "v" * 50)
     return cluster, keys
 
 
 @pytest.mark.slow
-def test_what_is_too_much_to_keep_for_a_dark_center_is_counted_and_repaired() -> None:
-    cluster, keys = with_more_hints_than_room()
+def test_dc_hints_over_limit_are_counted_and_repaired() -> None:
+    cluster, keys = cluster_with_hint_overflow()
     handoff = cluster.node("n1").parts.handoff
     assert 0 < handoff.count < len(keys)
     assert handoff.count + handoff.dropped == len(keys)
@@ -191,8 +195,8 @@ def test_what_is_too_much_to_keep_for_a_dark_center_is_counted_and_repaired() ->
 
 
 @pytest.mark.slow
-def test_hints_of_a_center_take_no_more_room_when_they_become_hints_of_its_nodes() -> None:
-    cluster, keys = with_more_hints_than_room()
+def test_splitting_dc_hints_into_node_hints_stays_within_limit() -> None:
+    cluster, keys = cluster_with_hint_overflow()
     handoff = cluster.node("n1").parts.handoff
     kept, dropped = handoff.count, handoff.dropped
     for node in "n5", "n6":
@@ -211,27 +215,29 @@ def test_hints_of_a_center_take_no_more_room_when_they_become_hints_of_its_nodes
 
 
 @pytest.mark.parametrize("level", [0, ConsistencyLevel.QUORUM, ConsistencyLevel.EACH])
-def test_puts_of_one_frame_that_need_a_dark_center_are_all_refused(
+def test_batched_puts_needing_unreachable_dc_are_all_rejected(
     cluster: SimulatedCluster, level: int
 ) -> None:
-    darken(cluster)
-    for reply in ask(cluster, *puts(cluster, "k1", "k2", "k3", w=level)):
-        assert failure_of(reply) == FailureKind.UNAVAILABLE
+    partition_dcs(cluster)
+    for reply in send_batch(cluster, *puts(cluster, "k1", "k2", "k3", w=level)):
+        assert failure_kind(reply) == FailureKind.UNAVAILABLE
 
 
-def test_a_put_crosses_the_link_once(cluster: SimulatedCluster) -> None:
+def test_put_crosses_dc_link_once(cluster: SimulatedCluster) -> None:
     for level in (ConsistencyLevel.LOCAL, ConsistencyLevel.QUORUM, ConsistencyLevel.EACH):
         sent = watch(cluster, ReplicaPut, ReplicaPuts, RelayedPut)
         assert isinstance(cluster.put("n1", f"k{level}", "v", w=level), PutDone)
-        replies = ask(cluster, *puts(cluster, *(f"{level} {n}" for n in range(8)), w=level))
+        replies = send_batch(cluster, *puts(cluster, *(f"{level} {n}" for n in range(8)), w=level))
         assert all(isinstance(reply, PutDone) for reply in replies)
         cluster.run_for(1)
         assert all(cluster.primary_records(f"k{level}").values())
-        assert len(crossing(sent)) == 2, "one message for the single put and one for the batch"
+        assert len(cross_dc_messages(sent)) == 2, (
+            "one message for the single put and one for the batch"
+        )
 
 
 @pytest.mark.parametrize("lost", [ReplicaPut, RelayedPut])
-def test_whoever_misses_a_relayed_put_gets_a_hint(
+def test_replica_that_misses_relayed_put_gets_hint(
     cluster: SimulatedCluster, lost: type[PeerMessage]
 ) -> None:
     """Either the relay or the replicas that it forwards to miss the put."""
@@ -250,7 +256,7 @@ def test_whoever_misses_a_relayed_put_gets_a_hint(
     assert cluster.run_until(lambda: all(cluster.primary_records("k").values()), 10)
 
 
-def test_a_request_is_handed_on_within_its_center() -> None:
+def test_request_is_forwarded_within_its_dc() -> None:
     cluster = SimulatedCluster(dc="aaaabbbb", replicas={"a": 2, "b": 2})
     for number in range(20):
         done = cluster.put("n8", f"k{number}", "v", w=ConsistencyLevel.LOCAL)
@@ -259,14 +265,14 @@ def test_a_request_is_handed_on_within_its_center() -> None:
         assert isinstance(read, GetDone) and read.coordinator < "n5"
 
 
-def test_a_level_makes_no_sense_where_there_is_one_center() -> None:
+def test_local_consistency_level_is_invalid_with_one_dc() -> None:
     assert (
-        failure_of(SimulatedCluster(3).put("n1", "k", "v", w=ConsistencyLevel.LOCAL))
+        failure_kind(SimulatedCluster(3).put("n1", "k", "v", w=ConsistencyLevel.LOCAL))
         == FailureKind.INVALID
     )
 
 
-def test_a_center_keeps_what_it_acknowledged_when_its_power_fails() -> None:
+def test_acknowledged_write_survives_restart_of_remote_dc() -> None:
     cluster = SimulatedCluster(dc="aaabbb")
     assert isinstance(cluster.put("n1", "k", "v", w=ConsistencyLevel.EACH), PutDone)
     for name in B:
@@ -278,29 +284,27 @@ def test_a_center_keeps_what_it_acknowledged_when_its_power_fails() -> None:
     assert values(cluster.get("n4", "k", r=ConsistencyLevel.LOCAL)) == ["v"]
 
 
-def test_one_center_does_not_acknowledge_for_the_other() -> None:
+def test_each_quorum_requires_majority_in_every_dc() -> None:
     cluster = SimulatedCluster(dc="aaabbb")
     cluster.tap = lambda sender, receiver, _: sender not in ("n5", "n6") or receiver in B
     failed = cluster.put("n1", "k", "v", w=ConsistencyLevel.EACH, timeout_s=0.6)
-    assert failure_of(failed) == FailureKind.INDETERMINATE
+    assert failure_kind(failed) == FailureKind.INDETERMINATE
 
 
-CAUGHT_BY: dict[Variant, Callable[[], None]] = {
-    broken.stand_in_of_another_center: test_a_stand_in_is_of_the_same_center,
-    broken.relay_answers_before_it_stores: (
-        test_a_center_keeps_what_it_acknowledged_when_its_power_fails
-    ),
-    broken.each_is_a_majority_of_all: test_one_center_does_not_acknowledge_for_the_other,
+CAUGHT_BY: dict[Mutant, Callable[[], None]] = {
+    broken.fallback_from_another_dc: test_fallback_is_in_same_dc,
+    broken.relay_acks_before_storing: (test_acknowledged_write_survives_restart_of_remote_dc),
+    broken.each_level_counts_global_majority: test_each_quorum_requires_majority_in_every_dc,
 }
 
 
 @pytest.mark.parametrize("mistake", CAUGHT_BY, ids=lambda mutant: mutant.__name__)
-def test_the_schedule_catches(mistake: Variant, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_scenario_catches_mutant(mistake: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mistake(monkeypatch)
     with pytest.raises(AssertionError):
         CAUGHT_BY[mistake]()
 
 
-def test_clients_are_told_the_center_of_each_member(cluster: SimulatedCluster) -> None:
+def test_description_includes_dc_of_each_member(cluster: SimulatedCluster) -> None:
     cluster.send("n1", ClientDescribe(1))
     assert cluster.await_reply(1).centers == dict.fromkeys(A, "a") | dict.fromkeys(B, "b")

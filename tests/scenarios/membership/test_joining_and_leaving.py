@@ -10,9 +10,9 @@ from kvctl_node.protocol.admin_messages import CHANGE, CHANGES, LOST, ChangesAns
 from kvctl_node.protocol.client_messages import ClientSetQuorum, Failed, PutDone
 from kvctl_node.protocol.peer_messages import PeerMessage, PingAck
 from kvctl_node.topology.cluster_map import Phase
-from tests.scenarios.membership.test_rebalance import at_rest, newest
+from tests.scenarios.membership.test_rebalance import is_stable, newest_topology
 from tests.scenarios.repair.helpers import restart, wipe
-from tests.scenarios.responses import failure_of, values
+from tests.scenarios.responses import failure_kind, values
 from tests.simulation.options import TIMING
 
 
@@ -21,7 +21,7 @@ def progress(cluster: SimulatedCluster, name: str) -> ChangesAnswer:
 
 
 @pytest.mark.slow
-def test_a_dead_server_that_was_removed_is_refused_for_good_when_it_returns() -> None:
+def test_force_removed_node_is_rejected_when_it_returns() -> None:
     cluster = SimulatedCluster(4, partitions=16, timing=TIMING)
     assert isinstance(cluster.put("n1", "k", "v", w=3), PutDone)
     uuid = cluster.node("n4").identity.storage_uuid
@@ -30,7 +30,7 @@ def test_a_dead_server_that_was_removed_is_refused_for_good_when_it_returns() ->
     cluster.command("n1", LOST, names=("n4",))
     assert cluster.run_until(lambda: progress(cluster, "n1").lost == ("n4",), 10)
     plan = cluster.change_members("n1", remove=("n4",))
-    assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)
+    assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch), 60)
     restart(cluster, "n1")
     cluster.start("n4")
     cluster.run_for(5)
@@ -45,7 +45,7 @@ def test_a_dead_server_that_was_removed_is_refused_for_good_when_it_returns() ->
     assert values(cluster.get("n1", "k", r=3)) == ["v"]
 
 
-def test_a_cluster_of_one_grows_to_three_and_back_and_its_quorums_with_it() -> None:
+def test_quorums_follow_cluster_growing_to_three_and_shrinking() -> None:
     cluster = SimulatedCluster(1, r=1, w=1, partitions=8, timing=TIMING)
     assert isinstance(cluster.put("n1", "k", "v"), PutDone)
     for name, quorum in (("n2", (2, 2, 2)), ("n3", (3, 2, 2))):
@@ -53,7 +53,7 @@ def test_a_cluster_of_one_grows_to_three_and_back_and_its_quorums_with_it() -> N
         assert isinstance(cluster.put(name, "k", "v"), Failed), "the node is not a member yet"
         plan = cluster.change_members("n1", add=(new,))
         assert plan.quorum == quorum, "the plan announces the new quorum"
-        assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)  # noqa: B023
+        assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch), 60)  # noqa: B023
         active = cluster.node("n1").parts.quorum
         assert (active.n, active.r, active.w) == quorum
         assert values(cluster.get(name, "k", r=quorum[0])) == ["v"]
@@ -67,15 +67,17 @@ def test_a_cluster_of_one_grows_to_three_and_back_and_its_quorums_with_it() -> N
 
 
 @pytest.mark.slow
-def test_no_put_fails_while_a_cluster_of_one_grows_to_three_at_once() -> None:
+def test_no_put_fails_while_one_node_grows_to_three() -> None:
     """Writes suddenly depend on nodes that were unreachable before the change."""
     cluster = SimulatedCluster(1, r=1, w=1, partitions=8)
     joiners = cluster.add_host("n2"), cluster.add_host("n3")
     cluster.run_for(3)
     plan = cluster.change_members("n1", add=joiners)
     requests = []
-    while not at_rest(cluster, after=plan.epoch) or len(newest(cluster, "n1").by_name) < 3:
-        assert cluster.time_s < 60, newest(cluster, "n1").phase
+    while (
+        not is_stable(cluster, after=plan.epoch) or len(newest_topology(cluster, "n1").by_name) < 3
+    ):
+        assert cluster.time_s < 60, newest_topology(cluster, "n1").phase
         requests.append(cluster.put_request(f"k{len(requests)}", "v"))
         cluster.send("n1", requests[-1])
         cluster.run_for(0.01)
@@ -83,11 +85,11 @@ def test_no_put_fails_while_a_cluster_of_one_grows_to_three_at_once() -> None:
     assert [message for message in replies if not isinstance(message, PutDone)] == []
 
 
-def test_a_put_that_waited_for_a_joiner_is_not_stored_after_its_time() -> None:
+def test_put_waiting_for_joining_node_is_not_stored_after_deadline() -> None:
     cluster = SimulatedCluster(1, r=1, w=1, partitions=8)
     new = cluster.add_host("n2")
     cluster.change_members("n1", add=(new,))
-    assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.PENDING, 10)
+    assert cluster.run_until(lambda: newest_topology(cluster, "n1").phase == Phase.PENDING, 10)
 
     def pause_before_ping_ack(_: str, receiver: str, message: PeerMessage) -> bool:
         if receiver == "n1" and isinstance(message, PingAck):
@@ -101,42 +103,42 @@ def test_a_put_that_waited_for_a_joiner_is_not_stored_after_its_time() -> None:
     assert request.id not in cluster.replies
     cluster.tap = None
     cluster.resume("n1")
-    assert failure_of(cluster.await_reply(request.id)) == FailureKind.UNAVAILABLE
+    assert failure_kind(cluster.await_reply(request.id)) == FailureKind.UNAVAILABLE
     cluster.run_for(5)
     assert set(cluster.primary_records("k").values()) == {None}
 
 
-def test_a_joiner_that_dies_is_given_up_and_writes_go_on() -> None:
+def test_join_is_rolled_back_when_joining_node_dies() -> None:
     """With N=1, every write needs the joining node."""
     cluster = SimulatedCluster(1, r=1, w=1, partitions=8, timing=TIMING)
     new = cluster.add_host("n2")
     cluster.change_members("n1", add=(new,))
-    assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.PENDING, 10)
+    assert cluster.run_until(lambda: newest_topology(cluster, "n1").phase == Phase.PENDING, 10)
     cluster.kill("n2")
     cluster.run_for(1)
     assert isinstance(cluster.put("n1", "k", "v"), Failed)
-    assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.STABLE, 25)
-    assert newest(cluster, "n1").by_name.keys() == {"n1"}
+    assert cluster.run_until(lambda: newest_topology(cluster, "n1").phase == Phase.STABLE, 25)
+    assert newest_topology(cluster, "n1").by_name.keys() == {"n1"}
     reasons = [fields["why"] for _, kind, fields in cluster.events if kind == "change_taken_back"]
     assert reasons == ["writes cannot reach their quorum without n2 (no response for 15 s)"]
     cluster.run_for(0.1)
     assert isinstance(cluster.put("n1", "k", "v"), PutDone)
 
 
-def test_partitions_move_under_the_quorums_that_people_set_meanwhile() -> None:
+def test_rebalance_accounts_for_quorums_set_at_runtime() -> None:
     cluster = SimulatedCluster(4, partitions=8, timing=TIMING)
     for name in cluster.hosts:
         cluster.send(name, ClientSetQuorum(77, r=3, w=1, mode="strict"))
     cluster.run_for(0.1)
     plan = cluster.change_members("n1", remove=("n4",))
-    assert cluster.run_until(lambda: newest(cluster, "n1").phase == Phase.PENDING, 10)
-    old = newest(cluster, "n1").old
+    assert cluster.run_until(lambda: newest_topology(cluster, "n1").phase == Phase.PENDING, 10)
+    old = newest_topology(cluster, "n1").old
     assert (old.r, old.w) == (2, 1), "one acknowledgment was enough"
-    assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch + 2), 60)
-    assert (newest(cluster, "n1").old.r, newest(cluster, "n1").old.w) == (3, 1)
+    assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch + 2), 60)
+    assert (newest_topology(cluster, "n1").old.r, newest_topology(cluster, "n1").old.w) == (3, 1)
 
 
-def test_those_who_are_left_go_on_without_a_majority_if_a_person_says_so() -> None:
+def test_minority_continues_after_forced_removal() -> None:
     cluster = SimulatedCluster(5, partitions=16)
     keys = [f"k{number}" for number in range(60)]
     for key in keys:
@@ -154,15 +156,15 @@ def test_those_who_are_left_go_on_without_a_majority_if_a_person_says_so() -> No
     cluster.run_for(1)
     assert progress(cluster, "n2").lost == lost
     plan = cluster.change_members("n1", remove=lost)
-    assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)
-    assert newest(cluster, "n1").by_name.keys() == {"n1", "n2"}
+    assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch), 60)
+    assert newest_topology(cluster, "n1").by_name.keys() == {"n1", "n2"}
     for key in surviving:
         assert values(cluster.get("n2", key, r=2)) == ["v"]
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("lost", "admitted"), [((), ("n1", "n2")), (("n1",), ("n2",))])
-def test_new_disks_that_nobody_can_vote_in_are_admitted_or_given_up_by_a_person(
+def test_operator_can_admit_or_remove_new_disks_without_quorum(
     lost: tuple[str, ...], admitted: tuple[str, ...]
 ) -> None:
     cluster = SimulatedCluster(3, partitions=16, timing=TIMING)
@@ -180,5 +182,7 @@ def test_new_disks_that_nobody_can_vote_in_are_admitted_or_given_up_by_a_person(
     cluster.command("n3", LOST, names=lost, force_from=1, new_disks=disks)
     cluster.run_for(2)
     cluster.change_members("n3", remove=("n1",))
-    assert cluster.run_until(lambda: newest(cluster, "n2").by_name.keys() == {"n2", "n3"}, 60)
+    assert cluster.run_until(
+        lambda: newest_topology(cluster, "n2").by_name.keys() == {"n2", "n3"}, 60
+    )
     assert values(cluster.get("n2", "k")) == ["v"]

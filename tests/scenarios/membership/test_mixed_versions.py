@@ -1,16 +1,16 @@
 """Tests for messages that only kvctl 0.2.0 nodes send, as during a rolling restart."""
 
 from kvctl_node.protocol.repair_messages import HandoffPut, MerkleKeys, MerkleKeysReply
-from tests.scenarios.repair.helpers import say, version, watch
+from tests.scenarios.repair.helpers import inject, version, watch
 
 
-def test_a_hint_that_a_leaver_hands_on_is_kept_for_its_target(cluster):
+def test_hint_forwarded_by_leaving_node_reaches_its_target(cluster):
     deadline_ms = cluster.now.wall_ms + 1000
-    say(cluster, "n1", "n2", HandoffPut(1, b"k", version(b"v"), b"", deadline_ms, target="n3"))
+    inject(cluster, "n1", "n2", HandoffPut(1, b"k", version(b"v"), b"", deadline_ms, target="n3"))
     assert cluster.run_until(lambda: cluster.primary_records("k")["n3"] == version(b"v"), 2)
 
 
-def test_who_asks_for_many_partitions_at_once_is_told_to_ask_for_each(cluster):
+def test_multi_range_key_request_is_reported_as_unlisted(cluster):
     replies, deadline_ms = watch(cluster, MerkleKeysReply), cluster.now.wall_ms + 1000
-    say(cluster, "n1", "n2", MerkleKeys(1, -1, 0, b"", None, (), deadline_ms, sparse=(3, 5)))
+    inject(cluster, "n1", "n2", MerkleKeys(1, -1, 0, b"", None, (), deadline_ms, sparse=(3, 5)))
     assert [reply.unlisted for _, _, reply in replies] == [(3, 5)]

@@ -23,19 +23,19 @@ from kvctl_node.protocol.repair_messages import MerkleQuery
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
 from kvctl_node.topology.planning import plan_rebalance
-from tests.scenarios.frames import Tap, ask, puts, write_behind_back
-from tests.scenarios.membership.rebalance_schedules import KEY, Stage
+from tests.scenarios.frames import Tap, puts, send_batch, write_to_one_replica
+from tests.scenarios.membership.rebalance_schedules import KEY, RangeMove
 from tests.scenarios.responses import values
-from tests.unit.node.topology.cluster_maps import removal
+from tests.unit.node.topology.cluster_maps import plan_removal
 
 
-def newest(cluster: SimulatedCluster, name: str) -> ClusterMap:
+def newest_topology(cluster: SimulatedCluster, name: str) -> ClusterMap:
     return cluster.node(name).parts.consensus.topology_log.newest
 
 
-def reweigh(cluster: SimulatedCluster, via: str, **capacities: float) -> ClusterMap:
+def change_capacities(cluster: SimulatedCluster, via: str, **capacities: float) -> ClusterMap:
     """Ask a node to change node capacities and return the topology from before the change."""
-    current = newest(cluster, via)
+    current = newest_topology(cluster, via)
     nodes = [
         replace(member, capacity=capacities.get(member.name, member.capacity))
         for member in current.members
@@ -46,7 +46,7 @@ def reweigh(cluster: SimulatedCluster, via: str, **capacities: float) -> Cluster
     return current
 
 
-def at_rest(cluster: SimulatedCluster, *, after: int) -> bool:
+def is_stable(cluster: SimulatedCluster, *, after: int) -> bool:
     """Return True if all running nodes share a stable topology with an epoch above `after`."""
     topologies = [
         cluster.node(name).parts.consensus.topology_log.active for name in cluster.running()
@@ -61,7 +61,7 @@ def at_rest(cluster: SimulatedCluster, *, after: int) -> bool:
     )
 
 
-def strays(cluster: SimulatedCluster) -> list[tuple[str, bytes]]:
+def stray_records(cluster: SimulatedCluster) -> list[tuple[str, bytes]]:
     """Return the (node, key) pairs of records stored on nodes that are not their replicas."""
     ring = cluster.node("n1").parts.ring.map
     return [
@@ -72,24 +72,24 @@ def strays(cluster: SimulatedCluster) -> list[tuple[str, bytes]]:
     ]
 
 
-def keys_of(stage: Stage, count: int) -> list[str]:
+def moving_keys(move: RangeMove, count: int) -> list[str]:
     """Return `count` keys in the moving token range."""
-    partition_of = stage.cluster.ring.partition_of
+    partition_of = move.cluster.ring.partition_of
     candidates = (f"k{number}" for number in itertools.count())
     return list(
         itertools.islice(
-            (key for key in candidates if partition_of(key.encode()) == stage.partition), count
+            (key for key in candidates if partition_of(key.encode()) == move.partition), count
         )
     )
 
 
-def test_puts_of_a_frame_share_messages_while_their_partition_moves() -> None:
-    move = Stage()
-    keys = keys_of(move, 5)
-    ask(move.cluster, *puts(move.cluster, *keys), via=move.a)
-    move.learn(move.pending)
+def test_puts_stay_batched_while_range_moves() -> None:
+    move = RangeMove()
+    keys = moving_keys(move, 5)
+    send_batch(move.cluster, *puts(move.cluster, *keys), via=move.a)
+    move.activate(move.pending)
     tap = Tap(move.cluster)
-    done = ask(move.cluster, *puts(move.cluster, *keys, value="new"), via=move.a)
+    done = send_batch(move.cluster, *puts(move.cluster, *keys, value="new"), via=move.a)
     assert all(isinstance(storage, PutDone) for storage in done)
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut], tap.kinds[ReplicaGet]) == (3, 0, 0)
     move.cluster.run_for(0.1)
@@ -100,36 +100,36 @@ def test_puts_of_a_frame_share_messages_while_their_partition_moves() -> None:
         assert None not in records
 
 
-def test_puts_of_a_frame_need_a_quorum_in_both_rows() -> None:
-    move = Stage()
-    keys = keys_of(move, 5)
-    move.learn(move.pending)
-    move.lose((ReplicaPut, ReplicaPuts), to=[move.a, move.d])
-    failed = ask(move.cluster, *puts(move.cluster, *keys), via=move.b)
+def test_batched_puts_need_quorum_in_old_and_new_replica_sets() -> None:
+    move = RangeMove()
+    keys = moving_keys(move, 5)
+    move.activate(move.pending)
+    move.drop_messages((ReplicaPut, ReplicaPuts), to=[move.a, move.d])
+    failed = send_batch(move.cluster, *puts(move.cluster, *keys), via=move.b)
     assert {getattr(reply, "kind", None) for reply in failed} == {FailureKind.INDETERMINATE}
     assert all("1 of W=2" in reply.message for reply in failed if isinstance(reply, Failed))
 
 
-def test_an_overwrite_of_a_moving_key_replaces_what_another_owner_held() -> None:
-    move = Stage()
-    keys = keys_of(move, 5)
-    ask(move.cluster, *puts(move.cluster, *keys), via=move.a)
-    write_behind_back(move.cluster, move.b, keys[2], b"beside")
-    write_behind_back(move.cluster, move.c, keys[2], b"beside")
-    move.learn(move.pending)
-    ask(move.cluster, *puts(move.cluster, *keys, value="new"), via=move.a)
+def test_overwrite_of_moving_key_supersedes_versions_on_other_replicas() -> None:
+    move = RangeMove()
+    keys = moving_keys(move, 5)
+    send_batch(move.cluster, *puts(move.cluster, *keys), via=move.a)
+    write_to_one_replica(move.cluster, move.b, keys[2], b"beside")
+    write_to_one_replica(move.cluster, move.c, keys[2], b"beside")
+    move.activate(move.pending)
+    send_batch(move.cluster, *puts(move.cluster, *keys, value="new"), via=move.a)
     move.cluster.run_for(0.5)
     for key in keys:
         assert values(move.cluster.get(move.b, key, r=3)) == [f"new of {key}"]
 
 
-def test_an_overwrite_is_replaced_though_a_new_owner_died_meanwhile() -> None:
-    move = Stage()
+def test_overwrite_succeeds_when_pending_replica_dies() -> None:
+    move = RangeMove()
     cluster, key = move.cluster, KEY
     assert isinstance(move.put(move.a), PutDone)
     for name in (move.b, move.c):
-        write_behind_back(cluster, name, key, b"beside")
-    move.learn(move.pending)
+        write_to_one_replica(cluster, name, key, b"beside")
+    move.activate(move.pending)
     cluster.latency_s = (0.05, 0.05)
     request = cluster.put_request(key, "new")
     cluster.send(move.a, request)
@@ -140,27 +140,27 @@ def test_an_overwrite_is_replaced_though_a_new_owner_died_meanwhile() -> None:
     assert move.d in cluster.hosts[move.a].storage.hints.by_key()[key.encode()]
 
 
-def test_a_put_under_way_goes_on_though_its_new_coordinator_is_behind() -> None:
+def test_in_flight_put_succeeds_when_new_coordinator_has_old_topology() -> None:
     """A former replica forwards the put to a node that has not yet learned of the switch."""
-    move = Stage()
-    cluster, keys = move.cluster, keys_of(move, 20)
-    move.learn(move.pending)
-    move.lose(ReplicaPutAck, to=[move.c])
+    move = RangeMove()
+    cluster, keys = move.cluster, moving_keys(move, 20)
+    move.activate(move.pending)
+    move.drop_messages(ReplicaPutAck, to=[move.c])
     requests = puts(cluster, *keys)
     cluster.send(move.c, *requests)
     cluster.run_for(0.01)
-    move.lose((), to=[])
-    move.learn(move.switched, move.c)
-    move.learn(move.switched)
+    move.drop_messages((), to=[])
+    move.activate(move.switched, move.c)
+    move.activate(move.switched)
     replies = [cluster.await_reply(message.id) for message in requests]
     assert [message for message in replies if not isinstance(message, PutDone)] == []
 
 
 @pytest.mark.slow
-def test_only_who_gains_something_compares_while_partitions_move() -> None:
+def test_only_pending_replicas_start_exchanges_during_move() -> None:
     """Exchanges started by other nodes would resend data that the pending replica fetches."""
     cluster = SimulatedCluster(4, partitions=16)
-    reweigh(cluster, "n2", n1=3.0)
+    change_capacities(cluster, "n2", n1=3.0)
     rings = [cluster.node(name).parts.ring for name in cluster.running()]
     assert cluster.run_until(lambda: all(ring.moving for ring in rings))
     queries = Counter[str]()
@@ -174,10 +174,10 @@ def test_only_who_gains_something_compares_while_partitions_move() -> None:
     assert set(+queries) == {"n1"}
 
 
-def test_a_node_without_strays_reads_nothing_to_find_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cleanup_without_stray_records_does_not_scan(monkeypatch: pytest.MonkeyPatch) -> None:
     """A node's ranges are rarely adjacent, so each would need its own scan."""
     cluster = SimulatedCluster(5, partitions=32)
-    ask(cluster, *puts(cluster, *(f"k{number}" for number in range(40))))
+    send_batch(cluster, *puts(cluster, *(f"k{number}" for number in range(40))))
     cluster.run_for(5)
     node = cluster.node("n1")
     monkeypatch.setattr(cluster.hosts["n1"].storage, "scan", None)
@@ -187,11 +187,13 @@ def test_a_node_without_strays_reads_nothing_to_find_out(monkeypatch: pytest.Mon
     assert node.parts.cleanup.is_clean
 
 
-def test_clients_are_told_to_ask_those_who_stay_first() -> None:
+def test_description_lists_leaving_node_last() -> None:
     """A leaving node is busy streaming its data, so clients should prefer other replicas."""
     cluster = SimulatedCluster(5, partitions=32)
-    current = newest(cluster, "n1")
-    cluster.node("n2").parts.consensus.request_topology(removal(current, ["n1"]).first_topology)
+    current = newest_topology(cluster, "n1")
+    cluster.node("n2").parts.consensus.request_topology(
+        plan_removal(current, ["n1"]).first_topology
+    )
     assert cluster.run_until(lambda: bool(cluster.node("n2").parts.ring.moving))
     cluster.send("n2", ClientDescribe(1))
     description = cluster.await_reply(1)

@@ -27,34 +27,34 @@ from tests.scenarios.membership import rebalance_schedules as steered
 from tests.scenarios.membership.rebalance_schedules import Schedule
 from tests.scenarios.repair import test_tombstone_gc as reaping
 
-Mistake = Callable[[pytest.MonkeyPatch], None]
-CAUGHT_BY: dict[Mistake, Schedule] = {}
+Mutant = Callable[[pytest.MonkeyPatch], None]
+CAUGHT_BY: dict[Mutant, Schedule] = {}
 
 
-def caught_by(schedule: Schedule) -> Callable[[Mistake], Mistake]:
+def caught_by(schedule: Schedule) -> Callable[[Mutant], Mutant]:
     """Register the decorated mutant together with the schedule that must catch it."""
 
-    def register(mutant: Mistake) -> Mistake:
+    def register(mutant: Mutant) -> Mutant:
         CAUGHT_BY[mutant] = schedule
         return mutant
 
     return register
 
 
-@caught_by(steered.reads_stay_with_the_old_owners_while_the_new_one_is_filled)
-def pending_reads_the_new_row(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.reads_use_old_replicas_during_bootstrap)
+def reads_use_pending_replicas(patch: pytest.MonkeyPatch) -> None:
     """Send reads to the new replicas as soon as the change begins."""
     patch.setattr(ClusterMap, "read_placement", property(lambda self: self.new or self.old))
 
 
-@caught_by(steered.a_gainer_meets_the_one_owner_who_lacks_the_write)
-def whole_after_one_comparison(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.pending_replica_reaches_only_stale_replica)
+def bootstrap_ends_after_one_exchange(patch: pytest.MonkeyPatch) -> None:
     """Consider a range bootstrapped after an exchange with any single replica."""
     patch.setattr(BootstrapTracker, "_is_bootstrapped", lambda self, _: bool(self._sources))
 
 
-@caught_by(steered.a_gainer_was_compared_before_it_gained)
-def older_comparisons_count(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.pending_replica_exchanged_before_the_move)
+def earlier_exchanges_count(patch: pytest.MonkeyPatch) -> None:
     """Count exchanges from an earlier topology toward bootstrap."""
 
     def remember(self: BootstrapTracker, peer: str, session: int, unproven: Any) -> None:
@@ -66,8 +66,8 @@ def older_comparisons_count(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(BootstrapTracker, "on_exchange_complete", remember)
 
 
-@caught_by(steered.a_put_is_under_way_when_the_partition_begins_to_move)
-def a_put_goes_on_with_its_old_slots(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.put_in_flight_when_move_begins)
+def restarted_put_keeps_old_replicas(patch: pytest.MonkeyPatch) -> None:
     """Resend a put under the new topology, but to its old replicas."""
     original_init = PutCoordinator.__init__
 
@@ -86,8 +86,8 @@ def a_put_goes_on_with_its_old_slots(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(PutCoordinator, "__init__", init_with_old_slots)
 
 
-@caught_by(steered.a_put_is_under_way_when_its_coordinator_gives_the_partition_away)
-def stored_put_is_handed_on(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.put_in_flight_when_coordinator_loses_range)
+def stored_put_is_forwarded(patch: pytest.MonkeyPatch) -> None:
     """Forward a restarted put to the current read replicas without marking it as stored."""
     original_restart = RequestRouter._restart
 
@@ -97,8 +97,8 @@ def stored_put_is_handed_on(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RequestRouter, "_restart", as_if_not_stored)
 
 
-@caught_by(steered.a_put_is_under_way_at_a_stand_in_when_owners_change)
-def only_owners_finish_what_they_stored(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.put_in_flight_on_fallback_when_replicas_change)
+def fallback_forwards_stored_put(patch: pytest.MonkeyPatch) -> None:
     """Make a fallback node forward its stored put when the replicas change."""
     original_restart = RequestRouter._restart
 
@@ -110,14 +110,14 @@ def only_owners_finish_what_they_stored(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RequestRouter, "_restart", stored_only_on_replica)
 
 
-@caught_by(steered.a_put_is_under_way_when_its_copy_has_been_brought_home)
-def nobody_looks_after_the_copy_of_a_finished_put(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.put_in_flight_after_stray_cleanup)
+def late_stray_record_is_not_queued(patch: pytest.MonkeyPatch) -> None:
     """Ignore a record that a put stores again after the cleanup scan has passed it."""
     patch.setattr(StrayCleanup, "enqueue", lambda *_: None)
 
 
-@caught_by(steered.a_write_is_acknowledged_by_old_owners_only)
-def w_of_all_owners_together(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.write_acknowledged_only_by_old_replicas)
+def w_counts_old_and_new_replicas_together(patch: pytest.MonkeyPatch) -> None:
     """Require W acknowledgments from any mix of old and new replicas."""
 
     def count_all(self: ReplicaPlan, count: int) -> Quorum:
@@ -126,20 +126,20 @@ def w_of_all_owners_together(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ReplicaPlan, "quorum", count_all)
 
 
-@caught_by(steered.an_old_owner_sleeps_through_the_move)
-def requests_of_any_epoch_are_taken(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.old_replica_misses_the_move)
+def epoch_fence_is_disabled(patch: pytest.MonkeyPatch) -> None:
     """Serve requests that were sent under an older topology."""
     patch.setattr(EpochFence, "admit", lambda self, frame: frame.messages)
 
 
-@caught_by(steered.former_owners_are_left_with_their_copies)
-def nothing_is_brought_home(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.former_replica_holds_stray_record)
+def stray_cleanup_is_disabled(patch: pytest.MonkeyPatch) -> None:
     """Let former replicas keep their records."""
     patch.setattr(StrayCleanup, "on_tick", lambda self, now: None)
 
 
-@caught_by(steered.a_hint_is_for_somebody_who_gives_the_partition_away)
-def hints_go_to_whoever_still_takes_writes(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.hint_target_loses_range)
+def hints_go_to_any_write_replica(patch: pytest.MonkeyPatch) -> None:
     """Deliver hints to outgoing replicas, after which the holder drops its record."""
     original_activate = ActiveRing.activate
 
@@ -156,14 +156,14 @@ def hints_go_to_whoever_still_takes_writes(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(StrayCleanup, "_is_handed_off", lambda *_: True)
 
 
-@caught_by(steered.a_row_becomes_thinner)
-def only_gainers_are_compared(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.replica_set_shrinks)
+def only_pending_replicas_catch_up(patch: pytest.MonkeyPatch) -> None:
     """Assume that the remaining replicas have all data."""
     patch.setattr(active, "needs_full_catch_up", lambda old, new, change: False)
 
 
-@caught_by(steered.a_joiner_is_the_only_one_who_could_stand_in)
-def joiners_stand_in(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.joining_node_is_only_possible_fallback)
+def joining_nodes_act_as_fallbacks(patch: pytest.MonkeyPatch) -> None:
     """Treat joining and leaving nodes as ordinary members."""
     original_activate = ActiveRing.activate
 
@@ -174,20 +174,20 @@ def joiners_stand_in(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ActiveRing, "activate", without_transitional)
 
 
-@caught_by(steered.a_leaver_keeps_a_hint_for_somebody_who_is_away)
-def leavers_wait_for_those_who_are_away(patch: pytest.MonkeyPatch) -> None:
+@caught_by(steered.leaving_node_has_hint_for_down_node)
+def decommission_waits_for_down_nodes(patch: pytest.MonkeyPatch) -> None:
     """Keep a hint until its target has the record."""
     patch.setattr(HintedHandoff, "_abandon_for_decommission", lambda *_: None)
 
 
-@caught_by(reaping.test_a_copy_that_was_under_way_during_the_first_question_meets_the_tombstone)
-def reaping_asks_twice_at_once(patch: pytest.MonkeyPatch) -> None:
+@caught_by(reaping.test_record_in_flight_during_first_query_is_superseded_by_tombstone)
+def tombstone_gc_does_not_pause(patch: pytest.MonkeyPatch) -> None:
     """Send the second tombstone GC query without waiting for in-flight messages."""
     patch.setattr(TombstoneGC, "_message_lifetime_s", lambda self: 0.0)
 
 
-@caught_by(reaping.test_nothing_is_forgotten_while_a_node_that_owns_nothing_of_it_has_an_old_copy)
-def reaping_asks_owners_only(patch: pytest.MonkeyPatch) -> None:
+@caught_by(reaping.test_tombstone_is_kept_while_non_replica_has_old_record)
+def tombstone_gc_queries_only_replicas(patch: pytest.MonkeyPatch) -> None:
     """Assume that only replicas can have a record of the key."""
 
     def replicas_only(self: TombstoneGC, _: Any, key: bytes) -> list[str]:
@@ -202,13 +202,13 @@ def reaping_asks_owners_only(patch: pytest.MonkeyPatch) -> None:
     [function for function in CAUGHT_BY.values() if not function.__name__.startswith("test_")],
     ids=lambda function: function.__name__,
 )
-def test_a_move_survives(schedule: Schedule) -> None:
+def test_rebalance_survives_schedule(schedule: Schedule) -> None:
     schedule()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mistake", CAUGHT_BY, ids=lambda mutant: mutant.__name__)
-def test_the_schedule_catches(mistake: Mistake, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_schedule_catches_mutant(mistake: Mutant, monkeypatch: pytest.MonkeyPatch) -> None:
     mistake(monkeypatch)
     with pytest.raises(AssertionError):
         CAUGHT_BY[mistake]()

@@ -5,10 +5,10 @@ from kvctl_node.causality.dvvset import EMPTY_OBJECT, encode_object, put_version
 from kvctl_node.config import RepairConfig
 from kvctl_node.protocol.client_messages import AdminDone, ClientAdmin
 
-BY_COMMAND_ONLY = RepairConfig(compare_interval_ms=0, keys_per_s=1_000_000)
+MANUAL_REPAIR_ONLY = RepairConfig(compare_interval_ms=0, keys_per_s=1_000_000)
 
 
-def ask(cluster, via, command, **arguments):
+def send_admin(cluster, via, command, **arguments):
     """Send an admin command and return the reply, which may be a failure."""
     number = 5_000_000 + len(cluster.replies)
     cluster.send(via, ClientAdmin(number, command, arguments))
@@ -16,12 +16,12 @@ def ask(cluster, via, command, **arguments):
 
 
 def admin(cluster, via, command, **arguments):
-    reply = ask(cluster, via, command, **arguments)
+    reply = send_admin(cluster, via, command, **arguments)
     assert isinstance(reply, AdminDone), reply
     return reply.result
 
 
-def finished_row(cluster, via, session, seconds=120.0):
+def await_exchange(cluster, via, session, seconds=120.0):
     """Wait for an anti-entropy exchange to finish and return its status row."""
 
     def row():
@@ -32,36 +32,36 @@ def finished_row(cluster, via, session, seconds=120.0):
 
 
 def compare(cluster, a, b, **arguments):
-    return finished_row(cluster, a, admin(cluster, a, "merkle", peer=b, **arguments)["session"])
+    return await_exchange(cluster, a, admin(cluster, a, "merkle", peer=b, **arguments)["session"])
 
 
 def repair(cluster, a, b):
-    return finished_row(cluster, a, admin(cluster, a, "repair", peers=[b])["sessions"][b])
+    return await_exchange(cluster, a, admin(cluster, a, "repair", peers=[b])["sessions"][b])
 
 
-def place_of(cluster, key):
+def position_of(cluster, key):
     encoded = key.encode() if isinstance(key, str) else key
     return cluster.ring.partition_of(encoded), encoded
 
 
-def outsider_of(cluster, key):
+def non_replica_for(cluster, key):
     """Return a node that is not a replica of the key."""
     return next(name for name in cluster.hosts if name not in cluster.primary_records(key))
 
 
 def store(cluster, name, key, content):
     """Store an object directly on one node, bypassing the network."""
-    cluster.node(name).parts.replica.apply(*place_of(cluster, key), content, b"")
+    cluster.node(name).parts.replica.apply(*position_of(cluster, key), content, b"")
 
 
-def damage(cluster, name, *keys):
+def corrupt_keys(cluster, name, *keys):
     for key in keys:
-        cluster.hosts[name].storage.corrupt(*place_of(cluster, key))
+        cluster.hosts[name].storage.corrupt(*position_of(cluster, key))
 
 
-def everywhere(cluster, key):
+def records_on_all_nodes(cluster, key):
     """Return every node's record of the key, including those of fallback nodes."""
-    return [host.storage.get(*place_of(cluster, key)) for host in cluster.hosts.values()]
+    return [host.storage.get(*position_of(cluster, key)) for host in cluster.hosts.values()]
 
 
 def events(cluster, kind):
@@ -69,12 +69,12 @@ def events(cluster, kind):
     return [fields for _, event_kind, fields in cluster.events if event_kind == kind]
 
 
-def hints(cluster):
+def hint_count(cluster):
     """Return the total number of hints on all running nodes."""
     return sum(cluster.node(name).parts.handoff.count for name in cluster.running())
 
 
-def agree_on(cluster, *keys):
+def replicas_agree(cluster, *keys):
     """Return True if all replicas have the same record of each key."""
     return all(len(set(cluster.primary_records(key).values())) == 1 for key in keys)
 
@@ -114,7 +114,7 @@ def cut_off(cluster, *names):
     cluster.run_for(6)
 
 
-def put_back_an_earlier_life(cluster, name):
+def restore_earlier_generation(cluster, name):
     """Stop the node and restore its disk from three restarts ago, which only its peers recall."""
     host = cluster.hosts[name]
     backup = host.storage.image()
@@ -126,13 +126,13 @@ def put_back_an_earlier_life(cluster, name):
     host.known_generation = host.known_actor_epoch = 0
 
 
-def say(cluster, sender, receiver, *messages):
+def inject(cluster, sender, receiver, *messages):
     """Deliver the messages as if `sender` had sent them, then run for one second."""
     cluster.network.send(sender, receiver, cluster.node(sender).ring_epoch, list(messages), b"")
     cluster.run_for(1)
 
 
-def losing(receiver, *kinds):
+def drop_tap(receiver, *kinds):
     """Return a tap that drops messages of these types to one node."""
     return lambda _, to, message: not (to == receiver and isinstance(message, kinds))
 

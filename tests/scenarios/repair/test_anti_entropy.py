@@ -21,17 +21,17 @@ from kvctl_node.replication.anti_entropy import exchange
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel
 from kvctl_node.replication.replica.conflicts import SCAN_COMPLETE
 from tests.scenarios.repair.helpers import (
-    BY_COMMAND_ONLY,
+    MANUAL_REPAIR_ONLY,
     admin,
-    agree_on,
+    await_exchange,
     compare,
-    damage,
+    corrupt_keys,
+    drop_tap,
     events,
     fill,
-    finished_row,
-    losing,
+    inject,
     repair,
-    say,
+    replicas_agree,
     store,
     version,
     watch,
@@ -40,8 +40,8 @@ from tests.scenarios.repair.helpers import (
 # ------------------------------------------------------------------ manual exchanges
 
 
-def test_an_equal_pair_costs_one_hash():
-    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
+def test_identical_replicas_exchange_one_hash():
+    cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY)
     fill(cluster, 200)
     messages = watch(cluster, MerkleQuery, MerkleReply, MerkleKeys, RepairKeys)
     row = compare(cluster, "n1", "n2")
@@ -51,8 +51,8 @@ def test_an_equal_pair_costs_one_hash():
     assert row["full_copy_bytes"] > 200 * 60 > 60 * row["bytes"]
 
 
-def test_a_read_only_comparison_counts_and_changes_nothing():
-    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
+def test_read_only_exchange_counts_differences_without_repairing():
+    cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY)
     fill(cluster, 50)
 
     def roots():
@@ -76,9 +76,9 @@ def test_a_read_only_comparison_counts_and_changes_nothing():
     assert before == (cluster.primary_records("key000007"), cluster.primary_records("extra"))
 
 
-def test_a_peer_is_left_alone_for_as_long_as_it_took_to_answer():
+def test_exchange_pauses_for_as_long_as_peer_took_to_respond():
     """A slow response indicates a busy peer."""
-    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY, latency_s=(0.05, 0.05))
+    cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY, latency_s=(0.05, 0.05))
     fill(cluster, 50)
     store(cluster, "n2", b"extra", version(b"only here"))
     query_times_s = []
@@ -96,8 +96,8 @@ def test_a_peer_is_left_alone_for_as_long_as_it_took_to_answer():
 
 
 @pytest.mark.slow
-def test_one_differing_key_among_twenty_thousand_costs_a_few_kilobytes():
-    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
+def test_one_differing_key_in_twenty_thousand_costs_few_kilobytes():
+    cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY)
     fill(cluster, 20_000)
     store(cluster, "n2", b"key000007", version(b"other" * 10, "n2#1"))
     seen = watch(cluster, RepairKeys, MerkleQuery)
@@ -127,9 +127,9 @@ def test_one_differing_key_among_twenty_thousand_costs_a_few_kilobytes():
         (4, 20, 3000),
     ],
 )
-def test_what_only_one_side_has_is_moved_for_little_more_than_its_content(partitions, at_n1, at_n2):
+def test_one_sided_keys_transfer_with_little_overhead(partitions, at_n1, at_n2):
     """In either direction, differences in many ranges are found without a full tree descent."""
-    cluster = SimulatedCluster(3, partitions=partitions, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(3, partitions=partitions, repair=MANUAL_REPAIR_ONLY)
     for name, count in (("n1", at_n1), ("n2", at_n2)):
         for number in range(count):
             store(cluster, name, b"%s %06d" % (name.encode(), number), version(b"v" * 100))
@@ -140,8 +140,8 @@ def test_what_only_one_side_has_is_moved_for_little_more_than_its_content(partit
     assert compare(cluster, "n1", "n2")["state"] == "equal"
 
 
-def test_repair_moves_both_ways_at_once_and_keeps_siblings():
-    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
+def test_repair_is_bidirectional_and_keeps_siblings():
+    cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY)
     store(cluster, "n1", b"only1", version(b"a"))
     store(cluster, "n2", b"only2", version(b"b"))
     store(cluster, "n1", b"both", version(b"x", "n1#1"))
@@ -156,8 +156,8 @@ def test_repair_moves_both_ways_at_once_and_keeps_siblings():
     assert compare(cluster, "n2", "n1")["state"] == "equal"
 
 
-def test_large_values_are_moved_in_several_bounded_messages_both_ways():
-    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
+def test_large_values_transfer_in_bounded_messages():
+    cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY)
     partition_of = cluster.ring.partition_of
     same_range = [key for key in (b"k%d" % n for n in range(2_000)) if partition_of(key) == 5][:12]
     for number, key in enumerate(same_range):
@@ -173,7 +173,7 @@ def test_large_values_are_moved_in_several_bounded_messages_both_ways():
 @pytest.mark.parametrize(
     ("keys_per_s", "bytes_per_s"), [(200, 10**9), (10**6, 20_000), (200, 20_000)]
 )
-def test_repair_goes_as_fast_as_the_nearer_of_its_limits_allows(keys_per_s, bytes_per_s):
+def test_repair_rate_follows_stricter_limit(keys_per_s, bytes_per_s):
     rate = RepairConfig(compare_interval_ms=0, keys_per_s=keys_per_s, bytes_per_s=bytes_per_s)
     cluster = SimulatedCluster(3, repair=rate)
     for number in range(400):
@@ -185,8 +185,8 @@ def test_repair_goes_as_fast_as_the_nearer_of_its_limits_allows(keys_per_s, byte
     assert allowed_s < cluster.time_s - began_s < 1.1 * allowed_s
 
 
-def test_a_comparison_survives_lost_messages_and_ends_when_the_peer_dies():
-    cluster = SimulatedCluster(3, seed=3, repair=BY_COMMAND_ONLY)
+def test_exchange_survives_message_loss_and_stops_when_peer_dies():
+    cluster = SimulatedCluster(3, seed=3, repair=MANUAL_REPAIR_ONLY)
     fill(cluster, 50)
     for number in range(20):
         store(cluster, "n2", b"extra%d" % number, version(b"only here"))
@@ -200,22 +200,22 @@ def test_a_comparison_survives_lost_messages_and_ends_when_the_peer_dies():
 
     cluster.tap = lossy
     assert repair(cluster, "n1", "n2")["keys_repaired"] == 20 and len(lost) == 2
-    cluster.tap = losing("n2", MerkleQuery)
+    cluster.tap = drop_tap("n2", MerkleQuery)
     session = admin(cluster, "n1", "merkle", peer="n2")["session"]
     cluster.run_for(0.5)
     cluster.kill("n2")
-    row = finished_row(cluster, "n1", session)
+    row = await_exchange(cluster, "n1", session)
     assert row["state"] == "interrupted" and row["reason"] == "n2 is unreachable"
     row = compare(cluster, "n1", "n2")
     assert row["state"] == "interrupted" and row["last_success_ms"] is not None
 
 
-def test_damage_that_comes_to_light_while_keys_are_listed_is_told_at_the_end():
+def test_corruption_found_during_listing_is_reported_in_final_reply():
     """Otherwise the initiator would consider the range caught up without the corrupt key."""
-    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
+    cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY)
     store(cluster, "n2", "k", version(b"v"))
     cluster.run_for(1)
-    damage(cluster, "n2", "k")
+    corrupt_keys(cluster, "n2", "k")
     replies = watch(cluster, MerkleReply)
     repair(cluster, "n1", "n2")
     assert replies[-1][2].unproven == (cluster.ring.partition_of(b"k"),)
@@ -230,8 +230,8 @@ def test_damage_that_comes_to_light_while_keys_are_listed_is_told_at_the_end():
         RepairKeys(1, ((b"bad", b"no object", b""),), 2**60),
     ],
 )
-def test_a_message_without_sense_is_refused_and_takes_no_other_along(cluster, nonsense):
-    say(cluster, "n1", "n2", nonsense, RepairKeys(2, ((b"k", version(b"v"), b""),), 2**60))
+def test_invalid_message_is_rejected_without_affecting_others(cluster, nonsense):
+    inject(cluster, "n1", "n2", nonsense, RepairKeys(2, ((b"k", version(b"v"), b""),), 2**60))
     assert [event["peer"] for event in events(cluster, "message_refused")] == ["n1"]
     assert (cluster.primary_records("bad")["n2"], cluster.primary_records("k")["n2"]) == (
         None,
@@ -242,33 +242,33 @@ def test_a_message_without_sense_is_refused_and_takes_no_other_along(cluster, no
 # ------------------------------------------------------------------ background repair
 
 
-def test_a_background_round_repairs_what_hints_missed():
+def test_background_repair_fixes_what_hints_missed():
     cluster = SimulatedCluster(3, repair=RepairConfig(compare_interval_ms=10_000))
     for name in ("n1", "n2"):
         store(cluster, name, "k", version(b"v"))
     assert cluster.run_until(lambda: events(cluster, "keys_repaired"), 60)
-    assert agree_on(cluster, "k")
+    assert replicas_agree(cluster, "k")
     assert [fields["count"] for fields in events(cluster, "keys_repaired")] == [1]
 
 
 @pytest.mark.slow
-def test_a_background_round_ignores_keys_that_differ_only_because_writes_are_in_flight():
+def test_background_repair_ignores_in_flight_writes():
     cluster = SimulatedCluster(3, repair=RepairConfig(compare_interval_ms=500))
     cluster.run_for(15)
     for number in range(5):
         # The write reaches n3 a few seconds late, as a hint from its coordinator.
-        cluster.tap = losing("n3", ReplicaPut)
+        cluster.tap = drop_tap("n3", ReplicaPut)
         assert isinstance(cluster.put("n1", f"k{number}", "v"), PutDone)
         moved = watch(cluster, RepairKeys)
         cluster.run_for(12)
-        assert agree_on(cluster, f"k{number}")
+        assert replicas_agree(cluster, f"k{number}")
         assert moved == []
     rounds = events(cluster, "merkle_round")
     assert [event for event in rounds if event["leaves_differing"]], "the difference was seen"
 
 
 @pytest.mark.slow
-def test_a_data_center_that_lacks_much_gets_all_of_it_in_one_round(monkeypatch):
+def test_lagging_dc_catches_up_in_one_round(monkeypatch):
     monkeypatch.setattr(exchange, "RECHECK_KEYS_MAX", 20)
     cluster = SimulatedCluster(dc="aaabbb")
     keys = [f"k{number}" for number in range(400)]
@@ -277,7 +277,7 @@ def test_a_data_center_that_lacks_much_gets_all_of_it_in_one_round(monkeypatch):
             store(cluster, name, key.encode(), version(b"v"))
     moved = watch(cluster, RepairKeys)
     interval_s = RepairConfig().compare_interval_ms / 1000
-    assert cluster.run_until(lambda: agree_on(cluster, *keys), interval_s / 2)
+    assert cluster.run_until(lambda: replicas_agree(cluster, *keys), interval_s / 2)
     first: dict[str, str] = {}
     for sender, receiver, _ in moved:
         first.setdefault(sender, receiver)
@@ -287,7 +287,7 @@ def test_a_data_center_that_lacks_much_gets_all_of_it_in_one_round(monkeypatch):
 # ------------------------------------------------------------------ conflicts
 
 
-def test_conflicts_from_before_they_were_counted_are_found_while_the_tree_is_built(cluster):
+def test_uncounted_conflicts_are_found_during_tree_build(cluster):
     for value in ("one", "two"):
         cluster.put("n1", "k", value, kind=PutKind.BLIND, w=3)
     cluster.put("n1", "other", "v", w=3)
@@ -303,7 +303,7 @@ def test_conflicts_from_before_they_were_counted_are_found_while_the_tree_is_bui
     assert storage.image().metadata[SCAN_COMPLETE] == b"1"
 
 
-def test_only_what_readers_see_as_a_conflict_is_counted(cluster):
+def test_only_conflicts_visible_to_readers_are_counted(cluster):
     """Two tombstones read as a deleted key, and both dots of a retried write are one write."""
     for kind in (PutKind.OVERWRITE, PutKind.BLIND):
         cluster.put("n1", "deleted twice", None, kind=kind, w=3)

@@ -10,18 +10,18 @@ from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.client_messages import PutDone
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from tests.simulation.world.checked_hosts import JudgedHosts
+from tests.simulation.world.checked_hosts import CheckedHosts
 from tests.simulation.world.violation import Violation
 
 KEY = "k"
 
 
-class JudgedCluster(SimulatedCluster, JudgedHosts):
+class CheckedCluster(SimulatedCluster, CheckedHosts):
     """Two data centers, where b has two replicas of the key and one node that is not a replica."""
 
     def __init__(self) -> None:
         super().__init__(dc="aaabbb", replicas={"a": 3, "b": 2})
-        self.owners = [name for name in self.primary_records(KEY) if name > "n3"]
+        self.replicas_in_b = [name for name in self.primary_records(KEY) if name > "n3"]
 
     def put_in_a(self) -> None:
         """Write the key while data center b is partitioned away."""
@@ -37,21 +37,21 @@ class JudgedCluster(SimulatedCluster, JudgedHosts):
         )
 
 
-def test_it_becomes_one_for_each_owner_while_all_of_them_are_away() -> None:
-    cluster = JudgedCluster()
+def test_dc_hint_splits_into_node_hints_while_replicas_are_down() -> None:
+    cluster = CheckedCluster()
     cluster.put_in_a()
-    for name in cluster.owners:
+    for name in cluster.replicas_in_b:
         cluster.kill(name)
     cluster.heal()
-    assert cluster.run_until(lambda: cluster.targets() == sorted(cluster.owners), 10)
-    for name in cluster.owners:
+    assert cluster.run_until(lambda: cluster.targets() == sorted(cluster.replicas_in_b), 10)
+    for name in cluster.replicas_in_b:
         cluster.start(name)
     assert cluster.run_until(lambda: not cluster.targets(), 30)
     assert all(cluster.primary_records(KEY).values())
 
 
 @pytest.mark.parametrize("away", [1, 2])
-def test_an_owner_that_is_forgotten_meanwhile_is_noticed(
+def test_oracle_detects_replica_omitted_from_hint_split(
     away: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The oracle must notice even if another replica has received the write."""
@@ -61,10 +61,10 @@ def test_an_owner_that_is_forgotten_meanwhile_is_noticed(
         replace(self, hint, missed_by[1:], now)
 
     monkeypatch.setattr(HintedHandoff, "_replace_hint", omit_first)
-    cluster = JudgedCluster()
+    cluster = CheckedCluster()
     cluster.put_in_a()
-    for name in cluster.owners[:away]:
+    for name in cluster.replicas_in_b[:away]:
         cluster.kill(name)
     cluster.heal()
-    with pytest.raises(Violation, match="n1 gave up its hint for @b"):
+    with pytest.raises(Violation, match="n1 dropped an undelivered hint for @b"):
         cluster.run_for(10)

@@ -19,23 +19,25 @@ from kvctl_node.protocol.repair_messages import (
     RepairKeysReply,
 )
 from tests.scenarios.repair.helpers import (
-    BY_COMMAND_ONLY,
-    everywhere,
-    outsider_of,
-    say,
+    MANUAL_REPAIR_ONLY,
+    inject,
+    non_replica_for,
+    records_on_all_nodes,
     version,
     watch,
 )
 
-COPY = version(b"v", actor="n9#1")
-WAYS = {
-    "put": lambda until_ms: ReplicaPut(1, b"k", COPY, b"", until_ms),
-    "hint": lambda until_ms: HandoffPut(1, b"k", COPY, b"", until_ms),
-    "stray": lambda until_ms: HomeCopies(1, ((b"k", compute_digest(COPY), COPY, b""),), until_ms),
-    "repair": lambda until_ms: RepairKeys(1, ((b"k", COPY, b""),), until_ms),
+CONTENT = version(b"v", actor="n9#1")
+MESSAGES = {
+    "put": lambda until_ms: ReplicaPut(1, b"k", CONTENT, b"", until_ms),
+    "hint": lambda until_ms: HandoffPut(1, b"k", CONTENT, b"", until_ms),
+    "stray": lambda until_ms: HomeCopies(
+        1, ((b"k", compute_digest(CONTENT), CONTENT, b""),), until_ms
+    ),
+    "repair": lambda until_ms: RepairKeys(1, ((b"k", CONTENT, b""),), until_ms),
 }
 """For each delivery path, a function that builds the message from its deadline."""
-TAKEN = (
+ACKS = (
     ReplicaPutAck(1),
     HandoffAck(1),
     HomeHeld(1, (True,)),
@@ -45,25 +47,25 @@ TAKEN = (
 
 def offer(cluster, receiver, message):
     """Send the message; return whether the record was stored and whether it was acknowledged."""
-    replies = watch(cluster, *map(type, TAKEN))
-    say(cluster, next(name for name in cluster.hosts if name != receiver), receiver, message)
-    return any(everywhere(cluster, "k")), any(reply in TAKEN for _, _, reply in replies)
+    replies = watch(cluster, *map(type, ACKS))
+    inject(cluster, next(name for name in cluster.hosts if name != receiver), receiver, message)
+    return any(records_on_all_nodes(cluster, "k")), any(reply in ACKS for _, _, reply in replies)
 
 
-@pytest.mark.parametrize("way", WAYS)
-def test_an_owner_takes_a_copy_only_in_time_and_with_room_for_it(way):
-    cluster = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
+@pytest.mark.parametrize("way", MESSAGES)
+def test_replica_accepts_record_only_before_deadline_and_with_disk_space(way):
+    cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY)
     expired_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
     in_time_ms = cluster.now.wall_ms + 60_000
-    assert offer(cluster, "n1", WAYS[way](expired_ms)) == (False, False)
+    assert offer(cluster, "n1", MESSAGES[way](expired_ms)) == (False, False)
     cluster.hosts["n1"].storage.full = True
-    assert offer(cluster, "n1", WAYS[way](in_time_ms)) == (False, False)
+    assert offer(cluster, "n1", MESSAGES[way](in_time_ms)) == (False, False)
     cluster.hosts["n1"].storage.full = False
-    assert offer(cluster, "n1", WAYS[way](in_time_ms)) == (True, True)
+    assert offer(cluster, "n1", MESSAGES[way](in_time_ms)) == (True, True)
 
 
 @pytest.mark.parametrize("way", ["hint", "stray"])
-def test_a_copy_on_its_way_home_is_taken_by_no_other_node(way):
-    cluster = SimulatedCluster(4, repair=BY_COMMAND_ONLY)
-    message = WAYS[way](cluster.now.wall_ms + 60_000)
-    assert offer(cluster, outsider_of(cluster, "k"), message) == (False, False)
+def test_non_replica_rejects_handed_off_record(way):
+    cluster = SimulatedCluster(4, repair=MANUAL_REPAIR_ONLY)
+    message = MESSAGES[way](cluster.now.wall_ms + 60_000)
+    assert offer(cluster, non_replica_for(cluster, "k"), message) == (False, False)

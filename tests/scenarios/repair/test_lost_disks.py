@@ -13,12 +13,12 @@ from kvctl_node.protocol.repair_messages import (
     MerkleReply,
     RepairKeysReply,
 )
-from tests.scenarios.repair.helpers import agree_on, events, fill, restart, watch, wipe
-from tests.scenarios.responses import failure_of, values
+from tests.scenarios.repair.helpers import events, fill, replicas_agree, restart, watch, wipe
+from tests.scenarios.responses import failure_kind, values
 
 
 @pytest.mark.parametrize("only_peers_remember", [False, True])
-def test_a_wiped_disk_is_rebuilt_from_its_co_owners(only_peers_remember):
+def test_wiped_disk_is_rebuilt_from_other_replicas(only_peers_remember):
     """The rebuild also resumes after a restart."""
     cluster = SimulatedCluster(5)
     keys = [f"k{number}" for number in range(100)]
@@ -42,7 +42,7 @@ def test_a_wiped_disk_is_rebuilt_from_its_co_owners(only_peers_remember):
 
 
 @pytest.mark.slow
-def test_owners_that_answer_no_comparison_do_not_keep_a_node_from_the_others():
+def test_rebuild_skips_unresponsive_replicas():
     cluster = SimulatedCluster(5, n=5, r=2, w=4)
     silent = ("n1", "n2")
     cluster.tap = lambda _, to, message: not (to in silent and isinstance(message, MerkleQuery))
@@ -51,7 +51,7 @@ def test_owners_that_answer_no_comparison_do_not_keep_a_node_from_the_others():
 
 
 @pytest.mark.slow
-def test_an_empty_disk_is_sent_each_copy_once_however_long_it_takes():
+def test_slow_rebuild_streams_each_record_once():
     cluster = SimulatedCluster(3, repair=RepairConfig(keys_per_s=100))
     fill(cluster, 4_000)
     keys = {b"key%06d" % number for number in range(4_000)}
@@ -63,7 +63,7 @@ def test_an_empty_disk_is_sent_each_copy_once_however_long_it_takes():
 
 
 @pytest.mark.parametrize("via", ["n1", "n2", "n3"])
-def test_a_missing_key_of_a_rebuilding_node_is_never_read_as_not_found(cluster, via):
+def test_rebuilding_node_never_reports_missing_key_as_absent(cluster, via):
     cluster.put("n1", "k", "v", w=3)
     cluster.tap = lambda _, __, message: not isinstance(message, MerkleQuery | MerkleReply)
     wipe(cluster, "n2")
@@ -83,20 +83,20 @@ def test_a_missing_key_of_a_rebuilding_node_is_never_read_as_not_found(cluster, 
     cluster.kill("n3" if via != "n3" else "n1")
     cluster.run_for(5)
     reply = cluster.get(via, "nothing")
-    assert failure_of(reply) == FailureKind.UNAVAILABLE
+    assert failure_kind(reply) == FailureKind.UNAVAILABLE
     assert "fewer than R=2 replicas have authoritative data" in reply.message
     assert "(rebuilding or corrupt: n2)" in reply.message
-    assert failure_of(cluster.scan(via)) == FailureKind.UNAVAILABLE
+    assert failure_kind(cluster.scan(via)) == FailureKind.UNAVAILABLE
 
 
 @pytest.mark.parametrize("disk_is_lost", [False, True])
-def test_a_read_that_nobody_can_vouch_for_names_the_way_out_and_it_works(cluster, disk_is_lost):
+def test_read_without_authoritative_replicas_suggests_working_fix(cluster, disk_is_lost):
     cluster.kill("n3")
     for name in ("n1", "n2"):
         wipe(cluster, name)
     cluster.run_for(30)
     rejection = cluster.get("n1", "nothing")
-    assert failure_of(rejection) == FailureKind.UNAVAILABLE
+    assert failure_kind(rejection) == FailureKind.UNAVAILABLE
     assert "`kvctl start NODE`, or `kvctl wipe NODE`" in rejection.hint
     if disk_is_lost:
         cluster.wipe("n3")
@@ -106,12 +106,12 @@ def test_a_read_that_nobody_can_vouch_for_names_the_way_out_and_it_works(cluster
     assert isinstance(cluster.get("n1", "nothing"), GetDone)
 
 
-def test_a_node_that_starts_for_the_first_time_does_not_rebuild(cluster):
+def test_first_start_does_not_rebuild(cluster):
     cluster.run_for(20)
     assert not [kind for _, kind, _ in cluster.events if kind.startswith("rebuild")]
 
 
-def test_a_blocking_read_does_not_go_back_after_a_disk_was_lost():
+def test_blocking_read_stays_monotonic_after_disk_loss():
     """With W=3, any one replica has every acknowledged write, but not every value that was read."""
     cluster = SimulatedCluster(3, r=2, w=3)
     assert isinstance(cluster.put("n1", "k", "old"), PutDone)
@@ -123,14 +123,16 @@ def test_a_blocking_read_does_not_go_back_after_a_disk_was_lost():
     cluster.heal()
     cluster.isolate(["n2"])
     cluster.run_for(30)
-    assert failure_of(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == FailureKind.UNAVAILABLE
+    assert (
+        failure_kind(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == FailureKind.UNAVAILABLE
+    )
     cluster.heal()
     assert cluster.run_until(lambda: not cluster.node("n1").parts.authority.rebuilding, 60)
     assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["new"]
 
 
 @pytest.mark.slow
-def test_the_trees_equal_their_recomputation_after_a_busy_hour_of_everything():
+def test_merkle_trees_match_recomputation_after_mixed_workload():
     cluster = SimulatedCluster(
         5, mode="sloppy", seed=11, repair=RepairConfig(compare_interval_ms=2000)
     )
@@ -147,4 +149,4 @@ def test_the_trees_equal_their_recomputation_after_a_busy_hour_of_everything():
     for name, host in cluster.hosts.items():
         cluster.node(name).parts.replica.merkle.check_invariants(host.storage)
     for number in range(40):
-        assert agree_on(cluster, f"k{number}")
+        assert replicas_agree(cluster, f"k{number}")

@@ -6,8 +6,8 @@ from kvctl.analysis.merkle_diff import TreeLevel, TreePosition, compare_children
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import MERKLE_HASHES, MERKLE_KEYS
-from tests.scenarios.repair.helpers import BY_COMMAND_ONLY, admin, ask, store, version
-from tests.scenarios.responses import failure_of
+from tests.scenarios.repair.helpers import MANUAL_REPAIR_ONLY, admin, send_admin, store, version
+from tests.scenarios.responses import failure_kind
 
 PAIR = ("n1", "n2")
 
@@ -15,7 +15,7 @@ PAIR = ("n1", "n2")
 @pytest.fixture
 def cluster():
     """Return three nodes with identical data, except that n2 lacks `cart:7`."""
-    simulated = SimulatedCluster(3, repair=BY_COMMAND_ONLY)
+    simulated = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY)
     simulated.run_for(5)
     for number in range(20):
         for name in ("n1", "n2", "n3"):
@@ -24,10 +24,10 @@ def cluster():
     return simulated
 
 
-def level_of(cluster, place):
+def children_at(cluster, position):
     """Query both nodes for a tree position, as the dashboard does, and compare its children."""
-    first, second = place.pair
-    query = {"level": int(place.level), "parents": [place.parent]}
+    first, second = position.pair
+    query = {"level": int(position.level), "parents": [position.parent]}
     responses = [
         admin(cluster, via, "merkle_hashes", peer=peer, **query)
         for via, peer in ((first, second), (second, first))
@@ -36,10 +36,10 @@ def level_of(cluster, place):
     return compare_children(list(map(MERKLE_HASHES.read_answer, responses)))
 
 
-def test_a_person_descends_along_what_differs_to_the_key(cluster):
+def test_descending_differences_leads_to_differing_key(cluster):
     position = TreePosition(PAIR)
     while position.level is not TreeLevel.KEYS:
-        differing = [child for child in level_of(cluster, position) if not child.is_equal]
+        differing = [child for child in children_at(cluster, position) if not child.is_equal]
         assert len(differing) == 1, position
         position = position.descend(differing[0].number)
     listings = [
@@ -68,12 +68,12 @@ def test_a_person_descends_along_what_differs_to_the_key(cluster):
         ("merkle_keys", {"peer": "n2", "leaf": 1, "start": "text"}),
     ],
 )
-def test_a_question_that_makes_no_sense_is_refused_with_a_sentence(cluster, command, arguments):
-    reply = ask(cluster, "n1", command, **arguments)
-    assert failure_of(reply) == FailureKind.INVALID
+def test_invalid_query_is_rejected_with_message(cluster, command, arguments):
+    reply = send_admin(cluster, "n1", command, **arguments)
+    assert failure_kind(reply) == FailureKind.INVALID
     assert " " in reply.message and not reply.message.endswith(".")
 
 
-def test_parents_that_the_pair_does_not_share_have_no_children(cluster):
+def test_unshared_parents_have_no_children(cluster):
     found = admin(cluster, "n1", "merkle_hashes", peer="n2", level=3, parents=[1 << 30])
     assert found == {"ready": True, "children": [], "hashes": ""}

@@ -11,31 +11,33 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.ports import Position
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind
 from kvctl_node.protocol.repair_messages import ScreenAnswer
-from tests.scenarios.membership.test_rebalance import at_rest
+from tests.scenarios.membership.test_rebalance import is_stable
 from tests.scenarios.repair.helpers import (
     events,
-    everywhere,
-    place_of,
-    put_back_an_earlier_life,
+    position_of,
+    records_on_all_nodes,
     restart,
+    restore_earlier_generation,
     wipe,
 )
-from tests.scenarios.repair.test_tombstone_gc import GRACE_S, cluster_of
+from tests.scenarios.repair.test_tombstone_gc import GRACE_S, make_gc_cluster
 from tests.scenarios.requests.test_clock_pruning import put_by_many_actors
-from tests.scenarios.responses import failure_of, values
+from tests.scenarios.responses import failure_kind, values
 
 
-def images_of(cluster: SimulatedCluster, *names: str) -> dict[str, DiskImage]:
+def backup_disks(cluster: SimulatedCluster, *names: str) -> dict[str, DiskImage]:
     return {name: cluster.hosts[name].storage.image() for name in names}
 
 
 def delete_and_reap(cluster: SimulatedCluster, *keys: str) -> None:
     for key in keys:
         assert isinstance(cluster.put("n1", key, None, w=cluster.config.quorum.n), PutDone)
-    assert cluster.run_until(lambda: not any(any(everywhere(cluster, key)) for key in keys), 120)
+    assert cluster.run_until(
+        lambda: not any(any(records_on_all_nodes(cluster, key)) for key in keys), 120
+    )
 
 
-def put_back(cluster: SimulatedCluster, images: dict[str, DiskImage]) -> None:
+def restore_disks(cluster: SimulatedCluster, images: dict[str, DiskImage]) -> None:
     for name in images:
         if cluster.hosts[name].node is not None:
             cluster.kill(name)
@@ -45,7 +47,7 @@ def put_back(cluster: SimulatedCluster, images: dict[str, DiskImage]) -> None:
         cluster.start(name)
 
 
-def settle(cluster: SimulatedCluster) -> None:
+def await_healthy(cluster: SimulatedCluster) -> None:
     """Wait until all nodes are connected and authoritative, then run for five more seconds."""
 
     def is_healthy(name: str) -> bool:
@@ -66,135 +68,135 @@ def settle(cluster: SimulatedCluster) -> None:
         (["n1", "n2", "n3"], None, ["old"]),
     ],
 )
-def test_a_value_deleted_and_forgotten_since_the_backup_does_not_come_back(
+def test_value_reaped_since_backup_is_not_resurrected(
     old_disks: list[str], since: str | None, expected: list[str]
 ) -> None:
     """The value returns only if every disk is restored from the backup."""
-    cluster = cluster_of(3)
+    cluster = make_gc_cluster(3)
     cluster.put("n1", "gone", "v", w=3)
     delete_and_reap(cluster, "gone")
     cluster.put("n2", "k", "old", w=3)
     cluster.put("n1", "kept", "v", w=3)
-    images = images_of(cluster, *old_disks)
+    images = backup_disks(cluster, *old_disks)
     delete_and_reap(cluster, "k")
     if since is not None:
         cluster.put("n2", "k", since, w=3)
-    put_back(cluster, images)
-    settle(cluster)
+    restore_disks(cluster, images)
+    await_healthy(cluster)
     for name in cluster.hosts:
         assert values(cluster.get(name, "k", r=3)) == expected
     assert values(cluster.get("n2", "kept", r=3)) == ["v"]
 
 
 @pytest.mark.slow
-def test_a_damaged_record_hides_at_most_one_that_lies_before_it():
-    cluster = cluster_of(3, partitions=4)
-    keys = sorted(map("k{}".format, range(12)), key=lambda key: place_of(cluster, key))
+def test_corrupt_record_hides_at_most_one_preceding_record_from_scrub():
+    cluster = make_gc_cluster(3, partitions=4)
+    keys = sorted(map("k{}".format, range(12)), key=lambda key: position_of(cluster, key))
     for key in keys:
         cluster.put("n1", key, "old", w=3)
-    (image,) = images_of(cluster, "n2").values()
+    (image,) = backup_disks(cluster, "n2").values()
     delete_and_reap(cluster, *keys)
-    corrupted = frozenset({Position(*place_of(cluster, keys[-1]))})
-    put_back(cluster, {"n2": dataclasses.replace(image, corrupt=corrupted)})
-    settle(cluster)
+    corrupted = frozenset({Position(*position_of(cluster, keys[-1]))})
+    restore_disks(cluster, {"n2": dataclasses.replace(image, corrupt=corrupted)})
+    await_healthy(cluster)
     dropped = [event["count"] for event in events(cluster, "forgotten_copies_dropped")]
     assert sum(dropped) == len(keys) - 2
-    assert [key for key in keys[:-2] if any(everywhere(cluster, key))] == []
+    assert [key for key in keys[:-2] if any(records_on_all_nodes(cluster, key))] == []
 
 
-def test_a_value_deleted_since_does_not_come_back_though_its_clock_was_shortened():
+def test_deleted_value_is_not_resurrected_after_clock_pruning():
     """Only the key's vector clock covered the old value, and that entry has been pruned."""
-    cluster = cluster_of(3, limits=LimitsConfig(clock_entries=10))
+    cluster = make_gc_cluster(3, limits=LimitsConfig(clock_entries=10))
     cluster.put("n1", "k", "old", w=3)
     cluster.put("n1", "kept", "v", w=3)
-    images = images_of(cluster, "n2")
+    images = backup_disks(cluster, "n2")
     put_by_many_actors(cluster, "k", 25, ["n1"])
     assert events(cluster, "clock_truncated")
     cluster.put("n1", "k", None, w=3)
-    put_back(cluster, images)
-    settle(cluster)
+    restore_disks(cluster, images)
+    await_healthy(cluster)
     for name in cluster.hosts:
         assert values(cluster.get(name, "k", r=3)) == []
     assert values(cluster.get("n2", "kept", r=3)) == ["v"]
 
 
-def with_a_disk_that_only_peers_know_as_old() -> SimulatedCluster:
+def cluster_with_rolled_back_disk() -> SimulatedCluster:
     """Return a cluster in which n2 has just learned from its peers that its disk is stale.
 
     The entire file system was rolled back, including the commit marker, so n2 cannot detect this.
     """
-    cluster = cluster_of(3)
+    cluster = make_gc_cluster(3)
     cluster.put("n1", "k", "old", w=3)
-    put_back_an_earlier_life(cluster, "n2")
+    restore_earlier_generation(cluster, "n2")
     cluster.hosts["n2"].disk_was_restored = False
     cluster.start("n2")
     assert cluster.run_until(lambda: cluster.node("n2").parts.authority.needs_scrub, 5)
     return cluster
 
 
-def test_a_node_that_is_killed_while_its_old_disk_is_screened_still_lacks_writes():
+def test_node_killed_during_stale_disk_scrub_still_rebuilds():
     """Peers report the stale disk only once, because the node then has a new generation."""
-    cluster = with_a_disk_that_only_peers_know_as_old()
+    cluster = cluster_with_rolled_back_disk()
     restart(cluster, "n2")
     assert cluster.node("n2").parts.authority.rebuilding
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
-def test_a_disk_that_only_peers_know_as_old_votes_under_a_new_uuid(is_killed: bool) -> None:
+def test_rolled_back_disk_votes_under_new_uuid(is_killed: bool) -> None:
     """The disk has lost the Paxos promises that it made under its old UUID."""
-    cluster = with_a_disk_that_only_peers_know_as_old()
+    cluster = cluster_with_rolled_back_disk()
     log = cluster.node("n1").parts.consensus.topology_log
     former = log.newest.by_name["n2"].uuid
     assert cluster.node("n2").parts.consensus.topology_log.may_be_stale
     if is_killed:
         restart(cluster, "n2")
     assert cluster.run_until(lambda: former in log.newest.removed, 60)
-    settle(cluster)
+    await_healthy(cluster)
     assert cluster.node("n2").parts.consensus.is_member
     assert values(cluster.get("n2", "k", r=3)) == ["old"]
 
 
-def test_a_backup_from_before_a_node_owned_anything_is_not_taken_for_whole():
+def test_backup_from_before_join_is_not_authoritative():
     """By the backup's topology nothing is missing; only the current topology reveals the loss."""
-    cluster = cluster_of(3)
+    cluster = make_gc_cluster(3)
     keys = [f"k{number}" for number in range(20)]
     for key in keys:
         cluster.put("n1", key, "v", w=3)
     joiner = cluster.add_host("n4")
     assert cluster.run_until(lambda: cluster.node("n4").knows_ring, 20)
-    images = images_of(cluster, "n4")
+    images = backup_disks(cluster, "n4")
     cluster.change_members("n1", add=[joiner])
     assert cluster.run_until(lambda: cluster.node("n4").ring_epoch == 4, 60)
     owned = [key for key in keys if "n4" in cluster.primary_records(key)]
-    put_back(cluster, images)
+    restore_disks(cluster, images)
     assert cluster.run_until(lambda: cluster.node("n4").ring_epoch == 4, 60)
     replica = cluster.node("n4").parts.replica
     assert owned
     assert not any(
-        replica.read_for_quorum(*place_of(cluster, key)) == (None, True) for key in owned
+        replica.read_for_quorum(*position_of(cluster, key)) == (None, True) for key in owned
     )
-    settle(cluster)
+    await_healthy(cluster)
     assert all(cluster.primary_records(key)["n4"] for key in owned)
 
 
-def test_the_only_copy_of_a_write_survives_a_standstill_longer_than_the_grace():
-    cluster = cluster_of(3)
+def test_only_copy_of_write_survives_outage_longer_than_grace_period():
+    cluster = make_gc_cluster(3)
     cluster.put("n1", "gone", "v", w=3)
     delete_and_reap(cluster, "gone")
     cluster.isolate({"n2"})
     assert isinstance(cluster.put("n2", "k", "only here", w=1, kind=PutKind.BLIND), PutDone)
-    images = images_of(cluster, "n2")
+    images = backup_disks(cluster, "n2")
     cluster.kill("n2")
     cluster.heal()
     cluster.run_for(3 * GRACE_S)
-    put_back(cluster, images)  # As if the directory had been copied to another disk.
-    settle(cluster)
+    restore_disks(cluster, images)  # As if the directory had been copied to another disk.
+    await_healthy(cluster)
     assert values(cluster.get("n1", "k", r=3)) == ["only here"]
 
 
 @pytest.mark.slow
-def test_a_hint_in_the_backup_brings_no_forgotten_value_home():
-    cluster = cluster_of(5, mode="sloppy")
+def test_hint_in_backup_does_not_resurrect_reaped_value():
+    cluster = make_gc_cluster(5, mode="sloppy")
     coordinator, _, down = cluster.primary_records("k")
     cluster.kill(down)
     cluster.run_for(6)
@@ -202,51 +204,51 @@ def test_a_hint_in_the_backup_brings_no_forgotten_value_home():
     holder = next(
         name for name, host in cluster.hosts.items() if b"k" in host.storage.hints.by_key()
     )
-    images, hints = images_of(cluster, holder), cluster.hosts[holder].storage.hints
+    images, hints = backup_disks(cluster, holder), cluster.hosts[holder].storage.hints
     cluster.start(down)
     assert cluster.run_until(lambda: b"k" not in hints.by_key(), 60)
     delete_and_reap(cluster, "k")
-    put_back(cluster, images)
-    settle(cluster)
-    assert everywhere(cluster, "k") == [None] * 5
+    restore_disks(cluster, images)
+    await_healthy(cluster)
+    assert records_on_all_nodes(cluster, "k") == [None] * 5
     assert b"k" not in hints.by_key()
 
 
-def test_a_new_disk_can_tell_of_what_its_predecessor_forgot():
-    cluster = cluster_of(3)
+def test_rebuilt_disk_can_report_keys_reaped_by_its_predecessor():
+    cluster = make_gc_cluster(3)
     cluster.put("n1", "k", "old", w=3)
-    images = images_of(cluster, "n2")
+    images = backup_disks(cluster, "n2")
     delete_and_reap(cluster, "k")
     wipe(cluster, "n3")
-    settle(cluster)
+    await_healthy(cluster)
     cluster.kill("n1")
-    put_back(cluster, images)
-    assert cluster.run_until(lambda: everywhere(cluster, "k") == [None] * 3, 60)
+    restore_disks(cluster, images)
+    assert cluster.run_until(lambda: records_on_all_nodes(cluster, "k") == [None] * 3, 60)
 
 
-def test_an_old_disk_serves_nothing_before_somebody_could_tell():
-    cluster = cluster_of(3)
+def test_stale_disk_serves_nothing_until_scrubbed():
+    cluster = make_gc_cluster(3)
     cluster.put("n1", "k", "old", w=3)
-    images = images_of(cluster, "n2")
+    images = backup_disks(cluster, "n2")
     delete_and_reap(cluster, "k")
     cluster.isolate({"n2"})
-    put_back(cluster, images)
+    restore_disks(cluster, images)
     cluster.run_for(10)
     for reply in (cluster.get("n2", "k", r=1), cluster.put("n2", "k", "new", w=1)):
-        assert failure_of(reply) == FailureKind.UNAVAILABLE
+        assert failure_kind(reply) == FailureKind.UNAVAILABLE
         assert "stale disk" in reply.message
     cluster.heal()
-    settle(cluster)
-    assert everywhere(cluster, "k") == [None] * 3
+    await_healthy(cluster)
+    assert records_on_all_nodes(cluster, "k") == [None] * 3
     assert [event["count"] for event in events(cluster, "forgotten_copies_dropped")] == [1]
 
 
-def test_an_answer_that_is_lost_is_asked_for_again():
-    cluster = cluster_of(3)
+def test_lost_scrub_response_is_requested_again():
+    cluster = make_gc_cluster(3)
     keys = [f"k{number}" for number in range(20)]
     for key in keys:
         cluster.put("n1", key, "old", w=3)
-    images = images_of(cluster, "n2")
+    images = backup_disks(cluster, "n2")
     delete_and_reap(cluster, *keys)
     lost = []
 
@@ -258,29 +260,29 @@ def test_an_answer_that_is_lost_is_asked_for_again():
         return True
 
     cluster.tap = drop_first_of_each_kind
-    put_back(cluster, images)
-    settle(cluster)
+    restore_disks(cluster, images)
+    await_healthy(cluster)
     assert {*lost} == {False, True}, "responses both with and without reaped keys were dropped"
-    assert not any(any(everywhere(cluster, key)) for key in keys)
+    assert not any(any(records_on_all_nodes(cluster, key)) for key in keys)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("founders", [1, 2])
-def test_old_disks_of_all_voters_do_not_become_a_cluster_of_their_own(founders: int) -> None:
+def test_stale_disks_of_all_founders_do_not_form_separate_cluster(founders: int) -> None:
     """Among themselves they would find no later topology, and would then ignore other nodes."""
-    cluster = cluster_of(founders, r=founders, w=founders)
+    cluster = make_gc_cluster(founders, r=founders, w=founders)
     cluster.put("n1", "k", "old")
-    images = images_of(cluster, *cluster.hosts)
+    images = backup_disks(cluster, *cluster.hosts)
     joiners = [cluster.add_host(name) for name in ("n3", "n4", "n5")]
     cluster.run_for(3)
     plan = cluster.change_members("n1", add=joiners)
-    assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)
+    assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch), 60)
     cluster.put("n1", "k", "new", w=3)
     cluster.isolate(images)
-    put_back(cluster, images)
+    restore_disks(cluster, images)
     cluster.run_for(5)
     assert isinstance(cluster.get("n1", "k"), Failed)
     cluster.heal()
-    assert cluster.run_until(lambda: at_rest(cluster, after=plan.epoch), 60)
-    settle(cluster)
+    assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch), 60)
+    await_healthy(cluster)
     assert values(cluster.get("n1", "k")) == ["new"]

@@ -18,10 +18,10 @@ from kvctl_node.protocol.repair_messages import (
 )
 from tests.scenarios.repair.helpers import (
     events,
-    everywhere,
-    outsider_of,
-    place_of,
-    say,
+    inject,
+    non_replica_for,
+    position_of,
+    records_on_all_nodes,
     store,
     version,
     watch,
@@ -33,12 +33,12 @@ TIMING = TimingConfig(hint_ttl_ms=5_000, retry_window_ms=5_000)
 REPAIR = RepairConfig(reap_grace_ms=GRACE_S * 1000, reap_interval_ms=5_000)
 
 
-def cluster_of(nodes, **options):
+def make_gc_cluster(nodes, **options):
     return SimulatedCluster(nodes, timing=TIMING, repair=REPAIR, **options)
 
 
-def reaped(cluster, key):
-    return everywhere(cluster, key) == [None] * len(cluster.hosts)
+def is_reaped(cluster, key):
+    return records_on_all_nodes(cluster, key) == [None] * len(cluster.hosts)
 
 
 def delete(cluster, key):
@@ -47,23 +47,23 @@ def delete(cluster, key):
 
 
 def digest_at(cluster, name, key):
-    return cluster.hosts[name].storage.get(*place_of(cluster, key)).digest
+    return cluster.hosts[name].storage.get(*position_of(cluster, key)).digest
 
 
-def test_a_tombstone_is_forgotten_everywhere_after_its_grace_and_not_before():
-    cluster = cluster_of(5)
+def test_tombstone_is_reaped_on_all_replicas_only_after_grace_period():
+    cluster = make_gc_cluster(5)
     delete(cluster, "k")
     cluster.run_for(GRACE_S - 1)
     assert all(decode_object(record).deleted for record in cluster.primary_records("k").values())
-    assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
+    assert cluster.run_until(lambda: is_reaped(cluster, "k"), 60)
     assert values(cluster.get("n2", "k")) == []
     assert sum(event["count"] for event in events(cluster, "tombstone_reaped")) == 3
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", [ReapQuestion, ReapAnswer, ReapOrder, ReapDone])
-def test_a_lost_step_ends_the_attempt_and_the_deleted_key_stays_deleted(kind):
-    cluster = cluster_of(3)
+def test_lost_gc_message_aborts_attempt_and_key_stays_deleted(kind):
+    cluster = make_gc_cluster(3)
     delete(cluster, "k")
     lost = []
 
@@ -75,19 +75,19 @@ def test_a_lost_step_ends_the_attempt_and_the_deleted_key_stays_deleted(kind):
 
     cluster.tap = drop_first
     assert cluster.run_until(lambda: bool(lost), 60)
-    assert not reaped(cluster, "k")
+    assert not is_reaped(cluster, "k")
     for _ in range(30):
         assert values(cluster.get("n2", "k")) == []
         cluster.run_for(2)
-    assert cluster.run_until(lambda: reaped(cluster, "k"), 240)
+    assert cluster.run_until(lambda: is_reaped(cluster, "k"), 240)
 
 
-def test_a_key_created_again_after_the_reap_repeats_no_dot_and_survives_late_copies():
-    cluster = cluster_of(3)
+def test_key_recreated_after_reap_uses_new_dots_and_survives_late_records():
+    cluster = make_gc_cluster(3)
     cluster.put("n1", "k", "old", w=3)
     old = decode_object(cluster.primary_records("k")["n1"])
     cluster.put("n1", "k", None, w=3)
-    assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
+    assert cluster.run_until(lambda: is_reaped(cluster, "k"), 60)
     cluster.put("n1", "k", "new", w=3)
     new = decode_object(cluster.primary_records("k")["n1"])
     assert {sibling.dot for sibling in new.siblings}.isdisjoint(
@@ -99,8 +99,8 @@ def test_a_key_created_again_after_the_reap_repeats_no_dot_and_survives_late_cop
 
 
 @pytest.mark.slow
-def test_a_second_copy_of_a_hint_or_a_repair_that_comes_after_the_reap_is_refused():
-    cluster = cluster_of(5, mode="sloppy")
+def test_duplicate_hint_or_repair_after_reap_is_rejected():
+    cluster = make_gc_cluster(5, mode="sloppy")
     primaries = list(cluster.primary_records("k"))
     cluster.kill(primaries[2])
     cluster.run_for(6)
@@ -110,16 +110,16 @@ def test_a_second_copy_of_a_hint_or_a_repair_that_comes_after_the_reap_is_refuse
     assert cluster.run_until(lambda: bool(repeated), 60)
     cluster.run_for(2)
     cluster.put(primaries[0], "k", None, w=3)
-    assert cluster.run_until(lambda: reaped(cluster, "k"), 120)
+    assert cluster.run_until(lambda: is_reaped(cluster, "k"), 120)
     sender, receiver, hint = repeated[0]
-    say(cluster, sender, receiver, hint)
-    say(cluster, sender, receiver, RepairKeys(1, ((b"k", hint.content, b""),), hint.deadline_ms))
-    assert reaped(cluster, "k")
+    inject(cluster, sender, receiver, hint)
+    inject(cluster, sender, receiver, RepairKeys(1, ((b"k", hint.content, b""),), hint.deadline_ms))
+    assert is_reaped(cluster, "k")
     assert values(cluster.get(primaries[2], "k", r=1)) == []
 
 
-def test_a_copy_that_was_under_way_during_the_first_question_meets_the_tombstone():
-    cluster = cluster_of(3)
+def test_record_in_flight_during_first_query_is_superseded_by_tombstone():
+    cluster = make_gc_cluster(3)
     cluster.put("n1", "k", "old", w=3)
     old = cluster.primary_records("k")["n1"]
     cluster.put("n1", "k", None, w=3)
@@ -137,31 +137,31 @@ def test_a_copy_that_was_under_way_during_the_first_question_meets_the_tombstone
         return True
 
     cluster.tap = send_late
-    assert cluster.run_until(lambda: bool(late) and reaped(cluster, "k"), 120)
+    assert cluster.run_until(lambda: bool(late) and is_reaped(cluster, "k"), 120)
     cluster.run_for(3)
-    assert reaped(cluster, "k")
+    assert is_reaped(cluster, "k")
 
 
 @pytest.mark.slow
-def test_nothing_is_forgotten_while_a_node_that_owns_nothing_of_it_has_an_old_copy():
+def test_tombstone_is_kept_while_non_replica_has_old_record():
     """The tombstone is also kept while that node is down, because it might have such a record."""
-    cluster = cluster_of(5)
+    cluster = make_gc_cluster(5)
     delete(cluster, "k")
-    outsider = outsider_of(cluster, "k")
+    outsider = non_replica_for(cluster, "k")
     store(cluster, outsider, "k", version(b"old"))
     cluster.run_for(3 * GRACE_S)
     assert None not in cluster.primary_records("k").values()
-    cluster.node(outsider).parts.replica.drop(*place_of(cluster, "k"))
+    cluster.node(outsider).parts.replica.drop(*position_of(cluster, "k"))
     cluster.hosts[outsider].storage.commit()
     cluster.kill(outsider)
     cluster.run_for(3 * GRACE_S)
     assert None not in cluster.primary_records("k").values()
     cluster.start(outsider)
-    assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
+    assert cluster.run_until(lambda: is_reaped(cluster, "k"), 60)
 
 
-def test_a_hint_that_arrives_after_the_first_answer_is_met_by_the_second_question():
-    cluster = cluster_of(3)
+def test_hint_stored_after_first_response_is_found_by_second_query():
+    cluster = make_gc_cluster(3)
     delete(cluster, "k")
     ordered, moved = [], []
 
@@ -171,7 +171,7 @@ def test_a_hint_that_arrives_after_the_first_answer_is_met_by_the_second_questio
             moved.append(sender)
             handoff = cluster.node(sender).parts.handoff
             handoff.set_paused(True)
-            handoff.store_hints(["n1"], *place_of(cluster, "k"), cluster.now, counted=True)
+            handoff.store_hints(["n1"], *position_of(cluster, "k"), cluster.now, counted=True)
         return True
 
     cluster.tap = add_hint
@@ -179,7 +179,7 @@ def test_a_hint_that_arrives_after_the_first_answer_is_met_by_the_second_questio
     cluster.run_for(30)
     assert ordered == []
     cluster.node(moved[0]).parts.handoff.set_paused(False)
-    assert cluster.run_until(lambda: reaped(cluster, "k"), 60)
+    assert cluster.run_until(lambda: is_reaped(cluster, "k"), 60)
 
 
 @pytest.mark.parametrize(
@@ -198,18 +198,18 @@ def test_a_hint_that_arrives_after_the_first_answer_is_met_by_the_second_questio
     ],
     ids=["no obstacle", "rebuilding", "unverified record", "newer record", "pending hint"],
 )
-def test_an_owner_clears_a_tombstone_unless_it(objects, clear):
-    cluster = cluster_of(3)
+def test_replica_approves_reap_only_without_obstacles(objects, clear):
+    cluster = make_gc_cluster(3)
     delete(cluster, "k")
     parts, responses = cluster.node("n2").parts, watch(cluster, ReapAnswer)
     query = ReapQuestion(1, ((b"k", digest_at(cluster, "n2", "k")),), cluster.now.wall_ms + 1000)
-    objects(parts, place_of(cluster, "k"))
+    objects(parts, position_of(cluster, "k"))
     parts.tombstone_gc.on_reap_question("n1", query, cluster.now)
     cluster.run_for(1)
     assert [response.clear for _, _, response in responses] == [(clear,)]
 
 
-def test_an_order_drops_nothing_but_an_old_tombstone_that_is_still_the_same():
+def test_reap_order_drops_only_old_unchanged_tombstones():
     cluster = SimulatedCluster(3, timing=TIMING, repair=replace(REPAIR, reap_interval_ms=0))
     keys = []
     for key in ("old", "changed"):
@@ -222,5 +222,5 @@ def test_an_order_drops_nothing_but_an_old_tombstone_that_is_still_the_same():
     keys += [(key.encode(), digest_at(cluster, "n2", key)) for key in ("alive", "young")]
     order = ReapOrder(1, tuple(keys), cluster.now.wall_ms + 1000)
     responses = watch(cluster, ReapDone)
-    say(cluster, "n1", "n2", order)
+    inject(cluster, "n1", "n2", order)
     assert [response.dropped for _, _, response in responses] == [(True, False, False, False)]

@@ -36,26 +36,26 @@ from kvctl_node.protocol.peer_messages import (
 from tests.scenarios.frames import (
     KEYS,
     Tap,
-    ask,
-    batch_of,
     gets,
     in_flight,
+    pending_batch_id,
     puts,
-    write_behind_back,
+    send_batch,
+    write_to_one_replica,
 )
-from tests.scenarios.repair.helpers import agree_on, watch
-from tests.scenarios.responses import failure_of, values
+from tests.scenarios.repair.helpers import replicas_agree, watch
+from tests.scenarios.responses import failure_kind, values
 
 
 @pytest.fixture
 def cluster(cluster: SimulatedCluster) -> SimulatedCluster:
     """Return a cluster in which all replicas have all keys."""
-    ask(cluster, *puts(cluster, *KEYS))
+    send_batch(cluster, *puts(cluster, *KEYS))
     cluster.run_for(0.1)
     return cluster
 
 
-def say(cluster: SimulatedCluster, peer: str, *messages: PeerMessage) -> None:
+def deliver_to_n1(cluster: SimulatedCluster, peer: str, *messages: PeerMessage) -> None:
     """Deliver a frame from `peer` directly to n1."""
     node = cluster.node("n1")
     node.on_peer_frame(PeerFrame(peer, node.ring_epoch, list(messages)), cluster.now)
@@ -70,48 +70,50 @@ def begin_gets(cluster: SimulatedCluster) -> list[ClientGet]:
     return requests
 
 
-def test_what_one_replica_holds_besides_is_merged_and_mended_and_the_rest_is_answered_at_once(
+def test_divergent_key_is_merged_and_repaired_without_delaying_batch(
     cluster: SimulatedCluster,
 ) -> None:
     for name in ("n2", "n3"):
-        write_behind_back(cluster, name, "k5", name.encode())
+        write_to_one_replica(cluster, name, "k5", name.encode())
     tap = Tap(cluster)
-    read = ask(cluster, *gets(cluster, *KEYS))
+    read = send_batch(cluster, *gets(cluster, *KEYS))
     others = [values(reply) for key, reply in zip(KEYS, read, strict=True) if key != "k5"]
     assert others == [[f"v of {key}"] for key in KEYS if key != "k5"]
     assert len(values(read[5])) >= 2
     assert tap.kinds[ReplicaGetReply] == 2
     cluster.run_for(0.5)
-    assert agree_on(cluster, "k5")
+    assert replicas_agree(cluster, "k5")
     assert len(values(cluster.get("n1", "k5"))) == 3
 
 
-def test_a_copy_that_differs_after_the_answer_is_mended_all_the_same(
+def test_divergence_found_after_reply_triggers_read_repair(
     cluster: SimulatedCluster,
 ) -> None:
-    write_behind_back(cluster, "n3", "k2", b"beside")
+    write_to_one_replica(cluster, "n3", "k2", b"beside")
     cluster.cut.add(("n3", "n1"))
-    ask(cluster, *gets(cluster, *KEYS))
+    send_batch(cluster, *gets(cluster, *KEYS))
     cluster.heal()
     # n3's response was lost. Deliver it late, as a slow link would.
-    batch_id, theirs = batch_of(cluster), cluster.primary_records("k2")["n3"] or b""
-    say(cluster, "n3", ReplicaSame(batch_id, [2]), ReplicaGetReply(batch_id, 1, theirs, b"", 2))
+    batch_id, theirs = pending_batch_id(cluster), cluster.primary_records("k2")["n3"] or b""
+    deliver_to_n1(
+        cluster, "n3", ReplicaSame(batch_id, [2]), ReplicaGetReply(batch_id, 1, theirs, b"", 2)
+    )
     cluster.run_for(0.5)
     assert len(values(cluster.get("n2", "k2"))) == 2
-    assert agree_on(cluster, "k2")
+    assert replicas_agree(cluster, "k2")
     assert in_flight(cluster) == 0
 
 
 @pytest.mark.parametrize("reply_first", [True, False])
-def test_an_answer_for_one_and_that_for_the_rest_may_come_in_any_order(
+def test_individual_and_batch_responses_may_arrive_in_any_order(
     cluster: SimulatedCluster, reply_first: bool
 ) -> None:
-    write_behind_back(cluster, "n2", "k3", b"beside")
+    write_to_one_replica(cluster, "n2", "k3", b"beside")
     requests = begin_gets(cluster)
-    batch_id, theirs = batch_of(cluster), cluster.primary_records("k3")["n2"] or b""
+    batch_id, theirs = pending_batch_id(cluster), cluster.primary_records("k3")["n2"] or b""
     responses = ReplicaGetReply(batch_id, 1, theirs, b"", 3), ReplicaSame(batch_id, [3])
     for message in responses if reply_first else reversed(responses):
-        say(cluster, "n2", message)
+        deliver_to_n1(cluster, "n2", message)
     replies = cluster.node("n1").outbox.to_clients
     answered = {item.id: item for reply in replies.values() for item in reply}
     assert answered.keys() == {item.id for item in requests}
@@ -119,16 +121,18 @@ def test_an_answer_for_one_and_that_for_the_rest_may_come_in_any_order(
     assert in_flight(cluster) == 0
 
 
-def test_a_place_that_is_not_in_the_batch_is_refused(cluster: SimulatedCluster) -> None:
+def test_response_index_outside_batch_is_rejected(cluster: SimulatedCluster) -> None:
     begin_gets(cluster)
-    node, batch_id = cluster.node("n1"), batch_of(cluster)
+    node, batch_id = cluster.node("n1"), pending_batch_id(cluster)
     before = node.rejected_messages
-    say(cluster, "n2", ReplicaSame(batch_id, [8]), ReplicaGetReply(batch_id, 1, b"", b"", -1))
+    deliver_to_n1(
+        cluster, "n2", ReplicaSame(batch_id, [8]), ReplicaGetReply(batch_id, 1, b"", b"", -1)
+    )
     assert node.rejected_messages == before + 2
     node.check_invariants()
 
 
-def test_when_replicas_are_lost_every_get_fails_by_itself(cluster: SimulatedCluster) -> None:
+def test_batched_gets_fail_individually_when_replicas_are_lost(cluster: SimulatedCluster) -> None:
     requests = begin_gets(cluster)
     cluster.kill("n2")
     cluster.run_for(0.01)
@@ -136,7 +140,7 @@ def test_when_replicas_are_lost_every_get_fails_by_itself(cluster: SimulatedClus
     cluster.node("n1").check_invariants()
     cluster.kill("n3")
     for request in requests:
-        assert failure_of(cluster.await_reply(request.id)) == FailureKind.UNAVAILABLE
+        assert failure_kind(cluster.await_reply(request.id)) == FailureKind.UNAVAILABLE
     assert in_flight(cluster) == 0
 
 
@@ -147,11 +151,11 @@ def test_when_replicas_are_lost_every_get_fails_by_itself(cluster: SimulatedClus
         (puts, ReplicaPuts, FailureKind.INDETERMINATE),
     ],
 )
-def test_requests_that_reach_nobody_fail_each_at_their_deadline(
+def test_unanswered_batched_requests_fail_at_their_deadline(
     cluster: SimulatedCluster, make: Any, lost: type[PeerMessage], kind: FailureKind
 ) -> None:
     Tap(cluster).lost = {lost}
-    failed = ask(cluster, *make(cluster, *KEYS))
+    failed = send_batch(cluster, *make(cluster, *KEYS))
     assert [reply.kind for reply in failed if isinstance(reply, Failed)] == [kind] * len(KEYS)
     cluster.run_for(3.0)
     assert in_flight(cluster) == 0
@@ -159,7 +163,7 @@ def test_requests_that_reach_nobody_fail_each_at_their_deadline(
 
 
 @pytest.mark.parametrize("known_to_n3", [True, False])
-def test_late_answers_to_the_first_round_count_nothing_in_the_second(
+def test_late_first_round_responses_do_not_count_in_second_round(
     cluster: SimulatedCluster, known_to_n3: bool
 ) -> None:
     """A replaced write starts a new round, in which n3's earlier report or ack must not count."""
@@ -169,7 +173,7 @@ def test_late_answers_to_the_first_round_count_nothing_in_the_second(
         cluster.heal()
         cluster.run_for(0.05)
     else:
-        write_behind_back(cluster, "n2", "k4", b"beside")
+        write_to_one_replica(cluster, "n2", "k4", b"beside")
     delayed: list[PeerMessage] = []
 
     def tap(sender: str, receiver: str, message: PeerMessage) -> bool:
@@ -185,7 +189,7 @@ def test_late_answers_to_the_first_round_count_nothing_in_the_second(
     cluster.send("n1", *requests)
     cluster.run_for(0.02)
     assert delayed
-    say(cluster, "n3", *delayed)
+    deliver_to_n1(cluster, "n3", *delayed)
     failed = cluster.await_reply(requests[4].id)
     assert isinstance(failed, Failed), "late responses must not count"
     assert failed.kind == FailureKind.INDETERMINATE
@@ -196,11 +200,11 @@ def test_late_answers_to_the_first_round_count_nothing_in_the_second(
     assert values(cluster.get("n2", "k4", r=3)) == ["new of k4"]
 
 
-def test_requests_of_a_frame_keep_the_quorum_they_started_with() -> None:
+def test_batched_requests_keep_their_initial_quorum() -> None:
     cluster = SimulatedCluster(3, r=1, w=3)
-    ask(cluster, *puts(cluster, *KEYS))
+    send_batch(cluster, *puts(cluster, *KEYS))
     cluster.run_for(0.1)
-    write_behind_back(cluster, "n2", "k4", b"beside")
+    write_to_one_replica(cluster, "n2", "k4", b"beside")
     cluster.cut.add(("n1", "n3"))
     requests = puts(cluster, *KEYS, value="new")
     cluster.send("n1", *requests)
@@ -209,10 +213,10 @@ def test_requests_of_a_frame_keep_the_quorum_they_started_with() -> None:
     assert requests[4].id not in cluster.replies, "W was 3 when it began"
 
 
-def test_who_has_more_time_is_answered_though_another_of_the_frame_has_less(
+def test_requests_in_batch_keep_their_own_deadlines(
     cluster: SimulatedCluster,
 ) -> None:
-    ask(cluster, *puts(cluster, "short", "long"))
+    send_batch(cluster, *puts(cluster, "short", "long"))
     cluster.run_for(0.1)
     cluster.latency_s = (0.6, 0.6)
     sent = watch(cluster, ReplicaGets, ReplicaPuts)
@@ -234,7 +238,7 @@ def test_who_has_more_time_is_answered_though_another_of_the_frame_has_less(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(40))
-def test_frames_over_links_that_lose_messages_leave_no_replica_behind(seed: int) -> None:
+def test_batches_over_lossy_links_leave_no_replica_stale(seed: int) -> None:
     """Every put reaches every primary directly or by hint, and every request gets one reply.
 
     No other repair mechanism runs in this test.
@@ -278,10 +282,10 @@ def test_frames_over_links_that_lose_messages_leave_no_replica_behind(seed: int)
     cluster.tap = None
     stores = [host.storage for host in cluster.hosts.values()]
     assert cluster.run_until(lambda: not any(storage.hints.queues() for storage in stores), 60.0)
-    assert agree_on(cluster, *KEYS)
+    assert replicas_agree(cluster, *KEYS)
 
 
-def test_of_several_batches_in_a_frame_the_right_put_leaves() -> None:
+def test_correct_put_is_split_when_frame_has_several_batches() -> None:
     """Puts for different replica sets are sent in separate messages but stored together."""
     cluster = SimulatedCluster(5, partitions=32)
     ring = cluster.ring
@@ -293,8 +297,8 @@ def test_of_several_batches_in_a_frame_the_right_put_leaves() -> None:
     assert len(by_row) > 1
     keys = [key for row in by_row.values() for key in row]
     for row in by_row.values():
-        write_behind_back(cluster, "n2", row[-1], b"unseen")
-    done = ask(cluster, *puts(cluster, *keys))
+        write_to_one_replica(cluster, "n2", row[-1], b"unseen")
+    done = send_batch(cluster, *puts(cluster, *keys))
     assert all(isinstance(reply, PutDone) for reply in done)
     cluster.run_for(0.1)
     assert [values(cluster.get("n2", key)) for key in keys] == [[f"v of {key}"] for key in keys]

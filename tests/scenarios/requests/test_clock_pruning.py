@@ -10,7 +10,7 @@ from tests.scenarios.responses import values
 CLOCK_ENTRIES = 10
 
 
-def cluster_of(nodes):
+def make_pruning_cluster(nodes):
     # Use a short retry window so that the old put's idempotency record does not affect the result.
     return SimulatedCluster(
         nodes,
@@ -30,12 +30,12 @@ def put_by_many_actors(cluster, key, count, primaries):
         cluster.run_for(0.1)
 
 
-def entries(cluster, key, node):
+def clock_length(cluster, key, node):
     return len(decode_object(cluster.primary_records(key)[node]).context.vector)
 
 
-def test_a_clock_is_not_shortened_while_a_hint_may_hold_what_only_it_covers():
-    cluster = cluster_of(5)
+def test_clock_is_not_pruned_while_hint_may_hold_covered_version():
+    cluster = make_pruning_cluster(5)
     primaries = list(cluster.primary_records("k"))
     down = primaries[2]
     cluster.kill(down)
@@ -56,11 +56,11 @@ def test_a_clock_is_not_shortened_while_a_hint_may_hold_what_only_it_covers():
         assert values(cluster.get(name, "k", r=3)) == [f"new{2 * CLOCK_ENTRIES - 1}"]
     put_by_many_actors(cluster, "k", 3, primaries[:1])
     assert all(not fields["forced"] for fields in events(cluster, "clock_truncated"))
-    assert min(entries(cluster, "k", name) for name in primaries) <= CLOCK_ENTRIES
+    assert min(clock_length(cluster, "k", name) for name in primaries) <= CLOCK_ENTRIES
 
 
-def test_at_the_hard_cap_a_clock_is_shortened_whoever_is_away():
-    cluster = cluster_of(3)
+def test_clock_is_pruned_at_hard_cap_even_with_replica_down():
+    cluster = make_pruning_cluster(3)
     cluster.kill("n3")
     cluster.run_for(6)
     for number in range(4 * CLOCK_ENTRIES + 2):

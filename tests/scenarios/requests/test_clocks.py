@@ -9,17 +9,17 @@ from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import PingAck
-from tests.scenarios.responses import failure_of, values
+from tests.scenarios.responses import failure_kind, values
 
 DAY_MS = 24 * 60 * 60 * 1000
 NODES = ("n1", "n2", "n3")
 
 
-def step(cluster, name, ahead_ms):
+def step_clock(cluster, name, ahead_ms):
     cluster.hosts[name].wall_ahead_ms += ahead_ms
 
 
-def put_by_the_clock_of(cluster, via):
+def put_with_node_time(cluster, via):
     own_ms = cluster.host_time(cluster.hosts[via]).wall_ms + corrections(cluster)[via]
     request = msgspec.structs.replace(
         cluster.put_request(f"by {via}", "v", w=3), started_ms=own_ms, deadline_ms=own_ms + 5000
@@ -33,9 +33,9 @@ def corrections(cluster):
 
 
 @pytest.mark.parametrize("ahead_ms", [-DAY_MS, DAY_MS, -3_000, 3_000])
-def test_a_node_whose_clock_is_off_follows_the_majority_and_fails_nothing(cluster, ahead_ms):
+def test_skewed_node_follows_majority_without_failing_requests(cluster, ahead_ms):
     cluster.kill("n3")
-    step(cluster, "n3", ahead_ms)
+    step_clock(cluster, "n3", ahead_ms)
     cluster.start("n3")
     cluster.run_for(3)
     for number in range(30):
@@ -48,9 +48,9 @@ def test_a_node_whose_clock_is_off_follows_the_majority_and_fails_nothing(cluste
     assert found["n3"] == pytest.approx(-ahead_ms, abs=50)
 
 
-def test_of_two_nodes_the_one_behind_follows_the_one_ahead():
+def test_slower_of_two_clocks_follows_faster():
     cluster = SimulatedCluster(2)
-    step(cluster, "n2", -DAY_MS)
+    step_clock(cluster, "n2", -DAY_MS)
     cluster.run_for(3)
     assert isinstance(cluster.put("n1", "k", "v", w=2), PutDone)
     assert isinstance(cluster.put("n2", "k", "w", w=2), PutDone)
@@ -61,7 +61,7 @@ def test_of_two_nodes_the_one_behind_follows_the_one_ahead():
 
 @pytest.mark.parametrize("ahead_ms", [-DAY_MS, DAY_MS])
 @pytest.mark.parametrize("who", [["n3"], list(NODES)])
-def test_a_step_of_clocks_neither_holds_up_nor_fails_what_is_under_way(ahead_ms, who):
+def test_clock_step_does_not_stall_in_flight_put(ahead_ms, who):
     cluster = SimulatedCluster(3, latency_s=(0.05, 0.06))
     cluster.run_for(2)
     cluster.tap = lambda _, receiver, __: receiver != "n2" or cluster.time_s > 4
@@ -70,39 +70,39 @@ def test_a_step_of_clocks_neither_holds_up_nor_fails_what_is_under_way(ahead_ms,
     cluster.send("n3", request)
     cluster.run_for(0.02)
     for name in who:
-        step(cluster, name, ahead_ms)
+        step_clock(cluster, name, ahead_ms)
     reply = cluster.await_reply(request.id)
     assert isinstance(reply, PutDone) or reply.kind == FailureKind.INDETERMINATE
     assert cluster.time_s - began_s < 5
     assert cluster.run_until(lambda: not cluster.node("n3").parts.requests.in_flight.unanswered, 10)
 
 
-def test_clocks_that_stepped_together_are_followed_by_all(cluster):
+def test_common_clock_step_needs_no_correction(cluster):
     cluster.run_for(2)
     for name in NODES:
-        step(cluster, name, DAY_MS)
+        step_clock(cluster, name, DAY_MS)
     cluster.run_for(3)
     assert set(corrections(cluster).values()) == {0}
-    assert isinstance(put_by_the_clock_of(cluster, "n1"), PutDone)
+    assert isinstance(put_with_node_time(cluster, "n1"), PutDone)
 
 
 @pytest.mark.parametrize("ahead_ms", [-DAY_MS, DAY_MS])
 @pytest.mark.parametrize("last", NODES)
-def test_who_follows_a_common_step_later_than_others_is_not_taken_for_late(cluster, ahead_ms, last):
+def test_node_that_adopts_common_step_late_still_serves_requests(cluster, ahead_ms, last):
     cluster.run_for(2)
     cluster.tap = lambda _, receiver, message: receiver != last or not isinstance(message, PingAck)
     for name in NODES:
-        step(cluster, name, ahead_ms)
+        step_clock(cluster, name, ahead_ms)
     cluster.run_for(1.5)
     found = corrections(cluster)
     assert found.pop(last) == pytest.approx(-ahead_ms, abs=50)
     assert set(found.values()) == {0}
     for via in NODES:
-        assert isinstance(put_by_the_clock_of(cluster, via), PutDone)
+        assert isinstance(put_with_node_time(cluster, via), PutDone)
 
 
 @pytest.mark.parametrize(("ahead_ms", "word"), [(-DAY_MS, "after its deadline"), (DAY_MS, "clock")])
-def test_a_client_whose_clock_is_wrong_is_told_the_time_and_nothing_is_stored(ahead_ms, word):
+def test_skewed_client_is_rejected_and_receives_cluster_time(ahead_ms, word):
     cluster = SimulatedCluster(3)
     request = cluster.put_request("k", "v", kind=PutKind.OVERWRITE)
     request = msgspec.structs.replace(
@@ -112,7 +112,7 @@ def test_a_client_whose_clock_is_wrong_is_told_the_time_and_nothing_is_stored(ah
     )
     cluster.send("n1", request)
     reply = cluster.await_reply(request.id)
-    assert failure_of(reply) == FailureKind.UNAVAILABLE
+    assert failure_kind(reply) == FailureKind.UNAVAILABLE
     assert word in reply.message
     assert reply.wall_ms == pytest.approx(cluster.now.wall_ms, abs=1000)
     assert set(cluster.primary_records("k").values()) == {None}

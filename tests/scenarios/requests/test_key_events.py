@@ -10,16 +10,16 @@ from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.events import NodeEvent
 from tests.scenarios.requests.test_sloppy_quorum import key_owned_by
-from tests.scenarios.responses import failure_of
+from tests.scenarios.responses import failure_kind
 
 
-def about(cluster: SimulatedCluster, key: str) -> list[NodeEvent]:
+def key_events(cluster: SimulatedCluster, key: str) -> list[NodeEvent]:
     """Return the events that mention the key."""
     events = [NodeEvent(0, node, 1, 1, kind, fields) for node, kind, fields in cluster.events]
     return [event for event in events if mentions_key(event, key)]
 
 
-def test_a_key_is_told_of_when_it_is_written_stored_hinted_and_brought_home() -> None:
+def test_events_cover_write_replication_hint_and_delivery() -> None:
     cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n1", "n2", "n3")
     cluster.kill("n3")
@@ -29,50 +29,50 @@ def test_a_key_is_told_of_when_it_is_written_stored_hinted_and_brought_home() ->
     assert cluster.run_until(
         lambda: any(entry[1] == "hint_delivered" for entry in cluster.events), 30
     )
-    kinds = {(event.node, event.kind) for event in about(cluster, key)}
+    kinds = {(event.node, event.kind) for event in key_events(cluster, key)}
     [fallback] = {node for node, kind in kinds if kind == "hint_stored"}
     assert fallback in ("n4", "n5")
     assert {("n1", "key_written"), ("n2", "copy_stored"), ("n3", "copy_stored")} < kinds
     assert (fallback, "hint_delivered") in kinds
 
 
-def test_two_blind_writes_are_told_so_that_it_is_clear_why_there_are_two() -> None:
+def test_events_explain_siblings_from_blind_writes() -> None:
     cluster = SimulatedCluster(3, mode="sloppy")
     cluster.put("n1", "k", "one", kind=PutKind.BLIND)
     cluster.put("n2", "k", "two", kind=PutKind.BLIND)
     cluster.put("n3", "k", "both")
-    first, second, last = trace_effects(extract_writes(about(cluster, "k")))
+    first, second, last = trace_effects(extract_writes(key_events(cluster, "k")))
     assert not first.siblings and second.siblings == (first.write,)
     assert set(last.replaced) == {first.write.dot, second.write.dot}
     assert "both are kept as siblings" in describe_write(second)
-    assert "siblings_settled" in {event.kind for event in about(cluster, "k")}
+    assert "siblings_settled" in {event.kind for event in key_events(cluster, "k")}
 
 
-def test_siblings_of_a_cut_are_told_by_who_could_not_reach_whom() -> None:
+def test_events_explain_siblings_from_network_partition() -> None:
     cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n1", "n2", "n3")
     cluster.isolate(["n1", "n2"])
     cluster.run_for(10)  # Wait until both sides have detected the partition.
     cluster.put("n1", key, "here")
     cluster.put("n3", key, "there")
-    _, second = trace_effects(extract_writes(about(cluster, key)))
+    _, second = trace_effects(extract_writes(key_events(cluster, key)))
     assert "kept as siblings" in describe_write(second)
     assert "n3 could not reach n1 or n2" in describe_write(second)
 
 
-def test_a_stand_in_tells_that_it_could_not_ask_the_owners_that_knew() -> None:
+def test_events_explain_fallback_that_could_not_read_primaries() -> None:
     cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n1", "n2", "n3")
     cluster.isolate(["n1", "n4"])
     cluster.run_for(10)
     cluster.put("n2", key, "one")
     cluster.put("n4", key, "two")
-    _, second = trace_effects(extract_writes(about(cluster, key)))
+    _, second = trace_effects(extract_writes(key_events(cluster, key)))
     reason = "n4 could not read from enough primary replicas"
     assert reason in describe_write(second)
 
 
-def test_of_a_flood_only_a_few_writes_are_told() -> None:
+def test_write_events_are_rate_limited() -> None:
     outbox = Outbox()
     assert sum(outbox.sample_write_event(100.0) for _ in range(1000)) == 64
     assert sum(outbox.sample_write_event(101.0) for _ in range(1000)) == 16
@@ -82,30 +82,30 @@ def test_of_a_flood_only_a_few_writes_are_told() -> None:
     )
 
 
-def test_a_large_cluster_tells_no_more_writes_than_a_small_one() -> None:
+def test_write_event_rate_scales_down_with_cluster_size() -> None:
     outbox = Outbox()
     outbox.scale_event_rate(48)
     assert sum(outbox.sample_write_event(100.0) for _ in range(1000)) == 64
     assert sum(outbox.sample_write_event(110.0) for _ in range(1000)) == 10
 
 
-def test_a_refusal_names_the_owners_that_are_away() -> None:
+def test_rejection_names_unreachable_replicas() -> None:
     cluster = SimulatedCluster(3, mode="strict")
     cluster.kill("n2")
     cluster.kill("n3")
     cluster.run_for(0.1)
     rejection = cluster.put("n1", "k", "v")
-    assert failure_of(rejection) == FailureKind.UNAVAILABLE
+    assert failure_kind(rejection) == FailureKind.UNAVAILABLE
     assert "n2" in rejection.message and "n3" in rejection.message
     assert "kvctl faults" in rejection.hint
 
 
-def test_a_write_whose_fate_its_client_does_not_know_is_part_of_the_story() -> None:
+def test_indeterminate_write_appears_in_key_history() -> None:
     cluster = SimulatedCluster(3, mode="strict")
     cluster.put("n1", "k", "one")
     cluster.tap = lambda sender, receiver, message: receiver != "n1"
-    assert failure_of(cluster.put("n1", "k", "two", w=2)) == FailureKind.INDETERMINATE
-    first, second = trace_effects(extract_writes(about(cluster, "k")))
+    assert failure_kind(cluster.put("n1", "k", "two", w=2)) == FailureKind.INDETERMINATE
+    first, second = trace_effects(extract_writes(key_events(cluster, "k")))
     assert second.replaced == (first.write.dot,)
     assert "outcome is unknown" in describe_write(second)
     assert "outcome is unknown" not in describe_write(first)

@@ -32,9 +32,9 @@ from kvctl_node.replication.replica import bulk_insert
 from kvctl_node.replication.replica import service as replica_service
 from kvctl_node.replication.replica.reap_watermark import pruned_through_ms
 from kvctl_node.ring.partitioner import PlacedKeys
-from tests.scenarios.frames import KEYS, Tap, ask, puts, write_behind_back
-from tests.scenarios.repair.helpers import agree_on, place_of, restart, version
-from tests.scenarios.responses import token_of, values
+from tests.scenarios.frames import KEYS, Tap, puts, send_batch, write_to_one_replica
+from tests.scenarios.repair.helpers import position_of, replicas_agree, restart, version
+from tests.scenarios.responses import context_token, values
 
 NAMES = ["n1", "n2", "n3"]
 
@@ -53,7 +53,7 @@ def stored_together(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return counts
 
 
-def everything(cluster: SimulatedCluster) -> list[object]:
+def cluster_state(cluster: SimulatedCluster) -> list[object]:
     """Return every node's records, Merkle hashes, totals and conflicted keys."""
     state: list[object] = []
     for name in NAMES:
@@ -67,49 +67,51 @@ def everything(cluster: SimulatedCluster) -> list[object]:
 
 
 @pytest.mark.parametrize("kind", [PutKind.BLIND, PutKind.OVERWRITE])
-def test_new_keys_are_stored_together(
+def test_new_keys_are_stored_in_bulk(
     cluster: SimulatedCluster, stored_together: list[int], kind: PutKind
 ) -> None:
-    done = ask(cluster, *puts(cluster, *KEYS, kind=kind))
+    done = send_batch(cluster, *puts(cluster, *KEYS, kind=kind))
     assert all(isinstance(reply, PutDone) and reply.siblings == 1 for reply in done)
     cluster.run_for(0.1)
     assert stored_together == [len(KEYS)] * 3
-    assert agree_on(cluster, *KEYS)
+    assert replicas_agree(cluster, *KEYS)
 
 
-def remember_what_n1_does(cluster: SimulatedCluster, name: str, key: str) -> None:
+def copy_idempotency_log_from_n1(cluster: SimulatedCluster, name: str, key: str) -> None:
     """Replace the node's idempotency log for the key with n1's, keeping the node's versions."""
-    position, storage = place_of(cluster, key), cluster.hosts[name].storage
+    position, storage = position_of(cluster, key), cluster.hosts[name].storage
     known = cluster.hosts["n1"].storage.get(*position)
     storage.put(*position, msgspec.structs.replace(storage.get(*position), recent=known.recent))
     storage.commit()
 
 
-def test_overwrites_of_a_frame_supersede_what_single_replicas_held(
+def test_batched_overwrites_supersede_versions_on_single_replicas(
     cluster: SimulatedCluster,
 ) -> None:
-    ask(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
+    send_batch(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
     cluster.run_for(0.1)
-    write_behind_back(cluster, "n2", KEYS[0], b"another")
-    write_behind_back(cluster, "n3", KEYS[1], b"another")
-    remember_what_n1_does(cluster, "n3", KEYS[1])
-    done = ask(cluster, *puts(cluster, *KEYS, value="w"))
+    write_to_one_replica(cluster, "n2", KEYS[0], b"another")
+    write_to_one_replica(cluster, "n3", KEYS[1], b"another")
+    copy_idempotency_log_from_n1(cluster, "n3", KEYS[1])
+    done = send_batch(cluster, *puts(cluster, *KEYS, value="w"))
     assert all(isinstance(reply, PutDone) and reply.siblings == 1 for reply in done)
     cluster.run_for(0.1)
-    assert cluster.run_until(lambda: agree_on(cluster, *KEYS))
+    assert cluster.run_until(lambda: replicas_agree(cluster, *KEYS))
 
 
-def test_only_those_that_are_new_are(cluster: SimulatedCluster, stored_together: list[int]) -> None:
-    ask(cluster, *puts(cluster, *KEYS[:3], kind=PutKind.BLIND))
+def test_only_new_keys_are_stored_in_bulk(
+    cluster: SimulatedCluster, stored_together: list[int]
+) -> None:
+    send_batch(cluster, *puts(cluster, *KEYS[:3], kind=PutKind.BLIND))
     cluster.run_for(0.1)
     stored_together.clear()
-    done = ask(cluster, *puts(cluster, *KEYS, value="w", kind=PutKind.BLIND))
+    done = send_batch(cluster, *puts(cluster, *KEYS, value="w", kind=PutKind.BLIND))
     assert [reply.siblings for reply in done if isinstance(reply, PutDone)] == [2] * 3 + [1] * 5
     cluster.run_for(0.1)
     assert stored_together == [len(KEYS) - 3] * 3
 
 
-def test_what_has_the_same_answer_shares_a_reply(
+def test_puts_with_identical_results_share_one_reply(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     sent: list[ReplyMessage] = []
@@ -119,11 +121,11 @@ def test_what_has_the_same_answer_shares_a_reply(
         return decode_expanded_replies(data)
 
     monkeypatch.setattr(hosts, "decode_expanded_replies", decode)
-    ask(cluster, *puts(cluster, *KEYS[:3], kind=PutKind.BLIND))
+    send_batch(cluster, *puts(cluster, *KEYS[:3], kind=PutKind.BLIND))
     new = puts(cluster, *KEYS[3:], kind=PutKind.BLIND)
     old = puts(cluster, *KEYS[:3], value="w", kind=PutKind.BLIND)
     sent.clear()
-    done = ask(cluster, *old, *new)
+    done = send_batch(cluster, *old, *new)
     assert [type(message) for message in sent] == [PutDone] * 3 + [PutsDone]
     assert [reply.ids for reply in sent if isinstance(reply, PutsDone)] == [
         [reply.id for reply in new]
@@ -132,16 +134,16 @@ def test_what_has_the_same_answer_shares_a_reply(
     for request, reply in zip([*old, *new], done, strict=True):
         assert isinstance(reply, PutDone)
         key = request.key.decode()
-        context = token_of(cluster, key, reply)
+        context = context_token(cluster, key, reply)
         last = cluster.put("n1", key, "x", kind=PutKind.CONTEXT, context=context)
         assert isinstance(last, PutDone) and last.siblings == reply.siblings
 
 
-def test_a_key_that_is_named_twice_gets_both_versions(cluster: SimulatedCluster) -> None:
-    done = ask(cluster, *puts(cluster, "a", "b", "a", kind=PutKind.BLIND))
+def test_key_repeated_in_frame_gets_both_versions(cluster: SimulatedCluster) -> None:
+    done = send_batch(cluster, *puts(cluster, "a", "b", "a", kind=PutKind.BLIND))
     assert [reply.siblings for reply in done if isinstance(reply, PutDone)] == [1, 1, 2]
     cluster.run_for(0.1)
-    assert agree_on(cluster, "a")
+    assert replicas_agree(cluster, "a")
 
 
 @pytest.mark.parametrize(
@@ -149,33 +151,33 @@ def test_a_key_that_is_named_twice_gets_both_versions(cluster: SimulatedCluster)
     [("BATCH_MAX", 5, 12, "v", 3), ("BATCH_BYTES_MAX", 10_000, 5, "x" * 3000, 2)],
     ids=["too many", "too large"],
 )
-def test_too_much_for_one_batch_becomes_several(
+def test_oversized_batch_is_split(
     monkeypatch: pytest.MonkeyPatch, bound: str, most: int, count: int, value: str, batches: int
 ) -> None:
     monkeypatch.setattr(batch, bound, most)
     cluster = SimulatedCluster(3)
     tap, keys = Tap(cluster), [f"k{number}" for number in range(count)]
-    done = ask(cluster, *puts(cluster, *keys, value=value, kind=PutKind.BLIND))
+    done = send_batch(cluster, *puts(cluster, *keys, value=value, kind=PutKind.BLIND))
     assert all(isinstance(reply, PutDone) for reply in done)
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (batches * 2, 0)
     cluster.run_for(0.1)
     assert all(None not in cluster.primary_records(key).values() for key in keys)
 
 
-def test_a_batch_with_new_keys_has_no_more_room_than_another(
+def test_batch_with_new_keys_obeys_byte_limit(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ask(cluster, *puts(cluster, KEYS[0], kind=PutKind.BLIND))
+    send_batch(cluster, *puts(cluster, KEYS[0], kind=PutKind.BLIND))
     cluster.run_for(0.1)
     monkeypatch.setattr(batch, "BATCH_BYTES_MAX", 10_000)
     tap = Tap(cluster)
-    ask(cluster, *puts(cluster, *KEYS[:4], value="x" * 2900, kind=PutKind.BLIND))
+    send_batch(cluster, *puts(cluster, *KEYS[:4], value="x" * 2900, kind=PutKind.BLIND))
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (2 * 2, 0)
 
 
-def test_a_full_disk_takes_none_of_them(cluster: SimulatedCluster) -> None:
+def test_full_disk_rejects_all_new_keys(cluster: SimulatedCluster) -> None:
     cluster.hosts["n1"].storage.full = True
-    rejections = ask(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
+    rejections = send_batch(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
     assert all(
         isinstance(reply, Failed) and reply.kind == FailureKind.OVERLOADED for reply in rejections
     )
@@ -183,27 +185,27 @@ def test_a_full_disk_takes_none_of_them(cluster: SimulatedCluster) -> None:
     assert all(set(cluster.primary_records(key).values()) == {None} for key in KEYS)
 
 
-def test_a_key_in_conflict_whose_copy_is_gone_begins_anew(cluster: SimulatedCluster) -> None:
+def test_new_key_clears_leftover_conflict_flag(cluster: SimulatedCluster) -> None:
     parts = cluster.node("n1").parts
     parts.replica.storage.note_conflict(KEYS[0].encode(), conflicted=True)
-    ask(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
+    send_batch(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
     assert not parts.replica.conflicted
 
 
-def test_a_node_in_doubt_asks_before_it_overwrites_what_seems_new(
+def test_rebuilding_node_reads_before_overwriting_missing_key(
     cluster: SimulatedCluster,
 ) -> None:
     cluster.node("n1").parts.authority.update_rebuilding(range(cluster.config.partitions))
     tap = Tap(cluster)
-    ask(cluster, *puts(cluster, *KEYS))
+    send_batch(cluster, *puts(cluster, *KEYS))
     assert (tap.kinds[ReplicaGet], tap.kinds[ReplicaPuts]) == (2 * len(KEYS), 0)
 
 
-def test_siblings_that_come_to_a_replica_with_a_new_key_are_noticed(
+def test_siblings_in_key_new_to_replica_are_counted_as_conflict(
     cluster: SimulatedCluster,
 ) -> None:
-    write_behind_back(cluster, "n1", KEYS[0], b"earlier")
-    ask(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
+    write_to_one_replica(cluster, "n1", KEYS[0], b"earlier")
+    send_batch(cluster, *puts(cluster, *KEYS, kind=PutKind.BLIND))
     cluster.run_for(0.1)
     for name in NAMES:
         assert cluster.node(name).parts.replica.conflicted == {KEYS[0].encode()}
@@ -211,32 +213,34 @@ def test_siblings_that_come_to_a_replica_with_a_new_key_are_noticed(
     for name in NAMES:
         groups = cluster.node(name).parts.replica.conflicts
         assert groups.counts_by_replica_set(cluster.ring) == {"n1 n2 n3": 1}, "after a restart, too"
-    ask(cluster, *puts(cluster, KEYS[0], kind=PutKind.OVERWRITE))
+    send_batch(cluster, *puts(cluster, KEYS[0], kind=PutKind.OVERWRITE))
     cluster.run_for(0.1)
     assert groups.counts_by_replica_set(cluster.ring) == {}
 
 
-def test_a_new_key_overwrites_what_another_replica_had_of_it(cluster: SimulatedCluster) -> None:
-    write_behind_back(cluster, "n2", KEYS[0], b"earlier")
+def test_overwrite_of_key_new_to_coordinator_supersedes_other_replica(
+    cluster: SimulatedCluster,
+) -> None:
+    write_to_one_replica(cluster, "n2", KEYS[0], b"earlier")
     cluster.tap = lambda _sender, receiver, _message: (
         receiver != "n3"
     )  # Force the quorum to include n2.
-    done = ask(cluster, *puts(cluster, *KEYS, kind=PutKind.OVERWRITE))
+    done = send_batch(cluster, *puts(cluster, *KEYS, kind=PutKind.OVERWRITE))
     assert all(isinstance(reply, PutDone) and reply.siblings == 1 for reply in done)
     cluster.run_for(0.1)
     assert cluster.primary_records(KEYS[0])["n1"] == cluster.primary_records(KEYS[0])["n2"]
     assert values(cluster.get("n2", KEYS[0])) == [f"v of {KEYS[0]}"]
 
 
-def test_one_that_cannot_be_stored_is_refused_and_the_others_are_not() -> None:
+def test_rejected_put_does_not_affect_rest_of_batch() -> None:
     cluster = SimulatedCluster(3, limits=LimitsConfig(siblings_max=2))
     for value in ("v", "w"):
-        ask(cluster, *puts(cluster, KEYS[0], value=value, kind=PutKind.BLIND))
-    done = ask(cluster, *puts(cluster, *KEYS, value="x", kind=PutKind.BLIND))
+        send_batch(cluster, *puts(cluster, KEYS[0], value=value, kind=PutKind.BLIND))
+    done = send_batch(cluster, *puts(cluster, *KEYS, value="x", kind=PutKind.BLIND))
     assert [type(reply) for reply in done] == [Failed] + [PutDone] * 7
 
 
-def test_a_bad_memory_of_requests_is_dropped_with_its_message(cluster: SimulatedCluster) -> None:
+def test_message_with_invalid_idempotency_log_is_dropped(cluster: SimulatedCluster) -> None:
     node = cluster.node("n1")
     content = version(b"v", "n2#1")
     good, bad = (b"good", content, b"", b"", 0), (b"bad", content, b"\xc1", b"", 0)
@@ -251,7 +255,7 @@ def test_a_bad_memory_of_requests_is_dropped_with_its_message(cluster: Simulated
         node.parts.replica.apply(partition, b"bad", content, b"")
 
 
-def test_a_clock_that_may_have_been_shortened_is_noted_of_new_keys_too() -> None:
+def test_bulk_insert_records_possibly_pruned_clock() -> None:
     """The stale-disk scrub needs to know about pruned clocks."""
     cluster = SimulatedCluster(3, limits=LimitsConfig(clock_entries=10))
     replica = cluster.node("n1").parts.replica
@@ -275,7 +279,7 @@ PUTS = st.lists(
 @pytest.mark.slow
 @settings(max_examples=60, deadline=None, suppress_health_check=list(HealthCheck))
 @given(frames=st.lists(PUTS, min_size=1, max_size=5))
-def test_they_are_what_they_would_be_one_by_one(
+def test_bulk_insert_matches_individual_puts(
     frames: list[list[tuple[str, PutKind, str | None]]],
 ) -> None:
     def run() -> tuple[list[list[ClientReply]], list[object]]:
@@ -283,9 +287,9 @@ def test_they_are_what_they_would_be_one_by_one(
         replies = []
         for frame in frames:
             requests = [cluster.put_request(key, value, kind=kind) for key, kind, value in frame]
-            replies.append(ask(cluster, *requests))
+            replies.append(send_batch(cluster, *requests))
         cluster.run_for(0.5)
-        return replies, everything(cluster)
+        return replies, cluster_state(cluster)
 
     bulk = run()
     with pytest.MonkeyPatch.context() as patch:

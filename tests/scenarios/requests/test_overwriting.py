@@ -16,17 +16,17 @@ from kvctl_node.coordinator.read_before_write import filter_live_dots
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaPut, ReplicaPutReport
-from tests.scenarios.repair.helpers import agree_on, losing, watch
-from tests.scenarios.responses import failure_of
+from tests.scenarios.repair.helpers import drop_tap, replicas_agree, watch
+from tests.scenarios.responses import failure_kind
 
 
-def values(cluster: SimulatedCluster, key: str) -> set[bytes | None]:
+def live_values(cluster: SimulatedCluster, key: str) -> set[bytes | None]:
     """Return the values of all siblings on any primary replica."""
     contents = [content for content in cluster.primary_records(key).values() if content is not None]
     return {sibling.value for content in contents for sibling in decode_object(content).siblings}
 
 
-def test_replicas_that_agree_are_sent_one_message_each(cluster):
+def test_overwrite_takes_one_round_when_replicas_agree(cluster):
     cluster.put("n1", "k", "old", w=3)
     seen = watch(cluster, ReplicaGet, ReplicaPut, ReplicaPutReport)
     assert isinstance(cluster.put("n2", "k", "new"), PutDone)
@@ -35,10 +35,10 @@ def test_replicas_that_agree_are_sent_one_message_each(cluster):
         ("n2", "n1", ReplicaPut),
         ("n2", "n3", ReplicaPut),
     ]
-    assert values(cluster, "k") == {b"new"}
+    assert live_values(cluster, "k") == {b"new"}
 
 
-def test_a_replica_that_alone_remembers_a_request_goes_on_remembering_it(cluster):
+def test_overwrite_preserves_idempotency_record_on_single_replica(cluster):
     cluster.put("n1", "k", "old", w=3)
     node, key = cluster.node("n2"), b"k"
     partition = node.parts.ring.map.partition_of(key)
@@ -58,7 +58,7 @@ def test_a_replica_that_alone_remembers_a_request_goes_on_remembering_it(cluster
     assert set(logs["n1"].applied) < set(logs["n2"].applied)
 
 
-def test_a_coordinator_that_slept_through_a_write_supersedes_it_all_the_same(cluster):
+def test_stale_coordinator_supersedes_write_it_missed(cluster):
     cluster.put("n1", "k", "first", w=3)
     cluster.cut.update({("n1", "n3"), ("n2", "n3")})
     assert isinstance(cluster.put("n1", "k", "second"), PutDone)
@@ -69,11 +69,11 @@ def test_a_coordinator_that_slept_through_a_write_supersedes_it_all_the_same(clu
     reported = {sender for sender, _, _ in reports}
     assert reported <= {"n1", "n2"} and reported
     cluster.run_for(5)
-    assert values(cluster, "k") == {b"third"}
-    assert agree_on(cluster, "k")
+    assert live_values(cluster, "k") == {b"third"}
+    assert replicas_agree(cluster, "k")
 
 
-def test_two_coordinators_that_overwrite_each_other_keep_both_values():
+def test_concurrent_overwrites_keep_both_values():
     cluster = SimulatedCluster(3, latency_s=(0.05, 0.05))
     cluster.put("n1", "k", "base", w=3)
     cluster.kill("n3")  # Each coordinator then needs the other's response.
@@ -85,11 +85,11 @@ def test_two_coordinators_that_overwrite_each_other_keep_both_values():
         assert isinstance(cluster.await_reply(request.id), PutDone)
     cluster.start("n3")
     cluster.run_for(10)
-    assert values(cluster, "k") == {b"one", b"two"}
-    assert agree_on(cluster, "k")
+    assert live_values(cluster, "k") == {b"one", b"two"}
+    assert replicas_agree(cluster, "k")
 
 
-def test_a_delete_between_the_rounds_of_an_overwrite_is_not_undone():
+def test_delete_between_overwrite_rounds_is_not_undone():
     cluster = SimulatedCluster(3, latency_s=(0.05, 0.05))
     cluster.put("n1", "k", "first", w=3)
     cluster.cut.update({("n1", "n3"), ("n2", "n3")})
@@ -98,16 +98,16 @@ def test_a_delete_between_the_rounds_of_an_overwrite_is_not_undone():
     overwrite = cluster.put_request("k", "third", client=1)
     cluster.send("n3", overwrite)
     cluster.run_for(0.06)  # The first round has arrived; the second has not begun.
-    assert values(cluster, "k") == {b"second", b"third"}
+    assert live_values(cluster, "k") == {b"second", b"third"}
     delete = cluster.put_request("k", None, client=2)
     cluster.send("n1", delete)
     assert isinstance(cluster.await_reply(overwrite.id), PutDone)
     assert isinstance(cluster.await_reply(delete.id), PutDone)
     cluster.run_for(5)
-    assert values(cluster, "k") == {None}
+    assert live_values(cluster, "k") == {None}
 
 
-def between_its_rounds(**options):
+def overwrite_between_rounds(**options):
     """Return a cluster and an overwrite that is between its first and second round.
 
     The coordinator n3 missed the value "older". All replicas have stored the overwrite, and their
@@ -124,8 +124,8 @@ def between_its_rounds(**options):
 
 
 @pytest.mark.parametrize("w", [1, 2])
-def test_an_overwrite_that_is_superseded_between_its_rounds_waits_for_its_successor(w):
-    cluster, overwrite = between_its_rounds(w=w)
+def test_overwrite_superseded_between_rounds_waits_for_successor(w):
+    cluster, overwrite = overwrite_between_rounds(w=w)
     cluster.send("n3", cluster.put_request("k", "successor", client=2))
     assert isinstance(cluster.await_reply(overwrite.id), PutDone)
     replica_siblings = [
@@ -136,57 +136,57 @@ def test_an_overwrite_that_is_superseded_between_its_rounds_waits_for_its_succes
     ) >= w
 
 
-def test_it_is_not_acknowledged_if_its_successor_leaves_the_older_value():
+def test_overwrite_is_indeterminate_if_successor_leaves_older_value():
     """Superseding the older value without a new dot could lose a write."""
-    cluster, overwrite = between_its_rounds()
+    cluster, overwrite = overwrite_between_rounds()
     cluster.tap = lambda sender, receiver, message: (
         not (isinstance(message, ReplicaPut) and message.report)
     )
     cluster.send("n3", cluster.put_request("k", "successor", client=2))
     reply = cluster.await_reply(overwrite.id)
-    assert failure_of(reply) == FailureKind.INDETERMINATE
+    assert failure_kind(reply) == FailureKind.INDETERMINATE
     assert "could not be replaced" in reply.message
-    assert values(cluster, "k") == {b"older", b"successor"}
+    assert live_values(cluster, "k") == {b"older", b"successor"}
 
 
-def test_a_retry_that_finds_its_first_round_beside_an_older_version_is_not_acknowledged():
-    cluster, _ = between_its_rounds()
+def test_retry_is_indeterminate_if_older_sibling_remains():
+    cluster, _ = overwrite_between_rounds()
     cluster.kill("n3")
     reply = cluster.put("n1", "k", "first", client=9, sequence=1, attempt=1)
-    assert failure_of(reply) == FailureKind.INDETERMINATE
-    assert values(cluster, "k") == {b"older", b"first"}
+    assert failure_kind(reply) == FailureKind.INDETERMINATE
+    assert live_values(cluster, "k") == {b"older", b"first"}
 
 
-def test_a_retry_is_acknowledged_beside_a_younger_version(cluster):
+def test_retry_is_acknowledged_if_sibling_is_newer(cluster):
     cluster.put("n3", "k", "first", client=9, sequence=1)
     cluster.put("n2", "k", "younger", kind=PutKind.BLIND, client=2)
     assert cluster.put("n1", "k", "first", client=9, sequence=1, attempt=1).siblings == 2
 
 
 @pytest.mark.parametrize("attempt", [0, 1], ids=["in its second round", "as a retry"])
-def test_a_retry_is_acknowledged_if_the_put_has_superseded_what_a_read_quorum_held(attempt):
+def test_retry_is_acknowledged_if_put_superseded_read_quorum(attempt):
     """A version that the read quorum lacked may remain, regardless of its age."""
     cluster = SimulatedCluster(3)
     cluster.isolate(["n3"])
     cluster.put("n3", "k", "hidden", kind=PutKind.BLIND, w=1)
-    cluster.tap = losing("n1", ReplicaPut)
+    cluster.tap = drop_tap("n1", ReplicaPut)
     cluster.put("n2", "k", "missed", kind=PutKind.BLIND, w=1)
     cluster.run_for(0.01)
     cluster.tap = None
     cluster.put("n1", "k", "new", client=9, sequence=1, attempt=attempt)
     cluster.heal()
-    assert cluster.run_until(lambda: agree_on(cluster, "k"))
+    assert cluster.run_until(lambda: replicas_agree(cluster, "k"))
     assert isinstance(cluster.put("n2", "k", "new", client=9, sequence=1, attempt=2), PutDone)
-    assert values(cluster, "k") == {b"hidden", b"new"}
+    assert live_values(cluster, "k") == {b"hidden", b"new"}
 
 
-def test_the_only_version_is_not_older_than_the_write_whatever_its_stamp():
+def test_sole_version_is_never_older_than_write():
     only = StoredObject(EMPTY_CONTEXT.with_dot("n1#1", 1, 0), (Sibling("n1#1", 1, b"v"),))
     assert not filter_live_dots(frozenset([Dot("n1#1", 1)]), only)
 
 
 @pytest.mark.slow
-def test_no_overwrite_of_a_busy_key_fails_in_a_sound_cluster():
+def test_concurrent_overwrites_of_hot_key_all_succeed():
     cluster, rng = SimulatedCluster(3), random.Random(1)
     sent = []
     for number in range(1, 301):
@@ -196,14 +196,14 @@ def test_no_overwrite_of_a_busy_key_fails_in_a_sound_cluster():
     assert all(isinstance(cluster.await_reply(request.id), PutDone) for request in sent)
 
 
-def test_an_overwrite_that_cannot_know_what_it_replaces_is_indeterminate_in_strict_mode():
+def test_strict_overwrite_without_read_quorum_is_indeterminate():
     cluster = SimulatedCluster(3, w=1, r=3)
     cluster.put("n1", "k", "old", w=3)
     cluster.cut.update({("n3", "n1"), ("n3", "n2")})
-    assert failure_of(cluster.put("n1", "k", "new")) == FailureKind.INDETERMINATE
+    assert failure_kind(cluster.put("n1", "k", "new")) == FailureKind.INDETERMINATE
 
 
-def test_an_overwrite_that_waits_for_witnesses_does_not_complain_of_acknowledgements():
+def test_overwrite_error_names_missing_read_quorum():
     cluster = SimulatedCluster(3, w=1, r=3)
     cluster.put("n1", "k", "old", w=3)
     cluster.cut.update({("n1", "n2")})
@@ -211,5 +211,5 @@ def test_an_overwrite_that_waits_for_witnesses_does_not_complain_of_acknowledgem
     cluster.heal()
     cluster.cut.update({("n3", "n1"), ("n3", "n2")})
     reply = cluster.put("n1", "k", "new")
-    assert failure_of(reply) == FailureKind.INDETERMINATE
+    assert failure_kind(reply) == FailureKind.INDETERMINATE
     assert "2 of R=3 required replicas reported their versions" in reply.message

@@ -12,22 +12,22 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, GetDone, PutDone, PutKind, RepairMode
 from kvctl_node.protocol.peer_messages import Forward, PeerFrame, ReplicaRefused
 from kvctl_node.protocol.repair_messages import MerkleQuery
-from tests.scenarios.frames import write_behind_back
-from tests.scenarios.repair.helpers import cut_off, damage, outsider_of, restart, watch
-from tests.scenarios.responses import failure_of, values
+from tests.scenarios.frames import write_to_one_replica
+from tests.scenarios.repair.helpers import corrupt_keys, cut_off, non_replica_for, restart, watch
+from tests.scenarios.responses import failure_kind, values
 
 
-def test_a_get_that_misses_its_quorum_still_mends_whoever_could_not_answer(cluster):
+def test_get_without_quorum_still_repairs_corrupt_replica(cluster):
     cluster.put("n1", "k", "v", w=3)
     cluster.tap = lambda _from, _to, message: not isinstance(message, MerkleQuery)
-    damage(cluster, "n3", "k")
-    assert failure_of(cluster.get("n1", "k", r=3)) == FailureKind.UNAVAILABLE
+    corrupt_keys(cluster, "n3", "k")
+    assert failure_kind(cluster.get("n1", "k", r=3)) == FailureKind.UNAVAILABLE
     cluster.run_for(1)
     records = cluster.primary_records("k")
     assert records["n3"] == records["n1"] is not None
 
 
-def test_a_blocking_get_with_r_one_answers_for_all_replicas_or_not_at_all():
+def test_blocking_get_with_r_one_and_w_one_needs_all_replicas():
     cluster = SimulatedCluster(3, r=1, w=1)
     cluster.put("n1", "k", "v")
     done = cluster.get("n1", "k", repair=RepairMode.BLOCKING)
@@ -35,21 +35,23 @@ def test_a_blocking_get_with_r_one_answers_for_all_replicas_or_not_at_all():
     cluster.kill("n3")
     cluster.run_for(0.1)
     assert isinstance(cluster.get("n1", "k"), GetDone)
-    assert failure_of(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == FailureKind.UNAVAILABLE
+    assert (
+        failure_kind(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == FailureKind.UNAVAILABLE
+    )
 
 
-def test_a_blocking_get_answers_with_what_it_repaired_and_not_with_what_came_meanwhile(cluster):
+def test_blocking_get_returns_repaired_value_and_ignores_late_response(cluster):
     """Only n3 has the late value, so returning it would make a read of n1 and n2 non-monotonic."""
-    write_behind_back(cluster, "n1", "k", b"repaired")
-    write_behind_back(cluster, "n3", "k", b"late")
+    write_to_one_replica(cluster, "n1", "k", b"repaired")
+    write_to_one_replica(cluster, "n3", "k", b"late")
     cluster.network.quality["n2", "n1"] = LinkQuality(delay_s=0.1)
     cluster.network.quality["n3", "n1"] = LinkQuality(delay_s=0.15)
     assert values(cluster.get("n1", "k", repair=RepairMode.BLOCKING)) == ["repaired"]
 
 
-def test_a_network_that_repeats_messages_does_not_apply_a_forwarded_put_twice():
+def test_duplicated_forward_is_applied_once():
     cluster = SimulatedCluster(5)
-    via = outsider_of(cluster, "k")
+    via = non_replica_for(cluster, "k")
     cluster.network.default_quality = LinkQuality(duplicates=1.0, straggle_s=0.5)
     assert isinstance(cluster.put(via, "k", "v", kind=PutKind.BLIND), PutDone)
     cluster.run_for(2)
@@ -58,9 +60,9 @@ def test_a_network_that_repeats_messages_does_not_apply_a_forwarded_put_twice():
     } == {1}
 
 
-def test_a_put_forwarded_to_an_earlier_life_of_a_node_is_refused_by_the_next():
+def test_forward_to_earlier_generation_is_rejected():
     cluster = SimulatedCluster(5)
-    sender = outsider_of(cluster, "k")
+    sender = non_replica_for(cluster, "k")
     target = next(iter(cluster.primary_records("k")))
     restart(cluster, target)
     cluster.run_for(1)
@@ -73,7 +75,7 @@ def test_a_put_forwarded_to_an_earlier_life_of_a_node_is_refused_by_the_next():
     assert set(cluster.primary_records("k").values()) == {None}
 
 
-def test_the_answer_to_a_retry_does_not_claim_to_have_seen_what_came_after_the_put(cluster):
+def test_retry_context_does_not_cover_later_write(cluster):
     assert isinstance(cluster.put("n1", "k", "first", client=9, sequence=1), PutDone)
     later = cluster.put("n2", "k", "later", client=8)
     retry = cluster.put("n3", "k", "first", client=9, sequence=1, attempt=1)
@@ -84,7 +86,7 @@ def test_the_answer_to_a_retry_does_not_claim_to_have_seen_what_came_after_the_p
     assert not decode_context(retry.context).covers(*newest.dot)
 
 
-def test_a_copy_on_a_restored_disk_mints_under_a_new_actor(cluster):
+def test_record_on_restored_disk_uses_new_actor(cluster):
     cluster.put("n1", "k", "old", w=3)
     image = cluster.hosts["n1"].storage.image()
     restart(cluster, "n1")
@@ -101,7 +103,7 @@ def test_a_copy_on_a_restored_disk_mints_under_a_new_actor(cluster):
     assert len({dot.actor for dot in dots}) == 2
 
 
-def test_a_backup_of_the_present_generation_repeats_no_dot_and_counts_in_no_read(cluster):
+def test_backup_of_current_generation_reuses_no_dot_and_is_not_authoritative(cluster):
     cluster.put("n1", "k", "old", w=3)
     image = cluster.hosts["n1"].storage.image()
     cut_off(cluster, "n3")
@@ -120,7 +122,7 @@ def test_a_backup_of_the_present_generation_repeats_no_dot_and_counts_in_no_read
 
 
 @pytest.mark.slow
-def test_every_peer_is_compared_with_in_the_background_also_the_last_of_many():
+def test_background_repair_reaches_every_peer():
     repair = RepairConfig(compare_interval_ms=1000)
     cluster = SimulatedCluster(7, repair=repair)
     cluster.run_for(20)
@@ -135,7 +137,7 @@ def test_every_peer_is_compared_with_in_the_background_also_the_last_of_many():
     assert compared == shared
 
 
-def test_two_rebuilding_nodes_do_not_prove_each_other_whole():
+def test_two_rebuilding_nodes_cannot_rebuild_from_each_other():
     cluster = SimulatedCluster(3, r=1, w=3, repair=RepairConfig(compare_interval_ms=1000))
     cluster.put("n2", "k", "v")
     cluster.isolate(["n2"])

@@ -20,101 +20,109 @@ from kvctl_node.protocol.client_messages import (
     RepairMode,
 )
 from kvctl_node.protocol.peer_messages import ReplicaGet, ReplicaGets, ReplicaPut, ReplicaPuts
-from tests.scenarios.frames import KEYS, Tap, ask, gets, in_flight, puts, write_behind_back
-from tests.scenarios.repair.helpers import admin, agree_on, damage, store, watch
-from tests.scenarios.responses import failure_of, values
+from tests.scenarios.frames import (
+    KEYS,
+    Tap,
+    gets,
+    in_flight,
+    puts,
+    send_batch,
+    write_to_one_replica,
+)
+from tests.scenarios.repair.helpers import admin, corrupt_keys, replicas_agree, store, watch
+from tests.scenarios.responses import failure_kind, values
 
 
-def test_puts_and_gets_of_a_frame_travel_in_one_message_to_each_replica(
+def test_frame_is_sent_as_one_message_per_replica(
     cluster: SimulatedCluster,
 ) -> None:
     tap = Tap(cluster)
-    done = ask(cluster, *puts(cluster, *KEYS))
+    done = send_batch(cluster, *puts(cluster, *KEYS))
     assert all(isinstance(reply, PutDone) and reply.siblings == 1 for reply in done)
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (2, 0)
-    read = ask(cluster, *gets(cluster, *KEYS))
+    read = send_batch(cluster, *gets(cluster, *KEYS))
     assert [values(reply) for reply in read] == [[f"v of {key}"] for key in KEYS]
     assert (tap.kinds[ReplicaGets], tap.kinds[ReplicaGet]) == (2, 0)
     assert all(isinstance(reply, GetDone) and "n1" in reply.replied for reply in read)
     cluster.run_for(0.1)
-    assert agree_on(cluster, *KEYS)
+    assert replicas_agree(cluster, *KEYS)
     assert in_flight(cluster) == 0
 
 
-def test_a_mixed_frame_reads_what_its_own_puts_wrote_here(cluster: SimulatedCluster) -> None:
-    replies = ask(cluster, *puts(cluster, "a", "b"), *gets(cluster, "a", "b"))
+def test_gets_see_earlier_puts_in_same_frame(cluster: SimulatedCluster) -> None:
+    replies = send_batch(cluster, *puts(cluster, "a", "b"), *gets(cluster, "a", "b"))
     assert [values(reply) for reply in replies[2:]] == [["v of a"], ["v of b"]]
 
 
-def test_blind_puts_of_one_key_in_a_frame_are_siblings(cluster: SimulatedCluster) -> None:
+def test_blind_puts_of_same_key_in_frame_become_siblings(cluster: SimulatedCluster) -> None:
     requests = puts(cluster, "k", "k", "k", kind=PutKind.BLIND)
-    done = ask(cluster, *requests)
+    done = send_batch(cluster, *requests)
     assert [reply.siblings for reply in done if isinstance(reply, PutDone)] == [1, 2, 3]
     assert len(values(cluster.get("n2", "k"))) == 3
 
 
-def test_overwrites_of_one_key_in_a_frame_leave_the_last(cluster: SimulatedCluster) -> None:
+def test_last_overwrite_of_same_key_in_frame_wins(cluster: SimulatedCluster) -> None:
     first, last = puts(cluster, "k", value="first"), puts(cluster, "k", value="last")
-    ask(cluster, *first, *last)
+    send_batch(cluster, *first, *last)
     assert values(cluster.get("n2", "k")) == ["last of k"]
 
 
-def test_an_overwrite_waits_for_r_witnesses_even_where_w_is_one() -> None:
+def test_batched_overwrite_waits_for_r_replicas_when_w_is_one() -> None:
     cluster = SimulatedCluster(3, r=2, w=1, n=3)
-    ask(cluster, *puts(cluster, *KEYS))
+    send_batch(cluster, *puts(cluster, *KEYS))
     cluster.run_for(0.1)
-    write_behind_back(cluster, "n2", "k4", b"beside")
+    write_to_one_replica(cluster, "n2", "k4", b"beside")
     store(cluster, "n3", "k4", cluster.primary_records("k4")["n2"])
-    ask(cluster, *puts(cluster, *KEYS, value="new"))
+    send_batch(cluster, *puts(cluster, *KEYS, value="new"))
     cluster.run_for(1.0)
     assert values(cluster.get("n2", "k4", r=3)) == ["new of k4"]
 
 
-def test_a_retry_among_other_puts_is_looked_up_and_applied_once(cluster: SimulatedCluster) -> None:
+def test_retry_in_batch_is_applied_once(cluster: SimulatedCluster) -> None:
     (first,) = puts(cluster, "k", kind=PutKind.BLIND)
-    ask(cluster, first)
+    send_batch(cluster, first)
     retry = msgspec.structs.replace(first, id=first.id + 5000, attempt=1)
-    done = ask(cluster, *puts(cluster, "a"), retry, *puts(cluster, "b"))
+    done = send_batch(cluster, *puts(cluster, "a"), retry, *puts(cluster, "b"))
     assert all(isinstance(reply, PutDone) for reply in done)
     assert values(cluster.get("n2", "k")) == ["v of k"]
     stored = decode_object(cluster.primary_records("k")["n1"] or b"")
     assert [counter for _, counter, _ in stored.context.vector] == [1]
 
 
-def test_where_a_copy_is_doubted_no_get_of_the_frame_counts_it_as_evidence(
+def test_unverified_record_does_not_count_for_batched_get(
     cluster: SimulatedCluster,
 ) -> None:
-    ask(cluster, *puts(cluster, "a", "b"))
+    send_batch(cluster, *puts(cluster, "a", "b"))
     cluster.run_for(0.1)
     cluster.cut.add(("n3", "n1"))
     cluster.node("n1").parts.authority.mark_unverified(b"a")
-    unverified, verified = ask(cluster, *gets(cluster, "a", "b"))
-    assert failure_of(unverified) == FailureKind.UNAVAILABLE
+    unverified, verified = send_batch(cluster, *gets(cluster, "a", "b"))
+    assert failure_kind(unverified) == FailureKind.UNAVAILABLE
     assert isinstance(verified, GetDone)
 
 
-def test_a_damaged_copy_is_no_evidence_for_a_get_of_a_frame(cluster: SimulatedCluster) -> None:
-    ask(cluster, *puts(cluster, *KEYS, w=3))
+def test_corrupt_record_does_not_count_for_batched_get(cluster: SimulatedCluster) -> None:
+    send_batch(cluster, *puts(cluster, *KEYS, w=3))
     cluster.isolate(["n3"])
-    damage(cluster, "n1", KEYS[0])
-    damage(cluster, "n2", KEYS[1])
-    replies = ask(cluster, *gets(cluster, *KEYS[:3]))
+    corrupt_keys(cluster, "n1", KEYS[0])
+    corrupt_keys(cluster, "n2", KEYS[1])
+    replies = send_batch(cluster, *gets(cluster, *KEYS[:3]))
     assert [type(reply) for reply in replies] == [Failed, Failed, GetDone]
 
 
-def test_a_frame_of_overwrites_that_comes_twice_is_applied_once(cluster: SimulatedCluster) -> None:
+def test_duplicated_frame_of_overwrites_is_applied_once(cluster: SimulatedCluster) -> None:
     keys = [f"k{number}" for number in range(4)]
     frame = puts(cluster, *keys, value="old")
     for requests in (frame, puts(cluster, *keys, value="new"), frame):
-        ask(cluster, *requests)
+        send_batch(cluster, *requests)
     assert values(cluster.get("n1", "k0", r=3)) == ["new of k0"]
 
 
-def test_while_somebody_watches_every_request_of_a_frame_is_told_of(
+def test_every_batched_request_is_reported_to_watchers(
     cluster: SimulatedCluster,
 ) -> None:
     admin(cluster, "n1", "operations")
-    ask(cluster, *puts(cluster, "a", "b"), *gets(cluster, "a", "b"))
+    send_batch(cluster, *puts(cluster, "a", "b"), *gets(cluster, "a", "b"))
     rows = [(row["op"], row["key"]) for row in admin(cluster, "n1", "operations")["operations"]]
     assert sorted(rows) == [("get", "a"), ("get", "b"), ("put", "a"), ("put", "b")]
 
@@ -129,34 +137,36 @@ def test_while_somebody_watches_every_request_of_a_frame_is_told_of(
         {"key": b"missing"},
     ],
 )
-def test_a_get_that_asks_for_something_special_goes_alone(
+def test_get_with_special_options_is_not_batched(
     cluster: SimulatedCluster, special: dict[str, object]
 ) -> None:
-    ask(cluster, *puts(cluster, *KEYS))
+    send_batch(cluster, *puts(cluster, *KEYS))
     tap = Tap(cluster)
     first, second, third = gets(cluster, *KEYS[:3])
     odd = msgspec.structs.replace(second, **special)
-    replies = ask(cluster, first, odd, third)
+    replies = send_batch(cluster, first, odd, third)
     assert all(isinstance(reply, GetDone) for reply in replies)
     assert tap.kinds[ReplicaGet] == 2
     assert tap.kinds[ReplicaGets] == 2
 
 
-def test_bad_requests_of_a_frame_are_refused_and_the_others_done(cluster: SimulatedCluster) -> None:
+def test_invalid_requests_are_rejected_and_rest_of_frame_succeeds(
+    cluster: SimulatedCluster,
+) -> None:
     good = puts(cluster, "a", "b")
     bad = [
         ClientPut(900, b"", b"v", PutKind.BLIND, good[0].deadline_ms, 1, 900, 0),
         ClientPut(901, b"k", b"v", 7, good[0].deadline_ms, 1, 901, 0),
         ClientGet(902, b"x" * 2000, good[0].deadline_ms),
     ]
-    replies = ask(cluster, good[0], *bad, good[1])
+    replies = send_batch(cluster, good[0], *bad, good[1])
     assert [type(reply) for reply in replies] == [PutDone, Failed, Failed, Failed, PutDone]
 
 
-def test_beyond_the_limit_of_requests_in_flight_each_is_weighed_alone(
+def test_backpressure_rejects_only_requests_over_limit(
     cluster: SimulatedCluster,
 ) -> None:
-    ask(cluster, *puts(cluster, *KEYS))
+    send_batch(cluster, *puts(cluster, *KEYS))
     node = cluster.node("n1")
     node.parts.requests.in_flight.backpressure_limit = 5
     cluster.cut.update({("n2", "n1"), ("n3", "n1")})
@@ -167,51 +177,51 @@ def test_beyond_the_limit_of_requests_in_flight_each_is_weighed_alone(
     assert [reply.kind for reply in rejections] == [FailureKind.OVERLOADED] * 3
 
 
-def test_batches_have_a_bounded_length_and_size(
+def test_batch_length_and_size_are_bounded(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(batch, "BATCH_MAX", 3)
     tap = Tap(cluster)
-    ask(cluster, *puts(cluster, *KEYS))
+    send_batch(cluster, *puts(cluster, *KEYS))
     assert tap.kinds[ReplicaPuts] == 2 * 3
-    ask(cluster, *gets(cluster, *KEYS))
+    send_batch(cluster, *gets(cluster, *KEYS))
     assert tap.kinds[ReplicaGets] == 2 * 3
     monkeypatch.setattr(batch, "BATCH_MAX", 100)
     monkeypatch.setattr(batch, "BATCH_BYTES_MAX", 1)
-    ask(cluster, *puts(cluster, *KEYS, value="new"))
+    send_batch(cluster, *puts(cluster, *KEYS, value="new"))
     assert tap.kinds[ReplicaPuts] == 2 * 3 + 2 * len(KEYS), "each put fills its own batch"
-    ask(cluster, *gets(cluster, *KEYS))
+    send_batch(cluster, *gets(cluster, *KEYS))
     assert tap.kinds[ReplicaGets] == 2 * 3 + 2 * len(KEYS)
 
 
-def test_a_batch_is_never_larger_than_a_frame_may_be() -> None:
+def test_batch_never_exceeds_frame_limit() -> None:
     limits = LimitsConfig(value_bytes_max=8_000, frame_bytes_max=16_000)
     cluster = SimulatedCluster(3, limits=limits)
     batches = watch(cluster, ReplicaPuts)
-    done = ask(cluster, *puts(cluster, *KEYS, value="x" * 3_000))
+    done = send_batch(cluster, *puts(cluster, *KEYS, value="x" * 3_000))
     assert all(isinstance(message, PutDone) for message in done)
     sizes = [sum(len(put[0]) + len(put[1]) for put in message.puts) for _, _, message in batches]
     assert len(sizes) == 2 * 4
     assert max(sizes) <= 8_000
 
 
-def test_while_an_owner_is_away_requests_go_alone(cluster: SimulatedCluster) -> None:
+def test_requests_are_not_batched_while_replica_is_down(cluster: SimulatedCluster) -> None:
     cluster.kill("n3")
     cluster.run_for(0.1)
     tap = Tap(cluster)
-    done = ask(cluster, *puts(cluster, *KEYS))
+    done = send_batch(cluster, *puts(cluster, *KEYS))
     assert all(isinstance(reply, PutDone) and reply.degraded for reply in done)
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut]) == (0, len(KEYS))
 
 
-def test_five_nodes_make_one_batch_for_each_set_of_owners() -> None:
+def test_one_batch_per_replica_set() -> None:
     cluster = SimulatedCluster(5)
     keys = [f"key {number}" for number in range(60)]
     tap = Tap(cluster)
     parts = cluster.node("n1").parts
-    done = ask(cluster, *puts(cluster, *keys))
+    done = send_batch(cluster, *puts(cluster, *keys))
     assert all(isinstance(reply, PutDone) for reply in done)
     rows = [parts.ring.map.owners[parts.ring.map.partition_of(key.encode())] for key in keys]
     sets = {frozenset(row) for row in rows if "n1" in row}
     assert tap.kinds[ReplicaPuts] == 2 * len(sets)
-    assert all(values(reply) for reply in ask(cluster, *gets(cluster, *keys)))
+    assert all(values(reply) for reply in send_batch(cluster, *gets(cluster, *keys)))

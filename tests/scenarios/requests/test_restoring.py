@@ -11,10 +11,10 @@ from kvctl_node.causality.dvvset import encode_context
 from kvctl_node.causality.restore import BackupObject, encode_backup_object
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientPut, PutDone, PutKind
-from tests.scenarios.repair.helpers import agree_on
-from tests.scenarios.responses import failure_of, token_of, values
+from tests.scenarios.repair.helpers import replicas_agree
+from tests.scenarios.responses import context_token, failure_kind, values
 
-KEPT = BackupObject({"n1": 4, "n2": 1}, (("n1", 3, b"red"), ("n2", 1, b"blue")))
+BACKUP = BackupObject({"n1": 4, "n2": 1}, (("n1", 3, b"red"), ("n2", 1, b"blue")))
 
 
 def restore_request(cluster: SimulatedCluster, context: bytes, content: bytes) -> ClientPut:
@@ -22,17 +22,17 @@ def restore_request(cluster: SimulatedCluster, context: bytes, content: bytes) -
     return msgspec.structs.replace(request, value=content)
 
 
-def test_a_restored_key_takes_the_place_of_what_was_seen_and_lives_on(cluster: SimulatedCluster):
+def test_restored_key_supersedes_seen_versions_and_accepts_later_writes(cluster: SimulatedCluster):
     cluster.put("n1", "k", "deleted")
     cluster.put("n2", "k", None)
-    context = token_of(cluster, "k", cluster.get("n3", "k"))
-    request = restore_request(cluster, context, encode_backup_object(KEPT))
+    context = context_token(cluster, "k", cluster.get("n3", "k"))
+    request = restore_request(cluster, context, encode_backup_object(BACKUP))
     cluster.send("n1", request)
     done = cluster.await_reply(request.id)
     assert isinstance(done, PutDone) and done.siblings == 2 and len(done.acked) >= 2
     assert values(cluster.get("n3", "k", r=3)) == ["red", "blue"]
 
-    cluster.put("n2", "k", "green", kind=PutKind.CONTEXT, context=token_of(cluster, "k", done))
+    cluster.put("n2", "k", "green", kind=PutKind.CONTEXT, context=context_token(cluster, "k", done))
     retry = msgspec.structs.replace(request, id=request.id + 1000, attempt=1)
     cluster.send("n3", retry)
     assert isinstance(cluster.await_reply(retry.id), PutDone)
@@ -42,20 +42,20 @@ def test_a_restored_key_takes_the_place_of_what_was_seen_and_lives_on(cluster: S
         cluster.put(name, "k", name, kind=PutKind.BLIND)
     assert sorted(values(cluster.get("n1", "k", r=3))) == ["green", "n1", "n2", "n3"]
     cluster.run_for(1)
-    assert agree_on(cluster, "k")
+    assert replicas_agree(cluster, "k")
 
 
-def test_a_restored_key_that_is_malformed_leaves_no_trace(cluster: SimulatedCluster):
+def test_invalid_restore_is_rejected_and_nothing_is_stored(cluster: SimulatedCluster):
     empty_token = encode_token(
         encode_context(EMPTY_CONTEXT), cluster_id=cluster.config.cluster_id, key=b"k"
     )
     too_large = b"x" * (cluster.config.limits.record_bytes_max + 1)
     for context, content, kind in (
-        (b"", encode_backup_object(KEPT), FailureKind.WRONG_CONTEXT),
+        (b"", encode_backup_object(BACKUP), FailureKind.WRONG_CONTEXT),
         (empty_token, b"nonsense", FailureKind.INVALID),
         (empty_token, too_large, FailureKind.TOO_LARGE),
     ):
         request = restore_request(cluster, context, content)
         cluster.send("n1", request)
-        assert failure_of(cluster.await_reply(request.id)) == kind
+        assert failure_kind(cluster.await_reply(request.id)) == kind
     assert set(cluster.primary_records("k").values()) == {None}

@@ -9,8 +9,8 @@ from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientScan, Failed, PutKind, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaScanReply
-from tests.scenarios.membership.rebalance_schedules import KEY, Stage
-from tests.scenarios.responses import failure_of
+from tests.scenarios.membership.rebalance_schedules import KEY, RangeMove
+from tests.scenarios.responses import failure_kind
 
 
 def scan_all(cluster, via, **options):
@@ -27,7 +27,7 @@ def scan_all(cluster, via, **options):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("limit", [1, 7, 512])
-def test_a_scan_finds_every_key_once_also_with_a_node_down(limit):
+def test_scan_returns_every_key_once_even_with_node_down(limit):
     cluster = SimulatedCluster(5)
     for number in range(60):
         cluster.put("n1", f"k{number}", f"v{number}")
@@ -40,18 +40,18 @@ def test_a_scan_finds_every_key_once_also_with_a_node_down(limit):
 
 
 @pytest.mark.parametrize("take_away", [SimulatedCluster.kill, SimulatedCluster.pause])
-def test_a_scan_without_r_owners_of_a_partition_is_unavailable(take_away):
+def test_scan_without_r_replicas_of_a_range_is_unavailable(take_away):
     cluster = SimulatedCluster(5)
     take_away(cluster, "n4")
     take_away(cluster, "n5")
     cluster.run_for(0.1)
     reply = cluster.scan("n1")
     assert cluster.time_s < 0.3 + cluster.config.timing.replica_timeout_ms / 1000
-    assert failure_of(reply) == FailureKind.UNAVAILABLE
+    assert failure_kind(reply) == FailureKind.UNAVAILABLE
     assert isinstance(cluster.scan("n1", r=1), ScanDone)
 
 
-def test_a_scan_for_conflicts_reads_no_other_keys(cluster, monkeypatch: pytest.MonkeyPatch):
+def test_conflict_scan_reads_only_conflicted_keys(cluster, monkeypatch: pytest.MonkeyPatch):
     for number in range(50):
         cluster.put("n1", f"calm{number}", "v", w=3)
     for key in ("torn", "rent", "settled"):
@@ -74,7 +74,7 @@ def test_a_scan_for_conflicts_reads_no_other_keys(cluster, monkeypatch: pytest.M
     assert cluster.scan("n2", conflicts_only=True, prefix="re").entries[0][0] == b"rent"
 
 
-def test_a_local_scan_needs_a_majority_of_its_own_center_and_nobody_else():
+def test_local_scan_needs_only_majority_of_local_dc():
     cluster = SimulatedCluster(dc="aaabbb")
     cluster.put("n1", "k", "v")
     for name in ("n3", "n4", "n5", "n6"):
@@ -84,13 +84,13 @@ def test_a_local_scan_needs_a_majority_of_its_own_center_and_nobody_else():
     assert isinstance(cluster.scan("n1", r=ConsistencyLevel.LOCAL), Failed)
 
 
-def test_a_page_under_way_when_owners_change_is_read_again():
-    move = Stage()
+def test_in_flight_page_is_reread_after_topology_change():
+    move = RangeMove()
     cluster = move.cluster
     cluster.put(move.c, KEY, "v")
-    move.lose(ReplicaScanReply, to=[move.c])
+    move.drop_messages(ReplicaScanReply, to=[move.c])
     cluster.send(move.c, ClientScan(9000, 0, b"", b"", 64, cluster.now.wall_ms + 5000))
     cluster.run_for(0.01)
-    move.lose((), to=[])
-    move.learn(move.pending)
+    move.drop_messages((), to=[])
+    move.activate(move.pending)
     assert KEY.encode() in dict(expect_reply(cluster.await_reply(9000), ScanDone).entries)

@@ -9,8 +9,8 @@ from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
-from tests.scenarios.repair.helpers import damage, hints
-from tests.scenarios.responses import failure_of, values
+from tests.scenarios.repair.helpers import corrupt_keys, hint_count
+from tests.scenarios.responses import failure_kind, values
 
 
 def values_in(content):
@@ -23,7 +23,7 @@ def key_owned_by(cluster, *owners, prefix="k"):
     return next(key for key in keys if set(cluster.primary_records(key)) == set(owners))
 
 
-def without_n3(nodes, mode="sloppy", **options):
+def cluster_without_n3(nodes, mode="sloppy", **options):
     """Return a cluster whose other nodes have detected that n3 was killed."""
     cluster = SimulatedCluster(nodes, mode=mode, **options)
     cluster.kill("n3")
@@ -31,8 +31,8 @@ def without_n3(nodes, mode="sloppy", **options):
     return cluster
 
 
-def test_a_stand_in_takes_the_write_and_the_answer_says_for_whom():
-    cluster = without_n3(5)
+def test_fallback_accepts_write_and_reply_names_its_primary():
+    cluster = cluster_without_n3(5)
     key = key_owned_by(cluster, "n1", "n2", "n3")
     done = cluster.put("n1", key, "v", w=3)
     assert isinstance(done, PutDone)
@@ -40,30 +40,30 @@ def test_a_stand_in_takes_the_write_and_the_answer_says_for_whom():
     assert set(done.hinted) <= {"n4", "n5"}
 
 
-def test_a_hint_is_delivered_when_its_target_returns_and_the_stand_in_forgets_its_copy():
-    cluster = without_n3(5)
+def test_hint_is_delivered_on_return_and_fallback_drops_its_record():
+    cluster = cluster_without_n3(5)
     key = key_owned_by(cluster, "n1", "n2", "n3")
     done = cluster.put("n1", key, "v", w=3)
     (fallback,) = done.hinted
-    assert hints(cluster) == 1
+    assert hint_count(cluster) == 1
     cluster.start("n3")
-    assert cluster.run_until(lambda: hints(cluster) == 0, 10)
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
     assert values_in(cluster.primary_records(key)["n3"]) == ["v"]
     partition = cluster.ring.partition_of(key.encode())
     storage = cluster.hosts[fallback].storage
     assert cluster.run_until(lambda: storage.get(partition, key.encode()) is None, 10)
 
 
-def test_strict_mode_keeps_hints_that_do_not_count():
-    cluster = without_n3(3, mode="strict")
+def test_strict_mode_stores_hints_without_counting_them():
+    cluster = cluster_without_n3(3, mode="strict")
     assert isinstance(cluster.put("n1", "k", "v"), PutDone)
-    assert failure_of(cluster.put("n1", "k", "w", w=3)) == FailureKind.UNAVAILABLE
+    assert failure_kind(cluster.put("n1", "k", "w", w=3)) == FailureKind.UNAVAILABLE
     cluster.start("n3")
-    assert cluster.run_until(lambda: hints(cluster) == 0, 10)
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
     assert values_in(cluster.primary_records("k")["n3"]) == ["v"]
 
 
-def test_both_sides_of_a_partition_accept_writes_and_every_replica_ends_with_both_siblings():
+def test_writes_on_both_sides_of_partition_converge_to_siblings():
     cluster = SimulatedCluster(5, mode="sloppy")
     for number in range(20):
         cluster.put("n1", f"k{number}", "before")
@@ -83,74 +83,74 @@ def test_both_sides_of_a_partition_accept_writes_and_every_replica_ends_with_bot
             for record in cluster.primary_records(f"k{number}").values()
         )
 
-    assert cluster.run_until(lambda: hints(cluster) == 0, 30)
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 30)
     assert cluster.run_until(has_converged, 10)
 
 
-def test_in_strict_mode_the_minority_refuses_and_its_values_are_never_read():
+def test_strict_minority_rejects_writes_and_they_are_never_read():
     cluster = SimulatedCluster(5, mode="strict")
     key = key_owned_by(cluster, "n3", "n4", "n5")
     cluster.isolate(["n1", "n2"])
     cluster.run_for(8)
-    assert failure_of(cluster.put("n1", key, "minority")) == FailureKind.UNAVAILABLE
+    assert failure_kind(cluster.put("n1", key, "minority")) == FailureKind.UNAVAILABLE
     assert isinstance(cluster.put("n4", key, "majority"), PutDone)
     cluster.heal()
     cluster.run_for(10)
     assert values(cluster.get("n1", key)) == ["majority"]
 
 
-def test_the_miss_of_a_stand_in_is_no_evidence_of_absence():
+def test_missing_key_on_fallback_does_not_prove_absence():
     cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n3", "n4", "n5")
     cluster.put("n3", key, "v")
     cluster.isolate(["n1", "n2"])
     cluster.run_for(8)
-    assert failure_of(cluster.get("n1", key)) == FailureKind.UNAVAILABLE
+    assert failure_kind(cluster.get("n1", key)) == FailureKind.UNAVAILABLE
 
 
 @pytest.mark.parametrize("victim", ["holder", "target"])
-def test_all_hints_arrive_though_the_holder_or_the_target_dies_in_the_middle_of_the_drain(victim):
-    cluster = without_n3(3, limits=LimitsConfig(handoff_per_s=40))
+def test_handoff_completes_after_holder_or_target_crashes(victim):
+    cluster = cluster_without_n3(3, limits=LimitsConfig(handoff_per_s=40))
     for number in range(100):
         assert isinstance(cluster.put("n1", f"k{number}", f"v{number}"), PutDone)
     cluster.start("n3")
-    assert cluster.run_until(lambda: 20 <= hints(cluster) <= 80, 20)
+    assert cluster.run_until(lambda: 20 <= hint_count(cluster) <= 80, 20)
     name = "n1" if victim == "holder" else "n3"
     cluster.kill(name)
     cluster.run_for(3)
     cluster.start(name)
-    assert cluster.run_until(lambda: hints(cluster) == 0, 60)
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 60)
     for number in range(100):
         assert values_in(cluster.primary_records(f"k{number}")["n3"]) == [f"v{number}"]
 
 
-def test_a_hint_stays_until_its_very_content_is_acknowledged():
-    cluster = without_n3(3)
+def test_hint_is_kept_until_current_content_is_acknowledged():
+    cluster = cluster_without_n3(3)
     cluster.put("n1", "k", "old")
     cluster.tap = lambda sender, receiver, message: not isinstance(message, HandoffAck)
     cluster.start("n3")
     cluster.run_for(5)
-    assert values_in(cluster.primary_records("k")["n3"]) == ["old"] and hints(cluster) >= 1
+    assert values_in(cluster.primary_records("k")["n3"]) == ["old"] and hint_count(cluster) >= 1
     cluster.tap = lambda sender, receiver, message: not isinstance(message, HandoffPut)
     cluster.kill("n3")
     cluster.put("n1", "k", "new")
     cluster.start("n3")
     cluster.run_for(5)
-    assert hints(cluster) >= 1
+    assert hint_count(cluster) >= 1
     cluster.tap = None
-    assert cluster.run_until(lambda: hints(cluster) == 0, 10)
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
     assert values_in(cluster.primary_records("k")["n3"]) == ["new"]
 
 
-def test_hints_for_one_key_merge_into_one():
-    cluster = without_n3(3)
+def test_hints_for_same_key_are_merged():
+    cluster = cluster_without_n3(3)
     for number in range(50):
         cluster.put("n1", "k", f"v{number}")
     assert cluster.node("n1").parts.handoff.count == 1
 
 
-def test_a_node_at_its_hint_limit_refuses_to_stand_in_and_counts_what_it_drops():
-    cluster = without_n3(5, limits=LimitsConfig(hints_bytes_max=1))
+def test_fallback_at_hint_limit_rejects_writes_and_counts_drops():
+    cluster = cluster_without_n3(5, limits=LimitsConfig(hints_bytes_max=1))
     first, second = (
         key_owned_by(cluster, "n1", "n2", "n3", prefix=prefix) for prefix in ("k", "other")
     )
@@ -159,37 +159,37 @@ def test_a_node_at_its_hint_limit_refuses_to_stand_in_and_counts_what_it_drops()
             cluster.put("n1", key, "v", w=2, kind=PutKind.BLIND)
     assert sum(host.node.parts.handoff.dropped for host in cluster.hosts.values() if host.node) > 0
     done = cluster.put("n1", second, "v", w=3, kind=PutKind.BLIND)
-    assert failure_of(done) == FailureKind.INDETERMINATE
+    assert failure_kind(done) == FailureKind.INDETERMINATE
 
 
-def test_held_hints_wait_until_they_are_released():
-    cluster = without_n3(3)
+def test_held_hints_are_delivered_after_release():
+    cluster = cluster_without_n3(3)
     cluster.put("n1", "k", "v")
     cluster.node("n1").parts.handoff.set_paused(True)
     cluster.start("n3")
     cluster.run_for(10)
     assert cluster.node("n1").parts.handoff.count == 1
     cluster.node("n1").parts.handoff.set_paused(False)
-    assert cluster.run_until(lambda: hints(cluster) == 0, 10)
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
 
 
-def test_a_node_brings_no_hints_home_while_its_disk_is_full():
+def test_hints_are_not_delivered_while_holder_disk_is_full():
     """Recording a hint's deletion requires disk space."""
-    cluster = without_n3(3)
+    cluster = cluster_without_n3(3)
     cluster.put("n1", "k", "v")
     cluster.hosts["n1"].storage.full = True
     cluster.start("n3")
     cluster.run_for(5)
     assert cluster.node("n1").parts.handoff.count == 1
     cluster.hosts["n1"].storage.full = False
-    assert cluster.run_until(lambda: hints(cluster) == 0, 10)
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
 
 
-def test_a_hint_outlives_the_record_that_had_it():
+def test_hint_survives_corruption_of_its_record():
     """The record that replaces the corrupt one is delivered to the hint's target."""
-    cluster = without_n3(3)
+    cluster = cluster_without_n3(3)
     cluster.put("n1", "k", "v")
-    damage(cluster, "n1", "k")
+    corrupt_keys(cluster, "n1", "k")
     cluster.put("n1", "k", "w")
     cluster.tap = lambda sender, _, message: sender == "n1" or not isinstance(message, HandoffPut)
     cluster.start("n3")
@@ -197,39 +197,39 @@ def test_a_hint_outlives_the_record_that_had_it():
     assert values_in(cluster.primary_records("k")["n3"]) == ["w"]
 
 
-def test_a_deleted_key_stays_deleted_when_a_node_that_slept_through_it_returns():
+def test_deleted_key_stays_deleted_when_down_node_returns():
     cluster = SimulatedCluster(3, mode="sloppy")
     cluster.put("n1", "k", "v", w=3)
     cluster.kill("n3")
     cluster.run_for(0.1)
     cluster.put("n1", "k", None)
     cluster.start("n3")
-    assert cluster.run_until(lambda: hints(cluster) == 0, 10)
+    assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
     for name in cluster.hosts:
         assert values(cluster.get(name, "k", r=3)) == []
 
 
-def test_a_read_in_vain_tells_a_stand_in_without_the_key_from_a_silent_replica():
+def test_failed_read_explains_that_fallback_lacks_key():
     cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n1", "n2", "n3")
     cluster.put("n1", key, "v", w=3)
     cluster.isolate(["n1", "n4"])
     cluster.run_for(8)
     reply = cluster.get("n1", key)
-    assert failure_of(reply) == FailureKind.UNAVAILABLE
+    assert failure_kind(reply) == FailureKind.UNAVAILABLE
     # n1 counts whether or not the coordinator waited for it.
     assert "1 of R=2 required replicas available" in reply.message
     assert "fallback node n4 (for n" in reply.message
     assert "does not prove that the key is absent" in reply.message
 
 
-def test_a_refusal_names_every_owner_that_is_away_and_who_stands_in():
+def test_rejection_names_unreachable_replicas_and_fallbacks():
     cluster = SimulatedCluster(5, mode="sloppy")
     key = key_owned_by(cluster, "n1", "n2", "n3")
     cluster.isolate(["n4"])
     cluster.run_for(8)
     for reply in (cluster.put("n4", key, "v"), cluster.get("n4", key)):
-        assert failure_of(reply) == FailureKind.UNAVAILABLE
+        assert failure_kind(reply) == FailureKind.UNAVAILABLE
         summary, _, rest = reply.message.partition(" (unreachable: ")
         unreachable, _, rest = rest.partition("), ")
         assert summary.endswith(": 0 of 3 replicas and fallback node n4 reachable")
@@ -242,7 +242,7 @@ def test_a_refusal_names_every_owner_that_is_away_and_who_stands_in():
     ("nodes", "r", "stopped"), [(5, 3, ["n3"]), (5, 2, ["n2", "n3"]), (3, 3, ["n3"])]
 )
 @pytest.mark.parametrize("value", ["new", None])
-def test_an_overwrite_supersedes_what_any_owner_in_reach_holds_whoever_coordinates_it(
+def test_overwrite_supersedes_all_reachable_primaries_from_any_coordinator(
     nodes, r, stopped, value
 ):
     """Fewer than R primaries are reachable, but the put still waits for all of those."""
@@ -256,11 +256,11 @@ def test_an_overwrite_supersedes_what_any_owner_in_reach_holds_whoever_coordinat
         assert isinstance(cluster.put(via, key, value), PutDone)
         for name in stopped:
             cluster.start(name)
-        assert cluster.run_until(lambda: hints(cluster) == 0, 10)
+        assert cluster.run_until(lambda: hint_count(cluster) == 0, 10)
         assert values(cluster.get("n1", key, r=3)) == ([] if value is None else [value])
 
 
-def test_an_owner_that_slept_waits_for_the_other_before_it_says_that_it_has_overwritten():
+def test_stale_coordinator_waits_for_other_primary_before_acknowledging():
     cluster = SimulatedCluster(5, mode="sloppy", r=3)
     key = key_owned_by(cluster, "n1", "n2", "n3")
     assert isinstance(cluster.put("n1", key, "first", w=3), PutDone)

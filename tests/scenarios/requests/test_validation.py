@@ -6,9 +6,9 @@ from msgspec.structs import replace
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientScan
-from tests.scenarios.frames import ask
-from tests.scenarios.repair.helpers import everywhere
-from tests.scenarios.responses import failure_of
+from tests.scenarios.frames import send_batch
+from tests.scenarios.repair.helpers import records_on_all_nodes
+from tests.scenarios.responses import failure_kind
 
 INVALID, TOO_LARGE = FailureKind.INVALID, FailureKind.TOO_LARGE
 UNAVAILABLE = FailureKind.UNAVAILABLE
@@ -42,14 +42,14 @@ def request_for(cluster, what, **fields):
         ("scan", {"partition": 2**20}, INVALID, "unknown token range"),
     ],
 )
-def test_a_request_that_is_not_sound_is_refused_with_its_reason(cluster, what, fields, kind, told):
-    [reply] = ask(cluster, request_for(cluster, what, **fields))
-    assert (failure_of(reply), told in reply.message) == (kind, True), reply
-    assert not any(everywhere(cluster, "k"))
+def test_invalid_request_is_rejected_with_reason(cluster, what, fields, kind, told):
+    [reply] = send_batch(cluster, request_for(cluster, what, **fields))
+    assert (failure_kind(reply), told in reply.message) == (kind, True), reply
+    assert not any(records_on_all_nodes(cluster, "k"))
 
 
 @pytest.mark.parametrize(("what", "fields"), [("get", {}), ("put", {"attempt": 1})])
-def test_a_read_does_not_wait_for_its_deadline_when_its_replicas_die(what, fields):
+def test_read_fails_fast_when_replicas_die(what, fields):
     """A retried put also reads before it stores anything."""
     cluster = SimulatedCluster(3)
     request = request_for(cluster, what, **fields)
@@ -58,5 +58,5 @@ def test_a_read_does_not_wait_for_its_deadline_when_its_replicas_die(what, field
     cluster.run_for(0.01)
     cluster.kill("n2")
     cluster.kill("n3")
-    assert failure_of(cluster.await_reply(request.id, seconds=0.1)) == UNAVAILABLE
-    assert not any(everywhere(cluster, "k"))
+    assert failure_kind(cluster.await_reply(request.id, seconds=0.1)) == UNAVAILABLE
+    assert not any(records_on_all_nodes(cluster, "k"))

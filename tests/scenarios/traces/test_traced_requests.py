@@ -21,8 +21,8 @@ from kvctl_node.protocol.client_messages import (
 from kvctl_node.protocol.otlp import Span, SpanKind, encode_trace
 from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutAck
 from kvctl_node.protocol.trace_messages import TRACE, TRACED, TraceAnswer, request_span_id
-from tests.scenarios.frames import ask
-from tests.scenarios.repair.helpers import losing, outsider_of
+from tests.scenarios.frames import send_batch
+from tests.scenarios.repair.helpers import drop_tap, non_replica_for
 
 TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
 
@@ -30,13 +30,13 @@ TRACE_ID = "0af7651916cd43dd8448eb211c80319c"
 class TracedCluster(SimulatedCluster):
     """A simulated cluster that traces individual requests, as `--trace` does."""
 
-    def told(self) -> dict[str, TraceAnswer]:
+    def poll_traces(self) -> dict[str, TraceAnswer]:
         """Return each node's recorded spans. Polling also starts or renews its tracing lease."""
         return {name: self.command(name, TRACE) for name in self.running()}
 
     def trace(self, via: str, request: ClientPut | ClientGet) -> Span:
         """Send a traced request, wait for its reply and return the client's span."""
-        self.told()
+        self.poll_traces()
         request = msgspec.structs.replace(request, id=TRACED + request.id)
         began_ns = int(self.time_s * 1e9)
         self.send(via, request)
@@ -56,7 +56,7 @@ class TracedCluster(SimulatedCluster):
     def spans(self, root: Span, *, silent: tuple[str, ...] = ()) -> list[Span]:
         """Wait until the trace is complete and return all of its spans."""
         for _ in range(500):
-            responses = self.told()
+            responses = self.poll_traces()
             collected = [
                 span
                 for name, response in responses.items()
@@ -83,11 +83,11 @@ def tree(spans: list[Span], parent: str = "") -> list[str]:
     return lines
 
 
-def named(spans: list[Span], name: str) -> list[Span]:
+def spans_named(spans: list[Span], name: str) -> list[Span]:
     return [span for span in spans if span.name == name]
 
 
-def test_a_put_has_spans_of_its_coordinator_of_each_replica_and_of_all_commits() -> None:
+def test_put_trace_has_coordinator_replica_and_commit_spans() -> None:
     cluster = TracedCluster(3)
     root = cluster.trace_put("n1", "k", "v")
     spans = cluster.spans(root)
@@ -100,86 +100,94 @@ def test_a_put_has_spans_of_its_coordinator_of_each_replica_and_of_all_commits()
         "    n3 store copy",
         "      n3 commit",
     ]
-    (coordinated,) = named(spans, "coordinate put")
+    (coordinated,) = spans_named(spans, "coordinate put")
     assert coordinated.ended_ns == root.ended_ns, "the span ends with the reply"
-    slower = max(span.began_ns for span in named(spans, "store copy"))
+    slower = max(span.began_ns for span in spans_named(spans, "store copy"))
     assert slower > coordinated.began_ns
 
 
-def test_a_node_that_holds_nothing_of_the_key_forwards() -> None:
+def test_non_replica_records_forward_span() -> None:
     cluster = TracedCluster(5)
-    non_replica = outsider_of(cluster, "k")
+    non_replica = non_replica_for(cluster, "k")
     spans = cluster.spans(cluster.trace_put(non_replica, "k", "v"))
-    (forwarded,), (coordinated,) = named(spans, "forward put"), named(spans, "coordinate put")
+    (forwarded,), (coordinated,) = (
+        spans_named(spans, "forward put"),
+        spans_named(spans, "coordinate put"),
+    )
     assert (forwarded.process, coordinated.parent) == (non_replica, forwarded.id)
     assert forwarded.began_ns < coordinated.began_ns < coordinated.ended_ns < forwarded.ended_ns
-    assert {span.process for span in named(spans, "commit")} == set(cluster.primary_records("k"))
+    assert {span.process for span in spans_named(spans, "commit")} == set(
+        cluster.primary_records("k")
+    )
 
 
-def test_the_only_owner_of_a_key_has_a_commit_too() -> None:
+def test_single_replica_records_commit_span() -> None:
     cluster = TracedCluster(1, r=1, w=1)
     spans = cluster.spans(cluster.trace_put("n1", "k", "v"))
     assert tree(spans) == ["kvctl put", "  n1 coordinate put", "    n1 commit"]
 
 
-def test_an_overwrite_that_learns_of_another_write_is_stored_twice() -> None:
+def test_two_round_overwrite_records_two_commits_per_replica() -> None:
     cluster = TracedCluster(3)
     cluster.isolate(["n3"])
     cluster.put("n3", "k", "unseen", kind=PutKind.BLIND, w=1, timeout_s=0.5)
     cluster.heal()
     spans = cluster.spans(cluster.trace_put("n1", "k", "v", w=3))
-    commits = [span.process for span in named(spans, "commit")]
+    commits = [span.process for span in spans_named(spans, "commit")]
     assert sorted(commits) == ["n1", "n1", "n2", "n2", "n3", "n3"]
     assert len({span.id for span in spans}) == len(spans)
 
 
-def test_a_repair_is_linked_to_the_read_that_found_the_copy_behind() -> None:
+def test_read_repair_span_links_to_stale_read() -> None:
     cluster = TracedCluster(3)
-    cluster.tap = losing("n3", ReplicaPut)
+    cluster.tap = drop_tap("n3", ReplicaPut)
     cluster.put("n1", "k", "v")
     cluster.tap = None
     spans = cluster.spans(cluster.trace("n1", ClientGet(900, b"k", cluster.now.wall_ms + 5000)))
-    (repair,) = named(spans, "repair copy")
-    reads = {span.id: span.process for span in named(spans, "read copy")}
+    (repair,) = spans_named(spans, "repair copy")
+    reads = {span.id: span.process for span in spans_named(spans, "read copy")}
     assert [reads[link] for link in repair.links] == [repair.process] == ["n3"]
-    assert [span.parent for span in named(spans, "commit")] == [repair.id]
+    assert [span.parent for span in spans_named(spans, "commit")] == [repair.id]
 
 
-def test_other_requests_for_the_same_key_stay_out() -> None:
+def test_other_requests_for_same_key_are_excluded() -> None:
     cluster = TracedCluster(3)
     request = cluster.put_request("k", "traced", kind=PutKind.BLIND)
-    cluster.told()
+    cluster.poll_traces()
     for via in ("n1", "n2"):
         cluster.put(via, "k", "other", kind=PutKind.BLIND)
     other = cluster.trace_put("n2", "k", "traced, too", kind=PutKind.BLIND)
     root = cluster.trace("n1", request)
-    assert [span.process for span in named(cluster.spans(root), "store copy")] == ["n2", "n3"]
-    assert {span.process for span in named(cluster.spans(other), "store copy")} == {"n1", "n3"}
+    assert [span.process for span in spans_named(cluster.spans(root), "store copy")] == ["n2", "n3"]
+    assert {span.process for span in spans_named(cluster.spans(other), "store copy")} == {
+        "n1",
+        "n3",
+    }
 
 
-def test_replicas_in_another_data_center_have_their_spans_whoever_passed_the_put_on() -> None:
+def test_relayed_put_has_spans_for_remote_replicas() -> None:
     cluster = TracedCluster(dc="aaabbb")
     spans = cluster.spans(cluster.trace_put("n1", "k", "v"))
-    (coordinated,) = named(spans, "coordinate put")
-    copies = named(spans, "store copy")
+    (coordinated,) = spans_named(spans, "coordinate put")
+    copies = spans_named(spans, "store copy")
     assert sorted(span.process for span in copies) == ["n2", "n3", "n4", "n5", "n6"]
     assert {span.parent for span in copies} == {coordinated.id}
-    assert len(named(spans, "commit")) == 6
+    assert len(spans_named(spans, "commit")) == 6
 
 
-def test_who_does_not_tell_is_named_and_has_no_span() -> None:
+def test_silent_replica_is_named_and_has_no_span() -> None:
     cluster = TracedCluster(3)
     cluster.tap = lambda sender, _, message: (
         not (sender == "n3" and isinstance(message, ReplicaPutAck))
     )
     root = cluster.trace_put("n1", "k", "v")
-    assert cluster.told()["n1"].is_open, "n1 is still waiting for n3"
+    assert cluster.poll_traces()["n1"].is_open, "n1 is still waiting for n3"
     spans = cluster.spans(root, silent=("n3",))
-    assert named(spans, "coordinate put")[0].attributes[SILENT_ATTRIBUTE] == ["n3"]
+    assert spans_named(spans, "coordinate put")[0].attributes[SILENT_ATTRIBUTE] == ["n3"]
     assert "n3" not in {span.process for span in spans}
 
 
-def test_a_request_that_is_refused_ends_with_its_refusal() -> None:
+def test_rejected_request_span_carries_error() -> None:
     cluster = TracedCluster(3)
     root = cluster.trace_put("n1", "k", "v", kind=PutKind.CONTEXT, context=b"nonsense")
     reply = cluster.replies[max(cluster.replies)]
@@ -189,7 +197,7 @@ def test_a_request_that_is_refused_ends_with_its_refusal() -> None:
     assert spans[1].error == reply.message
 
 
-def test_a_hint_is_linked_to_the_write_that_left_it() -> None:
+def test_hint_delivery_span_links_to_original_write() -> None:
     cluster = TracedCluster(4, mode="sloppy")
     coordinator, *_, down = cluster.primary_records("k")
     cluster.kill(down)
@@ -197,23 +205,23 @@ def test_a_hint_is_linked_to_the_write_that_left_it() -> None:
     root = cluster.trace_put(coordinator, "k", "v")
     (hinted,) = [span for span in cluster.spans(root) if "kvctl.hint_for" in span.attributes]
     cluster.start(down)
-    while not (deliveries := named(cluster.spans(root), "bring hint home")):
+    while not (deliveries := spans_named(cluster.spans(root), "bring hint home")):
         cluster.run_for(0.5)
     assert [(delivery.process, delivery.links) for delivery in deliveries] == [
         (hinted.process, [hinted.id])
     ]
 
 
-def test_nothing_is_noted_unless_somebody_has_asked_a_moment_ago() -> None:
+def test_spans_are_recorded_only_during_lease() -> None:
     cluster = TracedCluster(3)
     tracer = cluster.node("n1").tracer
     request = msgspec.structs.replace(cluster.put_request("k", "v"), id=TRACED)
     cluster.send("n1", request)
     assert isinstance(cluster.await_reply(TRACED), PutDone)
     assert not tracer.active
-    assert [response.spans for response in cluster.told().values()] == [[], [], []]
+    assert [response.spans for response in cluster.poll_traces().values()] == [[], [], []]
     cluster.run_for(LEASE_S - 1)
-    cluster.told()
+    cluster.poll_traces()
     cluster.run_for(LEASE_S - 1)
     assert tracer.active, "polling renews the lease"
     assert cluster.spans(cluster.trace_put("n1", "k", "v"))[1:]
@@ -248,7 +256,7 @@ class SampledCluster(SimulatedCluster):
         return list(self.written.values())
 
 
-def test_the_spans_of_all_nodes_make_one_trace_of_each_request() -> None:
+def test_spans_from_all_nodes_form_one_trace_per_request() -> None:
     cluster = SampledCluster(3)
     assert isinstance(cluster.put("n1", "k", "v"), PutDone)
     assert isinstance(cluster.get("n2", "k"), GetDone)
@@ -265,9 +273,9 @@ def test_the_spans_of_all_nodes_make_one_trace_of_each_request() -> None:
 
 
 @pytest.mark.parametrize("blocking", [False, True])
-def test_a_repair_is_no_second_request(blocking: bool) -> None:
+def test_read_repair_belongs_to_trace_of_its_get(blocking: bool) -> None:
     cluster = SampledCluster(3)
-    cluster.tap = losing("n3", ReplicaPut)
+    cluster.tap = drop_tap("n3", ReplicaPut)
     cluster.put("n1", "k", "v")
     cluster.tap = None
     cluster.get("n1", "k", r=3 if blocking else 0, repair=int(blocking))
@@ -281,7 +289,7 @@ def test_a_repair_is_no_second_request(blocking: bool) -> None:
     ]
 
 
-def test_a_hint_may_come_home_much_later() -> None:
+def test_late_hint_delivery_joins_original_trace() -> None:
     cluster = SampledCluster(4, mode="sloppy")
     coordinator, *_, down = cluster.primary_records("k")
     cluster.kill(down)
@@ -291,19 +299,19 @@ def test_a_hint_may_come_home_much_later() -> None:
     cluster.start(down)
     cluster.run_for(10)
     (trace,) = cluster.traces()
-    (delivery,) = named(trace, "bring hint home")
+    (delivery,) = spans_named(trace, "bring hint home")
     (hinted,) = [span for span in trace if delivery.links == [span.id]]
     assert delivery.began_ns - hinted.ended_ns > 4e9
 
 
-def test_requests_that_share_messages_are_one_span() -> None:
+def test_batched_requests_share_one_span() -> None:
     cluster = SampledCluster(3)
-    ask(cluster, *(cluster.put_request(f"k{number}", "v") for number in range(20)))
+    send_batch(cluster, *(cluster.put_request(f"k{number}", "v") for number in range(20)))
     roots = [span for trace in cluster.traces() for span in trace if not span.parent]
     assert sum(span.attributes["kvctl.requests"] for span in roots) == 20  # type: ignore[misc]
 
 
-def test_all_nodes_choose_the_same_requests() -> None:
+def test_all_nodes_sample_same_requests() -> None:
     cluster = SampledCluster(3, one_in=4)
     for number in range(80):
         cluster.put(f"n{1 + number % 3}", f"k{number}", "v")
@@ -315,7 +323,7 @@ def test_all_nodes_choose_the_same_requests() -> None:
 # ---------------------------------------------------------------- OTLP encoding
 
 
-def test_the_line_is_what_opentelemetry_reads() -> None:
+def test_encoded_trace_parses_as_otlp_json() -> None:
     cluster = TracedCluster(3)
     root = cluster.trace_put("n1", "k", "v")
     root.attributes.update(text="é", count=2**62, degraded=False, acked=("n1", "n2"))

@@ -7,7 +7,7 @@ import sys
 from collections import Counter
 from concurrent.futures import ProcessPoolExecutor
 
-from tests.simulation.consensus.nemesis import run_map_seed
+from tests.simulation.consensus.nemesis import run_consensus_seed
 
 
 def main() -> int:
@@ -23,8 +23,8 @@ def main() -> int:
     event_counts: Counter[str] = Counter()
     violations = 0
     with ProcessPoolExecutor(options.jobs) as pool:
-        for summary in pool.map(run_map_seed, seeds, chunksize=8):
-            event_counts.update(summary.happened)
+        for summary in pool.map(run_consensus_seed, seeds, chunksize=8):
+            event_counts.update(summary.event_counts)
             if summary.violation:
                 violations += 1
                 print(f"seed {summary.seed}: {summary.violation}", flush=True)

@@ -14,10 +14,10 @@ from kvctl_node.consensus.coordinator import ConsensusCoordinator
 from kvctl_node.consensus.paxos import Acceptor, Proposal, Vote
 from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, is_quorum
-from tests.simulation.consensus.nemesis import MapNemesis
-from tests.simulation.consensus.world import MapWorld
+from tests.simulation.consensus.nemesis import ConsensusNemesis
+from tests.simulation.consensus.world import ConsensusWorld
 
-Mistake = Callable[[pytest.MonkeyPatch], None]
+Mutant = Callable[[pytest.MonkeyPatch], None]
 
 
 def accepted_documents_ignored(patch: pytest.MonkeyPatch) -> None:
@@ -39,7 +39,7 @@ def promises_in_memory_only(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(Acceptor, "_persist", keep_in_memory)
 
 
-def map_in_force_before_its_commit(patch: pytest.MonkeyPatch) -> None:
+def topology_activated_before_commit(patch: pytest.MonkeyPatch) -> None:
     """Activate a topology that is not yet on disk."""
 
     def learn(self: TopologyLog, cluster_map: ClusterMap) -> bool:
@@ -51,7 +51,7 @@ def map_in_force_before_its_commit(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(TopologyLog, "learn", learn)
 
 
-def half_decides_once_the_others_are_declared_lost(patch: pytest.MonkeyPatch) -> None:
+def quorum_counted_in_proposed_topology(patch: pytest.MonkeyPatch) -> None:
     """Count the quorum among the voters of the proposed topology instead of the current one."""
     add_promise, add_accepted = Proposal.add_promise, Proposal.add_accepted
 
@@ -70,7 +70,7 @@ def half_decides_once_the_others_are_declared_lost(patch: pytest.MonkeyPatch) ->
     patch.setattr(Proposal, "add_accepted", on_accepted)
 
 
-def each_data_center_decides_by_itself(patch: pytest.MonkeyPatch) -> None:
+def single_dc_majority_decides(patch: pytest.MonkeyPatch) -> None:
     """Treat a majority of any one data center's voters as a quorum."""
 
     def is_quorum_in_any_dc(cluster_map: ClusterMap, uuids: Any) -> bool:
@@ -84,11 +84,11 @@ def each_data_center_decides_by_itself(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(module, "is_quorum", is_quorum_in_any_dc)
 
 
-def a_wiped_disk_keeps_its_vote(patch: pytest.MonkeyPatch) -> None:
+def wiped_disk_keeps_its_vote(patch: pytest.MonkeyPatch) -> None:
     """Tie the vote to the node name, so that a new disk votes without the old disk's promises."""
-    new_uuid = MapWorld.new_uuid
+    new_uuid = ConsensusWorld.new_uuid
 
-    def same_uuid(self: MapWorld, name: str) -> str:
+    def same_uuid(self: ConsensusWorld, name: str) -> str:
         listed = self.oracle.decided and self.oracle.latest.by_name.get(name)
         if not listed:
             return new_uuid(self, name)
@@ -96,22 +96,22 @@ def a_wiped_disk_keeps_its_vote(patch: pytest.MonkeyPatch) -> None:
         self.hosts[name].storage.commit()
         return listed.uuid
 
-    patch.setattr(MapWorld, "new_uuid", same_uuid)
+    patch.setattr(ConsensusWorld, "new_uuid", same_uuid)
 
 
-def a_wiped_disk_begins_with_the_founding_map(patch: pytest.MonkeyPatch) -> None:
+def wiped_disk_trusts_initial_topology(patch: pytest.MonkeyPatch) -> None:
     """Let a wiped node serve immediately, using the topology in its configuration."""
 
-    def replace_disk(self: MapWorld, name: str, image: DiskImage, known: ClusterMap) -> None:
+    def replace_disk(self: ConsensusWorld, name: str, image: DiskImage, known: ClusterMap) -> None:
         self.crash(name)
         self.hosts[name].storage.restore(image)
         self.new_uuid(name)
-        self.start(name, in_doubt=False)
+        self.start(name, may_be_stale=False)
 
-    patch.setattr(MapWorld, "replace_disk", replace_disk)
+    patch.setattr(ConsensusWorld, "replace_disk", replace_disk)
 
 
-def any_epoch_is_voted_on(patch: pytest.MonkeyPatch) -> None:
+def decided_epoch_is_voted_on_again(patch: pytest.MonkeyPatch) -> None:
     """Let an acceptor vote again on a decided epoch whose vote it has discarded."""
     patch.setattr(
         ConsensusCoordinator, "_may_vote", lambda self, sender, epoch, previous_hash: True
@@ -124,12 +124,12 @@ def no_fence(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(next_topology, "_fence_blockers", lambda current, reports, passed: iter(()))
 
 
-def lost_members_are_waited_for(patch: pytest.MonkeyPatch) -> None:
+def change_waits_for_force_removed_nodes(patch: pytest.MonkeyPatch) -> None:
     """Require force-removed nodes to pass the fence and hand off their data."""
     patch.setattr(ClusterMap, "lost", frozenset())
 
 
-def new_disks_wait_for_the_end_of_the_change(patch: pytest.MonkeyPatch) -> None:
+def new_disk_admitted_only_when_stable(patch: pytest.MonkeyPatch) -> None:
     """Admit a member's new disk only when no topology change is in progress."""
     admit_disk = next_topology.admit_disk
 
@@ -139,13 +139,13 @@ def new_disks_wait_for_the_end_of_the_change(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(next_topology, "admit_disk", admit_if_stable)
 
 
-def removed_nodes_stop_at_once(patch: pytest.MonkeyPatch) -> None:
+def removed_node_stops_immediately(patch: pytest.MonkeyPatch) -> None:
     """Stop a removed node without checking that the remaining nodes know of the removal."""
 
-    def retire(self: MapNemesis) -> None:
+    def retire(self: ConsensusNemesis) -> None:
         for host in self.world.hosts.values():
-            if host.part is not None and host.part.is_removed:
+            if host.consensus is not None and host.consensus.is_removed:
                 self.world.crash(host.name)
                 host.gone = True
 
-    patch.setattr(MapNemesis, "retire", retire)
+    patch.setattr(ConsensusNemesis, "retire", retire)

@@ -17,48 +17,48 @@ from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, is_quorum
 from kvctl_node.topology.planning import plan_rebalance
 from kvctl_node.topology.transitions import cancel_change, declare_lost, finish_change, switch_reads
-from tests.simulation.consensus.oracle import MapViolation
-from tests.simulation.consensus.world import MapHost, MapWorld
+from tests.simulation.consensus.oracle import ConsensusViolation
+from tests.simulation.consensus.world import ConsensusHost, ConsensusWorld
 
 HOSTS_MAX = 6
-SETTLES_S = 400.0
+CONVERGENCE_TIMEOUT_S = 400.0
 """Simulated seconds within which a healed cluster must converge. The longest single wait is for a
 joining node that has disappeared.
 """
 
 
 @dataclass
-class MapRunSummary:
+class ConsensusRunSummary:
     """The result of a run. `event_counts` shows how much behavior the seed exercised."""
 
     seed: int
     violation: str = ""
-    happened: Counter[str] = field(default_factory=Counter)
+    event_counts: Counter[str] = field(default_factory=Counter)
 
 
-class MapNemesis:
+class ConsensusNemesis:
     """The driver of one run."""
 
-    def __init__(self, seed: int, world: MapWorld | None = None) -> None:
+    def __init__(self, seed: int, world: ConsensusWorld | None = None) -> None:
         self.rng = random.Random(seed)
-        self.world = world or MapWorld(self.rng, self.rng.choice([1, 2, 3, 3, 4, 5]))
-        self.outcome = MapRunSummary(seed)
+        self.world = world or ConsensusWorld(self.rng, self.rng.choice([1, 2, 3, 3, 4, 5]))
+        self.summary = ConsensusRunSummary(seed)
         self.loss = self.rng.choice([0.0, 0.1, 0.3])
         self.duplicates = self.rng.choice([0.0, 0.05])
-        self.faults = self.rng.choice([0.0, 0.01, 0.03])
-        self.wishes = self.rng.choice([0.005, 0.02])
+        self.fault_rate = self.rng.choice([0.0, 0.01, 0.03])
+        self.request_rate = self.rng.choice([0.005, 0.02])
         self._names = (f"n{number}" for number in range(10, 1000))
 
-    def run(self, steps: int) -> MapRunSummary:
+    def run(self, steps: int) -> ConsensusRunSummary:
         """Take `steps` random steps, then heal and converge. Stop at the first violation."""
         try:
             for _ in range(steps):
                 self.step()
-            self.settle()
-        except (MapViolation, AssertionError) as violation:
-            self.outcome.violation = f"{type(violation).__name__}: {violation}"
-        self.outcome.happened["maps"] = len(self.world.oracle.decided)
-        return self.outcome
+            self.converge()
+        except (ConsensusViolation, AssertionError) as violation:
+            self.summary.violation = f"{type(violation).__name__}: {violation}"
+        self.summary.event_counts["maps"] = len(self.world.oracle.decided)
+        return self.summary
 
     # ------------------------------------------------------------ Faults
 
@@ -66,15 +66,15 @@ class MapNemesis:
         """Take one random step: a fault, an operator request, a delivery or a tick."""
         world, rng = self.world, self.rng
         roll = rng.random()
-        if roll < self.faults:
-            self.fault()
-        elif roll < self.faults + self.wishes:
-            self.wish()
+        if roll < self.fault_rate:
+            self.inject_fault()
+        elif roll < self.fault_rate + self.request_rate:
+            self.request_change()
         elif roll < 0.80 and world.messages:
             self._deliver()
         else:
             world.time_s += rng.expovariate(4.0)
-            running = [name for name, host in world.hosts.items() if host.part is not None]
+            running = [name for name, host in world.hosts.items() if host.consensus is not None]
             if running:
                 world.tick(rng.choice(running))
 
@@ -88,16 +88,16 @@ class MapNemesis:
             world.messages.append(world.messages[index])
         world.deliver(index)
 
-    def fault(self) -> None:
+    def inject_fault(self) -> None:
         """Crash or start a node, change the network partitions, or destroy a disk."""
         world, rng = self.world, self.rng
         hosts = [host for host in world.hosts.values() if not host.gone]
         host = rng.choice(hosts)
         roll = rng.random()
-        if host.part is None:
+        if host.consensus is None:
             world.start(host.name)
         elif roll < 0.35:
-            host.dies_before = rng.choice(["commit", "send"])
+            host.crash_before = rng.choice(["commit", "send"])
         elif roll < 0.5:
             other = rng.choice(hosts)
             world.cuts.add((host.name, other.name))
@@ -107,10 +107,10 @@ class MapNemesis:
             world.cuts |= {(a, b) for a in names for b in names if (a in side) != (b in side)}
         elif roll < 0.8:
             world.cuts.clear()
-        elif self._can_spare(host):
-            self._damage_disk(host)
+        elif self._can_lose_disk(host):
+            self._destroy_disk(host)
 
-    def _can_spare(self, victim: MapHost) -> bool:
+    def _can_lose_disk(self, victim: ConsensusHost) -> bool:
         """Return True if the other disks form a quorum in every topology that may need a successor.
 
         These are the topologies that any node knows or has accepted, and the results of any changes
@@ -122,14 +122,16 @@ class MapNemesis:
             for host in world.hosts.values()
             if host is not victim
             and not host.gone
-            and (host.part is None or not host.part.topology_log.may_be_stale)
+            and (host.consensus is None or not host.consensus.topology_log.may_be_stale)
         }
         topologies = [world.oracle.latest]
         for host in world.hosts.values():
-            if host.part is not None:
-                topologies.append(host.part.topology_log.newest)
-                if host.part.acceptor.vote.document:
-                    topologies.append(ClusterMap.from_document(host.part.acceptor.vote.document))
+            if host.consensus is not None:
+                topologies.append(host.consensus.topology_log.newest)
+                if host.consensus.acceptor.vote.document:
+                    topologies.append(
+                        ClusterMap.from_document(host.consensus.acceptor.vote.document)
+                    )
         topologies += [
             finish_change(topology) for topology in topologies if topology.phase == Phase.SWITCHED
         ]
@@ -143,11 +145,11 @@ class MapNemesis:
             and victim.name in topologies[0].by_name
         )
 
-    def _damage_disk(self, host: MapHost) -> None:
+    def _destroy_disk(self, host: ConsensusHost) -> None:
         """Wipe the disk, restore it from a backup, or remove the host permanently."""
         world, rng = self.world, self.rng
         kind = rng.choice(["wiped", "restored", "gone"])
-        self.outcome.happened[kind] += 1
+        self.summary.event_counts[kind] += 1
         if kind == "gone":
             world.crash(host.name)
             host.gone = True
@@ -157,14 +159,14 @@ class MapNemesis:
 
     # ------------------------------------------------------------ Operator requests
 
-    def wish(self) -> None:
+    def request_change(self) -> None:
         """Back up a random node's disk, and request a topology change there if possible."""
         world, rng = self.world, self.rng
         host = rng.choice(list(world.hosts.values()))
         if host.gone:
             return
         host.backup = host.storage.image()
-        consensus = host.part
+        consensus = host.consensus
         if (
             consensus is None
             or consensus.topology_log.active is not consensus.topology_log.newest
@@ -185,11 +187,11 @@ class MapNemesis:
         elif newest.phase == Phase.PENDING and rng.random() < 0.2:
             consensus.requested = cancel_change(newest)
         elif not newest.is_changing:
-            consensus.requested = self._change(newest)
+            consensus.requested = self._plan_change(newest)
         if consensus.requested is not None:
-            self.outcome.happened["wishes"] += 1
+            self.summary.event_counts["wishes"] += 1
 
-    def _change(self, newest: ClusterMap) -> ClusterMap | None:
+    def _plan_change(self, newest: ClusterMap) -> ClusterMap | None:
         """Plan a change that adds or removes nodes, and occasionally changes the quorum."""
         world, rng = self.world, self.rng
         nodes = list(newest.members)
@@ -215,34 +217,34 @@ class MapNemesis:
     def retire(self) -> None:
         """Stop the removed nodes that report that decommissioning is complete."""
         for host in self.world.hosts.values():
-            if host.part is not None and host.part.is_decommission_complete():
+            if host.consensus is not None and host.consensus.is_decommission_complete():
                 self.world.crash(host.name)
                 host.gone = True
 
     # ------------------------------------------------------------ Convergence
 
-    def settle(self) -> None:
+    def converge(self) -> None:
         """Heal all faults, and require all nodes to converge on one topology in bounded time."""
         world = self.world
         world.cuts.clear()
         for host in world.hosts.values():
-            host.dies_before = ""
-            if host.part is None and not host.gone:
+            host.crash_before = ""
+            if host.consensus is None and not host.gone:
                 world.start(host.name)
-        deadline_s = world.time_s + SETTLES_S
-        while not self._is_settled():
+        deadline_s = world.time_s + CONVERGENCE_TIMEOUT_S
+        while not self._has_converged():
             if world.time_s > deadline_s:
-                raise MapViolation(f"cluster did not converge: {self._state()}")
-            self.beat()
+                raise ConsensusViolation(f"cluster did not converge: {self._describe_state()}")
+            self.run_lossless_round()
             self._declare_lost()
             self.retire()
 
-    def beat(self) -> None:
+    def run_lossless_round(self) -> None:
         """Advance a quarter of a second, tick every node, and deliver every message."""
         world = self.world
         world.time_s += 0.25
         for name, host in world.hosts.items():
-            if host.part is not None:
+            if host.consensus is not None:
                 world.tick(name)
         while world.messages:
             world.deliver(self.rng.randrange(len(world.messages)))
@@ -253,7 +255,7 @@ class MapNemesis:
         lost = [member.name for member in latest.members if self.world.hosts[member.name].gone]
         lost = [name for name in lost if not latest.by_name[name].lost]
         for host in self.world.hosts.values():
-            consensus = host.part
+            consensus = host.consensus
             if (
                 lost
                 and consensus is not None
@@ -263,7 +265,7 @@ class MapNemesis:
                 consensus.requested = consensus.requested or declare_lost(latest, lost)
                 return
 
-    def _is_settled(self) -> bool:
+    def _has_converged(self) -> bool:
         latest = self.world.oracle.latest
         if latest.is_changing:
             return False
@@ -271,7 +273,7 @@ class MapNemesis:
             host = self.world.hosts[member.name]
             if host.gone and member.lost:
                 continue
-            consensus = host.part
+            consensus = host.consensus
             if (
                 consensus is None
                 or consensus.uuid != member.uuid
@@ -285,17 +287,19 @@ class MapNemesis:
                 return False
         return True
 
-    def _state(self) -> str:
+    def _describe_state(self) -> str:
         latest = self.world.oracle.latest
         members = [
             f"{member.uuid} {member.role.name}{' lost' * member.lost}" for member in latest.members
         ]
         known = {
-            host.name: "gone" if host.gone else host.part and host.part.topology_log.newest.epoch
+            host.name: "gone"
+            if host.gone
+            else host.consensus and host.consensus.topology_log.newest.epoch
             for host in self.world.hosts.values()
         }
         return f"epoch {latest.epoch} {latest.phase.name} of {members}; known: {known}"
 
 
-def run_map_seed(seed: int, steps: int = 400) -> MapRunSummary:
-    return MapNemesis(seed).run(steps)
+def run_consensus_seed(seed: int, steps: int = 400) -> ConsensusRunSummary:
+    return ConsensusNemesis(seed).run(steps)

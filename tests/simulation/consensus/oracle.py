@@ -22,7 +22,7 @@ from kvctl_node.topology.cluster_map import ClusterMap, Phase, is_quorum
 from kvctl_node.topology.transitions import transition_error
 
 
-class MapViolation(AssertionError):
+class ConsensusViolation(AssertionError):
     """A violation of a consensus invariant."""
 
 
@@ -35,28 +35,28 @@ class Fence(NamedTuple):
     """Nodes with an older epoch than this still read from the old replica sets."""
 
 
-class MapOracle:
+class ConsensusOracle:
     """A checker that observes every commit."""
 
     def __init__(self) -> None:
         self.decided: dict[int, ClusterMap] = {}
-        self.refused = 0
+        self.rejected = 0
         self._accepted: dict[tuple[int, Ballot], set[str]] = {}
         self._documents: dict[tuple[int, Ballot], bytes] = {}
         self._promised: dict[tuple[str, int], Ballot] = {}
         self._epochs: dict[str, int] = {}
         self._fences: list[Fence] = []
-        self._acting: Mapping[str, int] = {}
+        self._active_epochs: Mapping[str, int] = {}
 
     @property
     def latest(self) -> ClusterMap:
         """The newest decided topology."""
         return self.decided[max(self.decided)]
 
-    def begin(self, founding: ClusterMap) -> None:
+    def begin(self, initial: ClusterMap) -> None:
         """Record the initial topology, which is configured instead of decided."""
-        assert not list(founding.validation_errors())
-        self.decided[founding.epoch] = founding
+        assert not list(initial.validation_errors())
+        self.decided[initial.epoch] = initial
 
     def durable_epoch(self, storage: MemoryStorageEngine) -> int:
         """Return the epoch that a node will use when it restarts from this disk.
@@ -68,46 +68,48 @@ class MapOracle:
             return max(self.decided)
         return ClusterMap.from_document(document).epoch
 
-    def on_commit(self, name: str, uuid: str, part: ConsensusCoordinator) -> None:
+    def on_commit(self, name: str, uuid: str, consensus: ConsensusCoordinator) -> None:
         """Check the promise, acceptance or topology that a node has just committed."""
-        self._check_vote(uuid, part)
-        newest = part.topology_log.newest
-        if part.topology_log.is_provisional:
+        self._check_vote(uuid, consensus)
+        newest = consensus.topology_log.newest
+        if consensus.topology_log.is_provisional:
             return
         if newest.epoch < self._epochs.get(uuid, 0):
-            raise MapViolation(f"{name} regressed to epoch {newest.epoch}")
+            raise ConsensusViolation(f"{name} regressed to epoch {newest.epoch}")
         self._epochs[uuid] = newest.epoch
         known = self.decided.get(newest.epoch)
         if known is None:
             self._check_decision(uuid, newest)
         elif known.hash != newest.hash:
-            raise MapViolation(f"two topologies were decided for epoch {newest.epoch}")
+            raise ConsensusViolation(f"two topologies were decided for epoch {newest.epoch}")
 
-    def _check_vote(self, uuid: str, part: ConsensusCoordinator) -> None:
-        vote = part.acceptor.vote
+    def _check_vote(self, uuid: str, consensus: ConsensusCoordinator) -> None:
+        vote = consensus.acceptor.vote
         if vote.promised < self._promised.get((uuid, vote.epoch), vote.promised):
-            raise MapViolation(f"{uuid} lowered its promised ballot for epoch {vote.epoch}")
+            raise ConsensusViolation(f"{uuid} lowered its promised ballot for epoch {vote.epoch}")
         self._promised[uuid, vote.epoch] = vote.promised
         if vote.accepted is not None:
             ballot = (vote.epoch, vote.accepted)
             if self._documents.setdefault(ballot, vote.document) != vote.document:
-                raise MapViolation(f"two documents share a ballot in epoch {vote.epoch}")
+                raise ConsensusViolation(f"two documents share a ballot in epoch {vote.epoch}")
             self._accepted.setdefault(ballot, set()).add(uuid)
 
     def _check_decision(self, uuid: str, newest: ClusterMap) -> None:
         """Check a new decision. The first node to learn it is the proposer, whose vote counts."""
         before = self.decided.get(newest.epoch - 1)
         if before is None:
-            raise MapViolation(f"epoch {newest.epoch} was decided before its predecessor")
+            raise ConsensusViolation(f"epoch {newest.epoch} was decided before its predecessor")
         reason = transition_error(before, newest)
         if reason:
-            raise MapViolation(f"illegal transition to epoch {newest.epoch}: {reason}")
+            raise ConsensusViolation(f"illegal transition to epoch {newest.epoch}: {reason}")
         if not any(
             is_quorum(before, uuids | {uuid})
             for ballot, uuids in self._accepted.items()
             if self._documents[ballot] == newest.document
         ) and not is_quorum(before, {uuid}):
-            raise MapViolation(f"no quorum of disks accepted the topology of epoch {newest.epoch}")
+            raise ConsensusViolation(
+                f"no quorum of disks accepted the topology of epoch {newest.epoch}"
+            )
         self.decided[newest.epoch] = newest
         if before.phase == Phase.SWITCHED and newest.phase == Phase.STABLE:
             assert before.new is not None
@@ -120,15 +122,17 @@ class MapOracle:
             )
             self._fences.append(Fence(rows, before.old.r, switched))
 
-    def check_fences(self, acting: Mapping[str, int]) -> None:
+    def check_fences(self, active_epochs: Mapping[str, int]) -> None:
         """Check the fences, given the epoch with which each host serves reads."""
-        if acting == self._acting:
+        if active_epochs == self._active_epochs:
             return
-        self._acting = acting
+        self._active_epochs = active_epochs
         for rows, r, switched_epoch in self._fences:
             for row in rows:
-                behind = [name for name in row if acting.get(name, switched_epoch) < switched_epoch]
+                behind = [
+                    name for name in row if active_epochs.get(name, switched_epoch) < switched_epoch
+                ]
                 if len(behind) >= r:
-                    raise MapViolation(
+                    raise ConsensusViolation(
                         f"{behind} still serve reads from before epoch {switched_epoch}"
                     )

@@ -24,7 +24,7 @@ from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.peer_messages import PeerMessage
 from kvctl_node.topology.cluster_map import ClusterMap
 from kvctl_node.topology.placement import ReplicaPlacement
-from tests.simulation.consensus.oracle import MapOracle
+from tests.simulation.consensus.oracle import ConsensusOracle
 from tests.unit.node.topology.cluster_maps import founding_map
 
 PARTITIONS = 4
@@ -33,17 +33,19 @@ MESSAGES_MAX = 200
 
 
 @dataclass
-class Progress:
+class SimulatedProgress:
     """A host's progress through the active topology change. Each stage takes a random time."""
 
-    world: MapWorld
-    host: MapHost
+    world: ConsensusWorld
+    host: ConsensusHost
     ready_s: dict[tuple[str, bytes], float] = field(default_factory=dict)
 
-    def _is_ready(self, what: str) -> bool:
-        assert self.host.part is not None and self.host.part.topology_log.active is not None
+    def _is_ready(self, stage: str) -> bool:
+        assert (
+            self.host.consensus is not None and self.host.consensus.topology_log.active is not None
+        )
         ready_s = self.ready_s.setdefault(
-            (what, self.host.part.topology_log.active.hash),
+            (stage, self.host.consensus.topology_log.active.hash),
             self.world.time_s + self.world.rng.uniform(0.0, 3.0),
         )
         return self.world.time_s >= ready_s
@@ -58,22 +60,22 @@ class Progress:
 
 
 @dataclass
-class MapHost:
+class ConsensusHost:
     """A simulated host. `consensus` is its process, or None while the process is down."""
 
     name: str
     storage: MemoryStorageEngine
-    part: ConsensusCoordinator | None = None
+    consensus: ConsensusCoordinator | None = None
     outbox: Outbox = field(default_factory=Outbox)
     gone: bool = False
     """Whether the host is permanently down, because its disk is lost or it was decommissioned."""
     backup: DiskImage | None = None
     """An earlier image of the disk."""
-    known: ClusterMap | None = None
+    seed_topology: ClusterMap | None = None
     """The topology that the node starts from if its disk is empty."""
-    asleep_epoch: int = 0
+    restart_epoch: int = 0
     """The epoch that the node will use when it restarts. Meaningful only while it is down."""
-    dies_before: str = ""
+    crash_before: str = ""
     """The step of the next turn at which the process crashes: "commit" or "send"."""
 
     @property
@@ -82,7 +84,7 @@ class MapHost:
         return (self.storage.metadata(UUID) or b"").decode()
 
 
-class MapWorld:
+class ConsensusWorld:
     """All hosts and the messages in flight between them."""
 
     def __init__(
@@ -95,21 +97,21 @@ class MapWorld:
         """`centers` has one data center letter per founding node, or is empty for a single one."""
         self.rng = rng
         self.time_s = 0.0
-        self.oracle = MapOracle()
+        self.oracle = ConsensusOracle()
         self.messages: list[tuple[str, str, PeerMessage]] = []
         self.cuts: set[tuple[str, str]] = set()
         """Directed links that drop every message."""
         self._ids = count(1)
         self._uuids = count(1)
         template = founding_map(centers or founders, PARTITIONS)
-        self.hosts = {name: MapHost(name, MemoryStorageEngine()) for name in template.by_name}
+        self.hosts = {name: ConsensusHost(name, MemoryStorageEngine()) for name in template.by_name}
         members = tuple(
             replace(member, uuid=self.new_uuid(member.name)) for member in template.members
         )
-        self.founding = ClusterMap(members, placement or template.old)
-        self.oracle.begin(self.founding)
+        self.initial = ClusterMap(members, placement or template.old)
+        self.oracle.begin(self.initial)
         for name in template.by_name:
-            self.start(name, in_doubt=False)
+            self.start(name, may_be_stale=False)
 
     # ------------------------------------------------------------ Hosts
 
@@ -120,34 +122,36 @@ class MapWorld:
         self.hosts[name].storage.commit()
         return uuid
 
-    def add_host(self, name: str, known: ClusterMap) -> str:
+    def add_host(self, name: str, seed_topology: ClusterMap) -> str:
         """Start a host with an empty disk that contacts the given members. Return its UUID."""
-        self.hosts[name] = MapHost(name, MemoryStorageEngine(), known=known)
+        self.hosts[name] = ConsensusHost(name, MemoryStorageEngine(), seed_topology=seed_topology)
         uuid = self.new_uuid(name)
-        self.start(name, in_doubt=True)
+        self.start(name, may_be_stale=True)
         return uuid
 
-    def start(self, name: str, *, in_doubt: bool = False) -> None:
+    def start(self, name: str, *, may_be_stale: bool = False) -> None:
         """Start the host's process from the state on its disk."""
         host = self.hosts[name]
-        assert host.part is None and not host.gone
+        assert host.consensus is None and not host.gone
         host.outbox = Outbox(first_id=next(self._ids) << 20)
-        host.part = ConsensusCoordinator(
+        host.consensus = ConsensusCoordinator(
             NodeIdentity(name, host.uuid, generation=1, actor_epoch=1, nonce="", pid=0),
-            TopologyLog(host.storage, host.known or self.founding, may_be_stale=in_doubt),
+            TopologyLog(
+                host.storage, host.seed_topology or self.initial, may_be_stale=may_be_stale
+            ),
             host.storage,
             host.outbox,
             random.Random(self.rng.random()),
-            Progress(self, host),
+            SimulatedProgress(self, host),
         )
         self.turn(host, lambda consensus: None)
 
     def crash(self, name: str) -> None:
         """Kill the process and discard its uncommitted writes."""
         host = self.hosts[name]
-        host.part = None
+        host.consensus = None
         host.storage.crash()
-        host.asleep_epoch = self.oracle.durable_epoch(host.storage)
+        host.restart_epoch = self.oracle.durable_epoch(host.storage)
 
     def replace_disk(self, name: str, image: DiskImage, known: ClusterMap) -> None:
         """Restart a host with an empty disk or a backup.
@@ -156,12 +160,12 @@ class MapWorld:
         promises.
         """
         host = self.hosts[name]
-        if host.part is not None:
+        if host.consensus is not None:
             self.crash(name)
         host.storage.restore(image)
-        host.known = known
+        host.seed_topology = known
         self.new_uuid(name)
-        self.start(name, in_doubt=True)
+        self.start(name, may_be_stale=True)
 
     # ------------------------------------------------------------ Turns
 
@@ -170,44 +174,44 @@ class MapWorld:
         """The current simulated time."""
         return Instant(self.time_s, int(self.time_s * 1000))
 
-    def turn(self, host: MapHost, handle: Callable[[ConsensusCoordinator], None]) -> None:
+    def turn(self, host: ConsensusHost, handle: Callable[[ConsensusCoordinator], None]) -> None:
         """Run one turn, stopping early if the process is scheduled to crash."""
-        consensus = host.part
+        consensus = host.consensus
         assert consensus is not None
-        crash_before, host.dies_before = host.dies_before, ""
+        crash_before, host.crash_before = host.crash_before, ""
         consensus.topology_log.activate_newest()
         try:
             handle(consensus)
         except ProtocolError:
-            self.oracle.refused += 1
+            self.oracle.rejected += 1
         consensus.check_invariants()
         if crash_before == "commit":
             self.crash(host.name)
             return
         host.storage.commit()
         self.oracle.on_commit(host.name, host.uuid, consensus)
-        self._send(host, half=crash_before == "send")
+        self._send(host, partially=crash_before == "send")
         if crash_before == "send":
             self.crash(host.name)
-        self.oracle.check_fences(self.acting_epochs())
+        self.oracle.check_fences(self.active_epochs())
 
-    def _send(self, host: MapHost, *, half: bool) -> None:
+    def _send(self, host: ConsensusHost, *, partially: bool) -> None:
         for receiver, messages in host.outbox.to_peers.items():
             for message in messages:
-                if not half or self.rng.random() < 0.5:
+                if not partially or self.rng.random() < 0.5:
                     self.messages.append((host.name, receiver, message))
         host.outbox.clear()
         while len(self.messages) > MESSAGES_MAX:
             self.messages.pop(self.rng.randrange(len(self.messages) // 2))
 
-    def acting_epochs(self) -> dict[str, int]:
+    def active_epochs(self) -> dict[str, int]:
         """Return the epoch that each host serves with, or will serve with after a restart."""
         epochs = {}
         for name, host in self.hosts.items():
-            if host.part is not None and host.part.topology_log.active is not None:
-                epochs[name] = host.part.topology_log.active.epoch
-            elif host.part is None and not host.gone:
-                epochs[name] = host.asleep_epoch
+            if host.consensus is not None and host.consensus.topology_log.active is not None:
+                epochs[name] = host.consensus.topology_log.active.epoch
+            elif host.consensus is None and not host.gone:
+                epochs[name] = host.restart_epoch
         return epochs
 
     def reachable_from(self, name: str) -> set[str]:
@@ -215,7 +219,7 @@ class MapWorld:
         return {
             peer
             for peer, host in self.hosts.items()
-            if host.part is not None and not {(name, peer), (peer, name)} & self.cuts
+            if host.consensus is not None and not {(name, peer), (peer, name)} & self.cuts
         }
 
     def tick(self, name: str) -> None:
@@ -223,27 +227,27 @@ class MapWorld:
         host = self.hosts[name]
         reachable = self.reachable_from(name)
         self.turn(host, lambda consensus: consensus.on_tick(self.now, reachable))
-        if host.part is not None and self.rng.random() < 0.2:
-            epoch = host.part.topology_log.newest.epoch
+        if host.consensus is not None and self.rng.random() < 0.2:
+            epoch = host.consensus.topology_log.newest.epoch
             peer = self.rng.choice(sorted(reachable - {name}) or [name])
             if peer != name:
                 self.turn(self.hosts[peer], lambda consensus: consensus.on_peer_epoch(name, epoch))
 
-    def deliver(self, at: int) -> None:
+    def deliver(self, index: int) -> None:
         """Deliver a message, or drop it if its link is cut or its receiver is down."""
-        sender, receiver, message = self.messages.pop(at)
+        sender, receiver, message = self.messages.pop(index)
         host = self.hosts.get(receiver)
-        if host is None or host.part is None or (sender, receiver) in self.cuts:
+        if host is None or host.consensus is None or (sender, receiver) in self.cuts:
             return
         self.turn(
             host, lambda consensus: consensus.handlers()[type(message)](sender, message, self.now)
         )
 
-    def deliver_where(self, wanted: Callable[[str, str, PeerMessage], bool]) -> None:
+    def deliver_where(self, matches: Callable[[str, str, PeerMessage], bool]) -> None:
         """Deliver matching messages, oldest first, until none remain in flight."""
         while True:
             for index, message in enumerate(self.messages):
-                if wanted(*message):
+                if matches(*message):
                     self.deliver(index)
                     break
             else:

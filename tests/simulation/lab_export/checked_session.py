@@ -8,11 +8,11 @@ from kvctl.lab.steps.stepped_cluster import SteppedCluster
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut
 from tests.simulation.simulation import CONVERGENCE_S_MAX
-from tests.simulation.world.checked_hosts import JudgedHosts
+from tests.simulation.world.checked_hosts import CheckedHosts
 from tests.simulation.world.violation import Violation, as_violation
 
 
-class JudgedCluster(JudgedHosts, SteppedCluster):
+class CheckedCluster(CheckedHosts, SteppedCluster):
     """A lab cluster whose steps raise `Violation` when an invariant fails."""
 
     def __init__(self, *settings: object) -> None:
@@ -32,9 +32,9 @@ class JudgedCluster(JudgedHosts, SteppedCluster):
 
     def settle(self, seconds: float = 0.0) -> None:
         super().settle(seconds)
-        key, problem = self.unsettled()
+        key, problem = self.find_divergence()
         if not (problem or self.in_flight.flights):
-            self.judge_settled()
+            self.check_final_state()
         elif problem and seconds >= CONVERGENCE_S_MAX and self._may_converge():
             raise Violation(7 if key else 17, key, f"{problem} {seconds} s after healing")
 
@@ -49,13 +49,13 @@ class JudgedCluster(JudgedHosts, SteppedCluster):
         return is_healthy and not self.faults and self.config.repair.compare_interval_ms > 0
 
 
-class JudgedRun(Run):
+class CheckedRun(Run):
     """A lab run that ends at the first step that violates an invariant."""
 
     violation: Violation | None = None
 
     def _new_cluster(self) -> SteppedCluster:
-        return JudgedCluster(self.settings.config, self.settings.seed)
+        return CheckedCluster(self.settings.config, self.settings.seed)
 
     def take(self, line: str) -> StepResult:
         if self.violation is not None:

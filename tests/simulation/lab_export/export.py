@@ -14,7 +14,7 @@ from kvctl.lab.steps.message_labels import format_bytes
 from kvctl.lab.steps.script import HERE
 from kvctl.lab.steps.settings import Settings, parse_settings
 from kvctl_node.errors import StoreError
-from tests.simulation.lab_export.checked_session import JudgedRun
+from tests.simulation.lab_export.checked_session import CheckedRun
 from tests.simulation.lab_export.recorded_run import RecordedRun
 from tests.simulation.lab_export.replay import Attempt, replay
 from tests.simulation.options import Options
@@ -23,7 +23,7 @@ SECTIONS = ("timing", "repair", "limits")
 SEEDS = range(12)
 
 
-def open_failure(options: Options) -> str | None:
+def export_failure(options: Options) -> str | None:
     """Return a lab script that violates the same invariant, or None if no replay does.
 
     The lab opens the script just before its last step, which is the step that fails.
@@ -36,24 +36,24 @@ def open_failure(options: Options) -> str | None:
     keys = dict.fromkeys((format_bytes(violation.key), ""))
     for holds_pings, seed, loses_others, key in product((False, True), SEEDS, (True, False), keys):
         attempt = Attempt(key, loses_others, holds_pings, seed)
-        run = replay(settings_of(options, seed), recording, attempt)
+        run = replay(lab_settings(options, seed), recording, attempt)
         if run.violation is not None and run.violation.number == violation.number:
-            return _text(_shortest(run))
+            return _format_script(_shrink(run))
     return None
 
 
-def _shortest(run: JudgedRun) -> JudgedRun:
+def _shrink(run: CheckedRun) -> CheckedRun:
     """Minimize the steps and settings while preserving the violation."""
     assert run.violation is not None
     invariant = run.violation.number
 
-    def has_same_violation(candidate: JudgedRun) -> bool:
+    def has_same_violation(candidate: CheckedRun) -> bool:
         return candidate.violation is not None and candidate.violation.number == invariant
 
-    def with_settings(assignments: Sequence[str]) -> JudgedRun | None:
+    def with_settings(assignments: Sequence[str]) -> CheckedRun | None:
         try:
             return play_until(
-                JudgedRun(parse_settings(assignments)), shrunk.lines, has_same_violation
+                CheckedRun(parse_settings(assignments)), shrunk.lines, has_same_violation
             )
         except StoreError:  # The remaining settings are inconsistent.
             return None
@@ -65,14 +65,14 @@ def _shortest(run: JudgedRun) -> JudgedRun:
     return with_settings(assignments) or shrunk
 
 
-def _text(run: JudgedRun) -> str:
+def _format_script(run: CheckedRun) -> str:
     first, *steps, last = run.text.splitlines()
     header = [f"# {line}" for line in str(run.violation).splitlines()]
     lines = (*header, first, *steps, HERE, "# The next step violates the invariant.", last)
     return "".join(f"{line}\n" for line in lines)
 
 
-def settings_of(options: Options, seed: int = 0) -> Settings:
+def lab_settings(options: Options, seed: int = 0) -> Settings:
     """Return the lab settings that describe the same cluster as `options`."""
     config, defaults = options.config(), parse_settings().config
     quorum = msgspec.structs.asdict(config.quorum)

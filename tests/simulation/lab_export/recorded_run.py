@@ -12,7 +12,7 @@ from tests.simulation.options import Options
 from tests.simulation.simulation import Simulation
 
 
-class Kind(NamedTuple):
+class MessageClass(NamedTuple):
     """The attributes by which the lab distinguishes messages."""
 
     sender: str
@@ -21,10 +21,10 @@ class Kind(NamedTuple):
     key: str
 
 
-class Fate(NamedTuple):
+class Delivery(NamedTuple):
     """When a message was sent and when it arrived."""
 
-    carries: str
+    summary: str
     sent_s: float
     arrivals_s: list[float]
     """Arrival times: none if the message was dropped, and several if it was duplicated."""
@@ -34,9 +34,9 @@ class RecordedRun(Simulation):
     """A simulation that also observes the network."""
 
     def __init__(self, options: Options) -> None:
-        self.fates: defaultdict[Kind, list[Fate]] = defaultdict(list)
-        self._reader = MessageLabeler()
-        self._last: dict[tuple[str, int], tuple[PeerMessage, Fate]] = {}
+        self.deliveries: defaultdict[MessageClass, list[Delivery]] = defaultdict(list)
+        self._labeler = MessageLabeler()
+        self._last: dict[tuple[str, int], tuple[PeerMessage, Delivery]] = {}
         """The latest message and its delivery, by receiver and message `id()`."""
         super().__init__(options)
         self.network.observer = self._on_message
@@ -45,7 +45,7 @@ class RecordedRun(Simulation):
 
     def on_new_host(self, host: Host) -> None:
         super().on_new_host(host)
-        self._reader.register_node(host.name)
+        self._labeler.register_node(host.name)
 
     def _on_message(
         self, sender: str, receiver: str, message: PeerMessage, arrives_s: float | None
@@ -55,9 +55,11 @@ class RecordedRun(Simulation):
         now_s = self.time.time_s
         previous, delivery = self._last.get((receiver, id(message)), (None, None))
         if delivery is None or previous is not message or delivery.sent_s != now_s:
-            label = self._reader.label(sender, receiver, message)
-            delivery = Fate(label.text, now_s, [])
-            self.fates[Kind(sender, receiver, label.kind.word, label.key)].append(delivery)
+            label = self._labeler.label(sender, receiver, message)
+            delivery = Delivery(label.text, now_s, [])
+            self.deliveries[MessageClass(sender, receiver, label.kind.word, label.key)].append(
+                delivery
+            )
             self._last[receiver, id(message)] = message, delivery
         if arrives_s is not None:
             delivery.arrivals_s.append(arrives_s)

@@ -19,35 +19,35 @@ from kvctl_node.topology.cluster_map import ClusterMap, Phase
 from kvctl_node.topology.planning import plan_rebalance
 from kvctl_node.topology.transitions import cancel_change
 from tests.simulation.options import Options
-from tests.simulation.world.recording_hosts import NotedHosts
+from tests.simulation.world.recording_hosts import RecordingHosts
 
 HOSTS_MAX = 9
-LOOK_S = 0.5
+POLL_INTERVAL_S = 0.5
 
 
 class MemberChanges:
     """A simulated operator who requests membership changes and stops removed nodes."""
 
-    def __init__(self, cluster: NotedHosts, options: Options, rng: random.Random) -> None:
+    def __init__(self, cluster: RecordingHosts, options: Options, rng: random.Random) -> None:
         self._cluster = cluster
         self._quorum = options.quorum
-        self._center_of, self._replicas = options.center_of, options.replicas
-        self._servers_min = max(options.quorum.n, 3 if options.expendable else 0)
+        self._dc_of, self._replicas = options.dc_of, options.replicas
+        self._nodes_min = max(options.quorum.n, 3 if options.expendable else 0)
         """Runs with disk faults keep three nodes, since two may not survive losing a voter."""
         self._rng = rng
         self._names = (f"n{number}" for number in count(options.nodes + 1))
         self._waiting: dict[str, NewMember] = {}
         """Hosts that are running but have not joined yet."""
-        self.settling = False
+        self.winding_down = False
         """Whether to stop proposing pending joins."""
 
-    def watch(self) -> None:
+    def poll(self) -> None:
         """Stop removed nodes and retry pending joins, periodically for the rest of the run."""
         self._retire()
-        if not self.settling:
+        if not self.winding_down:
             for name in list(self._waiting):
                 self._propose((self._waiting[name],), set())
-        self._cluster.time.after(LOOK_S, self.watch)
+        self._cluster.time.after(POLL_INTERVAL_S, self.poll)
 
     # ------------------------------------------------------------ Operations
 
@@ -56,36 +56,34 @@ class MemberChanges:
         if len(self._cluster.hosts) >= HOSTS_MAX or self._waiting:
             return
         name = next(self._names)
-        self._waiting[name] = new = self._cluster.add_host(name, self._center_of(name))
-        leaving = {self._somebody(new.center)} if self._rng.random() < 0.3 else set()
+        self._waiting[name] = new = self._cluster.add_host(name, self._dc_of(name))
+        leaving = {self._pick_member(new.center)} if self._rng.random() < 0.3 else set()
         self._propose((new,), leaving)
 
     def leave(self, name: str = "") -> None:
         """Decommission the named member, or a random one."""
         if self._cluster.running():
-            self._propose((), {name or self._somebody()})
+            self._propose((), {name or self._pick_member()})
 
-    def move(self) -> None:
+    def rebalance(self) -> None:
         """Assign a random capacity to every member."""
         self._propose((), set(), (0.5, 1.0, 3.0))
 
-    def change_ones_mind(self) -> None:
+    def cancel(self) -> None:
         """Cancel the change in progress, if it can still be canceled."""
-        consensus = self._free_agreement()
+        consensus = self._pick_proposer()
         if consensus is not None:
             current = consensus.topology_log.newest
             if current.is_changing and current.phase != Phase.SWITCHED:
-                self._cluster.note("cancel")
+                self._cluster.record_step("cancel")
                 consensus.request_topology(cancel_change(current))
 
     # ------------------------------------------------------------ Proposals
 
-    def _somebody(self, center: str = "") -> str:
+    def _pick_member(self, dc: str = "") -> str:
         """Return a random member, from the given data center if one is specified."""
         members = self.newest().by_name.values()
-        return self._rng.choice(
-            sorted(member.name for member in members if center in ("", member.dc))
-        )
+        return self._rng.choice(sorted(member.name for member in members if dc in ("", member.dc)))
 
     def newest(self) -> ClusterMap:
         """Return the newest topology that any running node knows."""
@@ -93,7 +91,7 @@ class MemberChanges:
         logs = [self._cluster.node(name).parts.consensus.topology_log for name in running]
         return max(logs, key=lambda log: log.epoch).newest
 
-    def _free_agreement(self) -> ConsensusCoordinator | None:
+    def _pick_proposer(self) -> ConsensusCoordinator | None:
         """Pick a random node, and return its coordinator if it is an up-to-date member."""
         name = self._rng.choice(self._cluster.running() or [""])
         if not name:
@@ -105,7 +103,7 @@ class MemberChanges:
     def _propose(
         self, new: tuple[NewMember, ...], leaving: set[str], capacities: tuple[float, ...] = ()
     ) -> None:
-        consensus = self._free_agreement()
+        consensus = self._pick_proposer()
         if consensus is None or consensus.topology_log.newest.is_changing:
             return
         current = consensus.topology_log.newest
@@ -117,14 +115,14 @@ class MemberChanges:
                 for node in nodes
             ]
         nodes += [RingNode(node.name, node.uuid, dc=node.center) for node in new]
-        if len(nodes) < self._servers_min or (not new and not leaving and not capacities):
+        if len(nodes) < self._nodes_min or (not new and not leaving and not capacities):
             return
         nodes_per_dc = Counter(node.dc for node in nodes)
         if any(nodes_per_dc[dc] < factor for dc, factor in self._replicas.items()):
             return
         plan = plan_rebalance(current, nodes, quorum=self._quorum)
         if plan.goal.placement != current.old:
-            self._cluster.note(
+            self._cluster.record_step(
                 f"# {consensus.name} is asked to move {plan.replicas_to_stream} replicas"
             )
             changed = msgspec.structs.replace(self._cluster.config, members_changed=True)
@@ -132,7 +130,7 @@ class MemberChanges:
             self._cluster.on_change(new, leaving)
             if capacities:
                 pairs = " ".join(f"{node.name}={node.capacity:g}" for node in nodes)
-                self._cluster.note(f"capacity {pairs}")
+                self._cluster.record_step(f"capacity {pairs}")
             consensus.request_topology(plan.first_topology)
 
     # ------------------------------------------------------------ Cleanup
@@ -150,7 +148,7 @@ class MemberChanges:
             if name in newest.by_name:
                 self._waiting.pop(name, None)
             if consensus.is_decommission_complete() or (
-                self.settling and self._never_joined(name, newest)
+                self.winding_down and self._never_joined(name, newest)
             ):
                 self._waiting.pop(name, None)
                 self._cluster.hosts[name].retired = True

@@ -10,12 +10,12 @@ import random
 from collections.abc import Callable
 from functools import partial
 
-from kvctl.sim.hosts import CrashPoint
+from kvctl.sim.hosts import CrashMoment
 from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import Link, LinkQuality
 from tests.simulation.options import Fault, Options
 from tests.simulation.world.member_changes import MemberChanges
-from tests.simulation.world.recording_hosts import NotedHosts
+from tests.simulation.world.recording_hosts import RecordingHosts
 
 CUT_S = (0.05, 4.0)
 PAUSE_S = (0.05, 3.0)
@@ -23,7 +23,9 @@ DOWN_S = (0.0, 3.0)
 SLOW_TURN_S = (0.002, 0.08)
 DAY_MS = 24 * 60 * 60 * 1000
 EFFECTS = {
-    **dict.fromkeys((Fault.CUT, Fault.PARTITION, Fault.DARK, Fault.BRIDGE, Fault.FLAPPING), "cut"),
+    **dict.fromkeys(
+        (Fault.CUT, Fault.PARTITION, Fault.DC_OUTAGE, Fault.BRIDGE, Fault.FLAPPING), "cut"
+    ),
     **dict.fromkeys((Fault.KILL, Fault.MASS_RESTART, Fault.REBOOT), "crash"),
     Fault.PAUSE: "pause",
     Fault.SLOW_NODE: "slow",
@@ -44,12 +46,12 @@ EFFECTS = {
 class Nemesis:
     """The scheduler and injector of one run's faults."""
 
-    def __init__(self, cluster: NotedHosts, options: Options, rng: random.Random) -> None:
+    def __init__(self, cluster: RecordingHosts, options: Options, rng: random.Random) -> None:
         self._cluster = cluster
         self._options = options
         self._rng = rng
         self._cuts: list[set[Link]] = []
-        self._usual_ahead_ms: dict[str, int] = {}
+        self._normal_skew_ms: dict[str, int] = {}
         """Each host's clock offset outside of clock faults."""
         self._images: dict[str, DiskImage] = {}
         self._active = True
@@ -58,27 +60,27 @@ class Nemesis:
         self._stays_down = ""
         """The node being stopped, which must not be restarted automatically."""
         self.members = MemberChanges(cluster, options, rng)
-        self._deeds: dict[Fault, Callable[[], None]] = {
+        self._injectors: dict[Fault, Callable[[], None]] = {
             Fault.CUT: self._cut_link,
             Fault.PARTITION: self._partition,
-            Fault.DARK: self._darken,
+            Fault.DC_OUTAGE: self._isolate_dc,
             Fault.BRIDGE: self._bridge,
             Fault.FLAPPING: self._flap,
             Fault.KILL: self._kill,
             Fault.PAUSE: self._pause,
             Fault.SLOW_NODE: self._slow,
-            Fault.BAD_LINK: self._spoil_link,
+            Fault.BAD_LINK: self._degrade_link,
             Fault.DISK_FULL: self._fill_disk,
             Fault.MASS_RESTART: self._restart_all,
             Fault.REBOOT: self._reboot,
-            Fault.BIT_FLIP: self._flip,
+            Fault.BIT_FLIP: self._corrupt_record,
             Fault.WIPE: self._wipe,
             Fault.RESTORE: self._restore,
             Fault.CLOCK: self._set_clock,
-            Fault.MOVE: self.members.move,
+            Fault.MOVE: self.members.rebalance,
             Fault.JOIN: self.members.join,
             Fault.LEAVE: self.members.leave,
-            Fault.CANCEL: self.members.change_ones_mind,
+            Fault.CANCEL: self.members.cancel,
         }
 
     def fired(self) -> set[Fault]:
@@ -86,27 +88,27 @@ class Nemesis:
         return {
             fault
             for at_s, fault in self.attempts
-            for step in self._cluster.deeds
+            for step in self._cluster.steps
             if step.at_s == at_s and step.line.startswith(EFFECTS[fault])
         }
 
     def begin(self) -> None:
         """Schedule the first fault."""
         if self._options.faults:
-            self._plan()
+            self._schedule_fault()
         if Fault.JOIN in self._options.faults:
-            self.members.watch()
+            self.members.poll()
 
-    def _plan(self) -> None:
+    def _schedule_fault(self) -> None:
         wait_s = self._rng.expovariate(1 / self._options.fault_interval_s)
-        self._later(wait_s, self._strike)
+        self._later(wait_s, self._inject_fault)
 
-    def _strike(self) -> None:
+    def _inject_fault(self) -> None:
         faults = self._options.faults
         fault = self._rng.choices(list(faults), list(faults.values()))[0]
         self.attempts.append((self._cluster.time.time_s, fault))
-        self._deeds[fault]()
-        self._plan()
+        self._injectors[fault]()
+        self._schedule_fault()
 
     def _later(self, delay_s: float, action: Callable[[], None]) -> None:
         """Schedule an action that is skipped if the cluster is healed first."""
@@ -115,7 +117,7 @@ class Nemesis:
     def heal(self) -> None:
         """Heal every reversible fault, and stop injecting new ones."""
         self._active = False
-        self.members.settling = True
+        self.members.winding_down = True
         cluster = self._cluster
         self._cuts.clear()
         cluster.set_cuts(set())
@@ -123,7 +125,7 @@ class Nemesis:
         cluster.network.default_quality = LinkQuality()
         for host in cluster.hosts.values():
             cluster.set_slow(host.name, 0.0)
-            cluster.set_clock(host.name, self._usual_ahead_ms.get(host.name, host.wall_ahead_ms))
+            cluster.set_clock(host.name, self._normal_skew_ms.get(host.name, host.wall_ahead_ms))
             cluster.set_full(host.name, False)
             host.storage.fail_next_commit = False
             host.crash_point = None
@@ -131,7 +133,7 @@ class Nemesis:
                 cluster.resume(host.name)
             if host.node is None and not host.retired:
                 cluster.start(host.name)
-        self._cluster.note("# all faults healed")
+        self._cluster.record_step("# all faults healed")
 
     # ------------------------------------------------------------ Network faults
 
@@ -160,22 +162,24 @@ class Nemesis:
 
     def _partition(self) -> None:
         left, right = self._two_groups()
-        self._cut(self._crossing(left, right), self._rng.uniform(*CUT_S))
+        self._cut(self._links_between(left, right), self._rng.uniform(*CUT_S))
 
-    def _darken(self) -> None:
+    def _isolate_dc(self) -> None:
         """Partition a data center from the others, keeping its internal links."""
-        dc_by_node = {name: self._options.center_of(name) for name in self._cluster.hosts}
+        dc_by_node = {name: self._options.dc_of(name) for name in self._cluster.hosts}
         isolated = self._rng.choice(sorted(set(dc_by_node.values())))
         inside = {name for name, dc in dc_by_node.items() if dc == isolated}
-        self._cut(self._crossing(inside, dc_by_node.keys() - inside), self._rng.uniform(*CUT_S))
+        self._cut(
+            self._links_between(inside, dc_by_node.keys() - inside), self._rng.uniform(*CUT_S)
+        )
 
     def _bridge(self) -> None:
         left, right = self._two_groups()
         bridge = self._rng.choice(sorted(left | right))
-        crossing = self._crossing(left - {bridge}, right - {bridge})
+        crossing = self._links_between(left - {bridge}, right - {bridge})
         self._cut(crossing, self._rng.uniform(*CUT_S))
 
-    def _crossing(self, left: set[str], right: set[str]) -> set[Link]:
+    def _links_between(self, left: set[str], right: set[str]) -> set[Link]:
         pairs = [(sender, receiver) for sender in sorted(left) for receiver in sorted(right)]
         return {*pairs, *((receiver, sender) for sender, receiver in pairs)}
 
@@ -183,11 +187,11 @@ class Nemesis:
         left, right = self._two_groups()
         length_s = self._rng.uniform(0.02, 0.4)
         times = self._rng.randint(2, 8)
-        crossing = self._crossing(left, right)
+        crossing = self._links_between(left, right)
         for number in range(times):
             self._later(2 * number * length_s, lambda: self._cut(crossing, length_s))
 
-    def _spoil_link(self) -> None:
+    def _degrade_link(self) -> None:
         link = self._rng.choice(self._links())
         quality = LinkQuality(
             loss=self._rng.choice([0.0, 0.1, 0.5]),
@@ -196,7 +200,7 @@ class Nemesis:
             straggle_s=self._rng.uniform(0.01, 1.0),
             delay_s=self._rng.choice([0.0, 0.05, 0.5]),
         )
-        self._cluster.note(f"# bad link {link[0]}>{link[1]}")
+        self._cluster.record_step(f"# bad link {link[0]}>{link[1]}")
         network = self._cluster.network
         network.quality[link] = quality
         self._later(self._rng.uniform(*CUT_S), partial(network.quality.pop, link, None))
@@ -233,7 +237,7 @@ class Nemesis:
         if not self._running():
             return
         name = self._rng.choice(self._running())
-        step = self._rng.choice([None, *CrashPoint])
+        step = self._rng.choice([None, *CrashMoment])
         if step is None:
             self._cluster.kill(name)
         else:
@@ -260,7 +264,7 @@ class Nemesis:
 
     def _set_clock(self) -> None:
         name = self._rng.choice(list(self._cluster.hosts))
-        normal_ms = self._usual_ahead_ms.setdefault(name, self._cluster.hosts[name].wall_ahead_ms)
+        normal_ms = self._normal_skew_ms.setdefault(name, self._cluster.hosts[name].wall_ahead_ms)
         size_ms = self._rng.choice([1_000, 60_000, DAY_MS])
         self._cluster.set_clock(name, self._rng.randint(-size_ms, size_ms))
         self._later(self._rng.uniform(*CUT_S), partial(self._cluster.set_clock, name, normal_ms))
@@ -283,7 +287,7 @@ class Nemesis:
         self._cluster.set_full(name, True)
         self._later(self._rng.uniform(*CUT_S), partial(self._cluster.set_full, name, False))
 
-    def _flip(self) -> None:
+    def _corrupt_record(self) -> None:
         """Corrupt a record that a non-expendable disk also has, so that it can be repaired."""
         expendable = self._options.expendable
         name = self._rng.choice(expendable)

@@ -16,61 +16,63 @@ from kvctl_node.config.data_centers import ConsistencyLevel, majority
 
 
 @dataclass(frozen=True)
-class Demand:
+class QuorumRequirement:
     """The number of replicas required overall, or in each named data center."""
 
     anywhere: int
-    in_center: Mapping[str, int] = field(default_factory=dict)
+    per_dc: Mapping[str, int] = field(default_factory=dict)
 
 
 class Quorums:
     """The quorum requirements that a cluster's R, W and consistency levels imply."""
 
-    def __init__(self, config: ClusterConfig, center_of: Callable[[str], str]) -> None:
+    def __init__(self, config: ClusterConfig, dc_of: Callable[[str], str]) -> None:
         self.config = config
         self.n, self._r = config.quorum.n, config.quorum.r
         self._replicas = config.replicas
-        self._center_of = center_of
+        self._dc_of = dc_of
 
-    def of_write(self, w: int, coordinator: str) -> Demand:
+    def for_write(self, w: int, coordinator: str) -> QuorumRequirement:
         """Return the replicas required to acknowledge a write. `w` may be a consistency level."""
         if w >= 0:
-            return Demand(w)
-        local_dc = self._center_of(coordinator)
+            return QuorumRequirement(w)
+        local_dc = self._dc_of(coordinator)
         dcs = self._replicas if w == ConsistencyLevel.EACH else (local_dc,)
-        return Demand(0, {dc: majority(self._replicas[dc]) for dc in dcs})
+        return QuorumRequirement(0, {dc: majority(self._replicas[dc]) for dc in dcs})
 
-    def of_read(self, r: int, coordinator: str) -> Demand:
+    def for_read(self, r: int, coordinator: str) -> QuorumRequirement:
         """Return the replicas required to complete a read. `r` may be a consistency level."""
-        return Demand(r) if r >= 0 else self.of_write(ConsistencyLevel.LOCAL, coordinator)
-
-    def of_overwrite(self, w: int, coordinator: str) -> Demand:
-        """Return the replicas that an overwrite must read to determine what it supersedes."""
-        return Demand(self._r) if w >= 0 else self.of_write(w, coordinator)
-
-    def is_met(self, demand: Demand, nodes: Collection[str]) -> bool:
-        """Return True if these nodes satisfy the requirement."""
-        nodes_per_dc = Counter(map(self._center_of, nodes))
-        return len(nodes) >= demand.anywhere and all(
-            nodes_per_dc[dc] >= needed for dc, needed in demand.in_center.items()
+        return (
+            QuorumRequirement(r) if r >= 0 else self.for_write(ConsistencyLevel.LOCAL, coordinator)
         )
 
-    def must_meet(self, one: Demand, other: Demand) -> bool:
+    def for_overwrite(self, w: int, coordinator: str) -> QuorumRequirement:
+        """Return the replicas that an overwrite must read to determine what it supersedes."""
+        return QuorumRequirement(self._r) if w >= 0 else self.for_write(w, coordinator)
+
+    def is_met(self, requirement: QuorumRequirement, nodes: Collection[str]) -> bool:
+        """Return True if these nodes satisfy the requirement."""
+        nodes_per_dc = Counter(map(self._dc_of, nodes))
+        return len(nodes) >= requirement.anywhere and all(
+            nodes_per_dc[dc] >= needed for dc, needed in requirement.per_dc.items()
+        )
+
+    def must_overlap(self, first: QuorumRequirement, second: QuorumRequirement) -> bool:
         """Return True if any two sets of replicas that satisfy these requirements intersect."""
         if any(
-            needed + other.in_center.get(dc, 0) > self._replicas[dc]
-            for dc, needed in one.in_center.items()
+            needed + second.per_dc.get(dc, 0) > self._replicas[dc]
+            for dc, needed in first.per_dc.items()
         ):
             return True
         sizes = [
-            max(requirement.anywhere, sum(requirement.in_center.values()))
-            for requirement in (one, other)
+            max(requirement.anywhere, sum(requirement.per_dc.values()))
+            for requirement in (first, second)
         ]
         return sum(sizes) > self.n
 
-    def are_known_to_all(self, primaries: Collection[str]) -> bool:
+    def overlaps_every_read(self, primaries: Collection[str]) -> bool:
         """Return True if the read quorum of every consistency level includes one of these nodes."""
-        nodes_per_dc = Counter(map(self._center_of, primaries))
+        nodes_per_dc = Counter(map(self._dc_of, primaries))
         return len(primaries) > self.n - self._r and all(
             nodes_per_dc[dc] > n - majority(n) for dc, n in self._replicas.items()
         )

@@ -20,11 +20,11 @@ from kvctl_node.core.node import Node
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
 from kvctl_node.topology.transitions import transition_error
 from tests.simulation.world.history import KeyHistory, PutState, Write
-from tests.simulation.world.oracle import Oracle, dots_of
+from tests.simulation.world.oracle import Oracle, sibling_dots_of
 from tests.simulation.world.violation import Violation
 
 
-class MapWatch:
+class TopologyOracle:
     """A checker that observes every topology in a run."""
 
     def __init__(self, oracle: Oracle) -> None:
@@ -42,14 +42,14 @@ class MapWatch:
         log, uuid = node.parts.consensus.topology_log, node.identity.storage_uuid
         newest = log.newest
         if self._newest.get(uuid) is not newest and not log.is_provisional:
-            self._judge_map(host.name, uuid, newest)
+            self._check_topology(host.name, uuid, newest)
         ring = (host.start_count, node.parts.ring.map.epoch)
         if self._rings.get(host.name) != ring:
             self._rings[host.name] = ring
             for key, history in self._oracle.keys.items():
-                self._judge_readable(key, history)
+                self._check_readable(key, history)
 
-    def _judge_map(self, name: str, uuid: str, newest: ClusterMap) -> None:
+    def _check_topology(self, name: str, uuid: str, newest: ClusterMap) -> None:
         before, self._newest[uuid] = self._newest.get(uuid), newest
         if before is not None and newest.epoch < before.epoch:
             raise Violation(
@@ -58,22 +58,22 @@ class MapWatch:
         known = self._decided.get(newest.epoch)
         if known is None:
             self._decided[newest.epoch] = newest
-            self._judge_step(newest)
+            self._check_transition(newest)
         elif known.hash != newest.hash:
             raise Violation(23, b"", f"{name} has a different topology for epoch {newest.epoch}")
 
-    def _judge_step(self, newest: ClusterMap) -> None:
+    def _check_transition(self, newest: ClusterMap) -> None:
         before = self._decided.get(newest.epoch - 1)
         reason = "" if before is None else transition_error(before, newest)
         if reason:
             raise Violation(23, b"", f"illegal transition to epoch {newest.epoch}: {reason}")
         if newest.phase == Phase.SWITCHED and newest.ring_epoch == newest.epoch:
             for key, history in self._oracle.keys.items():
-                self._judge_moved(newest, key, history)
+                self._check_streamed(newest, key, history)
 
     # ------------------------------------------------------------ Records
 
-    def _judge_readable(self, key: bytes, history: KeyHistory) -> None:
+    def _check_readable(self, key: bytes, history: KeyHistory) -> None:
         """Check that, in each active ring, fewer than R authoritative replicas lack any write."""
         by_ring: dict[int, list[str]] = {}
         for name, host in self._world.hosts.items():
@@ -87,7 +87,7 @@ class MapWatch:
         for epoch, replicas in by_ring.items():
             if len(replicas) < self._r:
                 continue
-            for write, lacking in self._lacking(history, replicas):
+            for write, lacking in self._missing_writes(history, replicas):
                 if len(lacking) >= self._r:
                     raise Violation(
                         24,
@@ -95,11 +95,11 @@ class MapWatch:
                         f"{write} is missing on {lacking}, which serve reads in epoch {epoch}",
                     )
 
-    def _judge_moved(self, switched: ClusterMap, key: bytes, history: KeyHistory) -> None:
+    def _check_streamed(self, switched: ClusterMap, key: bytes, history: KeyHistory) -> None:
         assert switched.new is not None
         rows = switched.new.rows
         row = rows[self._world.partition_of(key)]
-        for write, lacking in self._lacking(history, row):
+        for write, lacking in self._missing_writes(history, row):
             if len(row) - len(set(lacking) - self._oracle.destroyed) < switched.new.w:
                 raise Violation(
                     25,
@@ -108,19 +108,20 @@ class MapWatch:
                     f"epoch {switched.epoch} onward",
                 )
 
-    def _lacking(
+    def _missing_writes(
         self, history: KeyHistory, names: Sequence[str]
     ) -> Iterator[tuple[Write, list[str]]]:
         """Yield each write that reads must see, with the nodes that lack it and any successor."""
         disks = self._oracle.disks
         known = {
-            name: history.known_with(dots_of(disks[name].content_of(history.key))) for name in names
+            name: history.accounted_for(sibling_dots_of(disks[name].content_of(history.key)))
+            for name in names
         }
         for write in history.writes.values():
-            if self._is_due(write):
+            if self._must_be_visible(write):
                 yield write, [name for name in names if not known[name] & write.dots]
 
-    def _is_due(self, write: Write) -> bool:
+    def _must_be_visible(self, write: Write) -> bool:
         is_strict = (
             write.strict and write.w >= self._w and self._r + self._w > self._oracle.quorums.n
         )

@@ -25,7 +25,7 @@ from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.preference_list import assign_slots
 from tests.placing import first_ring
-from tests.unit.analysis.model.scripted_cluster import NAMES, ring_of
+from tests.unit.analysis.model.scripted_cluster import NAMES, make_ring
 
 
 @st.composite
@@ -41,7 +41,7 @@ def rings(draw: st.DrawFn) -> PartitionMap:
 
 
 @st.composite
-def settings_of(draw: st.DrawFn, n: int) -> QuorumConfig:
+def quorum_configs(draw: st.DrawFn, n: int) -> QuorumConfig:
     return QuorumConfig(
         n,
         draw(st.integers(1, n)),
@@ -50,7 +50,7 @@ def settings_of(draw: st.DrawFn, n: int) -> QuorumConfig:
     )
 
 
-def by_the_rule(
+def reference_availability(
     ring: PartitionMap, quorum: QuorumConfig, side: frozenset[str]
 ) -> list[tuple[RangeHealth, ReadAvailability]]:
     """Compute each range's availability by assigning slots as a coordinator on `side` would."""
@@ -75,17 +75,17 @@ def by_the_rule(
 @pytest.mark.slow
 @settings(max_examples=80, deadline=None)
 @given(rings(), st.data())
-def test_the_outlook_is_what_the_slot_rule_gives_on_each_side_and_on_the_best_one(
+def test_outlook_matches_slot_assignment_per_side_and_overall(
     ring: PartitionMap, data: st.DataObject
 ) -> None:
-    quorum = data.draw(settings_of(ring.n))
+    quorum = data.draw(quorum_configs(ring.n))
     live_nodes = sorted(data.draw(st.sets(st.sampled_from(ring.members))))
     every_link = [(item, other) for item in live_nodes for other in live_nodes if item != other]
     cut = frozenset(data.draw(st.sets(st.sampled_from(every_link))) if every_link else ())
     outlook = cluster_outlook(ring, quorum, reachability(live_nodes, cut))
     best = [(RangeHealth.BROKEN, ReadAvailability.NONE)] * ring.partitions
     for side in outlook.sides:
-        availability = by_the_rule(ring, quorum, frozenset(side.nodes))
+        availability = reference_availability(ring, quorum, frozenset(side.nodes))
         health, reads = (
             Counter(item for item, _ in availability),
             Counter(item for _, item in availability),
@@ -112,8 +112,8 @@ def test_the_outlook_is_what_the_slot_rule_gives_on_each_side_and_on_the_best_on
     assert outlook.no_read == ring.partitions - reads[ReadAvailability.ALL]
 
 
-def test_a_node_that_is_rebuilt_serves_only_what_it_has_back() -> None:
-    ring, quorum, reach = ring_of(), QuorumConfig(), reachability(NAMES, frozenset())
+def test_rebuilding_node_serves_only_rebuilt_ranges() -> None:
+    ring, quorum, reach = make_ring(), QuorumConfig(), reachability(NAMES, frozenset())
     owned = {name: frozenset(ring.partitions_of(name)) for name in ("n1", "n2")}
     missing = frozenset(sorted(owned["n1"])[1:])
     both = owned["n1"] & owned["n2"]
@@ -131,9 +131,9 @@ def test_a_node_that_is_rebuilt_serves_only_what_it_has_back() -> None:
         } == unreadable
 
 
-def test_where_sides_overlap_those_are_named_who_reach_exactly_these() -> None:
+def test_overlapping_sides_are_named_by_the_nodes_they_reach() -> None:
     reach = reachability(["n1", "n2", "n3"], frozenset([("n1", "n3"), ("n3", "n1")]))
-    outlook = cluster_outlook(ring_of(), QuorumConfig(3, 2, 2), reach)
+    outlook = cluster_outlook(make_ring(), QuorumConfig(3, 2, 2), reach)
     names = [describe_side(side).partition(" can")[0] for side in outlook.sides]
     assert names == ["n2 (reaching n1,n3)", "n1 (reaching n2)", "n3 (reaching n2)"]
 
@@ -154,12 +154,12 @@ def test_where_sides_overlap_those_are_named_who_reach_exactly_these() -> None:
 def test_a_side_is_described_in_one_sentence(
     side: tuple[str, ...], mode: str, sentence: str
 ) -> None:
-    outlook = side_outlook(ring_of(), QuorumConfig(3, 2, 2, mode), side)
+    outlook = side_outlook(make_ring(), QuorumConfig(3, 2, 2, mode), side)
     assert describe_side(outlook) == sentence
 
 
-def test_the_description_never_rounds_something_away() -> None:
-    ring = ring_of(partitions=1024)
+def test_description_never_rounds_to_0_or_100_percent() -> None:
+    ring = make_ring(partitions=1024)
     outlook = side_outlook(ring, QuorumConfig(3, 2, 2, "sloppy"), ["n1", "n2", "n3", "n4"])
     almost = replace(
         outlook, writes_full=0, writes_degraded=1, no_writes=1023, reads=1023, reads_stand_ins=1
@@ -178,7 +178,7 @@ def test_the_description_never_rounds_something_away() -> None:
     ],
 )
 @pytest.mark.parametrize("mode", ["strict", "sloppy"])
-def test_what_a_data_center_can_do_by_itself_follows_from_the_level(
+def test_isolated_dc_availability_depends_on_the_consistency_level(
     level: str, writes: RangeHealth, reads: ReadAvailability, mode: str
 ) -> None:
     """The fourth node does not act as a fallback for replicas in the other data center."""

@@ -22,33 +22,33 @@ from tests.unit.analysis.model.scripted_cluster import (
     BEGAN_MS,
     NAMES,
     all_up,
-    answered,
-    beliefs,
     cut_fault,
     event,
-    silent,
+    liveness_view,
+    no_response,
+    node_response,
     view_after,
 )
 
 NOW_MS = BEGAN_MS + 32_000
 
 
-def why(view: ClusterView, name: str) -> str:
+def outage_explanation(view: ClusterView, name: str) -> str:
     explanation = explain_outage(view, name, node_conditions(view)[name], NOW_MS)
     assert explanation is not None
     return " ".join((explanation.question, *explanation.sentences))
 
 
-def test_an_absence_is_explained_by_who_misses_the_node_since_when_and_what_became_of_it() -> None:
-    liveness = beliefs(n3="down", age_ms=31_500)
+def test_outage_explanation_names_observers_time_and_process_status() -> None:
+    liveness = liveness_view(n3="down", age_ms=31_500)
     view = view_after(
         *all_up(),
         event("n1", 1, "peer_unreachable", at_ms=BEGAN_MS + 2000, peer="n3", reason="gone quiet"),
         event("n2", 1, "member_down", at_ms=BEGAN_MS + 6000, member="n3"),
-        *(answered(name, NOW_MS, members=liveness) for name in NAMES if name != "n3"),
-        silent("n3", NOW_MS),
+        *(node_response(name, NOW_MS, members=liveness) for name in NAMES if name != "n3"),
+        no_response("n3", NOW_MS),
     )
-    explanation = why(view, "n3")
+    explanation = outage_explanation(view, "n3")
     assert explanation.startswith("Why is n3 down? n1,n2,n4,n5 lost contact with n3 at ")
     assert "(30s ago): gone quiet." in explanation
     assert "The last heartbeat from n3 was seen at" in explanation and "(31s ago)." in explanation
@@ -63,44 +63,48 @@ def test_an_absence_is_explained_by_who_misses_the_node_since_when_and_what_beca
 )
 def test_fallback_nodes_are_not_mentioned_if_none_can_be_used(quorum: QuorumConfig) -> None:
     view = view_after(
-        *all_up(), answered("n1", NOW_MS, members=beliefs(n3="down")), silent("n3", NOW_MS)
+        *all_up(),
+        node_response("n1", NOW_MS, members=liveness_view(n3="down")),
+        no_response("n3", NOW_MS),
     )
-    explanation = why(replace(view, quorum=quorum), "n3")
+    explanation = outage_explanation(replace(view, quorum=quorum), "n3")
     assert "The remaining replicas store hints" in explanation
     assert "fallback" not in explanation.lower()
 
 
-def test_a_suspicion_names_the_fault_and_what_is_missing_for_down() -> None:
+def test_suspect_explanation_names_the_fault_and_the_down_criterion() -> None:
     view = view_after(
         *all_up(),
         *(
-            answered(
+            node_response(
                 name,
                 NOW_MS,
-                members=beliefs(n2="suspect"),
+                members=liveness_view(n2="suspect"),
                 faults=[cut_fault(("n1", "n2"), ("n3", "n4"))],
             )
             for name in ("n1", "n3", "n4")
         ),
     )
-    explanation = why(view, "n2")
+    explanation = outage_explanation(view, "n2")
     assert "n1,n3,n4 lost contact with n2 before the dashboard was opened." in explanation
     assert "Fault f1 cuts links between n2 and n1. Type `:heal f1` to remove it." in explanation
     assert "marked down when two nodes have received no heartbeat" in explanation
 
 
-def test_a_paused_node_that_nobody_misses_yet() -> None:
-    explanation = why(view_after(*all_up(), silent("n2", NOW_MS, ProcessStatus.PAUSED)), "n2")
+def test_paused_node_is_explained_before_peers_detect_the_failure() -> None:
+    explanation = outage_explanation(
+        view_after(*all_up(), no_response("n2", NOW_MS, ProcessStatus.PAUSED)), "n2"
+    )
     assert "The other nodes have not detected the failure yet." in explanation
     assert "Press P to resume it." in explanation
 
 
-def test_nothing_is_to_be_explained_of_a_node_that_is_up() -> None:
+def test_healthy_node_has_no_outage_explanation() -> None:
     view = view_after(*all_up())
     assert explain_outage(view, "n1", node_conditions(view)["n1"], NOW_MS) is None
 
 
-def test_the_quorum_in_force_is_explained_with_its_own_numbers() -> None:
+def test_quorum_explanation_uses_the_active_settings() -> None:
     strong = explain_quorum(QuorumConfig(3, 2, 2, "strict")).sentences
     assert "waits for W=2 of the replicas, and a read waits for R=2" in strong[0]
     assert "R+W = 4 > N = 3: " in strong[1]
@@ -110,7 +114,7 @@ def test_the_quorum_in_force_is_explained_with_its_own_numbers() -> None:
     assert "regardless of R and W" in explain_quorum(local).sentences[0]
 
 
-def test_the_numbers_of_a_clock_are_explained_by_the_writes_they_count() -> None:
+def test_sibling_explanation_relates_clock_entries_to_writes() -> None:
     versions = (SiblingVersion(("n1", 4), "a"), SiblingVersion(("n2", 2), "b"))
     sentences = explain_siblings(KeyConflict("cart", (("n1", 4), ("n2", 2)), versions)).sentences
     assert "cart is identified by its coordinator and a counter, such as n1:4." in sentences[1]
@@ -118,7 +122,7 @@ def test_the_numbers_of_a_clock_are_explained_by_the_writes_they_count() -> None
     assert "Write n1:4 had not seen n2:2." in sentences
 
 
-def test_a_comparison_is_explained_by_the_way_to_a_key() -> None:
+def test_repair_explanation_shows_the_merkle_path_to_a_key() -> None:
     ring = view_after(*all_up()).ring
     assert ring is not None
     pair, partition = ("n1", "n2"), ring.partition_of(b"cart")

@@ -24,11 +24,11 @@ from kvctl.analysis.happened_before import (
 from kvctl_node.protocol.events import NodeEvent
 from tests.unit.analysis.model.scripted_cluster import BEGAN_MS
 
-LIFE = 1 << 20
+GENERATION_STRIDE = 1 << 20
 
 
-def told(node: str, seq: int, generation: int = 1, **others: int) -> NodeEvent:
-    own = (generation - 1) * LIFE + seq
+def make_event(node: str, seq: int, generation: int = 1, **others: int) -> NodeEvent:
+    own = (generation - 1) * GENERATION_STRIDE + seq
     return NodeEvent(BEGAN_MS, node, generation, seq, "kind", {}, {**others, node: own})
 
 
@@ -50,28 +50,31 @@ def runs(draw: st.DrawFn) -> list[NodeEvent]:
 @pytest.mark.parametrize(
     ("events", "last_from"),
     [
-        ([told("n3", 1), told("n1", 1), told("n1", 2, n3=1)], ["n31"]),
-        ([told("n3", 1), told("n1", 1, n3=1), told("n1", 2, n3=1)], []),
-        ([told("n3", 1), told("n2", 1, n3=1), told("n1", 1, n2=1, n3=1)], ["n21"]),
-        ([told("n2", 3), told("n1", 1, n2=5)], ["n23"]),
-        ([told("n2", 6), told("n1", 1, n2=5)], []),
+        ([make_event("n3", 1), make_event("n1", 1), make_event("n1", 2, n3=1)], ["n31"]),
+        ([make_event("n3", 1), make_event("n1", 1, n3=1), make_event("n1", 2, n3=1)], []),
+        (
+            [make_event("n3", 1), make_event("n2", 1, n3=1), make_event("n1", 1, n2=1, n3=1)],
+            ["n21"],
+        ),
+        ([make_event("n2", 3), make_event("n1", 1, n2=5)], ["n23"]),
+        ([make_event("n2", 6), make_event("n1", 1, n2=5)], []),
     ],
     ids=["newly heard", "known before", "another cause had it", "its last one here", "not here"],
 )
-def test_what_a_node_has_newly_heard_of_led_to_its_event(
+def test_causes_are_the_events_that_a_node_newly_learned_of(
     events: list[NodeEvent], last_from: list[str]
 ) -> None:
     causes = find_causes(events)[event_key(events[-1])]
     assert [f"{cause.node}{cause.seq}" for cause in causes] == last_from
 
 
-def test_events_without_a_clock_have_no_causes_and_are_none() -> None:
+def test_events_without_a_clock_are_neither_causes_nor_effects() -> None:
     unclocked = NodeEvent(BEGAN_MS, "n2", 1, 1, "kind", {}, {})
-    assert find_causes([unclocked, told("n1", 1, n2=1)]) == {("n1", 1, 1): []}
+    assert find_causes([unclocked, make_event("n1", 1, n2=1)]) == {("n1", 1, 1): []}
 
 
 @given(runs())
-def test_along_causes_and_columns_one_reaches_exactly_what_happened_before(
+def test_causes_and_node_order_reach_exactly_the_happened_before_set(
     events: list[NodeEvent],
 ) -> None:
     by_key = {event_key(event): event for event in events}
@@ -94,7 +97,7 @@ def test_along_causes_and_columns_one_reaches_exactly_what_happened_before(
 
 
 @given(runs(), st.integers(1, 5))
-def test_every_host_of_a_shiviz_log_counts_from_one_and_knows_only_what_is_in_it(
+def test_shiviz_clocks_start_at_one_and_refer_only_to_logged_events(
     events: list[NodeEvent], kept: int
 ) -> None:
     tail = events[-kept:]
@@ -112,8 +115,13 @@ def test_every_host_of_a_shiviz_log_counts_from_one_and_knows_only_what_is_in_it
     assert all(count <= counts[host] for clock in clocks for host, count in clock.items())
 
 
-def test_a_second_life_goes_on_in_the_log_where_the_first_ended() -> None:
-    events = [told("n1", 1), told("n1", 2), told("n1", 1, generation=2), told("n2", 1, n1=LIFE + 1)]
+def test_shiviz_counter_continues_across_generations() -> None:
+    events = [
+        make_event("n1", 1),
+        make_event("n1", 2),
+        make_event("n1", 1, generation=2),
+        make_event("n2", 1, n1=GENERATION_STRIDE + 1),
+    ]
     assert [line for line in shiviz_log(events, {}).splitlines() if "{" in line] == [
         'n1 {"n1":1}',
         'n1 {"n1":2}',
@@ -122,12 +130,12 @@ def test_a_second_life_goes_on_in_the_log_where_the_first_ended() -> None:
     ]
 
 
-def test_a_clock_is_read_by_people_with_the_life_apart_from_the_count() -> None:
-    assert format_trace_clock({"n2": 3, "n1": LIFE + 7}) == "n1:7 (gen 2) n2:3"
+def test_formatted_clock_separates_generation_from_counter() -> None:
+    assert format_trace_clock({"n2": 3, "n1": GENERATION_STRIDE + 7}) == "n1:7 (gen 2) n2:3"
 
 
 @given(runs(), st.randoms(use_true_random=False), st.lists(st.integers(0, 9), min_size=3))
-def test_no_event_stands_before_what_led_to_it(
+def test_causal_sort_never_puts_an_event_before_its_cause(
     events: list[NodeEvent], random: Random, times: list[int]
 ) -> None:
     timed = [
@@ -142,6 +150,6 @@ def test_no_event_stands_before_what_led_to_it(
             assert event.clock.get(later.node, 0) < own_count(later)
 
 
-def test_events_that_did_not_lead_to_each_other_stand_by_time() -> None:
-    late, early = told("n1", 1), replace(told("n2", 1), at_ms=BEGAN_MS - 5)
+def test_concurrent_events_are_sorted_by_time() -> None:
+    late, early = make_event("n1", 1), replace(make_event("n2", 1), at_ms=BEGAN_MS - 5)
     assert sort_causally([late, early]) == [early, late]

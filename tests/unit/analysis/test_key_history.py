@@ -13,18 +13,18 @@ from kvctl.analysis.key_history import (
 from kvctl_node.protocol.events import NodeEvent
 
 
-def written(node: str, at_ms: int, dot: int, **overrides: Any) -> NodeEvent:
+def write_event(node: str, at_ms: int, dot: int, **overrides: Any) -> NodeEvent:
     fields = {"op": "put", "acked": ["n1", "n2"], "hinted": {}, **overrides}
     return NodeEvent(at_ms, node, 1, dot, "key_written", fields | {"dot": [node, dot]})
 
 
-FIRST = written("n1", 900, 1, version=[["n1", 1]])
-BESIDE = written("n3", 500, 1, version=[["n3", 1]], hinted={"n4": "n1"})
-LAST = written("n1", 100, 2, version=[["n1", 2], ["n3", 1]], op="del")
+FIRST = write_event("n1", 900, 1, version=[["n1", 1]])
+CONCURRENT = write_event("n3", 500, 1, version=[["n3", 1]], hinted={"n4": "n1"})
+LAST = write_event("n1", 100, 2, version=[["n1", 2], ["n3", 1]], op="del")
 
 
-def test_a_write_comes_after_all_that_it_had_seen_whatever_the_clocks_say() -> None:
-    effects = list(trace_effects(extract_writes([LAST, FIRST, BESIDE])))
+def test_writes_are_ordered_causally_regardless_of_timestamps() -> None:
+    effects = list(trace_effects(extract_writes([LAST, FIRST, CONCURRENT])))
     assert [effect.write.dot for effect in effects] == [("n3", 1), ("n1", 1), ("n1", 2)]
     assert [[sibling.dot for sibling in effect.siblings] for effect in effects] == [
         [],
@@ -34,9 +34,9 @@ def test_a_write_comes_after_all_that_it_had_seen_whatever_the_clocks_say() -> N
     assert [set(effect.replaced) for effect in effects] == [set(), set(), {("n1", 1), ("n3", 1)}]
 
 
-def test_a_sentence_says_what_was_seen_what_was_not_and_who_keeps_it() -> None:
+def test_description_covers_context_siblings_and_replicas() -> None:
     first, concurrent, last = map(
-        describe_write, trace_effects(extract_writes([FIRST, BESIDE, LAST]))
+        describe_write, trace_effects(extract_writes([FIRST, CONCURRENT, LAST]))
     )
     assert first.splitlines() == [
         "n3 coordinated write n3:1.",
@@ -48,25 +48,25 @@ def test_a_sentence_says_what_was_seen_what_was_not_and_who_keeps_it() -> None:
     assert last.startswith("n1 coordinated delete n1:2.\nDelete n1:2 replaced n3:1 and n1:1")
 
 
-def test_two_writes_that_had_seen_the_same_one_are_both_told_so() -> None:
-    left = written("n1", 1000, 2, version=[["n1", 2]])
-    right = written("n3", 1001, 1, version=[["n1", 1], ["n3", 1]])
+def test_concurrent_writes_both_report_their_common_ancestor() -> None:
+    left = write_event("n1", 1000, 2, version=[["n1", 2]])
+    right = write_event("n3", 1001, 1, version=[["n1", 1], ["n3", 1]])
     _, first, second = map(describe_write, trace_effects(extract_writes([FIRST, left, right])))
     assert "replaced n1:1, which it had seen" in first
     assert "had seen n1:1.\nWrite n3:1 had not seen n1:2, so both are kept as siblings" in second
 
 
-def test_a_blind_put_has_not_seen_the_one_before_it_at_the_same_node() -> None:
-    blind = written("n1", 1000, 2, version=[["n1", 2]], unseen=[["n1", 1, 1]], how="blind")
+def test_blind_put_does_not_replace_an_earlier_write_on_the_same_node() -> None:
+    blind = write_event("n1", 1000, 2, version=[["n1", 2]], unseen=[["n1", 1, 1]], how="blind")
     _, second = map(describe_write, trace_effects(extract_writes([FIRST, blind])))
     _, unseen, cause, _ = second.splitlines()
     assert unseen == "Write n1:2 had not seen n1:1, so both are kept as siblings."
     assert cause.startswith("The client used --blind")
 
 
-def test_a_blind_put_stands_where_it_was_made_though_it_has_seen_fewer_writes() -> None:
-    second = written("n1", 1000, 2, version=[["n1", 2]])
-    blind = written("n3", 1001, 1, version=[["n3", 1]])
+def test_blind_put_keeps_its_chronological_position() -> None:
+    second = write_event("n1", 1000, 2, version=[["n1", 2]])
+    blind = write_event("n3", 1001, 1, version=[["n3", 1]])
     effects = list(trace_effects(extract_writes([blind, second, FIRST])))
     assert [effect.write.dot for effect in effects] == [("n1", 1), ("n1", 2), ("n3", 1)]
     assert [[sibling.dot for sibling in effect.siblings] for effect in effects] == [
@@ -76,12 +76,12 @@ def test_a_blind_put_stands_where_it_was_made_though_it_has_seen_fewer_writes() 
     ]
 
 
-def test_writes_that_are_not_told_of_are_not_made_up() -> None:
+def test_writes_missing_from_the_event_log_are_not_invented() -> None:
     [only] = trace_effects(extract_writes([LAST]))
     assert "earlier writes that are not in the event log" in describe_write(only)
 
 
-def test_what_became_of_the_copies_is_told_in_between() -> None:
+def test_replication_events_are_described() -> None:
     delivery = NodeEvent(1, "n4", 1, 1, "hint_delivered", {"target": "n1", "count": 1, "queued": 0})
     assert describe_replication_event(delivery) == "n4 delivered 1 hint to n1 (0 pending)."
     assert describe_replication_event(FIRST) == ""

@@ -10,12 +10,12 @@ from kvctl_node.ring.partitioner import GROUP_PARTITIONS
 PAIR = ("n1", "n2")
 
 
-def answer(*children: int, hashes: str = "") -> HashesAnswer:
+def hashes_response(*children: int, hashes: str = "") -> HashesAnswer:
     digits = "".join((digit * 32) for digit in hashes)
     return HashesAnswer(ready=True, children=children, hashes=digits)
 
 
-def test_the_way_down_and_up_again_passes_the_same_places() -> None:
+def test_ascend_retraces_descend() -> None:
     positions = [TreePosition(PAIR)]
     for child in (0, 3, 3 * GROUP_PARTITIONS + 4, (3 * GROUP_PARTITIONS + 4) * 64 + 17):
         below = positions[-1].descend(child)
@@ -29,22 +29,26 @@ def test_the_way_down_and_up_again_passes_the_same_places() -> None:
     assert positions[0].ascend() is None
 
 
-def test_levels_are_those_of_the_nodes() -> None:
+def test_tree_levels_match_the_node_protocol() -> None:
     assert [int(level) for level in merkle_pair.MerkleLevel] == [0, 1, 2, 3]
     assert max(merkle_pair.MerkleLevel) + 1 == TreeLevel.KEYS
 
 
-def test_children_are_equal_where_their_hashes_are() -> None:
-    children = compare_children([answer(5, 6, hashes="ab"), answer(5, 6, hashes="ac")])
+def test_children_are_compared_by_hash() -> None:
+    children = compare_children(
+        [hashes_response(5, 6, hashes="ab"), hashes_response(5, 6, hashes="ac")]
+    )
     assert [(child.number, child.is_equal) for child in children] == [(5, True), (6, False)]
 
 
-def test_children_only_one_node_knows_are_left_out() -> None:
-    children = compare_children([answer(5, 6, hashes="ab"), answer(6, hashes="b")])
+def test_children_reported_by_only_one_node_are_omitted() -> None:
+    children = compare_children(
+        [hashes_response(5, 6, hashes="ab"), hashes_response(6, hashes="b")]
+    )
     assert [(child.number, child.is_equal) for child in children] == [(6, True)]
 
 
-def test_keys_that_differ_come_first_with_both_clocks() -> None:
+def test_differing_keys_come_first_with_both_clocks() -> None:
     def key_row(key: bytes, digest: str, *clock: tuple[str, int]) -> KeyRow:
         return KeyRow(key=key, digest=digest, clock=clock, dots=clock)
 

@@ -24,7 +24,7 @@ plans = st.builds(
 
 
 @given(plans)
-def test_the_command_cuts_exactly_the_links_of_the_plan(plan: PartitionPlan) -> None:
+def test_command_cuts_exactly_the_planned_links(plan: PartitionPlan) -> None:
     args = plan.command()
     if not args:
         assert not plan.links()
@@ -37,14 +37,16 @@ def test_the_command_cuts_exactly_the_links_of_the_plan(plan: PartitionPlan) -> 
 
 
 @given(plans, links)
-def test_turning_a_link_twice_changes_nothing(plan: PartitionPlan, link: tuple[str, str]) -> None:
+def test_toggling_a_link_twice_restores_the_plan(
+    plan: PartitionPlan, link: tuple[str, str]
+) -> None:
     toggled = plan.with_link_toggled(link)
     assert toggled.links() ^ plan.links() == {link}
     assert toggled.with_link_toggled(link) == plan
 
 
 @given(plans)
-def test_after_the_cut_two_nodes_work_together_only_if_both_ways_are_open(
+def test_nodes_are_reachable_only_if_both_directions_are_open(
     plan: PartitionPlan,
 ) -> None:
     reach = reachability(NAMES, plan.links())
@@ -70,11 +72,11 @@ def test_presets(preset: str, sides: list[list[str]]) -> None:
 
 
 @given(st.integers())
-def test_a_random_partition_has_two_sides_that_are_not_empty(seed: int) -> None:
+def test_random_partition_has_two_nonempty_sides(seed: int) -> None:
     assert len(PRESETS["random"](NAMES, "n3", Random(seed)).sides()) == 2
 
 
-def test_a_node_goes_around_through_the_groups_and_the_bridge() -> None:
+def test_shifting_a_node_cycles_through_the_groups_and_the_bridge() -> None:
     plan, groups = connected_plan(NAMES), []
     for _ in range(4):
         plan = plan.with_group_shifted("n1", 1)

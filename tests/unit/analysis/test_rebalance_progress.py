@@ -18,15 +18,15 @@ from tests.unit.analysis.model.scripted_cluster import (
     BEGAN_MS,
     NAMES,
     all_up,
-    answered,
-    silent,
+    no_response,
+    node_response,
     view_after,
 )
 
 NOW_MS = BEGAN_MS + 2000
 
 
-def telling(node: str, **overrides: Any) -> NodeResponse:
+def changes_response(node: str, **overrides: Any) -> NodeResponse:
     defaults: dict[str, Any] = {
         "epoch": 2,
         "phase": "pending",
@@ -36,13 +36,13 @@ def telling(node: str, **overrides: Any) -> NodeResponse:
     }
     members = dict.fromkeys(NAMES, "")
     changes = ChangesAnswer(members=members, **{**defaults, **overrides})
-    return replace(answered(node, NOW_MS), changes=changes)
+    return replace(node_response(node, NOW_MS), changes=changes)
 
 
-def test_what_moves_is_told_until_the_change_is_through() -> None:
+def test_streaming_progress_is_shown_until_the_rebalance_completes() -> None:
     old = {"owned": 40, "keys": 400}
-    joining_node = telling("n5", gained=30, gaining=2, lacking=(7, 9), since_ms=2000)
-    view = view_after(*all_up(), telling("n1", **old), joining_node)
+    joining_node = changes_response("n5", gained=30, gaining=2, lacking=(7, 9), since_ms=2000)
+    view = view_after(*all_up(), changes_response("n1", **old), joining_node)
     moves = estimate_rebalance(view)
     assert moves is not None
     assert moves.partitions == {7, 9}
@@ -52,13 +52,13 @@ def test_what_moves_is_told_until_the_change_is_through() -> None:
     assert "moving 20 keys, 1s left" in header_text(context, 160).plain
     assert "moving 1s" in header_text(context, 80).plain
     for arrived, expected in ((19, "moving 1 key, 1s left"), (20, "moving 2 ranges")):
-        response = telling(
+        response = changes_response(
             "n5", gained=30, gaining=2, lacking=(7, 9), arrived=arrived, since_ms=2000
         )
         later = dataclasses.replace(context, view=reduce(view, replace(response, at_ms=NOW_MS + 1)))
         assert expected in header_text(later, 160).plain
 
-    assert reduce(view, silent("n5", NOW_MS + 1)).changes.keys() == {"n1"}
+    assert reduce(view, no_response("n5", NOW_MS + 1)).changes.keys() == {"n1"}
     for name in ("n1", "n5"):
-        view = reduce(view, answered(name, NOW_MS + 1000))
+        view = reduce(view, node_response(name, NOW_MS + 1000))
     assert estimate_rebalance(view) is None

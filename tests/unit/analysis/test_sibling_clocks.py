@@ -34,7 +34,7 @@ def conflicts(draw: st.DrawFn) -> KeyConflict:
 
 
 @given(conflicts())
-def test_no_version_is_in_the_common_past_and_each_breaks_the_dominance_of_the_others(
+def test_each_sibling_has_a_dot_that_no_other_sibling_has_seen(
     one: KeyConflict,
 ) -> None:
     past = common_past(one)
@@ -49,7 +49,7 @@ def test_no_version_is_in_the_common_past_and_each_breaks_the_dominance_of_the_o
                 assert draw_clock_bar(other_entry, 9, SIGNS)[count - 1] == "."
 
 
-def test_two_versions_of_one_node_leave_a_gap_in_the_clock_of_the_second() -> None:
+def test_two_siblings_from_one_node_leave_a_gap_in_the_second_clock() -> None:
     siblings = conflict({"n1": 4}, ("n1", 3), ("n1", 4))
     assert [draw_clock_bar(sibling_clock(siblings, index)[0], 8, SIGNS) for index in (0, 1)] == [
         "##@.",
@@ -57,17 +57,17 @@ def test_two_versions_of_one_node_leave_a_gap_in_the_clock_of_the_second() -> No
     ]
 
 
-def test_of_a_long_history_only_the_end_is_drawn() -> None:
+def test_long_clock_bar_shows_only_its_end() -> None:
     siblings = conflict({"n1": 500, "n2": 1}, ("n1", 500), ("n2", 1))
     assert draw_clock_bar(sibling_clock(siblings, 0)[0], 6, SIGNS) == "<####@"
 
 
-def test_joining_keeps_every_line_as_often_as_one_version_has_it() -> None:
+def test_merge_keeps_the_highest_count_of_each_line() -> None:
     assert merge_lines([b"a\nb", b"a\na\nb"]) == b"a\nb\na"
     assert merge_lines([b"a\r\nb", b"a\r\nc\x0cd"]) == b"a\r\nb\nc\x0cd"
 
 
-def lines_of(value: bytes) -> Counter[bytes]:
+def count_lines(value: bytes) -> Counter[bytes]:
     return Counter(value.removesuffix(b"\n").split(b"\n")) if value else Counter()
 
 
@@ -75,18 +75,16 @@ values = st.text("ab\n\r\f\u2028", max_size=8).map(str.encode)
 
 
 @given(st.lists(values, max_size=4))
-def test_joining_is_the_union_of_multisets_of_lines(values: list[bytes]) -> None:
+def test_merge_is_the_multiset_union_of_lines(values: list[bytes]) -> None:
     joined = merge_lines(values)
     union: Counter[bytes] = Counter()
     for value in values:
-        union |= lines_of(value)
-    assert lines_of(joined) == union
+        union |= count_lines(value)
+    assert count_lines(joined) == union
 
 
 @given(values, st.lists(values, max_size=3))
-def test_joining_what_is_in_a_value_already_leaves_it_as_it_is(
-    value: bytes, others: list[bytes]
-) -> None:
+def test_merge_is_idempotent(value: bytes, others: list[bytes]) -> None:
     assert merge_lines([value]) == value
     assert merge_lines([value, value]) == value
     joined = merge_lines([value, *others])
@@ -112,7 +110,7 @@ def test_an_older_scan_does_not_replace_a_newer_one() -> None:
         (["same", None], [[""]]),
     ],
 )
-def test_what_values_do_not_have_in_common_is_found(
+def test_differences_between_sibling_values_are_located(
     values: list[str | None], different: list[list[str]]
 ) -> None:
     versions = tuple(

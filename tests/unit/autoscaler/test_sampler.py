@@ -16,7 +16,7 @@ from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import NodeSnapshot, TrafficSnapshot, TransportSnapshot
 from tests.node_statuses import node_status
-from tests.unit.cluster.membership.test_progress import NAMES, answer
+from tests.unit.cluster.membership.test_progress import NAMES, changes_response
 
 
 @pytest.fixture(autouse=True)
@@ -37,7 +37,7 @@ def status(requests: int, cpu_s: float, **n2_overrides: Any) -> ClusterStatus:
     return ClusterStatus(cluster="shop", quorum=QuorumConfig(), epoch=4, nodes=tuple(nodes))
 
 
-QUIET: dict[str, ChangesAnswer] = {name: answer(name) for name in NAMES}
+QUIET: dict[str, ChangesAnswer] = {name: changes_response(name) for name in NAMES}
 
 
 def test_counters_become_rates() -> None:
@@ -56,27 +56,27 @@ def test_counters_become_rates() -> None:
         ({"snapshot": NodeSnapshot(rebuilding="its disk was wiped")}, "n2 is rebuilding"),
     ],
 )
-def test_what_speaks_against_a_change_is_named(of_n2: dict[str, Any], obstacle: str) -> None:
+def test_unhealthy_node_is_reported_as_an_obstacle(of_n2: dict[str, Any], obstacle: str) -> None:
     assert Sampler().take(status(0, 0.0, **of_n2), QUIET, (), 1.0).obstacles == (obstacle,)
 
 
-def test_a_busy_machine_and_silent_nodes_are_obstacles(processors: dict[str, float]) -> None:
+def test_busy_host_and_unresponsive_nodes_are_obstacles(processors: dict[str, float]) -> None:
     processors["idle"] = 3.0
-    sample = Sampler().take(status(0, 0.0), {"n1": answer("n1")}, (), 1.0)
+    sample = Sampler().take(status(0, 0.0), {"n1": changes_response("n1")}, (), 1.0)
     assert sample.obstacles == (
         "at least half of the nodes are not responding",
         "host CPU usage is too high (97%)",
     )
 
 
-def test_a_machine_that_is_busy_with_low_priority_is_free(processors: dict[str, float]) -> None:
+def test_low_priority_cpu_usage_is_not_an_obstacle(processors: dict[str, float]) -> None:
     processors.update(idle=3.0, nice=90.0)
     assert Sampler().take(status(0, 0.0), QUIET, (), 1.0).obstacles == ()
 
 
-def test_a_change_under_way_is_said_and_who_joins_is_no_server_yet() -> None:
+def test_rebalance_is_reported_and_joining_nodes_are_excluded() -> None:
     members = {"n1": "a", "n2": "b"}
-    changes = {"n1": answer("n1", members=members, pending=True, uuid="a")}
+    changes = {"n1": changes_response("n1", members=members, pending=True, uuid="a")}
     sampler = Sampler()
     sampler.take(status(0, 0.0), changes, (), 1.0)
     sample = sampler.take(status(0, 0.0), changes, (), 6.0)
@@ -84,7 +84,7 @@ def test_a_change_under_way_is_said_and_who_joins_is_no_server_yet() -> None:
     assert [node.name for node in sample.nodes] == ["n1", "n2"]
 
 
-def test_a_server_is_added_where_most_is_to_do() -> None:
+def test_new_node_goes_to_the_busiest_data_center() -> None:
     nodes = tuple(NodeSpec(f"n{number}", dc=dc) for number, dc in enumerate("aab", start=1))
     config = ClusterConfig(nodes, QuorumConfig(3, 2, 2), replicas={"a": 2, "b": 1})
     loads = [NodeLoad("n1", 1.0, 900), NodeLoad("n2", 1.0, 100), NodeLoad("n3", 1.0, 600)]

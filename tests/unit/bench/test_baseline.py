@@ -13,7 +13,7 @@ from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.status import NodeSnapshot, StorageStats
 
 
-def test_it_waits_while_a_node_merges_tables_and_not_for_one_that_is_down(
+def test_wait_for_compaction_skips_nodes_that_are_down(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(baseline, "POLL_INTERVAL_S", 0.0)
@@ -26,7 +26,7 @@ def test_it_waits_while_a_node_merges_tables_and_not_for_one_that_is_down(
 
 
 @pytest.mark.slow
-def test_the_yardstick_measures_both_depths_and_leaves_nothing_running() -> None:
+def test_baseline_measures_throughput_and_latency_and_cleans_up() -> None:
     before = set(psutil.Process().children())
     measured = measure_echo(seconds=0.1)
     assert measured.echo_per_s > 0
@@ -34,5 +34,5 @@ def test_the_yardstick_measures_both_depths_and_leaves_nothing_running() -> None
     assert set(psutil.Process().children()) <= before
 
 
-def test_a_run_is_divided_by_what_the_machine_did_before_and_after_it() -> None:
+def test_baselines_before_and_after_a_run_are_averaged() -> None:
     assert Baseline(60_000.0, 0.1).mean_with(Baseline(40_000.0, 0.3)) == (50_000.0, 0.2)

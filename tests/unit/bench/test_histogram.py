@@ -14,7 +14,7 @@ SAMPLES = st.lists(st.floats(min_value=LATENCY_S_MIN, max_value=1e6), min_size=1
 
 
 @given(SAMPLES, SAMPLES, st.floats(min_value=0.001, max_value=100))
-def test_a_percentile_of_all_clients_is_within_one_percent_of_the_exact_one(
+def test_merged_percentile_is_within_one_percent_of_the_exact_value(
     one: list[float], other: list[float], percent: float
 ) -> None:
     merged = LatencyHistogram()
@@ -28,7 +28,7 @@ def test_a_percentile_of_all_clients_is_within_one_percent_of_the_exact_one(
     assert merged.percentile_s(percent) == pytest.approx(exact, rel=0.01)
 
 
-def test_no_time_at_all_is_little_and_without_samples_there_is_no_percentile() -> None:
+def test_empty_histogram_has_no_percentile_and_zero_latency_is_clamped() -> None:
     histogram = LatencyHistogram()
     assert histogram.percentile_s(99) is None
     histogram.record(0.0)

@@ -19,7 +19,7 @@ SMALL = WorkloadOptions(seconds=86_400, warm_up_s=0, keys=64, in_flight=16, run=
 REQUESTS = 300
 
 
-def preloaded(cluster: ScriptedCluster, **changes: object) -> WorkloadClient:
+def preloaded_workload(cluster: ScriptedCluster, **changes: object) -> WorkloadClient:
     """Return a preloaded workload whose clock expires after `REQUESTS` requests."""
     options = msgspec.structs.replace(SMALL, **changes)
     times = chain(repeat(time.monotonic(), REQUESTS), repeat(math.inf))
@@ -32,12 +32,12 @@ Alter = Callable[[dict[bytes, bytes], bytes, bytes], bytes]
 """A function of (earlier responses by key, key, stored content) that returns what a get sees."""
 
 
-def answer_gets(cluster: ScriptedCluster, alter: Alter) -> None:
+def alter_gets(cluster: ScriptedCluster, alter: Alter) -> None:
     """Make every node pass its get responses through `alter`."""
     earlier: dict[bytes, bytes] = {}
 
     def respond(node: ScriptedNode, request: ClientGet | ClientPut) -> ClientReply:
-        reply = node.answer(request)
+        reply = node.respond(request)
         if not isinstance(reply, GetDone):
             return reply
         return msgspec.structs.replace(reply, content=alter(earlier, request.key, reply.content))
@@ -47,10 +47,10 @@ def answer_gets(cluster: ScriptedCluster, alter: Alter) -> None:
 
 @pytest.mark.parametrize("workload", ["put", "get", "mixed"])
 @pytest.mark.parametrize("put_kind", ["overwrite", "blind"])
-def test_a_correct_store_gives_operations_and_no_errors(
+def test_correct_store_produces_no_errors(
     cluster: ScriptedCluster, workload: str, put_kind: str
 ) -> None:
-    measured = preloaded(cluster, workload=workload, put_kind=put_kind).run()
+    measured = preloaded_workload(cluster, workload=workload, put_kind=put_kind).run()
     assert measured.errors == 0, measured.samples
     assert measured.ops > 0
     assert sum(measured.histogram.values()) == measured.ops
@@ -76,33 +76,33 @@ def test_a_correct_store_gives_operations_and_no_errors(
     ],
     ids=["of-another-key", "lost", "stale", "damaged", "damaged-after-a-good-one"],
 )
-def test_a_wrong_answer_is_an_error(
+def test_incorrect_response_is_counted_as_an_error(
     cluster: ScriptedCluster, workload: str, alter: Alter, complaint: str
 ) -> None:
-    answer_gets(cluster, alter)
-    measured = preloaded(cluster, workload=workload, keys=32).run()
+    alter_gets(cluster, alter)
+    measured = preloaded_workload(cluster, workload=workload, keys=32).run()
     assert measured.errors > 0
     assert complaint in measured.samples[0]
 
 
-def test_refusals_are_counted_as_errors(cluster: ScriptedCluster) -> None:
-    workload = preloaded(cluster)
-    cluster.refuse(FailureKind.INVALID, "no.")
+def test_rejections_are_counted_as_errors(cluster: ScriptedCluster) -> None:
+    workload = preloaded_workload(cluster)
+    cluster.reject(FailureKind.INVALID, "no.")
     measured = workload.run()
     assert measured.ops == 0
     assert measured.errors > 0
     assert measured.samples[0] == "no."
 
 
-def test_keys_that_cannot_be_preloaded_end_the_run(cluster: ScriptedCluster) -> None:
-    cluster.refuse(FailureKind.UNAVAILABLE, "too few replicas.")
+def test_preload_failure_aborts_the_run(cluster: ScriptedCluster) -> None:
+    cluster.reject(FailureKind.UNAVAILABLE, "too few replicas.")
     with pytest.raises(ProtocolError, match="too few replicas"):
-        preloaded(cluster)
+        preloaded_workload(cluster)
 
 
 def test_no_key_has_two_requests_in_flight(cluster: ScriptedCluster) -> None:
-    preloaded(cluster, workload="mixed", keys=32).run()
-    frames = cluster.frames_of(ClientGet | ClientPut)
+    preloaded_workload(cluster, workload="mixed", keys=32).run()
+    frames = cluster.received_frames(ClientGet | ClientPut)
     assert any(len(frame) > 1 for frame in frames)
     for frame in frames:
         assert len({request.key for request in frame}) == len(frame)
@@ -120,7 +120,7 @@ def test_no_key_has_two_requests_in_flight(cluster: ScriptedCluster) -> None:
         {"keys": 31},
     ],
 )
-def test_options_that_cannot_be_are_refused(wrong: dict[str, object]) -> None:
+def test_invalid_options_are_rejected(wrong: dict[str, object]) -> None:
     with pytest.raises(InvalidRequestError):
         msgspec.structs.replace(SMALL, **wrong).validate()
     SMALL.validate()

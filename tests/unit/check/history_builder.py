@@ -13,7 +13,7 @@ from kvctl.check.history.operation import LineType
 from kvctl.check.models import MODELS
 
 
-def told(*lines: str, **more: Any) -> History:
+def make_history(*lines: str, **more: Any) -> History:
     """Build a history from lines of the form `process type f value`, such as `1 ok read a`.
 
     `-` means no value and `a,b` means siblings. A line may end with `saw=a,b`, `saw=` or `final`.
@@ -22,13 +22,13 @@ def told(*lines: str, **more: Any) -> History:
     return History(_line(index, text.split()) for index, text in enumerate(lines))
 
 
-def one_by_one(story: str) -> tuple[str, ...]:
+def sequential(script: str) -> tuple[str, ...]:
     """Expand non-overlapping operations into invocation and completion lines.
 
     For example: `0 write a | 0 fail write b saw=a | 1 read a final`. The default outcome is `ok`.
     """
     lines: list[str] = []
-    for step in story.split("|"):
+    for step in script.split("|"):
         process, *tokens = step.split()
         kind = tokens.pop(0) if tokens[0] in ("fail", "info") else "ok"
         f, value, *options = tokens
@@ -48,8 +48,8 @@ def followed_by(history: History, *lines: str) -> History:
     return History([*history.lines, *(msgspec.structs.replace(line, key=key) for line in added)])
 
 
-def _line(index: int, words: Sequence[str]) -> HistoryLine:
-    process, kind, f, value, *extras = words
+def _line(index: int, tokens: Sequence[str]) -> HistoryLine:
+    process, kind, f, value, *extras = tokens
     options: dict[str, Any] = {}
     for token in extras:
         name, _, content = token.partition("=")
@@ -77,7 +77,7 @@ def _value(text: str) -> Any:
     return None if text == "-" else text
 
 
-CHANGES = {
+WRITE_OPERATIONS = {
     "register": ("write", "write", "delete"),
     "set": ("add",),
     "cart": ("add", "add", "remove"),
@@ -87,7 +87,7 @@ CHANGES = {
 """The operations that each workload performs besides reads."""
 
 
-class OneCopy:
+class SingleCopyStore:
     """A simulated single-copy store whose clients always observe a linearizable history."""
 
     def __init__(
@@ -101,7 +101,7 @@ class OneCopy:
         self._clients = clients
         self._written = 0
 
-    def run(self, operations: int, *, unknown: float = 0.1, refused: float = 0.1) -> History:
+    def run(self, operations: int, *, unknown: float = 0.1, rejected: float = 0.1) -> History:
         """Run randomly interleaved operations, some of them indeterminate or rejected."""
         pending: dict[int, list[HistoryLine]] = {}
         processes = list(range(self._clients))
@@ -117,15 +117,15 @@ class OneCopy:
             roll = self._rng.random()
             if done:
                 del pending[process]
-                self._note(begin, LineType.OK, value=done[0].value)
-            elif roll < refused:
+                self._record(begin, LineType.OK, value=done[0].value)
+            elif roll < rejected:
                 del pending[process]
-                self._note(begin, LineType.FAIL)
-            elif roll < refused + unknown:
+                self._record(begin, LineType.FAIL)
+            elif roll < rejected + unknown:
                 del pending[process]
                 if self._rng.random() < 0.5:
                     self._apply(begin)
-                self._note(begin, LineType.INFO)
+                self._record(begin, LineType.INFO)
                 processes[client] += self._clients
             else:
                 pending[process].append(self._apply(begin))
@@ -142,12 +142,12 @@ class OneCopy:
         line = HistoryLine(
             index=0, process=process, type=LineType.INVOKE, f=f, key=key, value=value, time=0
         )
-        return self._note(line, LineType.INVOKE)
+        return self._record(line, LineType.INVOKE)
 
     def _next(self) -> tuple[str, Any]:
         if self._rng.random() < 0.5:
             return "read", None
-        f = self._rng.choice(CHANGES[self._workload])
+        f = self._rng.choice(WRITE_OPERATIONS[self._workload])
         self._written += 1
         if f == "remove":
             return f, f"v{self._rng.randint(1, self._written)}"
@@ -164,10 +164,10 @@ class OneCopy:
         self._states[line.key] = self._model.step(self._states[line.key], operation)
         return line
 
-    def _note(self, about: HistoryLine, kind: LineType, **overrides: Any) -> HistoryLine:
+    def _record(self, template: HistoryLine, kind: LineType, **overrides: Any) -> HistoryLine:
         index = len(self._lines)
         line = msgspec.structs.replace(
-            about, index=index, type=kind, time=index * 1000, **overrides
+            template, index=index, type=kind, time=index * 1000, **overrides
         )
         self._lines.append(line)
         return line

@@ -10,20 +10,26 @@ from hypothesis import strategies as st
 
 from kvctl.check import Guarantee, History, Outcome, Result, check
 from kvctl.check.models import MODELS
-from tests.unit.check.history_builder import OneCopy, followed_by, one_by_one, told, with_value
+from tests.unit.check.history_builder import (
+    SingleCopyStore,
+    followed_by,
+    make_history,
+    sequential,
+    with_value,
+)
 
 WORKLOADS = sorted(MODELS)
 
 
-def result_of(history: History, guarantee: Guarantee, workload: str = "register") -> Result:
+def check_result(history: History, guarantee: Guarantee, workload: str = "register") -> Result:
     verdict = check(history, workload, promised=[guarantee])
     [finding] = [candidate for candidate in verdict.findings if candidate.guarantee is guarantee]
     return finding.result
 
 
-def settled(seed: int, workload: str) -> History:
+def history_with_final_read(seed: int, workload: str) -> History:
     """Return a correct single-key history that ends with a final read."""
-    store = OneCopy(random.Random(seed), workload)
+    store = SingleCopyStore(random.Random(seed), workload)
     history = store.run(30)
     assume(history.count(Outcome.OK) > 5)
     history = followed_by(history, "last invoke read - final", "last ok read - final")
@@ -34,16 +40,16 @@ def settled(seed: int, workload: str) -> History:
 @pytest.mark.parametrize("workload", WORKLOADS)
 @settings(max_examples=20, deadline=None)
 @given(seed=st.integers(0, 1 << 32))
-def test_one_copy_breaks_no_promise(workload: str, seed: int) -> None:
-    verdict = check(settled(seed, workload), workload, promised=list(Guarantee))
+def test_single_copy_store_violates_no_guarantee(workload: str, seed: int) -> None:
+    verdict = check(history_with_final_read(seed, workload), workload, promised=list(Guarantee))
     assert verdict.violations == ()
 
 
 @pytest.mark.slow
 @settings(max_examples=40, deadline=None)
 @given(seed=st.integers(0, 1 << 32))
-def test_a_last_read_of_what_an_acknowledged_write_replaced_is_a_loss(seed: int) -> None:
-    history = settled(seed, "register")
+def test_final_read_of_an_overwritten_value_is_a_lost_write(seed: int) -> None:
+    history = history_with_final_read(seed, "register")
     writes = [op for op in history.operations if op.f == "write" and op.outcome == "ok"]
     older = [op for op in writes if any(op.precedes(other) for other in writes)]
     assume(older)
@@ -57,8 +63,8 @@ def test_a_last_read_of_what_an_acknowledged_write_replaced_is_a_loss(seed: int)
 @pytest.mark.parametrize("workload", ["set", "cart", "append", "counter"])
 @settings(max_examples=20, deadline=None)
 @given(seed=st.integers(0, 1 << 32))
-def test_a_last_read_without_one_acknowledged_addition_is_a_loss(workload: str, seed: int) -> None:
-    history = settled(seed, workload)
+def test_final_read_missing_an_acknowledged_add_is_a_lost_write(workload: str, seed: int) -> None:
+    history = history_with_final_read(seed, workload)
     removed = {op.value for op in history.operations if op.f == "remove"}
     added = [
         op.value
@@ -73,7 +79,7 @@ def test_a_last_read_without_one_acknowledged_addition_is_a_loss(workload: str, 
     else:
         lost = random.Random(seed).choice(added)
         wrong = with_value(history, -1, tuple(x for x in final_value if x != lost))
-    assert result_of(wrong, Guarantee.DURABILITY, workload) is Result.INVALID
+    assert check_result(wrong, Guarantee.DURABILITY, workload) is Result.INVALID
 
 
 @pytest.mark.parametrize(
@@ -105,11 +111,11 @@ def test_a_last_read_without_one_acknowledged_addition_is_a_loss(workload: str, 
         (Guarantee.CONVERGENCE, "0 write a | 1 read a final | 1 read {} final", "a", "-"),
     ],
 )
-def test_one_read_keeps_a_promise_and_another_breaks_it(
+def test_checker_accepts_the_correct_read_and_rejects_the_wrong_one(
     guarantee: Guarantee, story: str, right: str, wrong: str
 ) -> None:
     for read, result in ((right, Result.VALID), (wrong, Result.INVALID)):
-        assert result_of(told(*one_by_one(story.format(read))), guarantee) is result
+        assert check_result(make_history(*sequential(story.format(read))), guarantee) is result
 
 
 @pytest.mark.parametrize(
@@ -128,32 +134,30 @@ def test_one_read_keeps_a_promise_and_another_breaks_it(
         (Guarantee.MONOTONIC_READS, "0 write a | 1 read a | 1 read a | 2 read -"),
     ],
 )
-def test_what_looks_like_a_broken_promise_may_be_none(guarantee: Guarantee, story: str) -> None:
-    assert result_of(told(*one_by_one(story)), guarantee) is Result.VALID
+def test_apparent_violations_are_valid(guarantee: Guarantee, story: str) -> None:
+    assert check_result(make_history(*sequential(story)), guarantee) is Result.VALID
 
 
-def test_a_refused_write_that_is_read_is_named_as_refused() -> None:
-    verdict = check(told(*one_by_one("0 fail write a | 1 read a")), "register")
+def test_reading_a_rejected_write_is_reported_as_such() -> None:
+    verdict = check(make_history(*sequential("0 fail write a | 1 read a")), "register")
     assert "read a although the write of a by process 0 was rejected" in verdict.why
 
 
 def test_a_read_during_a_write_may_miss_it() -> None:
-    before = one_by_one("0 write a")
+    before = sequential("0 write a")
     during = ("0 invoke write b", "1 invoke read -", "0 ok write b", "1 ok read a")
-    assert result_of(told(*before, *during), Guarantee.RECENCY) is Result.VALID
+    assert check_result(make_history(*before, *during), Guarantee.RECENCY) is Result.VALID
 
 
 @pytest.mark.parametrize(
     ("left", "result"), [("y", Result.VALID), ("x;y", Result.VALID), ("x", Result.INVALID)]
 )
-def test_a_removed_thing_may_come_back_into_the_cart_but_nothing_may_leave_it(
-    left: str, result: Result
-) -> None:
-    history = told(*one_by_one(f"0 add x | 0 add y | 0 remove x | 1 read [{left}] final"))
-    assert result_of(history, Guarantee.DURABILITY, "cart") is result
+def test_cart_may_resurrect_removed_items_but_not_lose_items(left: str, result: Result) -> None:
+    history = make_history(*sequential(f"0 add x | 0 add y | 0 remove x | 1 read [{left}] final"))
+    assert check_result(history, Guarantee.DURABILITY, "cart") is result
 
 
-def test_values_that_were_written_twice_can_only_be_judged_by_order() -> None:
-    history = told(*one_by_one("0 write a | 0 write a | 1 read a"))
+def test_duplicate_values_can_only_be_checked_for_linearizability() -> None:
+    history = make_history(*sequential("0 write a | 0 write a | 1 read a"))
     assert check(history, "register", promised=["recency"]).result is Result.UNKNOWN
     assert check(history, "register", promised=["linearizability"]).result is Result.VALID

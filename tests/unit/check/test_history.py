@@ -13,7 +13,7 @@ from kvctl.check import History, HistoryError, HistoryLine, Outcome, Result, che
 from kvctl.check.history.jepsen import lines_to_edn
 from kvctl.check.models import MODELS
 from kvctl.harness.artifacts import RunDirectory
-from tests.unit.check.history_builder import OneCopy, told
+from tests.unit.check.history_builder import SingleCopyStore, make_history
 
 
 def line(index: int = 0, process: str = "0", type: str = "invoke", f: str = "read") -> str:
@@ -25,18 +25,16 @@ def line(index: int = 0, process: str = "0", type: str = "invoke", f: str = "rea
 
 @pytest.mark.parametrize("ending", ["jsonl", "edn"])
 @pytest.mark.parametrize("workload", sorted(MODELS))
-def test_a_history_survives_the_way_through_a_file(
-    workload: str, ending: str, tmp_path: Path
-) -> None:
-    history = OneCopy(random.Random(2), workload, keys=2).run(50)
+def test_history_round_trips_through_a_file(workload: str, ending: str, tmp_path: Path) -> None:
+    history = SingleCopyStore(random.Random(2), workload, keys=2).run(50)
     edn = "\n".join(lines_to_edn(history.lines)).encode()
     path = tmp_path / f"history.{ending}"
     path.write_bytes(history.to_json_lines() if ending == "jsonl" else edn)
     assert History.read(path).operations == history.operations
 
 
-def test_an_operation_has_both_its_ends_and_one_without_an_end_may_come_at_any_time() -> None:
-    history = told("0 invoke write a", "1 invoke read -", "1 ok read a", "2 invoke write b")
+def test_operations_pair_invocations_with_completions_or_stay_open() -> None:
+    history = make_history("0 invoke write a", "1 invoke read -", "1 ok read a", "2 invoke write b")
     write, read, incomplete = history.operations
     assert (write.outcome, write.completed) == (Outcome.INFO, None)
     assert (read.value, read.invoked, read.completed) == ("a", 1, 2)
@@ -66,13 +64,13 @@ def test_an_operation_has_both_its_ends_and_one_without_an_end_may_come_at_any_t
         ),
     ],
 )
-def test_a_line_that_makes_no_sense_is_told_in_a_sentence(content: str, problem: str) -> None:
+def test_invalid_line_is_reported_with_its_cause(content: str, problem: str) -> None:
     with pytest.raises(HistoryError) as raised:
         History.parse(content.encode())
     assert raised.value.problems[0].startswith(problem)
 
 
-def test_a_file_whose_writer_was_killed_is_a_history_up_to_there() -> None:
+def test_truncated_file_is_read_up_to_the_last_complete_line() -> None:
     complete = (line() + line(1, type="ok")).encode()
     for end in range(len(line()) + 1, len(complete) - 2):
         assert len(History.parse(complete[:end]).lines) == 1
@@ -83,23 +81,25 @@ def test_a_file_whose_writer_was_killed_is_a_history_up_to_there() -> None:
         History.parse(complete[:-5] + b"\n")
 
 
-FRAME = """
+DATA_FRAME_EXPORT = """
 {"index": 0.0, "process": 0.0, "type": "invoke", "f": "write", "key": 7.0, "value": 3.0,
  "time": 1.5e3, "final": null, "node": null}
 {"index": 1.0, "process": 0.0, "type": "ok", "f": "write", "key": 7, "value": 3.0, "time": "2000",
  "final": NaN}
 """
 """Lines exported from a data frame: one type per column, and null or NaN for missing values."""
-BARE = """
+MINIMAL_LINES = """
 {"process": 0, "type": "invoke", "f": "write", "key": "7", "value": 3}
 {"process": 0, "type": "ok", "f": "write", "key": "7", "value": 3}
 """
 
 
-@pytest.mark.parametrize(("written", "times"), [(FRAME, (1500, 2000)), (BARE, (0, 1))])
+@pytest.mark.parametrize(
+    ("written", "times"), [(DATA_FRAME_EXPORT, (1500, 2000)), (MINIMAL_LINES, (0, 1))]
+)
 @pytest.mark.parametrize("is_array", [False, True])
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-def test_a_history_means_the_same_however_other_tools_write_it(
+def test_histories_exported_by_other_tools_are_normalized(
     written: str, times: tuple[int, int], is_array: bool, encoding: str, tmp_path: Path
 ) -> None:
     file = tmp_path / "history.json"
@@ -140,9 +140,7 @@ REGISTER_WITH_CAS = """
         (0, 0, Result.INVALID),
     ],
 )
-def test_a_register_of_one_key_in_jepsens_notation_is_judged(
-    during: int, after: int, result: Result
-) -> None:
+def test_jepsen_single_register_history_is_checked(during: int, after: int, result: Result) -> None:
     history = History.parse(REGISTER_WITH_CAS % (during, after))
     assert check(history, "register", promised=["linearizability"]).result is result
 
@@ -156,10 +154,10 @@ def test_a_register_of_one_key_in_jepsens_notation_is_judged(
         (("write a", "delete -"), (':write, :value ["k" "a"]', ':delete, :value ["k" nil]')),
     ],
 )
-def test_operations_are_written_as_elle_reads_them_or_as_those_of_independent_keys(
+def test_edn_export_uses_elle_or_independent_key_format(
     lines: tuple[str, str], written: tuple[str, str]
 ) -> None:
-    history = told(*(f"0 {kind} {line}" for line in lines for kind in ("invoke", "ok")))
+    history = make_history(*(f"0 {kind} {line}" for line in lines for kind in ("invoke", "ok")))
     ends = list(lines_to_edn(history.lines))[1::2]
     assert all(part in end for part, end in zip(written, ends, strict=True)), ends
 
@@ -185,9 +183,7 @@ def test_edn_with_tags_sets_escapes_and_comments_is_read() -> None:
         (r'"\ud800"', r'"\ud800"', Result.VALID),
     ],
 )
-def test_values_are_equal_where_they_are_in_clojure(
-    written: str, read: str, result: Result
-) -> None:
+def test_value_equality_follows_clojure(written: str, read: str, result: Result) -> None:
     text = f"""{{:process 0, :type :invoke, :f :write, :value {written}}}
     {{:process 0, :type :ok, :f :write, :value {written}}}
     {{:process 0, :type :invoke, :f :read}} {{:process 0, :type :ok, :f :read, :value {read}}}"""
@@ -197,14 +193,14 @@ def test_values_are_equal_where_they_are_in_clojure(
     assert check(round_tripped, "register").result is result
 
 
-def test_jepsens_clients_may_look_at_the_clock_before_others_that_come_first() -> None:
+def test_out_of_order_jepsen_timestamps_are_clamped() -> None:
     text = """{:process 0, :type :invoke, :f :write, :value 1, :time 20}
     {:process 1, :type :invoke, :f :read, :time 10}
     {:process 0, :type :ok, :f :write, :value 1, :time 30}"""
     assert [line.time for line in History.parse(text).lines] == [20, 20, 30]
 
 
-def test_lines_made_in_python_may_have_plain_strings_for_their_types() -> None:
+def test_line_type_may_be_a_plain_string() -> None:
     types: list[Any] = ["invoke", "ok"]
     lines = [
         HistoryLine(
@@ -238,40 +234,41 @@ TWO_KEYS = """
         ("fail", "[1]", Result.INVALID),
     ],
 )
-def test_each_key_of_a_transaction_is_judged(end: str, read: str, result: Result) -> None:
+def test_each_key_of_a_transaction_is_checked(end: str, read: str, result: Result) -> None:
     history = History.parse(TWO_KEYS % (end, read))
     assert check(history, "append", promised=["linearizability", "refusals"]).result is result
     round_tripped = History.parse("\n".join(lines_to_edn(history.lines)))
     assert [str(op) for op in round_tripped.operations] == [str(op) for op in history.operations]
 
 
-def test_a_transaction_may_lack_what_elle_does_not_need() -> None:
+def test_transaction_may_omit_fields_that_elle_does_not_need() -> None:
     text = """[{:type :invoke :value []} {:type :ok :value []}
         {:type :invoke :value [[:append :x 1]]} {:type :ok :value [[:append :x 1]]}]"""
     [operation] = History.parse(text).operations
     assert (operation.process, operation.f, operation.key, operation.value) == (0, "append", "x", 1)
 
 
-BEGUN = "{:process 0, :type :invoke, :f :txn, :value [[:append 5 1] [:r 6 nil]]}"
+TXN_INVOCATION = "{:process 0, :type :invoke, :f :txn, :value [[:append 5 1] [:r 6 nil]]}"
 
 
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
         *((text, None) for text in ("{:a", "{:a}", "[1)", "]", "{:process 0}", '"', "[" * 5000)),
-        (BEGUN + "{:process 0, :type :ok, :f :txn, :value [[:append 5 1]]}", "transaction differs"),
-        (BEGUN + "{:process 0, :type :ok, :f :txn, :value [[:r 6]]}", "transaction steps"),
-        (BEGUN + "{:process 0, :type :ok, :f :txn, :value 7}", "transaction steps"),
+        (
+            TXN_INVOCATION + "{:process 0, :type :ok, :f :txn, :value [[:append 5 1]]}",
+            "transaction differs",
+        ),
+        (TXN_INVOCATION + "{:process 0, :type :ok, :f :txn, :value [[:r 6]]}", "transaction steps"),
+        (TXN_INVOCATION + "{:process 0, :type :ok, :f :txn, :value 7}", "transaction steps"),
     ],
 )
-def test_text_that_is_no_history_in_edn_is_refused_in_a_sentence(
-    text: str, problem: str | None
-) -> None:
+def test_invalid_edn_raises_history_error(text: str, problem: str | None) -> None:
     with pytest.raises(HistoryError, match=problem):
         History.parse(text)
 
 
-def test_each_key_has_a_history_of_its_own_for_the_checkers_that_know_no_keys(
+def test_edn_export_writes_a_separate_history_per_key(
     tmp_path: Path,
 ) -> None:
     history = History.parse(

@@ -32,11 +32,11 @@ def operation(f: str, value: Any, process: int = 0, **fields: Any) -> list[Entry
     ]
 
 
-def text_of(entries: list[Entry], encode: Encoder) -> str:
+def encode_lines(entries: list[Entry], encode: Encoder) -> str:
     return "".join(f"{encode(entry)}\n" for entry in entries)
 
 
-def error_of(text: str | bytes) -> str:
+def parse_error(text: str | bytes) -> str:
     with pytest.raises(HistoryError) as raised:
         History.parse(text)
     return raised.value.message
@@ -46,13 +46,13 @@ def error_of(text: str | bytes) -> str:
 def test_the_file_name_does_not_select_the_format(
     encode: Encoder, name: str, tmp_path: Path
 ) -> None:
-    (tmp_path / name).write_text(text_of(operation("write", '{:a 1} {"a": 1}'), encode))
+    (tmp_path / name).write_text(encode_lines(operation("write", '{:a 1} {"a": 1}'), encode))
     [write] = History.read(tmp_path / name).operations
     assert write.value == '{:a 1} {"a": 1}'
 
 
 def test_a_comment_does_not_select_the_format() -> None:
-    text = '; converted from {"process": 0}\n' + text_of(operation("write", 1), as_edn)
+    text = '; converted from {"process": 0}\n' + encode_lines(operation("write", 1), as_edn)
     assert len(History.parse(text).operations) == 1
 
 
@@ -73,13 +73,13 @@ def test_keys_are_found_in_fields_pairs_and_transactions(
 ) -> None:
     numbered = [{**entry, "index": index, "time": index} for index, entry in enumerate(entries)]
     for written in (entries, numbered):
-        operations = History.parse(text_of(written, encode)).operations
+        operations = History.parse(encode_lines(written, encode)).operations
         assert [(op.f, op.key, op.value) for op in operations] == expected
 
 
 def test_optional_fields_are_read(encode: Encoder) -> None:
     entries = operation("read", None, siblings=[1, 2], final=True, node=3, error=["timeout"])
-    [read] = History.parse(text_of(entries, encode)).operations
+    [read] = History.parse(encode_lines(entries, encode)).operations
     assert (read.siblings, read.final, read.node, read.error) == ((1, 2), True, "3", "['timeout']")
 
 
@@ -87,10 +87,10 @@ def test_a_lagging_timestamp_is_accepted_but_concatenated_logs_are_not(encode: E
     def timed(*times: int) -> str:
         entries = operation("write", 1) + operation("read", 1, process=1)
         pairs = zip(entries, times, strict=True)
-        return text_of([{**entry, "time": time} for entry, time in pairs], encode)
+        return encode_lines([{**entry, "time": time} for entry, time in pairs], encode)
 
     assert [line.time for line in History.parse(timed(10, 30, 29, 40)).lines] == [10, 30, 30, 40]
-    assert error_of(timed(30, 40, 10, 20)).startswith("line 4: entries must be in time order")
+    assert parse_error(timed(30, 40, 10, 20)).startswith("line 4: entries must be in time order")
 
 
 @pytest.mark.parametrize("opening", ["", "["])
@@ -98,14 +98,14 @@ def test_only_an_incomplete_last_line_is_ignored(encode: Encoder, opening: str) 
     first, second = map(encode, operation("write", "abc"))
     for end in range(1, len(second)):
         assert len(History.parse(f"{opening}{first}\n{second[:end]}").lines) == 1
-    assert error_of(f"{opening}{first}\n{second[:-1]}\n").startswith("line 2: invalid")
-    assert error_of(f"{opening}{first}\n{second[:-1]}\n{first}").startswith("line 2: invalid")
+    assert parse_error(f"{opening}{first}\n{second[:-1]}\n").startswith("line 2: invalid")
+    assert parse_error(f"{opening}{first}\n{second[:-1]}\n{first}").startswith("line 2: invalid")
 
 
 def test_each_cause_is_reported_once_with_the_lines_of_the_file(encode: Encoder) -> None:
     entries: list[Entry] = [{"process": number, "type": "ok"} for number in range(1000)]
     entries[1:3] = [{"process": 0, "type": type, "f": "read"} for type in ("begin", "end")]
-    assert error_of("[\n" + text_of(entries, encode) + "]") == (
+    assert parse_error("[\n" + encode_lines(entries, encode) + "]") == (
         "998 lines (2, 5, 6, 7, 8, ...): missing field 'f'; "
         "2 lines (3, 4): type must be one of invoke, ok, fail, info (found 'begin')"
     )
@@ -113,14 +113,14 @@ def test_each_cause_is_reported_once_with_the_lines_of_the_file(encode: Encoder)
 
 def test_pairing_errors_name_the_lines_of_the_file(encode: Encoder) -> None:
     entries = operation("txn", [["w", 5, 1], ["w", 6, 1]]) + operation("read", 1)[1:] * 2
-    assert error_of("\n\n".join(map(encode, entries))) == (
+    assert parse_error("\n\n".join(map(encode, entries))) == (
         "2 lines (5, 7): completion without an invocation (read by process 0)"
     )
 
 
 @pytest.mark.parametrize("text", ["process,type,f\n0,invoke,read\n", "<html>", "[1, 2]"])
 def test_another_format_is_rejected_with_one_message(text: str) -> None:
-    assert error_of(text) == "the input is not a JSON or EDN history"
+    assert parse_error(text) == "the input is not a JSON or EDN history"
 
 
 @pytest.mark.parametrize("text", ["", "\n", "[]", "; no operations\n"])

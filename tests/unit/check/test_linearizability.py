@@ -16,29 +16,29 @@ from kvctl.check.checkers.linearizability import BudgetSpentError, SearchBudget,
 from kvctl.check.models import MODELS
 from kvctl.check.models.base import IMPOSSIBLE, Model
 from tests.unit.check.history_builder import (
-    CHANGES,
-    OneCopy,
+    WRITE_OPERATIONS,
+    SingleCopyStore,
     followed_by,
-    one_by_one,
-    told,
+    make_history,
+    sequential,
     with_value,
 )
 
 
-def fits(history: History, workload: str = "register") -> bool:
+def search_finds_order(history: History, workload: str = "register") -> bool:
     return is_linearizable(MODELS[workload], history.operations, SearchBudget())
 
 
-def fits_in_some_order(model: Model, state: object, left: tuple[Operation, ...]) -> bool:
+def brute_force_finds_order(model: Model, state: object, remaining: tuple[Operation, ...]) -> bool:
     """Try every possible next operation. Indeterminate operations may never take effect."""
-    if all(op.outcome is Outcome.INFO for op in left):
+    if all(op.outcome is Outcome.INFO for op in remaining):
         return True
-    for index, operation in enumerate(left):
-        if any(other.precedes(operation) for other in left):
+    for index, operation in enumerate(remaining):
+        if any(other.precedes(operation) for other in remaining):
             continue
         after = model.step(state, operation)
-        rest = left[:index] + left[index + 1 :]
-        if after is not IMPOSSIBLE and fits_in_some_order(model, after, rest):
+        rest = remaining[:index] + remaining[index + 1 :]
+        if after is not IMPOSSIBLE and brute_force_finds_order(model, after, rest):
             return True
     return False
 
@@ -48,7 +48,7 @@ def random_history(
     *,
     each_value_once: bool = False,
     changes: Sequence[str] = ("write", "delete"),
-    answers: Sequence[str] = "abc-",
+    read_values: Sequence[str] = "abc-",
 ) -> History:
     """Return six operations by three clients on a few values, with random read results."""
     lines: list[str] = []
@@ -63,7 +63,7 @@ def random_history(
         if process in in_flight:
             f, value = in_flight.pop(process)
             kind = rng.choices(["ok", "info", "fail"], [8, 1, 1])[0]
-            value = rng.choice(answers) if f == "read" else value
+            value = rng.choice(read_values) if f == "read" else value
             lines.append(f"{process} {kind} {f} {value}")
             if kind == "info":
                 processes[client] = next(names)
@@ -75,10 +75,10 @@ def random_history(
                 value = f"[{rng.choice('abc')};{value}]"
             in_flight[process] = (f, "-" if f in ("read", "delete") else value)
             lines.append(f"{process} invoke {f} {in_flight[process][1]}")
-    return told(*lines)
+    return make_history(*lines)
 
 
-def agreed_answers(workload: str, histories: Iterable[History]) -> dict[bool, int]:
+def compare_with_brute_force(workload: str, histories: Iterable[History]) -> dict[bool, int]:
     """Assert that the search agrees with brute force, and count the histories by result."""
     model = MODELS[workload]
     counts = {True: 0, False: 0}
@@ -88,28 +88,28 @@ def agreed_answers(workload: str, histories: Iterable[History]) -> dict[bool, in
             for op in history.operations
             if op.outcome is Outcome.OK or (op.outcome is Outcome.INFO and op.f != "read")
         )
-        expected = fits_in_some_order(model, model.initial, relevant)
-        assert fits(history, workload) == expected, history.to_json_lines().decode()
+        expected = brute_force_finds_order(model, model.initial, relevant)
+        assert search_finds_order(history, workload) == expected, history.to_json_lines().decode()
         counts[expected] += 1
     return counts
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("each_value_once", [False, True])
-def test_the_answer_agrees_with_trying_every_order_on_two_thousand_histories(
+def test_search_agrees_with_brute_force_on_registers(
     each_value_once: bool,
 ) -> None:
     """Histories with unique values bypass the search; see `check_zones`."""
     rng = random.Random(16)
     histories = (random_history(rng, each_value_once=each_value_once) for _ in range(2000))
-    assert min(agreed_answers("register", histories).values()) > 200
+    assert min(compare_with_brute_force("register", histories).values()) > 200
 
 
 @pytest.mark.slow
-def test_the_answer_agrees_where_values_are_compared_and_swapped() -> None:
+def test_search_agrees_with_brute_force_on_compare_and_swap() -> None:
     rng = random.Random(16)
     histories = (random_history(rng, changes=("write", "cas")) for _ in range(500))
-    assert min(agreed_answers("register", histories).values()) > 30
+    assert min(compare_with_brute_force("register", histories).values()) > 30
 
 
 @pytest.mark.slow
@@ -117,30 +117,30 @@ def test_the_answer_agrees_where_values_are_compared_and_swapped() -> None:
     ("workload", "changes"),
     [("set", ["add"]), ("cart", ["add", "remove"]), ("append", ["append"])],
 )
-def test_the_answer_agrees_for_values_with_many_parts(workload: str, changes: list[str]) -> None:
+def test_search_agrees_with_brute_force_on_collections(workload: str, changes: list[str]) -> None:
     """The search represents collections differently from the reference model."""
     rng = random.Random(16)
     read_values = ["[]", "[a]", "[b]", "[a;b]", "[b;a]"]
-    histories = (random_history(rng, changes=changes, answers=read_values) for _ in range(500))
-    assert min(agreed_answers(workload, histories).values()) > 30
+    histories = (random_history(rng, changes=changes, read_values=read_values) for _ in range(500))
+    assert min(compare_with_brute_force(workload, histories).values()) > 30
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("workload", sorted(MODELS))
 @settings(max_examples=20, deadline=None)
 @given(seed=st.integers(0, 1 << 32))
-def test_one_read_of_what_was_never_there_has_no_order(workload: str, seed: int) -> None:
+def test_read_of_a_value_never_written_is_not_linearizable(workload: str, seed: int) -> None:
     rng = random.Random(seed)
-    history = OneCopy(rng, workload).run(40)
+    history = SingleCopyStore(rng, workload).run(40)
     reads = [line.index for line in history.lines if line.f == "read" and line.type == "ok"]
     assume(reads)
     wrong = 100_000 if workload == "counter" else "x" if workload == "register" else ("x",)
-    assert not fits(with_value(history, rng.choice(reads), wrong), workload)
+    assert not search_finds_order(with_value(history, rng.choice(reads), wrong), workload)
 
 
-def test_a_stale_read_is_refuted_by_three_operations_out_of_hundreds() -> None:
-    correct = OneCopy(random.Random(1), "register").run(200, unknown=0.02)
-    stale = one_by_one("x write old | x write new | y read old")
+def test_stale_read_is_minimized_to_three_operations() -> None:
+    correct = SingleCopyStore(random.Random(1), "register").run(200, unknown=0.02)
+    stale = sequential("x write old | x write new | y read old")
     verdict = check(followed_by(correct, *stale), "register", promised=["linearizability"])
     assert verdict.result is Result.INVALID
     witness = [(op.f, op.value) for op in verdict.violations[0].operations]
@@ -159,12 +159,14 @@ def test_a_stale_read_is_refuted_by_three_operations_out_of_hundreds() -> None:
         ("0 write a | 1 write b | 0 read a,b", False),
     ],
 )
-def test_one_copy_answers_with_what_it_has(story: str, has_order: bool) -> None:
-    assert fits(told(*one_by_one(story))) is has_order
+def test_indeterminate_writes_and_siblings_follow_single_copy_semantics(
+    story: str, has_order: bool
+) -> None:
+    assert search_finds_order(make_history(*sequential(story))) is has_order
 
 
-def test_a_search_that_may_not_look_further_says_so_and_the_verdict_is_unknown() -> None:
-    history = OneCopy(random.Random(3), "set").run(100)
+def test_exhausted_search_budget_gives_an_unknown_verdict() -> None:
+    history = SingleCopyStore(random.Random(3), "set").run(100)
     with pytest.raises(BudgetSpentError):
         is_linearizable(MODELS["set"], history.operations, SearchBudget(10))
     verdict = check(history, "set", promised=["linearizability"], states_max=10)
@@ -173,20 +175,20 @@ def test_a_search_that_may_not_look_further_says_so_and_the_verdict_is_unknown()
 
 
 @pytest.mark.slow
-def test_ten_thousand_operations_on_a_hundred_keys_are_judged_within_the_budget() -> None:
-    history = OneCopy(random.Random(5), "register", clients=20, keys=100).run(10_000)
+def test_ten_thousand_operations_are_checked_within_the_budget() -> None:
+    history = SingleCopyStore(random.Random(5), "register", clients=20, keys=100).run(10_000)
     promised = ["linearizability", "recency"]
     verdict = check(history, "register", promised=promised, states_max=2 * 10_000)
     assert verdict.result is Result.VALID
 
 
 @pytest.mark.slow
-def test_a_set_of_thousands_of_elements_takes_few_and_small_states() -> None:
+def test_large_set_is_checked_with_few_small_states() -> None:
     """This is Jepsen's usual set workload: add everything to one key, then read it."""
     elements = [f"v{number}" for number in range(5000)]
     added = [f"0 {kind} add {item}" for item in elements for kind in ("invoke", "ok")]
     read = ["1 invoke read -", f"1 ok read [{';'.join(elements)}]"]
-    history = told(*added, *read * 10)
+    history = make_history(*added, *read * 10)
     assert check(history, "set", states_max=2 * 5000).result is Result.VALID
     model = MODELS["set"].specialize(history.operations)
     state = model.initial
@@ -195,10 +197,10 @@ def test_a_set_of_thousands_of_elements_takes_few_and_small_states() -> None:
     assert getsizeof(state) < 1000
 
 
-def test_a_register_that_twenty_clients_share_takes_no_search(
+def test_register_with_twenty_clients_needs_no_search(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """This holds only without deletes. A search would visit more than 2**20 states."""
-    monkeypatch.setitem(CHANGES, "register", ("write",))
-    history = OneCopy(random.Random(5), "register", clients=20, keys=1).run(4000)
+    monkeypatch.setitem(WRITE_OPERATIONS, "register", ("write",))
+    history = SingleCopyStore(random.Random(5), "register", clients=20, keys=1).run(4000)
     assert is_linearizable(MODELS["register"], history.operations, SearchBudget(0))

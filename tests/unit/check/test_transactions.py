@@ -12,7 +12,7 @@ import pytest
 from kvctl.check import History, Result, check
 from kvctl.check.history.edn import Keyword, write_edn
 
-APART = """
+CONCURRENT_TRANSACTIONS = """
 {:process 0, :type :invoke, :f :txn, :value [[:append :x 1] [:r :y nil]]}
 {:process 1, :type :invoke, :f :txn, :value [[:append :x 2] [:append :y 1]]}
 {:process 0, :type :ok,     :f :txn, :value [[:append :x 1] [:r :y %s]]}
@@ -23,9 +23,9 @@ APART = """
 
 
 @pytest.mark.parametrize(("seen", "result"), [("nil", Result.VALID), ("[1]", Result.INVALID)])
-def test_transactions_that_see_each_other_have_no_order(seen: str, result: Result) -> None:
+def test_dependency_cycle_violates_serializability(seen: str, result: Result) -> None:
     """Each key is linearizable, but x and y order the two transactions differently."""
-    history = History.parse(APART % seen)
+    history = History.parse(CONCURRENT_TRANSACTIONS % seen)
     assert check(history, "append", promised=["linearizability"]).result is Result.VALID
     verdict = check(history, "append")
     assert verdict.result is result
@@ -36,7 +36,7 @@ def test_transactions_that_see_each_other_have_no_order(seen: str, result: Resul
         )
 
 
-UNREAD = """
+UNREAD_APPENDS = """
 {:process 0, :type :invoke, :f :txn, :value [[:r :x nil] [:append :y 1]]}
 {:process 1, :type :invoke, :f :txn, :value [[:r :y nil] [:append :x 1]]}
 {:process 0, :type :ok,     :f :txn, :value [[:r :x []] [:append :y 1]]}
@@ -45,12 +45,12 @@ UNREAD = """
 
 
 @pytest.mark.parametrize(("end", "result"), [("ok", Result.INVALID), ("info", Result.VALID)])
-def test_what_nobody_has_read_came_after_all_reads(end: str, result: Result) -> None:
-    verdict = check(History.parse(UNREAD % end), "append")
+def test_unread_append_is_ordered_after_all_reads(end: str, result: Result) -> None:
+    verdict = check(History.parse(UNREAD_APPENDS % end), "append")
     assert verdict.result is result
 
 
-def one_after_another(*transactions: str) -> History:
+def sequential_transactions(*transactions: str) -> History:
     """Build a history from strings such as `ok [:append :x 1] [:r :y []]` (outcome, then steps)."""
     entries = [
         f"{{:process {process}, :type :{kind}, :f :txn, :value [{steps}]}}"
@@ -75,8 +75,10 @@ def one_after_another(*transactions: str) -> History:
         ("ok [:append :x 1] [:r :x []]", "ok [:append :z 1]", "ok [:append :z 1]"),
     ],
 )
-def test_reads_that_no_order_explains(transactions: tuple[str, ...]) -> None:
-    verdict = check(one_after_another(*transactions), "append", promised="serializability")
+def test_reads_inconsistent_with_any_serial_order_are_invalid(
+    transactions: tuple[str, ...],
+) -> None:
+    verdict = check(sequential_transactions(*transactions), "append", promised="serializability")
     assert verdict.result is Result.INVALID
 
 
@@ -88,8 +90,8 @@ def test_reads_that_no_order_explains(transactions: tuple[str, ...]) -> None:
         ("append", "[:append :x 1] [:append :x 1] [:r :x [1 1]]"),
     ],
 )
-def test_without_lists_of_distinct_elements_no_order_is_known(workload: str, steps: str) -> None:
-    verdict = check(one_after_another(f"ok {steps}"), workload, promised="serializability")
+def test_check_is_inconclusive_without_lists_of_unique_elements(workload: str, steps: str) -> None:
+    verdict = check(sequential_transactions(f"ok {steps}"), workload, promised="serializability")
     assert verdict.why.startswith("The serializability check is inconclusive")
 
 
@@ -97,7 +99,7 @@ Transaction = list[list[Any]]
 """A list of steps, each [`append`, key, element] or [`r`, key, elements read]."""
 
 
-def interleaved(rng: random.Random) -> list[Transaction]:
+def random_interleaving(rng: random.Random) -> list[Transaction]:
     """Return a few transactions on two lists, executed with their steps randomly interleaved."""
     transactions = [
         [[rng.choice(["append", "r"]), rng.randrange(2), 10 * number + step] for step in range(3)]
@@ -115,7 +117,7 @@ def interleaved(rng: random.Random) -> list[Transaction]:
     return transactions
 
 
-def fit_one_by_one(transactions: Iterable[Transaction]) -> bool:
+def is_valid_serial_order(transactions: Iterable[Transaction]) -> bool:
     """Return True if every read is correct when the transactions run in the given order."""
     lists: dict[int, list[int]] = {0: [], 1: []}
     for f, key, value in chain.from_iterable(transactions):
@@ -126,7 +128,7 @@ def fit_one_by_one(transactions: Iterable[Transaction]) -> bool:
     return True
 
 
-def history_of(transactions: list[Transaction]) -> History:
+def concurrent_history(transactions: list[Transaction]) -> History:
     """Return a history in which all transactions begin before the first one completes."""
     entries = [
         {
@@ -141,11 +143,11 @@ def history_of(transactions: list[Transaction]) -> History:
 
 
 @pytest.mark.slow
-def test_the_verdict_agrees_with_trying_every_order() -> None:
+def test_verdict_agrees_with_brute_force() -> None:
     rng, results = random.Random(16), []
     for _ in range(300):
-        transactions = interleaved(rng)
-        results.append(any(map(fit_one_by_one, permutations(transactions))))
-        verdict = check(history_of(transactions), "append")
+        transactions = random_interleaving(rng)
+        results.append(any(map(is_valid_serial_order, permutations(transactions))))
+        verdict = check(concurrent_history(transactions), "append")
         assert (not verdict.violations) == results[-1], transactions
     assert 50 < sum(results) < 250

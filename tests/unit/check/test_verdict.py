@@ -7,14 +7,14 @@ from msgspec.structs import replace
 
 from kvctl.check import History, HistoryError, Result, check
 from kvctl_node.errors import InvalidRequestError
-from tests.unit.check.history_builder import one_by_one, told
+from tests.unit.check.history_builder import make_history, sequential
 
-GOOD = one_by_one("0 write a | 1 read a")
+GOOD = sequential("0 write a | 1 read a")
 
 
 def with_fault(hits: int) -> History:
     """Return a correct history with a network partition that affected `hits` messages."""
-    history = told(*GOOD, "nemesis info partition -", "nemesis info partition -")
+    history = make_history(*GOOD, "nemesis info partition -", "nemesis info partition -")
     *lines, begin, end = history.lines
     fault = {"id": 1, "what": "n1"}
     begin = replace(begin, key=None, value={**fault, "phase": "begin"})
@@ -22,8 +22,8 @@ def with_fault(hits: int) -> History:
     return History([*lines, begin, end])
 
 
-def test_a_history_that_shows_the_promise_is_valid() -> None:
-    verdict = check(told(*GOOD), "register", promised=["recency"])
+def test_history_that_exercises_the_guarantee_is_valid() -> None:
+    verdict = check(make_history(*GOOD), "register", promised=["recency"])
     assert (verdict.result, verdict.why) == (Result.VALID, "All required guarantees held: recency.")
     assert verdict.operations == {"ok": 2, "fail": 0, "info": 0}
 
@@ -43,20 +43,20 @@ def test_a_history_that_shows_the_promise_is_valid() -> None:
         ),
     ],
 )
-def test_a_history_that_shows_nothing_is_unknown(
+def test_history_that_exercises_nothing_is_unknown(
     story: str, promised: str | None, why: str
 ) -> None:
-    verdict = check(told(*one_by_one(story)), "register", promised=promised)
+    verdict = check(make_history(*sequential(story)), "register", promised=promised)
     assert (verdict.result, verdict.why) == (Result.UNKNOWN, why)
     assert check(History([]), "register").why == "The history contains no operations."
 
 
-def test_a_swap_says_what_it_found_and_so_shows_an_order() -> None:
-    swap = told(*one_by_one("0 write a | 0 cas [a;b]"))
+def test_compare_and_swap_counts_as_a_test_of_linearizability() -> None:
+    swap = make_history(*sequential("0 write a | 0 cas [a;b]"))
     assert check(swap, "register").result is Result.VALID
 
 
-def test_a_fault_that_hit_nothing_leaves_the_run_unknown() -> None:
+def test_fault_without_effect_makes_the_verdict_unknown() -> None:
     missed = check(with_fault(0), "register", promised=["recency"])
     hit = check(with_fault(3), "register", promised=["recency"])
     assert (missed.result, missed.why) == (Result.UNKNOWN, "The partition fault had no effect.")
@@ -64,8 +64,8 @@ def test_a_fault_that_hit_nothing_leaves_the_run_unknown() -> None:
     assert hit.to_json()["faults"] == [{"kind": "partition", "hits": 3}]
 
 
-def test_what_is_not_promised_is_told_and_does_not_count() -> None:
-    stale = told(*one_by_one("0 write a | 1 read a | 0 write b | 1 read a"))
+def test_violation_of_an_unrequired_guarantee_is_reported_but_does_not_fail() -> None:
+    stale = make_history(*sequential("0 write a | 1 read a | 0 write b | 1 read a"))
     verdict = check(stale, "register", promised=["refusals"])
     assert verdict.result is Result.VALID
     assert verdict.violations == ()
@@ -77,9 +77,9 @@ def test_what_is_not_promised_is_told_and_does_not_count() -> None:
 @pytest.mark.parametrize(
     ("workload", "promised"), [("registre", ["recency"]), ("register", ["recent"])]
 )
-def test_an_unknown_name_is_refused(workload: str, promised: list[str]) -> None:
+def test_unknown_workload_or_guarantee_is_rejected(workload: str, promised: list[str]) -> None:
     with pytest.raises(InvalidRequestError):
-        check(told(*GOOD), workload, promised=promised)
+        check(make_history(*GOOD), workload, promised=promised)
 
 
 @pytest.mark.parametrize(
@@ -105,30 +105,28 @@ def test_an_unknown_name_is_refused(workload: str, promised: list[str]) -> None:
         ("counter", ["0 invoke add a"], "a is not a valid add value in the counter workload"),
     ],
 )
-def test_operations_of_another_workload_are_refused_and_not_judged(
+def test_operations_from_another_workload_are_rejected(
     workload: str, lines: list[str], why: str
 ) -> None:
     with pytest.raises(HistoryError) as raised:
-        check(told(*lines), workload, promised=["linearizability"])
+        check(make_history(*lines), workload, promised=["linearizability"])
     assert raised.value.message == f"line 1: invalid {lines[0].split()[2]} ({why})"
 
 
-def test_without_a_promise_all_counts_that_the_history_can_show() -> None:
+def test_default_guarantees_are_those_that_the_history_can_test() -> None:
     """Jepsen histories have no final reads and often write the same value many times."""
-    verdict = check(told(*GOOD), "register")
+    verdict = check(make_history(*GOOD), "register")
     assert verdict.result is Result.VALID
     assert {"linearizability", "recency"} <= verdict.promised
     assert "durability" not in verdict.promised
-    repeated = check(told(*GOOD, *GOOD), "register")
+    repeated = check(make_history(*GOOD, *GOOD), "register")
     assert repeated.why == "All required guarantees held: linearizability."
 
 
 @pytest.mark.parametrize(("workload", "write"), [("register", "write"), ("counter", "add")])
-def test_a_key_that_could_not_be_read_in_the_end_may_have_lost_all(
-    workload: str, write: str
-) -> None:
-    lines = told(
-        *one_by_one(f"0 {write} 1 | 1 read 1 final | 0 {write} 2 | 1 fail read - final")
+def test_failed_final_read_makes_durability_inconclusive(workload: str, write: str) -> None:
+    lines = make_history(
+        *sequential(f"0 {write} 1 | 1 read 1 final | 0 {write} 2 | 1 fail read - final")
     ).lines
     history = History(
         replace(line, value=line.value and int(line.value), key="ab"[line.index // 4])

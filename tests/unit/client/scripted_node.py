@@ -67,11 +67,11 @@ NAMES = ["n1", "n2", "n3"]
 DEADLINE_S = 60.0
 
 
-def wait_until(condition: Callable[[], bool], what: str) -> None:
+def wait_until(condition: Callable[[], bool], description: str) -> None:
     """Poll until another thread makes `condition` true."""
     deadline = time.monotonic() + DEADLINE_S
     while not condition():
-        assert time.monotonic() < deadline, f"waited in vain until {what}"
+        assert time.monotonic() < deadline, f"waited in vain until {description}"
         time.sleep(0.001)
 
 
@@ -91,9 +91,9 @@ class SharedStore:
         self.applied: dict[tuple[int, int], bytes] = {}
         self.ring = first_ring([RingNode(name) for name in NAMES], partitions=PARTITIONS, n=3)
         self.endpoints: dict[str, str] = {}
-        self.centers: dict[str, str] = {}
+        self.dcs: dict[str, str] = {}
 
-    def answer(self, node: str, request: ClientRequest) -> ClientReply:
+    def respond(self, node: str, request: ClientRequest) -> ClientReply:
         """Return the response of a healthy cluster."""
         if isinstance(request, ClientPut):
             return self.put(node, request)
@@ -105,7 +105,7 @@ class SharedStore:
             return self.page(request)
         if isinstance(request, ClientDescribe):
             ring, quorum = self.ring.to_document(), (3, 2, 2, "sloppy")
-            members = dict(self.endpoints), self.centers
+            members = dict(self.endpoints), self.dcs
             return Description(request.id, CLUSTER_ID, "test", ring, quorum, *members)
         if isinstance(request, ClientStatus):
             return StatusDone(request.id, NodeSnapshot(name=node))
@@ -161,7 +161,7 @@ class ScriptedNode:
         """Every frame received, in order."""
         self.frames_done = 0
         """Number of frames received and responded to."""
-        self.on_request: Callable[[ClientRequest], ClientReply] = self.answer
+        self.on_request: Callable[[ClientRequest], ClientReply] = self.respond
         self.pack: Callable[[list[ClientReply]], list[ReplyMessage]] = list
         """Hook that converts a frame's replies to the messages that are sent."""
         self.port = 0
@@ -169,9 +169,9 @@ class ScriptedNode:
         self._stopping = threading.Event()
         self._thread: threading.Thread | None = None
 
-    def answer(self, request: ClientRequest) -> ClientReply:
+    def respond(self, request: ClientRequest) -> ClientReply:
         """Return the response of a healthy node."""
-        return self.store.answer(self.name, request)
+        return self.store.respond(self.name, request)
 
     @property
     def requests(self) -> list[ClientRequest]:
@@ -211,7 +211,7 @@ class ScriptedNode:
                 try:
                     while not self._stopping.is_set():
                         if socket.poll(5):
-                            self._turn(socket)
+                            self._handle_frame(socket)
                 except Hangup:
                     pass
                 finally:
@@ -233,7 +233,7 @@ class ScriptedNode:
                 assert time.monotonic() < deadline
                 time.sleep(0.001)
 
-    def _turn(self, socket: zmq.Socket[bytes]) -> None:
+    def _handle_frame(self, socket: zmq.Socket[bytes]) -> None:
         client, data = socket.recv_multipart()
         requests = decode_requests(data)
         self.frames.append(requests)
@@ -245,25 +245,25 @@ class ScriptedNode:
             socket.send_multipart([client, encode_frame(self.pack(replies))])
         self.frames_done += 1
 
-    def script(self, answer: Callable[[ClientPut | ClientGet], ClientReply]) -> None:
+    def script(self, handler: Callable[[ClientPut | ClientGet], ClientReply]) -> None:
         """Route all subsequent puts and gets to `handler`."""
 
         def on_request(request: ClientRequest) -> ClientReply:
             is_scripted = isinstance(request, ClientPut | ClientGet)
-            return answer(request) if is_scripted else self.answer(request)
+            return handler(request) if is_scripted else self.respond(request)
 
         self.on_request = on_request
 
-    def refuse(self, kind: int, message: str = "refused.", hint: str = "try later.") -> None:
+    def reject(self, kind: int, message: str = "refused.", hint: str = "try later.") -> None:
         """Reject all subsequent puts and gets with the given failure."""
         self.script(lambda request: Failed(request.id, kind, message, hint))
 
-    def fall_silent(self, *, applying: bool = False) -> None:
+    def stop_responding(self, *, applying: bool = False) -> None:
         """Stop responding to puts and gets, but still apply them if `applying` is set."""
 
         def drop_response(request: ClientRequest) -> ClientReply:
             if applying:
-                self.answer(request)
+                self.respond(request)
             raise Silence
 
         self.script(drop_response)
@@ -272,9 +272,9 @@ class ScriptedNode:
         """Close the connection on the next put or get, then resume normal service."""
 
         def close(request: ClientRequest) -> ClientReply:
-            self.on_request = self.answer
+            self.on_request = self.respond
             if applying:
-                self.answer(request)
+                self.respond(request)
             raise Hangup
 
         self.script(close)
@@ -309,19 +309,19 @@ class ScriptedCluster:
         for node in self.nodes.values():
             node.start()
 
-    def script(self, answer: Callable[[ScriptedNode, ClientPut | ClientGet], ClientReply]) -> None:
+    def script(self, handler: Callable[[ScriptedNode, ClientPut | ClientGet], ClientReply]) -> None:
         """Route all subsequent puts and gets on every node to `handler`."""
         for node in self.nodes.values():
-            node.script(partial(answer, node))
+            node.script(partial(handler, node))
 
-    def refuse(self, kind: int, message: str = "refused.", hint: str = "try later.") -> None:
+    def reject(self, kind: int, message: str = "refused.", hint: str = "try later.") -> None:
         """Make every node reject all subsequent puts and gets with the given failure."""
         self.script(lambda _, request: Failed(request.id, kind, message, hint))
 
-    def fall_silent(self) -> None:
+    def stop_responding(self) -> None:
         """Make every node stop responding to puts and gets."""
         for node in self.nodes.values():
-            node.fall_silent()
+            node.stop_responding()
 
     def kill(self, *names: str) -> None:
         for name in names:
@@ -356,16 +356,16 @@ class ScriptedCluster:
         self._clients.append(loop)
         return ClientParts(loop, RequestBuilder(self.config(), loop, timeout_s))
 
-    def owners_of(self, key: bytes) -> list[ScriptedNode]:
+    def replicas_for(self, key: bytes) -> list[ScriptedNode]:
         """Return the key's replicas in preference-list order."""
         ring = self.store.ring
         return [self.nodes[name] for name in ring.owners_of(ring.partition_of(key))]
 
     def received(self, kind: type[_Request]) -> list[_Request]:
         """Return the requests of type `kind` that any node received."""
-        return [request for frame in self.frames_of(kind) for request in frame]
+        return [request for frame in self.received_frames(kind) for request in frame]
 
-    def frames_of(self, kind: type[_Request]) -> list[list[_Request]]:
+    def received_frames(self, kind: type[_Request]) -> list[list[_Request]]:
         """Return the received requests of type `kind`, grouped by frame."""
         frames = [frame for node in self.nodes.values() for frame in node.frames]
         return [[request for request in frame if isinstance(request, kind)] for frame in frames]

@@ -23,7 +23,7 @@ from kvctl_node.protocol.client_messages import (
 from tests.unit.client.scripted_node import ScriptedCluster
 
 
-def test_everything_submitted_is_carried_out_when_the_block_is_left(
+def test_leaving_the_block_completes_all_requests(
     cluster: ScriptedCluster,
 ) -> None:
     client = cluster.client()
@@ -44,7 +44,7 @@ def test_everything_submitted_is_carried_out_when_the_block_is_left(
         assert (quorums.count(0), quorums.count(3)) == (250, 250 + (kind is ClientGet))
 
 
-def test_a_wrong_one_of_many_is_refused_and_those_before_it_are_carried_out(
+def test_invalid_item_is_rejected_and_earlier_items_are_sent(
     cluster: ScriptedCluster,
 ) -> None:
     batch = cluster.client().batch()
@@ -61,7 +61,7 @@ def test_a_wrong_one_of_many_is_refused_and_those_before_it_are_carried_out(
     assert not cluster.received(ClientGet)
 
 
-def test_a_buffer_is_stored_as_it_was_when_it_was_put(cluster: ScriptedCluster) -> None:
+def test_mutable_buffer_is_copied_on_put(cluster: ScriptedCluster) -> None:
     buffer = bytearray(b"old")
     with cluster.client().batch() as batch:
         batch.put("k", buffer)  # type: ignore[arg-type]
@@ -70,16 +70,14 @@ def test_a_buffer_is_stored_as_it_was_when_it_was_put(cluster: ScriptedCluster) 
 
 
 @pytest.mark.parametrize("ordered", [False, True])
-def test_a_request_that_waited_for_another_has_all_its_time_before_it(
-    cluster: ScriptedCluster, ordered: bool
-) -> None:
+def test_queued_request_gets_its_full_timeout(cluster: ScriptedCluster, ordered: bool) -> None:
     with cluster.client().batch(in_flight=2 if ordered else 1, ordered=ordered) as batch:
         first, second = (batch.put("k", value) for value in (b"1", b"2"))
     assert second.started_at >= first.finished_at > first.started_at
     assert second.deadline - second.started_at == pytest.approx(first.deadline - first.started_at)
 
 
-def test_time_in_which_nobody_turned_the_loop_is_not_taken_from_a_request(
+def test_time_outside_the_request_loop_does_not_count_toward_the_timeout(
     cluster: ScriptedCluster,
 ) -> None:
     parts = cluster.parts()
@@ -92,9 +90,7 @@ def test_time_in_which_nobody_turned_the_loop_is_not_taken_from_a_request(
 
 
 @pytest.mark.parametrize("same_batch", [False, True])
-def test_a_batch_after_a_restart_of_all_nodes_fails_nothing(
-    cluster: ScriptedCluster, same_batch: bool
-) -> None:
+def test_batch_succeeds_after_all_nodes_restart(cluster: ScriptedCluster, same_batch: bool) -> None:
     client = cluster.client()
     batch = client.batch(in_flight=16)
     batch.put_all([(f"k{number}", b"v") for number in range(200)])
@@ -111,7 +107,7 @@ def test_a_batch_after_a_restart_of_all_nodes_fails_nothing(
     assert [read.error for read in reads] == [None] * 50
 
 
-def test_puts_with_one_reply_each_get_it(cluster: ScriptedCluster) -> None:
+def test_shared_reply_completes_every_put(cluster: ScriptedCluster) -> None:
     client = cluster.client()
     shared: list[int] = []
 
@@ -139,7 +135,7 @@ def test_puts_with_one_reply_each_get_it(cluster: ScriptedCluster) -> None:
     assert [item.in_flight for item in parts.loop.router.connections.values()] == [0] * 3
 
 
-def test_never_more_than_in_flight_are_outstanding_whoever_submits(
+def test_in_flight_limit_holds_with_reentrant_submissions(
     cluster: ScriptedCluster,
 ) -> None:
     outstanding: list[int] = []
@@ -161,7 +157,7 @@ def test_never_more_than_in_flight_are_outstanding_whoever_submits(
     assert len(cluster.received(ClientPut)) == 110
 
 
-def test_large_values_are_bounded_by_bytes_too(
+def test_in_flight_bytes_are_limited(
     cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(batch_module, "IN_FLIGHT_BYTES_MAX", 1000)
@@ -175,14 +171,14 @@ def test_large_values_are_bounded_by_bytes_too(
     assert client.get("larger than all").value == b"v" * 5000
 
 
-def test_frames_are_split_before_they_grow_too_large(cluster: ScriptedCluster) -> None:
+def test_large_frames_are_split(cluster: ScriptedCluster) -> None:
     client = cluster.client()
     value = b"v" * 1024 * 1024
     with client.batch(in_flight=32) as batch:
         for number in range(24):
             batch.put(f"k{number}", value)
     assert batch.failed == 0
-    assert max(map(len, cluster.frames_of(ClientPut))) < 4
+    assert max(map(len, cluster.received_frames(ClientPut))) < 4
 
 
 def test_an_ordered_batch_never_has_two_requests_of_a_key_in_flight(
@@ -192,12 +188,12 @@ def test_an_ordered_batch_never_has_two_requests_of_a_key_in_flight(
     with client.batch(in_flight=64, ordered=True) as batch:
         for number in range(300):
             batch.put(f"k{number % 3}", f"{number}")
-    for frame in cluster.frames_of(ClientPut):
+    for frame in cluster.received_frames(ClientPut):
         assert len({put.key for put in frame}) == len(frame)
     assert [client.get(f"k{n}").value for n in range(3)] == [b"297", b"298", b"299"]
 
 
-def test_a_callback_is_called_once_for_each_and_may_submit(cluster: ScriptedCluster) -> None:
+def test_callback_runs_once_per_request_and_may_submit_more(cluster: ScriptedCluster) -> None:
     client = cluster.client()
     remaining = 50
     finished: list[bytes] = []
@@ -215,7 +211,9 @@ def test_a_callback_is_called_once_for_each_and_may_submit(cluster: ScriptedClus
     assert len(finished) == len(set(finished)) == 54
 
 
-def test_a_request_that_nobody_may_wait_for_is_not_sent(cluster: ScriptedCluster) -> None:
+def test_blocking_call_from_a_callback_or_another_thread_is_rejected(
+    cluster: ScriptedCluster,
+) -> None:
     client = cluster.client()
     other = client.batch()
     errors: list[str] = []
@@ -242,7 +240,7 @@ def test_a_request_that_nobody_may_wait_for_is_not_sent(cluster: ScriptedCluster
     assert not client.get("late").found
 
 
-def test_a_callback_that_raises_loses_no_other_answer(cluster: ScriptedCluster) -> None:
+def test_exception_in_a_callback_loses_no_other_response(cluster: ScriptedCluster) -> None:
     client = cluster.client()
 
     batch, fail = client.batch(), Mock(side_effect=ZeroDivisionError)
@@ -264,7 +262,7 @@ def test_completed_yields_every_request_once(cluster: ScriptedCluster) -> None:
         next(batch.completed())
 
 
-def test_a_batch_survives_a_node_that_goes_down_under_it(cluster: ScriptedCluster) -> None:
+def test_batch_survives_a_node_failure(cluster: ScriptedCluster) -> None:
     client = cluster.client()
     with client.batch(in_flight=32) as batch:
         for number in range(400):
@@ -276,7 +274,7 @@ def test_a_batch_survives_a_node_that_goes_down_under_it(cluster: ScriptedCluste
     assert len(cluster.store.applied) == 400
 
 
-def test_an_exception_in_the_block_ends_what_is_outstanding_and_calls_nobody_back(
+def test_exception_in_the_block_aborts_requests_without_callbacks(
     cluster: ScriptedCluster,
 ) -> None:
     client, fail = cluster.client(), Mock(side_effect=KeyError)
@@ -290,7 +288,7 @@ def test_an_exception_in_the_block_ends_what_is_outstanding_and_calls_nobody_bac
     assert fail.call_count == 1
 
 
-def test_a_batch_has_the_number_that_it_is_given_or_that_of_its_cluster(
+def test_in_flight_limit_defaults_to_the_cluster_size_and_is_validated(
     cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client = cluster.client()
@@ -302,10 +300,10 @@ def test_a_batch_has_the_number_that_it_is_given_or_that_of_its_cluster(
             client.batch(invalid)
 
 
-def test_a_put_that_joins_a_failed_one_is_not_sent_and_the_next_of_the_key_is(
+def test_joined_writes_fail_with_their_predecessor_but_later_puts_are_sent(
     cluster: ScriptedCluster,
 ) -> None:
-    cluster.refuse(FailureKind.INVALID)
+    cluster.reject(FailureKind.INVALID)
     client = cluster.client()
     with client.batch(ordered=True) as batch:
         first = batch.put("k", b"first")

@@ -36,16 +36,16 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(module, "CONNECT_TIMEOUT_S", 3600.0)
 
 
-def first_asked(cluster: ScriptedCluster, what: str, *, applying: bool) -> None:
+def fail_first_put(cluster: ScriptedCluster, failure: str, *, applying: bool) -> None:
     """Make the node that receives the first put disconnect or stop responding."""
     done = threading.Event()
 
     def respond(node: ScriptedNode, request: ClientRequest) -> ClientReply:
         if isinstance(request, ClientPut) and not done.is_set():
             done.set()
-            (node.hang_up if what == "hang up" else node.fall_silent)(applying=applying)
+            (node.hang_up if failure == "hang up" else node.stop_responding)(applying=applying)
             return node.on_request(request)
-        return node.answer(request)
+        return node.respond(request)
 
     cluster.script(respond)
 
@@ -55,13 +55,13 @@ def first_asked(cluster: ScriptedCluster, what: str, *, applying: bool) -> None:
 
 @pytest.mark.usefixtures("patient")
 @pytest.mark.parametrize("survivor", NAMES)
-def test_a_refused_connection_is_noticed_at_once(cluster: ScriptedCluster, survivor: str) -> None:
+def test_refused_connection_fails_over_immediately(cluster: ScriptedCluster, survivor: str) -> None:
     cluster.kill(*(name for name in NAMES if name != survivor))
     assert cluster.client().put("k", b"v").coordinator == survivor
 
 
 @pytest.mark.usefixtures("patient")
-def test_a_cluster_that_is_down_is_unreachable_at_once_and_every_node_is_named(
+def test_stopped_cluster_fails_fast_and_names_every_node(
     cluster: ScriptedCluster,
 ) -> None:
     cluster.kill(*NAMES)
@@ -73,7 +73,7 @@ def test_a_cluster_that_is_down_is_unreachable_at_once_and_every_node_is_named(
 
 
 @pytest.mark.usefixtures("patient")
-def test_a_node_with_other_keys_is_noticed_at_once(cluster: ScriptedCluster) -> None:
+def test_authentication_failure_is_detected_immediately(cluster: ScriptedCluster) -> None:
     for node in cluster.nodes.values():
         node.stop()
         _, secret = zmq.curve_keypair()
@@ -85,7 +85,7 @@ def test_a_node_with_other_keys_is_noticed_at_once(cluster: ScriptedCluster) -> 
 
 
 @contextmanager
-def never_speaking(cluster: ScriptedCluster, *names: str) -> Iterator[None]:
+def unresponsive_listeners(cluster: ScriptedCluster, *names: str) -> Iterator[None]:
     """Replace the named nodes with sockets that accept connections but never send anything."""
     cluster.kill(*names)
     with ExitStack() as listeners:
@@ -95,26 +95,29 @@ def never_speaking(cluster: ScriptedCluster, *names: str) -> Iterator[None]:
 
 
 @pytest.mark.slow
-def test_nodes_that_accept_but_never_speak_are_passed_over(
+def test_nodes_that_never_complete_the_handshake_are_skipped(
     cluster: ScriptedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for module in (routing, request_loop):
         monkeypatch.setattr(module, "CONNECT_TIMEOUT_S", 0.03)
-    with never_speaking(cluster, "n1", "n2"):
+    with unresponsive_listeners(cluster, "n1", "n2"):
         for _ in range(6):  # each client starts with a random node
             assert cluster.client().put("k", b"v").coordinator == "n3"
 
 
 @pytest.mark.slow
-def test_a_put_that_was_never_sent_is_unreachable_and_not_indeterminate(
+def test_unsent_put_fails_as_unreachable_rather_than_indeterminate(
     cluster: ScriptedCluster,
 ) -> None:
     message = "did not complete the handshake"
-    with never_speaking(cluster, *NAMES), pytest.raises(ClusterUnreachableError, match=message):
+    with (
+        unresponsive_listeners(cluster, *NAMES),
+        pytest.raises(ClusterUnreachableError, match=message),
+    ):
         cluster.client().put("k", b"v", timeout_s=0.4)
 
 
-def test_a_node_without_a_readable_key_is_passed_over(cluster: ScriptedCluster) -> None:
+def test_node_without_a_readable_public_key_is_skipped(cluster: ScriptedCluster) -> None:
     for name in ("n1", "n2"):
         (cluster.keys_dir / f"{name}.key").unlink()
     client = cluster.client()
@@ -129,10 +132,10 @@ def test_a_node_without_a_readable_key_is_passed_over(cluster: ScriptedCluster) 
 @pytest.mark.slow
 @pytest.mark.parametrize("what", ["hang up", "fall silent"])
 @pytest.mark.parametrize("applying", [True, False])
-def test_a_lost_put_is_retried_under_its_identity_and_applied_once(
+def test_lost_put_is_retried_with_the_same_id_and_applied_once(
     cluster: ScriptedCluster, what: str, applying: bool
 ) -> None:
-    first_asked(cluster, what, applying=applying)
+    fail_first_put(cluster, what, applying=applying)
     client = cluster.client(timeout_s=1.0)
     client.put("k", b"v")
     first, second = sorted(cluster.received(ClientPut), key=lambda put: put.attempt)
@@ -143,7 +146,7 @@ def test_a_lost_put_is_retried_under_its_identity_and_applied_once(
     assert [sibling.value for sibling in client.get("k").siblings] == [b"v"]
 
 
-def test_an_attempt_expires_on_the_wire_before_the_next_one_begins(
+def test_attempt_expires_before_the_next_one_begins(
     cluster: ScriptedCluster,
 ) -> None:
     """Otherwise a paused node could apply the attempt late and overwrite newer writes."""
@@ -166,7 +169,7 @@ def test_an_attempt_expires_on_the_wire_before_the_next_one_begins(
     ("is_owner", "blind", "timeout_s", "waits"),
     [(False, False, 3.0, True), (True, False, DEADLINE_S, False), (False, True, DEADLINE_S, False)],
 )
-def test_an_overwrite_that_a_dead_node_may_have_forwarded_expires_before_its_retry(
+def test_possibly_forwarded_overwrite_expires_before_it_is_retried(
     cluster: ScriptedCluster, is_owner: bool, blind: bool, timeout_s: float, waits: bool
 ) -> None:
     """Otherwise the first attempt could replace a write made after the retry was acknowledged."""
@@ -174,7 +177,7 @@ def test_an_overwrite_that_a_dead_node_may_have_forwarded_expires_before_its_ret
 
     def respond(node: ScriptedNode, request: ClientRequest) -> ClientReply:
         if not isinstance(request, ClientPut) or request.attempt:
-            return node.answer(request)
+            return node.respond(request)
         if not (is_owner or request.may_forward):
             return Failed(request.id, FailureKind.NOT_OWNER, "not here.")
         lost_puts.append(request)
@@ -190,7 +193,7 @@ def test_an_overwrite_that_a_dead_node_may_have_forwarded_expires_before_its_ret
 @pytest.mark.parametrize(
     ("refusal", "goes_on"), [(FailureKind.NOT_OWNER, True), (FailureKind.UNAVAILABLE, False)]
 )
-def test_a_put_that_is_refused_while_it_is_queued_again_is_sent_once_or_not_at_all(
+def test_put_rejected_while_requeued_is_sent_at_most_once(
     cluster: ScriptedCluster, refusal: FailureKind, goes_on: bool
 ) -> None:
     loop, builder = cluster.parts()
@@ -203,14 +206,14 @@ def test_a_put_that_is_refused_while_it_is_queued_again_is_sent_once_or_not_at_a
 
 
 @pytest.mark.slow
-def test_a_late_success_is_not_taken_for_that_of_a_retry_at_the_same_node(
+def test_late_success_is_not_mistaken_for_the_retry_on_the_same_node(
     cluster: ScriptedCluster,
 ) -> None:
     def respond(node: ScriptedNode, request: ClientPut) -> ClientReply:
         if request.attempt:
             raise Silence
         wait_until(lambda: time.time() * 1000 > request.deadline_ms + 200, "it was sent again")
-        return node.answer(request)
+        return node.respond(request)
 
     cluster.script(respond)
     cluster.client(timeout_s=4.0).put("k", b"v", via="n1")
@@ -218,10 +221,10 @@ def test_a_late_success_is_not_taken_for_that_of_a_retry_at_the_same_node(
 
 
 @pytest.mark.slow
-def test_a_put_has_no_second_attempt_where_the_first_could_not_expire_in_time(
+def test_put_is_not_retried_if_the_first_attempt_cannot_expire_in_time(
     cluster: ScriptedCluster,
 ) -> None:
-    first_asked(cluster, "fall silent", applying=False)
+    fail_first_put(cluster, "fall silent", applying=False)
     with pytest.raises(IndeterminateError):
         cluster.client(timeout_s=0.6, clock_skew_ms=500).put("k", b"v")
     assert [put.attempt for put in cluster.received(ClientPut)] == [0]
@@ -232,7 +235,9 @@ def test_a_put_has_no_second_attempt_where_the_first_could_not_expire_in_time(
     skew_s=st.floats(min_value=0, max_value=5),
     writes=st.booleans(),
 )
-def test_no_attempt_of_a_put_outlives_its_share(left_s: float, skew_s: float, writes: bool) -> None:
+def test_attempt_deadline_fits_in_the_remaining_time(
+    left_s: float, skew_s: float, writes: bool
+) -> None:
     attempt_s, node_s = plan_attempt(left_s, writes=writes, skew_s=skew_s)
     assert 0 < attempt_s <= left_s
     assert 0 < node_s <= left_s
@@ -251,10 +256,10 @@ def test_no_attempt_of_a_put_outlives_its_share(left_s: float, skew_s: float, wr
         ("get", {}, 3, "kvctl status"),
     ],
 )
-def test_a_request_that_nobody_answers_says_what_may_have_been_applied_and_be_done(
+def test_timeout_error_has_the_right_exit_code_and_retry_hint(
     deed: str, options: dict[str, Any], code: int, hint: str, cluster: ScriptedCluster
 ) -> None:
-    cluster.fall_silent()
+    cluster.stop_responding()
     with pytest.raises(StoreError) as caught:
         getattr(cluster.client(timeout_s=0.3), deed)("k", **options)
     assert exit_code_of(caught.value) == code
@@ -262,7 +267,7 @@ def test_a_request_that_nobody_answers_says_what_may_have_been_applied_and_be_do
 
 
 @pytest.mark.slow
-def test_a_put_lost_before_the_whole_cluster_went_down_is_indeterminate(
+def test_put_lost_before_the_cluster_went_down_is_indeterminate(
     cluster: ScriptedCluster,
 ) -> None:
     def kill_when_received() -> None:
@@ -270,7 +275,7 @@ def test_a_put_lost_before_the_whole_cluster_went_down_is_indeterminate(
         cluster.kill("n1")
 
     cluster.kill("n2", "n3")
-    cluster.fall_silent()
+    cluster.stop_responding()
     killer = threading.Thread(target=kill_when_received)
     killer.start()
     with pytest.raises(IndeterminateError):
@@ -279,7 +284,7 @@ def test_a_put_lost_before_the_whole_cluster_went_down_is_indeterminate(
 
 
 @pytest.mark.slow
-def test_a_refusal_after_a_lost_attempt_leaves_the_put_indeterminate(
+def test_rejection_after_a_lost_attempt_leaves_the_put_indeterminate(
     cluster: ScriptedCluster,
 ) -> None:
     lost = threading.Event()
@@ -297,7 +302,7 @@ def test_a_refusal_after_a_lost_attempt_leaves_the_put_indeterminate(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_late_answer_good", [True, False])
-def test_of_a_node_that_is_late_only_a_success_counts_and_only_once_the_retry_is_over(
+def test_late_response_counts_only_if_successful_and_the_retry_has_expired(
     cluster: ScriptedCluster, is_late_answer_good: bool
 ) -> None:
     retried = threading.Event()
@@ -308,14 +313,14 @@ def test_of_a_node_that_is_late_only_a_success_counts_and_only_once_the_retry_is
         if len(contacted) == 1:
             assert retried.wait(DEADLINE_S)
             if is_late_answer_good:
-                return node.answer(request)
+                return node.respond(request)
             return Failed(request.id, FailureKind.INDETERMINATE, "stored by 1 of 2.")
         frames_before = contacted[0].frames_done
         retried.set()
         if is_late_answer_good:
             raise Silence
         wait_until(lambda: contacted[0].frames_done > frames_before, "the late failure was sent")
-        return node.answer(request)
+        return node.respond(request)
 
     cluster.script(respond)
     put = cluster.client(timeout_s=1.0).put("k", b"v")
@@ -329,7 +334,7 @@ def test_of_a_node_that_is_late_only_a_success_counts_and_only_once_the_retry_is
 
 
 @pytest.mark.parametrize(("level", "repeated_by"), [("local", {"n1"}), ("each", {"n2", "n3"})])
-def test_a_local_put_without_an_answer_is_repeated_in_its_own_data_center_only(
+def test_lost_local_put_is_retried_only_in_its_own_data_center(
     cluster: ScriptedCluster, level: str, repeated_by: set[str]
 ) -> None:
     """Other data centers cannot know whether the put was applied or has been superseded."""
@@ -339,18 +344,18 @@ def test_a_local_put_without_an_answer_is_repeated_in_its_own_data_center_only(
     assert [put.attempt for put in cluster.received(ClientPut)] == [0, 1]
 
 
-def test_a_local_put_that_was_refused_may_go_to_another_data_center(
+def test_rejected_local_put_may_fail_over_to_another_data_center(
     cluster: ScriptedCluster,
 ) -> None:
-    cluster.nodes["n1"].refuse(FailureKind.UNAVAILABLE)
+    cluster.nodes["n1"].reject(FailureKind.UNAVAILABLE)
     assert cluster.client(dc="abb").put("k", b"v", level="local").coordinator != "n1"
 
 
-def test_a_refusal_is_told_as_the_own_data_center_sees_it(cluster: ScriptedCluster) -> None:
+def test_rejection_from_the_local_data_center_is_the_one_reported(cluster: ScriptedCluster) -> None:
     """A remote coordinator across a network partition would report the local nodes as missing."""
-    cluster.nodes["n1"].refuse(FailureKind.UNAVAILABLE, "not n2, n3.")
+    cluster.nodes["n1"].reject(FailureKind.UNAVAILABLE, "not n2, n3.")
     for remote in ("n2", "n3"):
-        cluster.nodes[remote].refuse(FailureKind.UNAVAILABLE, "not n1.")
+        cluster.nodes[remote].reject(FailureKind.UNAVAILABLE, "not n1.")
     with pytest.raises(UnavailableError, match="not n2, n3"):
         cluster.client(dc="abb").put("k", b"v")
     assert len(cluster.received(ClientPut)) == 3

@@ -34,11 +34,11 @@ from tests.unit.client.scripted_node import (
 
 
 @pytest.mark.parametrize("kind", [FailureKind.UNAVAILABLE, FailureKind.OVERLOADED])
-def test_a_definite_refusal_of_one_node_is_tried_on_another_as_a_first_attempt(
+def test_retryable_rejection_fails_over_without_counting_as_an_attempt(
     cluster: ScriptedCluster, kind: FailureKind
 ) -> None:
     for name in ("n1", "n2"):
-        cluster.nodes[name].refuse(kind)
+        cluster.nodes[name].reject(kind)
     for _ in range(5):
         client = cluster.client()
         assert client.put("k", b"v").coordinator == "n3"
@@ -46,18 +46,18 @@ def test_a_definite_refusal_of_one_node_is_tried_on_another_as_a_first_attempt(
     assert {put.attempt for put in cluster.received(ClientPut)} == {0}
 
 
-def test_a_refusal_by_every_node_is_final_and_each_was_asked_once(
+def test_request_fails_after_every_node_rejects_it_once(
     cluster: ScriptedCluster,
 ) -> None:
-    cluster.refuse(FailureKind.UNAVAILABLE, "only 1 of 2 replicas can be reached.")
+    cluster.reject(FailureKind.UNAVAILABLE, "only 1 of 2 replicas can be reached.")
     with pytest.raises(UnavailableError, match="only 1 of 2") as caught:
         cluster.client().put("k", b"v")
     assert caught.value.hint == "try later."
     assert sorted(len(node.requests) for node in cluster.nodes.values()) == [1, 1, 1]
 
 
-def test_a_refusal_stands_when_the_other_nodes_are_down(cluster: ScriptedCluster) -> None:
-    cluster.nodes["n1"].refuse(FailureKind.OVERLOADED, "4096 requests are in flight.")
+def test_rejection_is_reported_when_the_other_nodes_are_down(cluster: ScriptedCluster) -> None:
+    cluster.nodes["n1"].reject(FailureKind.OVERLOADED, "4096 requests are in flight.")
     cluster.kill("n2", "n3")
     with pytest.raises(OverloadedError, match="4096"):
         cluster.client().put("k", b"v")
@@ -72,19 +72,19 @@ def test_a_refusal_stands_when_the_other_nodes_are_down(cluster: ScriptedCluster
         (FailureKind.TOO_LARGE, TooLargeError),
     ],
 )
-def test_every_other_refusal_is_final(
+def test_other_rejections_are_not_retried(
     cluster: ScriptedCluster, kind: FailureKind, error: type[StoreError]
 ) -> None:
-    cluster.refuse(kind)
+    cluster.reject(kind)
     with pytest.raises(error):
         cluster.client().put("k", b"v")
     assert len(cluster.received(ClientPut)) == 1
 
 
-def test_a_command_in_a_nodes_hint_is_about_the_key_as_a_shell_reads_it(
+def test_key_in_an_error_hint_is_shell_quoted(
     cluster: ScriptedCluster,
 ) -> None:
-    cluster.refuse(FailureKind.OVERLOADED, hint="kvctl resolve KEY shows them.")
+    cluster.reject(FailureKind.OVERLOADED, hint="kvctl resolve KEY shows them.")
     with pytest.raises(OverloadedError) as raised:
         cluster.client().put("it's", b"v")
     assert raised.value.hint == "kvctl resolve 'it'\"'\"'s' shows them."
@@ -93,14 +93,14 @@ def test_a_command_in_a_nodes_hint_is_about_the_key_as_a_shell_reads_it(
 # ---------------------------------------------------------------- explicit coordinator
 
 
-def test_via_asks_exactly_this_node(cluster: ScriptedCluster) -> None:
+def test_via_selects_the_coordinator(cluster: ScriptedCluster) -> None:
     client = cluster.client()
     for name in NAMES:
         assert client.put(f"k-{name}", b"v", via=name).coordinator == name
         assert client.get(f"k-{name}", via=name).coordinator == name
 
 
-def test_via_a_node_that_is_down_is_an_error_and_no_failover(cluster: ScriptedCluster) -> None:
+def test_via_does_not_fail_over_when_the_node_is_down(cluster: ScriptedCluster) -> None:
     cluster.nodes["n2"].stop()
     client = cluster.client()
     with pytest.raises(ClusterUnreachableError, match="cannot send the request: n2") as caught:
@@ -111,14 +111,12 @@ def test_via_a_node_that_is_down_is_an_error_and_no_failover(cluster: ScriptedCl
 
 @pytest.mark.slow
 @pytest.mark.parametrize("what", ["hang up", "fall silent"])
-def test_via_a_node_that_did_not_answer_asks_the_same_node_again(
-    cluster: ScriptedCluster, what: str
-) -> None:
+def test_via_retries_on_the_same_node(cluster: ScriptedCluster, what: str) -> None:
     node = cluster.nodes["n2"]
 
     def respond(request: ClientRequest) -> ClientReply:
-        node.on_request = node.answer
-        node.answer(request)
+        node.on_request = node.respond
+        node.respond(request)
         raise Hangup if what == "hang up" else Silence
 
     node.script(respond)
@@ -131,11 +129,11 @@ def test_via_a_node_that_did_not_answer_asks_the_same_node_again(
 
 
 @pytest.mark.slow
-def test_a_long_lived_client_goes_to_the_owner_and_back_to_it_after_a_restart(
+def test_client_returns_to_the_first_replica_after_it_restarts(
     cluster: ScriptedCluster,
 ) -> None:
     client = cluster.client()
-    primary, *others = cluster.owners_of(b"k")
+    primary, *others = cluster.replicas_for(b"k")
 
     def coordinator() -> str:
         return client.put("k", b"v").coordinator
@@ -149,9 +147,9 @@ def test_a_long_lived_client_goes_to_the_owner_and_back_to_it_after_a_restart(
 
 
 @pytest.mark.slow
-def test_a_silent_node_is_avoided_until_it_answers_again(cluster: ScriptedCluster) -> None:
+def test_unresponsive_node_is_avoided_until_it_recovers(cluster: ScriptedCluster) -> None:
     client = cluster.client(timeout_s=0.6)
-    primary = cluster.owners_of(b"k")[0]
+    primary = cluster.replicas_for(b"k")[0]
 
     def coordinator(value: bytes = b"v") -> str:
         return client.put("k", value).coordinator
@@ -183,7 +181,7 @@ def test_a_silent_node_is_avoided_until_it_answers_again(cluster: ScriptedCluste
         ),
     ],
 )
-def test_a_node_whose_answer_makes_no_sense_is_dropped_and_another_asked(
+def test_malformed_response_causes_failover(
     answer: Callable[[Any], bytes],
     told: str,
     cluster: ScriptedCluster,

@@ -21,7 +21,7 @@ from kvctl_node.protocol.client_messages import (
 from tests.unit.client.scripted_node import CLUSTER_ID, ScriptedCluster
 
 
-def test_options_travel_as_asked(cluster: ScriptedCluster) -> None:
+def test_options_are_sent_in_the_request(cluster: ScriptedCluster) -> None:
     client = cluster.client()
     client.put("k", b"v", w=3, mode="strict", via="n2")
     client.get("k", r=1, mode="sloppy", repair="blocking", via="n2", explain=True)
@@ -43,7 +43,7 @@ def test_options_travel_as_asked(cluster: ScriptedCluster) -> None:
         (17, InvalidRequestError),
     ],
 )
-def test_a_wrong_key_is_refused_before_anything_is_sent(
+def test_invalid_key_is_rejected_before_sending(
     cluster: ScriptedCluster, key: str | bytes, error: type[InvalidRequestError]
 ) -> None:
     client = cluster.client()
@@ -54,7 +54,7 @@ def test_a_wrong_key_is_refused_before_anything_is_sent(
     assert not any(node.requests for node in cluster.nodes.values())
 
 
-def test_the_largest_key_and_value_pass_and_one_byte_more_does_not(
+def test_key_and_value_size_limits_are_inclusive(
     cluster: ScriptedCluster,
 ) -> None:
     client = cluster.client()
@@ -65,7 +65,7 @@ def test_the_largest_key_and_value_pass_and_one_byte_more_does_not(
 
 
 @pytest.mark.parametrize("bad", [0, 2.5, 4])
-def test_an_r_or_w_outside_one_to_n_is_refused(cluster: ScriptedCluster, bad: int) -> None:
+def test_r_or_w_outside_1_to_n_is_rejected(cluster: ScriptedCluster, bad: int) -> None:
     client = cluster.client()
     with pytest.raises(InvalidRequestError, match="between 1 and N=3"):
         client.get("k", r=bad)
@@ -73,7 +73,7 @@ def test_an_r_or_w_outside_one_to_n_is_refused(cluster: ScriptedCluster, bad: in
         client.put("k", b"v", w=bad)
 
 
-def test_other_contradictions_are_refused(cluster: ScriptedCluster) -> None:
+def test_invalid_options_are_rejected(cluster: ScriptedCluster) -> None:
     client = cluster.client()
     context = client.get("k").context
     with pytest.raises(InvalidRequestError, match="strict or sloppy"):
@@ -102,14 +102,14 @@ def test_other_contradictions_are_refused(cluster: ScriptedCluster) -> None:
         (lambda client: client.batch("8"), "`in_flight` must be a number, not str"),
     ],
 )
-def test_an_option_of_a_wrong_type_is_named(
+def test_type_error_names_the_option(
     cluster: ScriptedCluster, ask: Callable[[Client], object], told: str
 ) -> None:
     with pytest.raises(InvalidRequestError, match=told):
         ask(cluster.client())
 
 
-def test_a_client_learns_of_nodes_that_joined_and_of_the_n_that_they_allow(
+def test_client_discovers_new_nodes_and_the_new_replication_factor(
     cluster: ScriptedCluster,
 ) -> None:
     config = cluster.config()
@@ -120,7 +120,7 @@ def test_a_client_learns_of_nodes_that_joined_and_of_the_n_that_they_allow(
         assert client.get("k", r=3).value == b"v"
 
 
-def test_a_context_of_another_key_or_a_damaged_one_is_refused(cluster: ScriptedCluster) -> None:
+def test_context_that_is_corrupt_or_for_another_key_is_rejected(cluster: ScriptedCluster) -> None:
     client = cluster.client()
     client.put("a", b"v")
     context = client.get("a").context
@@ -133,7 +133,7 @@ def test_a_context_of_another_key_or_a_damaged_one_is_refused(cluster: ScriptedC
     assert client.get("b").found is False
 
 
-def test_a_scan_pages_through_everything_under_a_prefix(cluster: ScriptedCluster) -> None:
+def test_scan_pages_through_all_keys_with_the_prefix(cluster: ScriptedCluster) -> None:
     client = cluster.client()
     with client.batch() as batch:
         for number in range(1200):
@@ -148,7 +148,7 @@ def test_a_scan_pages_through_everything_under_a_prefix(cluster: ScriptedCluster
     assert all(entry.found and not entry.siblings for entry in client.scan(keys_only=1))
 
 
-def test_a_scan_for_conflicts_yields_only_keys_with_several_versions(
+def test_conflict_scan_yields_only_keys_with_siblings(
     cluster: ScriptedCluster,
 ) -> None:
     client = cluster.client()
@@ -158,7 +158,7 @@ def test_a_scan_for_conflicts_yields_only_keys_with_several_versions(
     assert [entry.text for entry in client.scan(conflicts_only=True)] == ["torn"]
 
 
-def test_a_quorum_is_set_on_every_node_that_answers(cluster: ScriptedCluster) -> None:
+def test_set_quorum_updates_every_reachable_node(cluster: ScriptedCluster) -> None:
     cluster.nodes["n2"].stop()
     client = cluster.client(timeout_s=1.0)
     assert client.set_quorum(r=1, w=3, mode="strict") == ("n1", "n3")
@@ -169,13 +169,13 @@ def test_a_quorum_is_set_on_every_node_that_answers(cluster: ScriptedCluster) ->
         client.set_quorum(r=4, w=1, mode="strict")
 
 
-def test_a_client_without_keys_is_told_so_before_it_connects(tmp_path: Path) -> None:
+def test_missing_key_files_fail_before_connecting(tmp_path: Path) -> None:
     config = ClusterConfig((NodeSpec("n1", client_port=1),), cluster_id=CLUSTER_ID)
     with pytest.raises(ConfigError, match="cannot read key file"):
         Client(config, tmp_path / "keys")
 
 
-def test_a_closed_client_ends_its_requests_and_refuses_others(cluster: ScriptedCluster) -> None:
+def test_close_fails_pending_requests_and_rejects_new_ones(cluster: ScriptedCluster) -> None:
     client = cluster.client()
     batch = client.batch()
     pending = batch.get("k")

@@ -50,7 +50,7 @@ def run(cluster: ScriptedCluster, program: str) -> str:
 
 
 @pytest.mark.slow
-def test_a_client_lives_as_long_as_its_batch_and_closes_its_sockets_when_it_is_collected(
+def test_batch_keeps_its_client_alive_and_collection_closes_the_sockets(
     cluster: ScriptedCluster,
 ) -> None:
     program = """
@@ -74,7 +74,7 @@ print(open_sockets())
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_daemon", [False, True])
-def test_a_client_that_a_thread_left_open_does_not_hold_up_the_exit(
+def test_client_left_open_by_a_thread_does_not_block_exit(
     cluster: ScriptedCluster, is_daemon: bool
 ) -> None:
     program = f"""
@@ -95,12 +95,12 @@ print("end")
 
 
 @pytest.mark.slow
-def test_a_client_that_is_open_at_exit_does_not_hold_it_up(cluster: ScriptedCluster) -> None:
+def test_open_client_does_not_block_exit(cluster: ScriptedCluster) -> None:
     assert run(cluster, 'client = used_client()\nclient.itself = client\nprint("end")') == "end\n"
 
 
 @pytest.mark.slow
-def test_a_client_connects_again_in_a_forked_child(cluster: ScriptedCluster) -> None:
+def test_client_reconnects_in_a_forked_child(cluster: ScriptedCluster) -> None:
     program = """
 client = used_client()
 for child in range(2):
@@ -122,7 +122,7 @@ print(status, *(client.get(f"child{child}").value.decode() for child in range(2)
 
 
 @pytest.mark.slow
-def test_a_forked_child_does_not_wait_for_the_answers_of_its_parent(
+def test_forked_child_does_not_wait_for_its_parents_requests(
     cluster: ScriptedCluster,
 ) -> None:
     program = """
@@ -147,7 +147,7 @@ print(*(request.error for request in requests))
 
 
 @pytest.mark.slow
-def test_sockets_are_closed_wherever_a_ctrl_c_came(cluster: ScriptedCluster) -> None:
+def test_sockets_close_after_an_interrupt_at_any_point(cluster: ScriptedCluster) -> None:
     """Cleanup runs while the traceback still references partially constructed sockets."""
     program = """
 import itertools, zmq

@@ -20,7 +20,7 @@ from kvctl_node.protocol.client_messages import PutDone
 from tests.contexts import includes
 
 
-def a_get(stored: StoredObject) -> GetResult:
+def make_get_result(stored: StoredObject) -> GetResult:
     metadata = {"coordinator": "n1", "replied": ("n1", "n3"), "degraded": True}
     return GetResult(b"k", encode_object(stored), cluster_id="c1", **metadata)
 
@@ -33,15 +33,15 @@ def stored_with(*siblings: Sibling) -> StoredObject:
     return StoredObject(context, siblings)
 
 
-def context_in(token: str) -> CausalContext:
+def decode_context_token(token: str) -> CausalContext:
     return decode_token(token_from_text(token), cluster_id="c1", key=b"k")
 
 
-def test_a_get_prints_exactly_the_documented_fields() -> None:
+def test_get_json_has_exactly_the_documented_fields() -> None:
     values = {"n1#1": "zwölf".encode(), "n2#1": b"\xff", "n3#1": None}
     stored = stored_with(*(Sibling(actor, 1, value) for actor, value in values.items()))
-    document = a_get(stored).to_json()
-    assert context_in(document.pop("context")) == stored.context
+    document = make_get_result(stored).to_json()
+    assert decode_context_token(document.pop("context")) == stored.context
     clock = [["n1", 1], ["n2", 1], ["n3", 1]]
     assert document.pop("siblings") == [
         {"value": "zwölf", "enc": "utf-8", "version": clock, "dot": ["n1", 1], "deleted": False},
@@ -52,20 +52,20 @@ def test_a_get_prints_exactly_the_documented_fields() -> None:
     assert document == {"key": "k", "found": True, **metadata}
 
 
-def test_a_get_that_found_nothing_prints_the_same_object_and_its_explanation() -> None:
+def test_get_json_for_a_missing_key_has_the_same_shape_and_an_explanation() -> None:
     document = GetResult(b"k", b"", cluster_id="c1", explanation={"replicas": []}).to_json()
     assert (document["found"], document["siblings"]) == (False, [])
     assert document["explanation"] == {"replicas": []}
-    assert context_in(document["context"]) == EMPTY_CONTEXT
+    assert decode_context_token(document["context"]) == EMPTY_CONTEXT
 
 
-def test_a_put_prints_exactly_the_documented_fields() -> None:
+def test_put_json_has_exactly_the_documented_fields() -> None:
     context = CausalContext((("n1#1", 2, 5), ("n1#3", 1, 6), ("n2#1", 4, 7)))
     reply = PutDone(
         9, encode_context(context), 1, "n1", ("n1", "n4"), hinted={"n4": "n3"}, degraded=True
     )
     document = PutResult(b"k", reply, cluster_id="c1").to_json()
-    assert context_in(document.pop("context")) == context
+    assert decode_context_token(document.pop("context")) == context
     assert document == {
         "key": "k",
         "version": [["n1", 3], ["n2", 4]],
@@ -85,14 +85,14 @@ def test_a_put_prints_exactly_the_documented_fields() -> None:
         ([(0, 0), (0, 0)], 2),  # siblings without a request ID are never merged
     ],
 )
-def test_siblings_of_one_retried_request_show_as_one(
+def test_siblings_from_a_retried_request_are_deduplicated(
     requests: list[tuple[int, int]], shown: int
 ) -> None:
     siblings = [
         Sibling(f"n{node}#1", 1, b"v", client=client, sequence=sequence)
         for node, (client, sequence) in enumerate(requests, 1)
     ]
-    result = a_get(stored_with(*siblings))
+    result = make_get_result(stored_with(*siblings))
     assert [version.dot for version in result.siblings] == [
         (f"n{node}", 1) for node in range(1, shown + 1)
     ]
@@ -105,15 +105,15 @@ def test_siblings_of_one_retried_request_show_as_one(
 
 def test_all_tombstones_read_as_not_found_with_a_context_that_covers_them() -> None:
     stored = stored_with(Sibling("n1#1", 1, None), Sibling("n2#1", 1, None))
-    result = a_get(stored)
+    result = make_get_result(stored)
     assert not result.found
     assert result.value is None
     assert result.siblings == ()
-    assert includes(context_in(result.context), stored.context)
+    assert includes(decode_context_token(result.context), stored.context)
 
 
-def test_a_tombstone_beside_a_value_is_a_conflict_and_shows_as_deleted() -> None:
-    result = a_get(stored_with(Sibling("n1#1", 1, b"v"), Sibling("n2#1", 1, None)))
+def test_tombstone_concurrent_with_a_value_is_a_conflict() -> None:
+    result = make_get_result(stored_with(Sibling("n1#1", 1, b"v"), Sibling("n2#1", 1, None)))
     assert result.found
     assert [(sibling.value, sibling.deleted) for sibling in result.siblings] == [
         (b"v", False),
@@ -123,10 +123,10 @@ def test_a_tombstone_beside_a_value_is_a_conflict_and_shows_as_deleted() -> None
         _ = result.value
 
 
-def test_every_dot_shown_names_another_version_across_epochs_of_a_node() -> None:
+def test_displayed_dots_are_unique_across_actor_epochs() -> None:
     first, _ = put_version(EMPTY_OBJECT, b"a", actor="n1#1", seen=EMPTY_CONTEXT, stamp_ms=1)
     both, _ = put_version(first, b"b", actor="n1#4", seen=EMPTY_CONTEXT, stamp_ms=2)
-    versions = {(sibling.value, sibling.dot) for sibling in a_get(both).siblings}
+    versions = {(sibling.value, sibling.dot) for sibling in make_get_result(both).siblings}
     assert versions == {(b"a", ("n1", 1)), (b"b", ("n1", 2))}
 
 

@@ -32,7 +32,7 @@ KEY = next(
     for key in (b"%d" % number for number in range(100))
     if RING.owners_of(RING.partition_of(key))[0] == "n1"
 )
-FEW, CROWD = CONGESTION_MIN_REQUESTS - 1, CONGESTION_MIN_REQUESTS
+UNCONGESTED, CONGESTED = CONGESTION_MIN_REQUESTS - 1, CONGESTION_MIN_REQUESTS
 
 
 @pytest.fixture
@@ -46,7 +46,7 @@ def router() -> Router:
     return router
 
 
-def a_put(kind: PutKind) -> Pending:
+def make_put(kind: PutKind) -> Pending:
     return PendingPut(Mock(), ClientPut(1, KEY, b"v", kind, 0, 0, 0, 0), KEY, 0.0, 1.0, 1.0)
 
 
@@ -56,38 +56,38 @@ def a_put(kind: PutKind) -> Pending:
         ((CONGESTION_FACTOR * 40, 50, 40), "n3"),
         ((CONGESTION_FACTOR * 40, 40, 50), "n2"),
         ((CONGESTION_FACTOR * 40 - 1, 40, 40), "n1"),  # not much more than elsewhere
-        ((FEW, 0, 1), "n1"),
-        ((CROWD, 0, 1), "n2"),
-        ((CROWD + 1, CROWD, None), "n1"),  # n3 is unresponsive, so it is not compared
+        ((UNCONGESTED, 0, 1), "n1"),
+        ((CONGESTED, 0, 1), "n2"),
+        ((CONGESTED + 1, CONGESTED, None), "n1"),  # n3 is unresponsive, so it is not compared
     ],
 )
-def test_a_put_leaves_a_crowded_node_for_the_least_busy_unless_it_overwrites(
+def test_put_avoids_a_congested_node_unless_it_overwrites(
     under_way: tuple[int | None, ...], chosen: str, router: Router
 ) -> None:
     for connection, count in zip(router.connections.values(), under_way, strict=True):
         connection.silent, connection.in_flight = count is None, count or 0
     router.update_congestion()
-    assert router.choose_fast(a_put(PutKind.BLIND), 0) is router.connections[chosen]
-    assert router.choose_fast(a_put(PutKind.OVERWRITE), 0) is router.connections["n1"]
+    assert router.choose_fast(make_put(PutKind.BLIND), 0) is router.connections[chosen]
+    assert router.choose_fast(make_put(PutKind.OVERWRITE), 0) is router.connections["n1"]
 
 
-def test_gets_go_by_a_crowd_whosever_turn_it_is_and_what_is_not_sent_counts_as_well(
+def test_gets_avoid_a_node_congested_by_in_flight_and_unsent_requests(
     router: Router,
 ) -> None:
     congested, *others = router.connections.values()
-    congested.in_flight, congested.unsent = FEW, [a_put(PutKind.BLIND)]
+    congested.in_flight, congested.unsent = UNCONGESTED, [make_put(PutKind.BLIND)]
     router.update_congestion()
     get = PendingGet(Mock(), ClientGet(1, KEY, 0), KEY, 0.0, 1.0, 1.0)
     assert {router.choose_fast(get, rotation) for rotation in range(9)} <= {*others}
 
 
-def test_a_node_that_answers_nothing_does_not_hold_up_the_rest(cluster: ScriptedCluster) -> None:
+def test_unresponsive_node_does_not_stall_the_batch(cluster: ScriptedCluster) -> None:
     node, released = cluster.nodes["n1"], threading.Event()
     done: list[Pending] = []
 
     def respond(request: ClientRequest) -> ClientReply:
         assert released.wait(DEADLINE_S)
-        return node.answer(request)
+        return node.respond(request)
 
     def on_done(pending: Pending) -> None:
         done.append(pending)
@@ -113,18 +113,18 @@ def test_a_node_that_answers_nothing_does_not_hold_up_the_rest(cluster: Scripted
         (20, 20, False),
     ],
 )
-def test_requests_wait_until_they_are_as_many_as_those_under_way_unless_these_are_few(
+def test_requests_coalesce_until_they_match_the_number_in_flight(
     under_way: int, unsent: int, waits: bool
 ) -> None:
     connection = Connection("n1", "", Mock())
-    connection.in_flight, connection.unsent = under_way, [a_put(PutKind.BLIND)] * unsent
+    connection.in_flight, connection.unsent = under_way, [make_put(PutKind.BLIND)] * unsent
     assert connection.should_coalesce == waits
 
 
 @pytest.mark.slow
-def test_requests_that_nobody_answers_are_not_waited_for(cluster: ScriptedCluster) -> None:
+def test_timed_out_requests_are_removed_from_the_in_flight_count(cluster: ScriptedCluster) -> None:
     client = cluster.parts(timeout_s=0.3)
-    cluster.fall_silent()
+    cluster.stop_responding()
     with client.batch() as batch:
         for number in range(200):
             batch.put(f"k{number}", b"v")
@@ -139,12 +139,10 @@ def test_requests_that_nobody_answers_are_not_waited_for(cluster: ScriptedCluste
 
 
 @pytest.mark.parametrize("dc", ["bab", "bba"])
-def test_a_client_learns_in_which_center_a_node_has_joined(
-    cluster: ScriptedCluster, dc: str
-) -> None:
+def test_client_discovers_the_data_center_of_a_new_node(cluster: ScriptedCluster, dc: str) -> None:
     """The client's configuration lists only n1, which is in a remote data center."""
     config = cluster.config(dc=dc)
-    cluster.store.centers = config.centers
+    cluster.store.dcs = config.centers
     local_node = NAMES[dc.index("a")]
     with Client(replace(config, nodes=config.nodes[:1]), cluster.keys_dir, dc="a") as client:
         for name in NAMES:

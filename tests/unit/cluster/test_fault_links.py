@@ -12,14 +12,14 @@ from kvctl_node.errors import InvalidRequestError
 NAMES = ("n1", "n2", "n3", "n4", "n5")
 
 
-def test_one_group_alone_is_cut_off_from_all_others() -> None:
+def test_single_group_is_partitioned_from_all_other_nodes() -> None:
     assert partition_links(NAMES, [["n1", "n2"]]) == partition_links(
         NAMES, [["n1", "n2"], ["n3", "n4", "n5"]]
     )
 
 
 @given(st.lists(st.sampled_from([0, 1, 2, 3]), min_size=5, max_size=5))
-def test_two_nodes_are_cut_exactly_if_they_are_in_different_groups(sides: list[int]) -> None:
+def test_link_is_cut_if_and_only_if_its_nodes_are_in_different_groups(sides: list[int]) -> None:
     side_of = dict(zip(NAMES, sides, strict=True))
     groups = [[name for name in NAMES if side_of[name] == side] for side in (1, 2, 3)]
     assume(sum(map(bool, groups)) >= 2)
@@ -36,13 +36,13 @@ def test_two_nodes_are_cut_exactly_if_they_are_in_different_groups(sides: list[i
 @pytest.mark.parametrize(
     "groups", [[["n1"], ["n1"]], [["n1"], ["n9"]], [list(NAMES)], [[]], []], ids=str
 )
-def test_a_partition_without_two_sides_of_known_nodes_is_refused(groups: list[list[str]]) -> None:
+def test_partition_needs_two_sides_of_known_nodes(groups: list[list[str]]) -> None:
     with pytest.raises(InvalidRequestError) as caught:
         partition_links(NAMES, groups)
     assert caught.value.hint
 
 
-def test_an_isolated_node_loses_the_direction_asked_for() -> None:
+def test_isolation_cuts_the_requested_direction() -> None:
     inward = isolate_links(NAMES[:3], ["n1"], inward=True, outward=False)
     outward = isolate_links(NAMES[:3], ["n1"], inward=False, outward=True)
     assert inward == (("n2", "n1"), ("n3", "n1"))
@@ -51,7 +51,7 @@ def test_an_isolated_node_loses_the_direction_asked_for() -> None:
     assert set(both) == {*inward, *outward}
 
 
-def test_nobody_can_be_isolated_in_a_cluster_of_one() -> None:
+def test_single_node_cluster_cannot_isolate_its_node() -> None:
     with pytest.raises(InvalidRequestError, match="no other node"):
         isolate_links(["n1"], ["n1"], inward=True, outward=True)
 
@@ -66,31 +66,31 @@ def test_nobody_can_be_isolated_in_a_cluster_of_one() -> None:
         ("n1<>*", {("n1", "n2"), ("n2", "n1"), ("n1", "n3"), ("n3", "n1")}),
     ],
 )
-def test_links_are_described_by_arrows(text: str, links: set[tuple[str, str]]) -> None:
+def test_link_expressions_use_arrows(text: str, links: set[tuple[str, str]]) -> None:
     assert set(parse_links(NAMES[:3], [text])) == links
 
 
 @pytest.mark.parametrize("text", ["n1", "n1>", ">n2", "n1>n1", "n1<n2", "n1>n9", "*>*x", "", "<>"])
-def test_anything_else_is_no_link(text: str) -> None:
+def test_invalid_link_expression_is_rejected(text: str) -> None:
     with pytest.raises(InvalidRequestError) as caught:
         parse_links(NAMES, [text])
     assert caught.value.hint
 
 
-def test_several_descriptions_name_each_link_once() -> None:
+def test_overlapping_expressions_are_deduplicated() -> None:
     assert parse_links(NAMES, ["n1>n2", "n1<>n2"]) == (("n1", "n2"), ("n2", "n1"))
 
 
-CENTERS = {"a": ["n1", "n2"], "b": ["n3"]}
+DCS = {"a": ["n1", "n2"], "b": ["n3"]}
 
 
-def test_a_data_center_is_cut_off_as_a_whole() -> None:
-    links = isolate_links(NAMES[:3], ["@a"], CENTERS, inward=True, outward=False)
+def test_dc_selector_covers_all_of_its_nodes() -> None:
+    links = isolate_links(NAMES[:3], ["@a"], DCS, inward=True, outward=False)
     assert links == (("n3", "n1"), ("n3", "n2"))
-    assert parse_links(NAMES[:3], ["@a>@b"], CENTERS) == (("n1", "n3"), ("n2", "n3"))
+    assert parse_links(NAMES[:3], ["@a>@b"], DCS) == (("n1", "n3"), ("n2", "n3"))
 
 
-@pytest.mark.parametrize("centers", [CENTERS, {}])
-def test_a_data_center_that_there_is_not_is_refused(centers: dict[str, list[str]]) -> None:
+@pytest.mark.parametrize("centers", [DCS, {}])
+def test_unknown_data_center_is_rejected(centers: dict[str, list[str]]) -> None:
     with pytest.raises(InvalidRequestError, match="unknown data center 'c'"):
         parse_links(NAMES, ["@c>n1"], centers)

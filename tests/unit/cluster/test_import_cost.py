@@ -36,7 +36,7 @@ def modules_after(statement: str) -> set[str]:
         ("kvctl_node.server", ("kvctl",)),
     ],
 )
-def test_importing_it_loads_no_more_than_it_needs(module: str, unwanted: tuple[str, ...]) -> None:
+def test_import_loads_no_unneeded_modules(module: str, unwanted: tuple[str, ...]) -> None:
     baseline = modules_after("import pytest") if "pytest" in module else set()
     loaded = modules_after(f"import {module}") - baseline
     assert module in loaded
@@ -49,7 +49,7 @@ def test_every_public_name_of_the_package_can_be_loaded() -> None:
     assert set(kvctl.__all__) <= set(dir(kvctl))
 
 
-def test_every_error_that_the_help_of_a_public_name_speaks_of_can_be_caught() -> None:
+def test_every_error_named_in_public_docstrings_is_exported() -> None:
     named = set()
     for name in kvctl.__all__:
         value = getattr(kvctl, name)

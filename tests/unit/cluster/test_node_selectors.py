@@ -28,7 +28,7 @@ CONFIG = ClusterConfig(
     cluster_id="1" * 32,
     name="shop",
 )
-LATER = "n4"
+NEW_NODE = "n4"
 
 
 @pytest.fixture
@@ -47,9 +47,9 @@ def network(directory: ClusterDirectory) -> Network:
 
 def join(directory: ClusterDirectory, network: Network) -> None:
     """Add a node to data center b."""
-    nodes = (*CONFIG.nodes, NodeSpec(LATER, dc="b"))
+    nodes = (*CONFIG.nodes, NodeSpec(NEW_NODE, dc="b"))
     directory.save(msgspec.structs.replace(CONFIG, nodes=nodes))
-    network.extend_faults([LATER])
+    network.extend_faults([NEW_NODE])
 
 
 def links_at(directory: ClusterDirectory, node: str) -> Links:
@@ -60,8 +60,8 @@ def links_at(directory: ClusterDirectory, node: str) -> Links:
     return {link for fault in faults for link in fault.links}
 
 
-def both_ways(one: str, other: str) -> Links:
-    return {(one, other), (other, one)}
+def both_ways(first: str, second: str) -> Links:
+    return {(first, second), (second, first)}
 
 
 @pytest.mark.parametrize(
@@ -70,24 +70,24 @@ def both_ways(one: str, other: str) -> Links:
         (
             lambda network: network.partition([["@a"], ["@b"]]),
             {
-                "n1": both_ways("n1", "n2") | both_ways("n1", LATER),
-                LATER: both_ways("n1", LATER),
+                "n1": both_ways("n1", "n2") | both_ways("n1", NEW_NODE),
+                NEW_NODE: both_ways("n1", NEW_NODE),
             },
         ),
         (
             lambda network: network.isolate(["@b"]),
-            {LATER: both_ways("n1", LATER) | both_ways("n3", LATER)},
+            {NEW_NODE: both_ways("n1", NEW_NODE) | both_ways("n3", NEW_NODE)},
         ),
         (
             lambda network: network.link(["@a>@b"], FaultOptions(delay_ms=80)),
-            {"n1": {("n1", "n2"), ("n1", LATER)}},
+            {"n1": {("n1", "n2"), ("n1", NEW_NODE)}},
         ),
-        (lambda network: network.partition([["n1"], ["n2"]]), {LATER: set()}),
-        (lambda network: (network.isolate(["@b"]), network.heal()), {LATER: set()}),
+        (lambda network: network.partition([["n1"], ["n2"]]), {NEW_NODE: set()}),
+        (lambda network: (network.isolate(["@b"]), network.heal()), {NEW_NODE: set()}),
     ],
     ids=["partition", "isolated center", "slow link", "named servers only", "healed"],
 )
-def test_a_fault_of_a_data_center_covers_who_joins_it_later(
+def test_dc_fault_covers_nodes_that_join_later(
     directory: ClusterDirectory,
     network: Network,
     begin: Callable[[Network], object],
@@ -100,7 +100,7 @@ def test_a_fault_of_a_data_center_covers_who_joins_it_later(
         assert set(fault.links) >= covered.get("n1", set())
 
 
-def test_a_fault_whose_one_side_has_left_holds_nobody_up(
+def test_fault_on_a_removed_data_center_does_not_block_a_join(
     directory: ClusterDirectory, network: Network
 ) -> None:
     network.partition([["@c"], ["@b"]])
@@ -115,14 +115,14 @@ def test_a_fault_whose_one_side_has_left_holds_nobody_up(
 
 
 @pytest.mark.parametrize("groups", [("n1", "n2,n3"), ("n1", ["n2", "n3"]), (["n1"], ["n2, n3"])])
-def test_python_takes_groups_of_nodes_as_lists_or_in_the_words_of_the_command_line(
+def test_groups_may_be_lists_or_comma_separated_strings(
     network: Network, groups: tuple[str | list[str], ...]
 ) -> None:
     links = network.partition(groups).fault.links
     assert set(links) == both_ways("n1", "n2") | both_ways("n1", "n3")
 
 
-def test_wherever_nodes_are_named_commas_part_them(
+def test_comma_separated_names_are_accepted_everywhere(
     directory: ClusterDirectory, network: Network
 ) -> None:
     assert network.isolate(["n1,n2"]).fault.links == network.isolate(["n1", "n2"]).fault.links

@@ -27,9 +27,9 @@ def check(value: str, **comparison: Any) -> Check:
     return Check(claim="it is so", value=value, **comparison)
 
 
-def verdict(one: Check, *, refutes: bool = True) -> Verdict:
+def verdict(assertion: Check, *, refutes: bool = True) -> Verdict:
     return evaluate_check(
-        one, DOCUMENT, Variables({"owner": "n5"}), step=1, refutes=refutes
+        assertion, DOCUMENT, Variables({"owner": "n5"}), step=1, refutes=refutes
     ).verdict
 
 
@@ -53,18 +53,18 @@ def verdict(one: Check, *, refutes: bool = True) -> Verdict:
     ],
     ids=str,
 )
-def test_a_comparison_tells_what_is_so_from_what_is_not(holding: Check, failing: Check) -> None:
+def test_each_comparison_passes_and_fails_correctly(holding: Check, failing: Check) -> None:
     assert verdict(holding) is Verdict.HOLDS
     assert verdict(failing) is Verdict.NO
     assert verdict(failing, refutes=False) is Verdict.UNDECIDED
 
 
 @pytest.mark.parametrize("one", [check("state", at_least=1), check("degraded", at_least=1)])
-def test_what_is_no_number_is_not_large_enough(one: Check) -> None:
+def test_at_least_fails_for_a_non_number(one: Check) -> None:
     assert verdict(one) is Verdict.NO
 
 
-def test_equal_lists_are_equal_in_their_order_only() -> None:
+def test_list_equality_depends_on_order() -> None:
     assert verdict(check("acked", equals=["n1", "n5"])) is Verdict.HOLDS
     assert verdict(check("acked", equals=["n5", "n1"])) is Verdict.NO
 
@@ -72,11 +72,11 @@ def test_equal_lists_are_equal_in_their_order_only() -> None:
 @pytest.mark.parametrize(
     "one", [check("nothing", equals=1), check("hits", less_than="nothing")], ids=str
 )
-def test_where_there_is_nothing_to_look_at_nothing_is_decided(one: Check) -> None:
+def test_missing_field_is_inconclusive(one: Check) -> None:
     assert verdict(one) is Verdict.UNDECIDED
 
 
-def test_a_failed_check_says_what_was_found_and_what_should_have_been() -> None:
+def test_failed_check_reports_expected_and_actual_values() -> None:
     finding = evaluate_check(
         check("acked", contains="n2"), DOCUMENT, Variables({}), step=4, refutes=True
     )
@@ -93,6 +93,6 @@ def test_a_failed_check_says_what_was_found_and_what_should_have_been() -> None:
         (msgspec.structs.replace(check("a", equals=1), claim=" "), "empty `claim`"),
     ],
 )
-def test_a_check_that_makes_no_sense_is_refused(one: Check, words: str) -> None:
+def test_invalid_check_is_rejected(one: Check, words: str) -> None:
     with pytest.raises(ConfigError, match=words):
         one.validate()

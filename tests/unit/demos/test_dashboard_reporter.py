@@ -37,12 +37,12 @@ check = [{ claim = "it is there", value = "siblings", equals = 1 }]
 )
 
 
-def told(story: Narration) -> list[str]:
-    return [line.plain for line in story.lines]
+def narration_lines(narration: Narration) -> list[str]:
+    return [line.plain for line in narration.lines]
 
 
 @pytest.mark.slow
-def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> None:
+def test_each_explained_step_is_a_page_that_the_user_advances() -> None:
     narration = Narration()
     reporter = DashboardReporter(narration, SCENARIO)
 
@@ -64,7 +64,7 @@ def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> N
             playing = pool.submit(play)
             cleanup.callback(narration.close)  # otherwise a failure here would hang the test
             await dashboard.until(lambda: CONTINUE_HINT in dashboard.text)
-            assert told(narration) == [
+            assert narration_lines(narration) == [
                 "A cart is filled.",
                 "It is bread.",
                 "$ kvctl put cart bread",
@@ -82,13 +82,13 @@ def test_a_page_is_a_step_with_an_explanation_and_is_turned_by_the_reader() -> N
             await dashboard.until(lambda: narration.hint == CONTINUE_HINT)
             await dashboard.pilot.click("#story")
             playing.result(10)
-            assert told(narration) == ["1 check passed", "Both are kept."]
+            assert narration_lines(narration) == ["1 check passed", "Both are kept."]
 
-    run_dashboard(scenario, *busy_cluster(), story=narration)
+    run_dashboard(scenario, *busy_cluster(), narration=narration)
 
 
 @pytest.mark.slow
-def test_a_reader_who_leaves_interrupts_the_play_and_the_command_that_runs() -> None:
+def test_closing_the_narration_interrupts_the_scenario_and_its_command() -> None:
     narration = Narration()
     narration.close()
     with pytest.raises(KeyboardInterrupt):
@@ -101,13 +101,13 @@ def test_a_reader_who_leaves_interrupts_the_play_and_the_command_that_runs() -> 
         run_in_subprocess("demo", lambda: next(is_closed), [], b"", program=sleep_program)
 
 
-def test_a_command_in_a_process_of_its_own_leaves_what_it_printed() -> None:
+def test_subprocess_command_returns_its_exit_code_and_output() -> None:
     echo_program = (sys.executable, "-c", "print(input()); raise SystemExit(3)")
     result = run_in_subprocess("demo", lambda: False, [], b"bread\n", program=echo_program)
     assert result == (3, b"bread\n", "")
 
 
-def test_a_play_that_fails_before_the_dashboard_is_up_ends_it_and_is_told() -> None:
+def test_failure_before_the_dashboard_starts_closes_it_and_is_raised() -> None:
     class NarrationOnlyApp(App[None]):
         def compose(self) -> ComposeResult:
             yield NarrationPane(narration)

@@ -38,7 +38,7 @@ def run(capfdbinary: pytest.CaptureFixture[bytes], *arguments: str) -> tuple[int
     return code, out.decode(), err.decode()
 
 
-def test_show_prints_the_file_as_it_is(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+def test_show_prints_the_scenario_file(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
     code, out, _ = run(capfdbinary, "demo", "clocks", "--show")
     assert code == 0
     assert parse_scenario(out, source="shown").title
@@ -54,7 +54,7 @@ def test_show_prints_the_file_as_it_is(capfdbinary: pytest.CaptureFixture[bytes]
         ("demo partition -c nowhere", 5),
     ],
 )
-def test_a_mistake_on_the_command_line_is_told(
+def test_command_line_errors_are_reported(
     capfdbinary: pytest.CaptureFixture[bytes], line: str, code: int
 ) -> None:
     exit_code, out, err = run(capfdbinary, *line.split())
@@ -62,7 +62,7 @@ def test_a_mistake_on_the_command_line_is_told(
     assert err.startswith("error: ")
 
 
-def test_a_scenario_that_destroys_something_is_not_played_on_a_standing_cluster(
+def test_destructive_or_mismatched_scenario_rejects_an_existing_cluster(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     text = "title='t'\n{}\n[cluster]\nnodes={}\nmode='{}'\n[[step]]\nsay='x'"
@@ -88,7 +88,7 @@ def test_a_scenario_that_destroys_something_is_not_played_on_a_standing_cluster(
 # ------------------------------------------------------------------ in-process commands
 
 
-def test_a_command_inside_this_process_leaves_the_streams_as_they_were() -> None:
+def test_in_process_command_restores_the_standard_streams() -> None:
     before = (sys.stdin, sys.stdout, sys.stderr)
     outcome = run_in_process("nowhere", ["get", "k", "-o", "json"], b"")
     assert (sys.stdin, sys.stdout, sys.stderr) == before
@@ -96,7 +96,7 @@ def test_a_command_inside_this_process_leaves_the_streams_as_they_were() -> None
     assert outcome.document(["get", "k", "-o", "json"])["error"]["kind"] == "no_such_cluster"
 
 
-def test_a_command_gets_its_cluster_without_an_option_that_hints_would_repeat(
+def test_cluster_is_passed_through_the_environment_to_keep_hints_short(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def echo(arguments: list[str]) -> int:
@@ -109,25 +109,25 @@ def test_a_command_gets_its_cluster_without_an_option_that_hints_would_repeat(
     assert "KVCTL_CLUSTER" not in os.environ
 
 
-def test_an_interrupted_command_interrupts_the_play(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupted_command_interrupts_the_scenario(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kvctl.demos.executor.main", lambda arguments: 130)
     with pytest.raises(KeyboardInterrupt):
         run_in_process("c", ["ls"], b"")
 
 
 ONE_ACKED = CommandResult(0, b'{"acked":1}', "")
-CLAIM = "[{claim='two acknowledged', value='acked', equals=2}]"
+ASSERTION = "[{claim='two acknowledged', value='acked', equals=2}]"
 
 
 @pytest.mark.parametrize(
     ("checks", "answer", "exit_code"),
     [
-        (f"check={CLAIM}", ONE_ACKED, 1),
-        (f"require={CLAIM}", ONE_ACKED, 7),
+        (f"check={ASSERTION}", ONE_ACKED, 1),
+        (f"require={ASSERTION}", ONE_ACKED, 7),
         ("", KeyboardInterrupt(), 130),
     ],
 )
-def test_a_play_that_fails_says_so_in_its_exit_code_and_tidies_up_what_lives_on(
+def test_failed_scenario_sets_its_exit_code_and_cleans_up(
     checks: str,
     answer: CommandResult | KeyboardInterrupt,
     exit_code: int,
@@ -147,7 +147,7 @@ def test_a_play_that_fails_says_so_in_its_exit_code_and_tidies_up_what_lives_on(
 
 
 @pytest.mark.parametrize("before", [None, "/somewhere"])
-def test_the_home_of_a_play_is_set_back_even_after_a_failure(
+def test_temporary_home_is_restored_after_a_failure(
     monkeypatch: pytest.MonkeyPatch, before: str | None
 ) -> None:
     monkeypatch.delenv("KVCTL_HOME")
@@ -162,7 +162,7 @@ def test_the_home_of_a_play_is_set_back_even_after_a_failure(
 # ------------------------------------------------------------------ rendering
 
 
-def narrated(
+def transcript_lines(
     capfdbinary: pytest.CaptureFixture[bytes], steps: str, *results: CommandResult
 ) -> list[str]:
     """Run the steps against scripted results and return the nonblank lines of the transcript."""
@@ -188,7 +188,7 @@ def test_the_transcript_shows_values_instead_of_variables(
     """
     read = json.dumps({"context": "A" * 60, "coordinator": "n1"})
     results = CommandResult(0, read.encode(), ""), CommandResult(0, b"", "")
-    assert narrated(capfdbinary, steps, *results, CommandResult(2, b"", "")) == [
+    assert transcript_lines(capfdbinary, steps, *results, CommandResult(2, b"", "")) == [
         "$ kvctl get k -o json",
         read,
         f"$ kvctl put k 'two words' --context {'A' * 60}",
@@ -212,7 +212,7 @@ def test_everything_that_a_command_did_not_print_is_a_comment(
     run = "kvctl heal"
     """
     results = CommandResult(0, b'{"acked":1}', "a warning\n"), CommandResult(0, b"healed\n", "")
-    lines = narrated(capfdbinary, steps, *results)
+    lines = transcript_lines(capfdbinary, steps, *results)
     assert [line for line in lines if not line.startswith("# ")] == [
         "$ kvctl load - -o json  # retried for up to 5s",
         "a warning",
@@ -223,7 +223,7 @@ def test_everything_that_a_command_did_not_print_is_a_comment(
     assert "#   acked  1" in lines
 
 
-def test_json_is_laid_out_one_field_a_line() -> None:
+def test_json_summary_has_one_field_per_line() -> None:
     document = {"version": [["n1", 2], ["n2", 1]], "values": ["a, b", "c"], "degraded": True}
     outcome = CommandResult(0, json.dumps(document).encode(), "")
     arguments = ["put", "a", "b", "-o", "json"]
@@ -242,7 +242,7 @@ def test_json_is_laid_out_one_field_a_line() -> None:
     assert build_transcript(outcome, ["get", "a"], []) == ([], ["output omitted"])
 
 
-def test_a_long_output_is_shown_in_part_and_an_error_as_a_sentence() -> None:
+def test_long_output_is_truncated_and_errors_are_summarized() -> None:
     long = CommandResult(0, b"line\n" * 40, "a note\n")
     assert build_transcript(long, ["scan"], None) == (
         [*["line"] * 16, "a note"],
@@ -267,7 +267,7 @@ def test_results_in_the_lab_are_shown_as_commentary(
 # ------------------------------------------------------------------ console reporter
 
 
-def test_by_step_the_narrator_waits_for_enter_until_the_input_ends(
+def test_step_mode_waits_for_enter_until_end_of_input(
     capfdbinary: pytest.CaptureFixture[bytes], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(sys, "stdin", io.StringIO("\n"))
@@ -283,7 +283,7 @@ def test_by_step_the_narrator_waits_for_enter_until_the_input_ends(
     ]
 
 
-def test_a_refuted_claim_is_told_with_what_was_found(
+def test_failed_check_shows_the_actual_value(
     capfdbinary: pytest.CaptureFixture[bytes],
 ) -> None:
     reporter = ConsoleReporter(Output(OutputFormat.PLAIN), by_step=False)
@@ -295,7 +295,7 @@ def test_a_refuted_claim_is_told_with_what_was_found(
     ]
 
 
-def test_nothing_that_a_play_tells_drives_the_terminal(
+def test_all_reporter_output_escapes_control_characters(
     capfdbinary: pytest.CaptureFixture[bytes],
 ) -> None:
     texts = []

@@ -16,13 +16,13 @@ from kvctl.lab.steps.settings import parse_settings
 from kvctl.schemas.demos import Verdict
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
-PLAYED = [
+DEMOS = [
     pytest.param(name, marks=[pytest.mark.slow] * (name == "grow")) for name in scenario_names()
 ]
 
 
-@pytest.mark.parametrize("name", PLAYED)
-def test_a_demo_holds_in_the_lab(name: str) -> None:
+@pytest.mark.parametrize("name", DEMOS)
+def test_demo_passes_in_the_lab(name: str) -> None:
     scenario = load_bundled_scenario(name)
     result = create_lab_runner(create_lab_run(scenario), scenario, ScenarioReporter()).run()
     assert result.verdict is Verdict.HOLDS, result.reason
@@ -44,7 +44,7 @@ def test_a_demo_holds_in_the_lab(name: str) -> None:
         (("logs",), "cannot use `kvctl logs`: the lab does not support node logs"),
     ],
 )
-def test_commands_that_no_demo_has_are_taken_or_refused(
+def test_commands_not_used_by_demos_are_accepted_or_rejected_cleanly(
     lines: tuple[str, ...], refusal: str
 ) -> None:
     engine = LabEngine(Run(parse_settings(["dc=aabb"])))
@@ -70,7 +70,7 @@ def test_a_scenario_is_rejected_before_it_starts_if_the_lab_cannot_run_a_step(li
         create_lab_runner(create_lab_run(scenario), scenario, ScenarioReporter())
 
 
-def test_a_data_center_with_a_long_name_is_refused() -> None:
+def test_multi_letter_data_center_name_is_rejected() -> None:
     cluster = ScenarioCluster(dc={"eu": 1, "us": 1})
     with pytest.raises(ConfigError, match="single-letter"):
         create_lab_run(replace(load_bundled_scenario("quorums"), cluster=cluster))

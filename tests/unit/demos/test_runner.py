@@ -23,9 +23,9 @@ run = "kvctl get cart -o json"
 check = [{ claim = "both are there", value = "siblings[*].value", any_order = ["a", "b"] }]
 """
 HIT: dict[str, Any] = {"faults": [{"hits": 0}, {"hits": 2}]}
-UNHIT: dict[str, Any] = {"faults": [{"hits": 0}]}
-BOTH: dict[str, Any] = {"siblings": [{"value": "b"}, {"value": "a"}]}
-ONE: dict[str, Any] = {"siblings": [{"value": "a"}]}
+NO_HITS: dict[str, Any] = {"faults": [{"hits": 0}]}
+TWO_SIBLINGS: dict[str, Any] = {"siblings": [{"value": "b"}, {"value": "a"}]}
+ONE_SIBLING: dict[str, Any] = {"siblings": [{"value": "a"}]}
 
 
 class ScriptedExecutor:
@@ -57,16 +57,16 @@ class FakeClock:
         self.now_s += seconds
 
 
-def said(document: Any, code: int = 0) -> CommandResult:
+def json_result(document: Any, code: int = 0) -> CommandResult:
     return CommandResult(code, json.dumps(document).encode() + b"\n", "")
 
 
-def refused(code: int, kind: str) -> CommandResult:
+def error_result(code: int, kind: str) -> CommandResult:
     error = {"error": {"code": code, "kind": kind, "message": "no.", "hint": ""}}
     return CommandResult(code, b"", json.dumps(error) + "\n")
 
 
-def runner_of(
+def make_runner(
     text: str, executor: ScriptedExecutor, clock: FakeClock | None = None
 ) -> ScenarioRunner:
     clock = clock or FakeClock()
@@ -80,52 +80,54 @@ def runner_of(
     )
 
 
-def play(text: str, **scripts: list[CommandResult]) -> Result:
-    return runner_of(text, ScriptedExecutor(**scripts)).run()
+def run_scenario(text: str, **scripts: list[CommandResult]) -> Result:
+    return make_runner(text, ScriptedExecutor(**scripts)).run()
 
 
 @pytest.mark.parametrize(
     ("faults", "answer", "verdict", "reason"),
     [
-        (HIT, said(BOTH), Verdict.HOLDS, "all 2 checks passed"),
+        (HIT, json_result(TWO_SIBLINGS), Verdict.HOLDS, "all 2 checks passed"),
         (
             HIT,
-            said(ONE),
+            json_result(ONE_SIBLING),
             Verdict.NO,
             'check failed in step 2: both are there; expected ["a","b"] in any order, got a',
         ),
         (
-            UNHIT,
-            said(BOTH),
+            NO_HITS,
+            json_result(TWO_SIBLINGS),
             Verdict.UNDECIDED,
             "check inconclusive in step 1: the fault hit; expected at least 1, got 0",
         ),
         # The read failed, so there is nothing to check.
-        (HIT, refused(3, "unavailable"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
-        (HIT, refused(5, "unreachable"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
-        (HIT, refused(124, "timeout"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
+        (HIT, error_result(3, "unavailable"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
+        (HIT, error_result(5, "unreachable"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
+        (HIT, error_result(124, "timeout"), Verdict.UNDECIDED, "check inconclusive in step 2: "),
         (
             HIT,
             CommandResult(0, b"not JSON\n", ""),
             Verdict.UNDECIDED,
             "check inconclusive in step 2: ",
         ),
-        (HIT, said({"other": 1}), Verdict.UNDECIDED, "check inconclusive in step 2: "),
+        (HIT, json_result({"other": 1}), Verdict.UNDECIDED, "check inconclusive in step 2: "),
     ],
 )
-def test_a_play_ends_at_the_first_claim_that_does_not_hold(
+def test_scenario_stops_at_the_first_check_that_does_not_pass(
     faults: dict[str, Any], answer: CommandResult, verdict: Verdict, reason: str
 ) -> None:
-    executor = ScriptedExecutor(faults=[said(faults)], get=[answer])
-    result = runner_of(READ, executor).run()
+    executor = ScriptedExecutor(faults=[json_result(faults)], get=[answer])
+    result = make_runner(READ, executor).run()
     assert result.verdict is verdict
     assert result.reason.startswith(reason)
-    assert len(executor.lines) == result.steps == (1 if faults is UNHIT else 2)
+    assert len(executor.lines) == result.steps == (1 if faults is NO_HITS else 2)
 
 
-def test_a_command_that_fails_without_an_expectation_leaves_it_undecided() -> None:
+def test_unexpected_command_failure_is_inconclusive() -> None:
     text = "title='t'\n[[step]]\nrun='kvctl kill n9'\n[[step]]\nrun='kvctl ls'\nexit=0"
-    result = play(text, kill=[CommandResult(2, b"", "error: there is no node.\n")], ls=[said({})])
+    result = run_scenario(
+        text, kill=[CommandResult(2, b"", "error: there is no node.\n")], ls=[json_result({})]
+    )
     assert result.verdict is Verdict.UNDECIDED
     assert result.reason == (
         "check inconclusive in step 1: `kvctl kill n9` succeeds; "
@@ -134,7 +136,7 @@ def test_a_command_that_fails_without_an_expectation_leaves_it_undecided() -> No
 
 
 @pytest.mark.parametrize(("code", "conclusion"), [(0, "cart-1 is at n2, for $1."), (3, "")])
-def test_a_conclusion_has_its_variables_written_out_and_is_drawn_only_if_all_holds(
+def test_conclusion_expands_variables_and_requires_all_checks_to_pass(
     code: int, conclusion: str
 ) -> None:
     text = """
@@ -143,7 +145,7 @@ def test_a_conclusion_has_its_variables_written_out_and_is_drawn_only_if_all_hol
     conclusion = "$cart is at $who, for $$1."
     step = [{ run = "kvctl put $cart milk -o json", exit = 0, let = { who = "coordinator" } }]
     """
-    runner = runner_of(text, ScriptedExecutor(put=[said({"coordinator": "n2"}, code)]))
+    runner = make_runner(text, ScriptedExecutor(put=[json_result({"coordinator": "n2"}, code)]))
     runner.run()
     assert runner.conclusion() == conclusion
 
@@ -164,63 +166,64 @@ EXIT = "title='t'\n[[step]]\nrun='kvctl {} cart -o json'\nexit = {}"
         ("get", 6, 3, Verdict.UNDECIDED),  # the read failed
     ],
 )
-def test_an_exit_code_that_is_claimed_is_a_check(
+def test_expected_exit_code_counts_as_a_check(
     command: str, claimed: int, code: int, verdict: Verdict
 ) -> None:
-    result = play(EXIT.format(command, claimed), **{command: [said({}, code)]})
+    result = run_scenario(EXIT.format(command, claimed), **{command: [json_result({}, code)]})
     assert result.verdict is verdict
     assert len(result.checks) == 1
 
 
-def test_the_error_of_a_refused_command_can_be_checked() -> None:
+def test_error_of_a_rejected_command_can_be_checked() -> None:
     text = EXIT.format("put", 3) + (
         "\ncheck=[{claim='c', value='error.kind', equals='unavailable'}]"
     )
-    assert play(text, put=[refused(3, "unavailable")]).verdict is Verdict.HOLDS
-    assert play(text, put=[refused(3, "overloaded")]).verdict is Verdict.NO
+    assert run_scenario(text, put=[error_result(3, "unavailable")]).verdict is Verdict.HOLDS
+    assert run_scenario(text, put=[error_result(3, "overloaded")]).verdict is Verdict.NO
 
 
-def test_a_step_is_repeated_until_it_is_as_wanted_and_no_longer() -> None:
+def test_step_is_retried_only_until_it_passes() -> None:
     clock = FakeClock()
     executor = ScriptedExecutor(
-        faults=[said(UNHIT), refused(5, "unreachable"), said(HIT)], get=[said(BOTH)]
+        faults=[json_result(NO_HITS), error_result(5, "unreachable"), json_result(HIT)],
+        get=[json_result(TWO_SIBLINGS)],
     )
     text = READ.replace("require =", "within = '10s'\nrequire =")
-    result = runner_of(text, executor, clock).run()
+    result = make_runner(text, executor, clock).run()
     assert result.verdict is Verdict.HOLDS
     assert executor.lines.count("faults -o json") == 3
     assert clock.now_s < 101
 
 
-def test_repeating_ends_when_its_time_is_over() -> None:
+def test_retries_stop_at_the_deadline() -> None:
     clock = FakeClock()
     text = READ.replace("require =", "within = '2s'\nrequire =")
-    executor = ScriptedExecutor(faults=[said(UNHIT)], get=[said(BOTH)])
-    assert runner_of(text, executor, clock).run().verdict is Verdict.UNDECIDED
+    executor = ScriptedExecutor(faults=[json_result(NO_HITS)], get=[json_result(TWO_SIBLINGS)])
+    assert make_runner(text, executor, clock).run().verdict is Verdict.UNDECIDED
     assert 102 <= clock.now_s < 102.5
 
 
-def test_a_value_that_is_not_there_to_be_named_leaves_it_undecided() -> None:
+def test_missing_value_for_a_variable_is_inconclusive() -> None:
     text = "title='t'\n[[step]]\nrun='kvctl where a -o json'\nlet={a='primaries[0]'}"
-    result = play(text, where=[said({"primaries": []})])
+    result = run_scenario(text, where=[json_result({"primaries": []})])
     assert result.verdict is Verdict.UNDECIDED
     assert "cannot set variable 'a'" in result.reason
 
 
-def test_a_scenario_without_claims_tests_nothing() -> None:
-    result = play("title='t'\n[[step]]\nrun='kvctl ls'", ls=[said({})])
+def test_scenario_without_checks_is_inconclusive() -> None:
+    result = run_scenario("title='t'\n[[step]]\nrun='kvctl ls'", ls=[json_result({})])
     assert result.verdict is Verdict.UNDECIDED
 
 
-def test_lines_of_json_may_be_none() -> None:
+def test_jsonl_output_may_be_empty() -> None:
     step = (
         "run = 'kvctl events -o jsonl'\ncheck = [{ claim = 'c', value = 'count([*])', equals = 0 }]"
     )
-    result = play(f"title = 't'\n[[step]]\n{step}\n", events=[CommandResult(0, b"", "")])
+    result = run_scenario(f"title = 't'\n[[step]]\n{step}\n", events=[CommandResult(0, b"", "")])
     assert result.verdict is Verdict.HOLDS
 
 
-TIDY = """
+CLEANUP = """
 title = "t"
 [[step]]
 run = "kvctl partition n1 n2 -o json"
@@ -237,14 +240,14 @@ run = "kvctl start --all"
 """
 
 
-def test_tidying_up_undoes_what_the_play_left() -> None:
+def test_cleanup_runs_after_a_failed_check() -> None:
     executor = ScriptedExecutor(
-        partition=[said({"id": "f1"})],
-        put=[said({}, 3)],
-        heal=[said({})],
+        partition=[json_result({"id": "f1"})],
+        put=[json_result({}, 3)],
+        heal=[json_result({})],
         start=[CommandResult(124, b"", "")],
     )
-    runner = runner_of(TIDY, executor)
+    runner = make_runner(CLEANUP, executor)
     assert runner.run().verdict is Verdict.NO
     assert runner.clean_up() == ["cleanup command `kvctl start --all` exited with code 124"]
     assert executor.lines[2:] == ["heal f1", "start --all"]
@@ -270,28 +273,28 @@ input = { count = 2, line = "$node $n" }
 
 @pytest.mark.parametrize(
     ("status", "cleanup_input"),
-    [(said({"name": "n1"}), [b"n1 1\nn1 2\n"]), (said({}, 5), [])],
+    [(json_result({"name": "n1"}), [b"n1 1\nn1 2\n"]), (json_result({}, 5), [])],
     ids=["variable set", "variable never set"],
 )
 def test_a_cleanup_step_receives_its_input(
     status: CommandResult, cleanup_input: list[bytes]
 ) -> None:
-    executor = ScriptedExecutor(load=[said({})], status=[status])
-    runner = runner_of(CLEANUP_WITH_INPUT, executor)
+    executor = ScriptedExecutor(load=[json_result({})], status=[status])
+    runner = make_runner(CLEANUP_WITH_INPUT, executor)
     runner.run()
     assert runner.clean_up() == []
     assert executor.stdin[2:] == cleanup_input
 
 
-def test_tidying_up_leaves_out_what_never_happened_or_was_undone_already() -> None:
-    scripts = {"put": [said({})], "heal": [said({})], "start": [said({})]}
-    undone = ScriptedExecutor(partition=[said({"id": "f1"})], **scripts)
-    runner = runner_of(TIDY, undone)
+def test_cleanup_skips_steps_that_are_not_needed() -> None:
+    scripts = {"put": [json_result({})], "heal": [json_result({})], "start": [json_result({})]}
+    undone = ScriptedExecutor(partition=[json_result({"id": "f1"})], **scripts)
+    runner = make_runner(CLEANUP, undone)
     runner.run()
     runner.clean_up()
     assert undone.lines.count("heal f1") == 1
     never = ScriptedExecutor(partition=[CommandResult(2, b"", "")], **scripts)
-    runner = runner_of(TIDY, never)
+    runner = make_runner(CLEANUP, never)
     runner.run()
     runner.clean_up()
     assert never.lines == ["partition n1 n2 -o json", "start --all"]

@@ -50,7 +50,7 @@ run = "kvctl start $a"
 """
 
 
-def complaint(text: str) -> ScenarioError:
+def parse_error(text: str) -> ScenarioError:
     with pytest.raises(ScenarioError) as caught:
         parse_scenario(text, source="mine.toml")
     error = caught.value
@@ -112,8 +112,8 @@ def test_a_scenario_is_read_with_its_cluster_steps_and_variables() -> None:
         ),
     ],
 )
-def test_a_mistake_in_a_step_is_told_with_its_number_and_line(step: str, words: str) -> None:
-    error = complaint(with_step(step))
+def test_step_error_includes_the_step_number_and_line(step: str, words: str) -> None:
+    error = parse_error(with_step(step))
     assert "step 2 (line 6): " in error.message
     assert words in f"{error.message} {error.hint}"
 
@@ -140,18 +140,18 @@ def test_a_mistake_in_a_step_is_told_with_its_number_and_line(step: str, words: 
         ("title = 't'\n" + "[[step]]\nsay = 'x'\n" * (STEPS_MAX + 1), "the limit is 200"),
     ],
 )
-def test_a_mistake_elsewhere_is_told_in_a_sentence(text: str, words: str) -> None:
-    assert words in complaint(text).message
+def test_errors_outside_steps_are_reported(text: str, words: str) -> None:
+    assert words in parse_error(text).message
 
 
-def test_a_variable_is_known_only_after_it_was_taken() -> None:
+def test_variable_is_defined_only_after_its_let() -> None:
     later = "[[step]]\nrun = 'kvctl where a -o json'\nlet = { a = 'primaries[0]' }\n"
     early = "[[step]]\nrun = 'kvctl kill $a'\n"
     assert parse_scenario(f"title = 't'\n{later}{early}", source="s").steps
-    assert "step 1 (line 2)" in complaint(f"title = 't'\n{early}{later}").message
+    assert "step 1 (line 2)" in parse_error(f"title = 't'\n{early}{later}").message
 
 
-def test_a_file_that_cannot_be_read_is_told_by_its_path(tmp_path: Path) -> None:
+def test_unreadable_file_is_reported_with_its_path(tmp_path: Path) -> None:
     with pytest.raises(ScenarioError, match=r"cannot read .*nothing.toml: No such file"):
         load_scenario(tmp_path / "nothing.toml")
     (tmp_path / "bytes.toml").write_bytes(b"title = '\xff'")
@@ -169,7 +169,7 @@ def test_lines_of_input_count_from_one() -> None:
     assert source.render(Variables({"cart": "c"})) == b"c-1 costs $1\nc-2 costs $1\n"
 
 
-def test_variables_keep_their_kind_where_they_stand_alone() -> None:
+def test_standalone_variable_keeps_its_type() -> None:
     variables = Variables({"a": ["n1", "n2"], "b": 3})
     assert variables.expand_value(["$a", "$b", "x$b"]) == [["n1", "n2"], 3, "x3"]
     assert variables.expand("$a $$b") == "n1,n2 $b"
@@ -178,7 +178,7 @@ def test_variables_keep_their_kind_where_they_stand_alone() -> None:
         variable_names("costs $5")
 
 
-def test_fast_timing_keeps_what_the_intervals_owe_each_other() -> None:
+def test_fast_timing_keeps_the_intervals_consistent() -> None:
     quick = fast_timing(TimingConfig())
     quick.validate()
     assert quick.suspect_after_ms * 4 == TimingConfig().suspect_after_ms
@@ -186,7 +186,7 @@ def test_fast_timing_keeps_what_the_intervals_owe_each_other() -> None:
 
 
 @pytest.mark.parametrize("name", scenario_names())
-def test_a_shipped_scenario_is_complete(name: str) -> None:
+def test_bundled_scenario_is_complete(name: str) -> None:
     scenario = load_bundled_scenario(name)
     assert scenario.name == name
     assert scenario.summary and scenario.question and scenario.conclusion
@@ -195,7 +195,7 @@ def test_a_shipped_scenario_is_complete(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", scenario_names())
-def test_a_shipped_scenario_that_injects_faults_demands_that_they_hit(name: str) -> None:
+def test_bundled_scenario_requires_its_faults_to_take_effect(name: str) -> None:
     scenario = load_bundled_scenario(name)
     commands = {step.arguments[0] for step in scenario.steps if step.run}
     if commands & {"partition", "isolate", "link"}:
@@ -203,13 +203,13 @@ def test_a_shipped_scenario_that_injects_faults_demands_that_they_hit(name: str)
         assert "sum(faults[*].hits)" in required
 
 
-def test_an_unknown_demo_is_refused_with_the_nearest_name() -> None:
+def test_unknown_demo_suggests_the_closest_name() -> None:
     with pytest.raises(InvalidRequestError) as caught:
         scenario_text("partitoin")
     assert "did you mean `partition`?" in caught.value.hint
 
 
-def test_an_unknown_option_is_refused_before_anything_is_played(tmp_path: Path) -> None:
+def test_unknown_option_is_rejected_when_the_file_is_loaded(tmp_path: Path) -> None:
     path = tmp_path / "mine.toml"
     path.write_text('title = "t"\n[[step]]\nrun = "kvctl node add --plam"\n')
     with pytest.raises(ScenarioError) as caught:
@@ -220,7 +220,7 @@ def test_an_unknown_option_is_refused_before_anything_is_played(tmp_path: Path) 
 
 
 @pytest.mark.slow
-def test_the_options_in_shipped_scenarios_exist(tmp_path: Path) -> None:
+def test_bundled_scenarios_use_only_existing_options(tmp_path: Path) -> None:
     for name in scenario_names():
         path = tmp_path / f"{name}.toml"
         path.write_text(scenario_text(name), encoding="utf-8")

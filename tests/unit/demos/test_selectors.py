@@ -31,11 +31,11 @@ DOCUMENT: dict[str, Any] = {
         ("sum(empty[*].hits)", 0),
     ],
 )
-def test_a_selection_finds_what_it_names(text: str, value: Any) -> None:
+def test_selector_returns_the_matching_value(text: str, value: Any) -> None:
     assert select(DOCUMENT, text) == value
 
 
-def test_a_list_of_lines_is_selected_from_directly() -> None:
+def test_top_level_list_can_be_selected() -> None:
     assert select([{"key": "a"}, {"key": "b"}], "[*].key") == ["a", "b"]
     assert select([], "[*].key") == []
 
@@ -55,13 +55,13 @@ def test_a_list_of_lines_is_selected_from_directly() -> None:
         "views[0]",
     ],
 )
-def test_what_is_not_there_is_not_false_but_nothing_to_look_at(text: str) -> None:
+def test_selector_without_a_match_raises(text: str) -> None:
     with pytest.raises(NothingThereError):
         select(DOCUMENT, text)
 
 
 @pytest.mark.parametrize("text", ["", "a b", "a[", "a[x]", "median(a)", "sum(", ".[", "a]"])
-def test_a_malformed_selection_is_refused_with_a_sentence(text: str) -> None:
+def test_malformed_selector_is_rejected(text: str) -> None:
     with pytest.raises(SelectionSyntaxError) as caught:
         validate_selector(text)
     assert (repr(text) if text else "empty selector") in caught.value.message

@@ -16,7 +16,7 @@ from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, encode_objec
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.ring.partitioner import partition_of
-from tests.cli.fake_client import CLUSTER_ID, stored
+from tests.cli.fake_client import CLUSTER_ID, stored_object
 
 CONFIG = ClusterConfig(
     name="shop", cluster_id=CLUSTER_ID, nodes=tuple(NodeSpec(f"n{i}") for i in (1, 2, 3))
@@ -31,7 +31,7 @@ class MemoryBatch:
     def __init__(self) -> None:
         self.objects: dict[bytes, StoredObject] = {}
         self.failures: dict[bytes, StoreError] = {}
-        self.under_way: list[tuple[str, bytes, bytes | None, OnDone]] = []
+        self.in_flight: list[tuple[str, bytes, bytes | None, OnDone]] = []
         self.puts = 0
         self.gets = 0
         self.contexts: list[str | None] = []
@@ -39,7 +39,7 @@ class MemoryBatch:
 
     @property
     def room(self) -> int:
-        return IN_FLIGHT - len(self.under_way)
+        return IN_FLIGHT - len(self.in_flight)
 
     def check(self, key: bytes, value: bytes | None, *, context: str | None = None) -> None:
         if not key:
@@ -47,7 +47,7 @@ class MemoryBatch:
 
     def get(self, key: bytes, *, timeout_s: float | None, on_done: OnDone, **_: object) -> None:
         self.timeouts.append(timeout_s)
-        self.under_way.append(("get", key, None, on_done))
+        self.in_flight.append(("get", key, None, on_done))
         assert self.room >= 0
 
     def put(
@@ -62,32 +62,34 @@ class MemoryBatch:
     ) -> None:
         self.contexts.append(context)
         self.timeouts.append(timeout_s)
-        self.under_way.append(("put", key, value, on_done))
+        self.in_flight.append(("put", key, value, on_done))
         assert self.room >= 0
 
     def delete(self, key: bytes, **options: Any) -> None:
         self.put(key, None, **options)
 
-    def scan(self, place: tuple[int, bytes], prefix: bytes, *, limit: int, on_done: OnDone) -> None:
+    def scan(
+        self, cursor: tuple[int, bytes], prefix: bytes, *, limit: int, on_done: OnDone
+    ) -> None:
         matches = sorted(
             (partition_of(key, CONFIG.partitions), key)
             for key, content in self.objects.items()
             if key.startswith(prefix) and content.siblings[0].value is not None
         )
-        ahead = [position for position in matches if position > place]
+        ahead = [position for position in matches if position > cursor]
         page = ahead[:limit]
         following = page[-1] if len(ahead) > limit else None
         result = Page([(key, b"") for _, key in page], following)
         on_done(SimpleNamespace(result=lambda: result))
 
-    def settle(self, index: int = 0) -> None:
+    def complete(self, index: int = 0) -> None:
         """Execute one in-flight request and invoke its callback."""
-        kind, key, value, on_done = self.under_way.pop(index % len(self.under_way))
+        kind, key, value, on_done = self.in_flight.pop(index % len(self.in_flight))
         error = self.failures.get(key)
         if kind == "put":
             self.puts += 1
             if error is None:
-                self.objects[key] = stored(value)
+                self.objects[key] = stored_object(value)
         else:
             self.gets += 1
         content = encode_object(self.objects.get(key, EMPTY_OBJECT))
@@ -110,26 +112,26 @@ class MemoryGateway:
         self.store.sessions[number] = session
         return session
 
-    def say(self, session: RedisSession, *args: bytes) -> None:
+    def send(self, session: RedisSession, *args: bytes) -> None:
         """Dispatch a command without waiting for its response."""
         dispatch(self.store, session, list(args))
         self.store.scheduler.submit()
 
-    def settle_all(self) -> None:
-        while self.batch.under_way:
-            self.batch.settle()
+    def complete_all(self) -> None:
+        while self.batch.in_flight:
+            self.batch.complete()
             self.store.scheduler.submit()
 
-    def answers(self, session: RedisSession) -> bytes:
+    def read_responses(self, session: RedisSession) -> bytes:
         """Return and clear the session's buffered output."""
         session.buffer_replies()
         data = bytes(session.unsent)
         session.unsent.clear()
         return data
 
-    def ask(self, session: RedisSession, line: str | bytes) -> bytes:
+    def execute(self, session: RedisSession, line: str | bytes) -> bytes:
         """Run one command to completion and return its response."""
         encoded = line.encode() if isinstance(line, str) else line
-        self.say(session, *encoded.split())
-        self.settle_all()
-        return self.answers(session)
+        self.send(session, *encoded.split())
+        self.complete_all()
+        return self.read_responses(session)

@@ -20,11 +20,11 @@ words = st.binary(max_size=12) | st.sampled_from((b"\r\n", b"$3\r\nfoo", b"*1\r\
 commands = st.lists(st.lists(words, min_size=1, max_size=18), max_size=4)
 
 
-def encoded(command: list[bytes]) -> bytes:
+def encode_command(command: list[bytes]) -> bytes:
     return b"*%d\r\n" % len(command) + b"".join(b"$%d\r\n%b\r\n" % (len(w), w) for w in command)
 
 
-def pieces(data: bytes, cuts: list[int]) -> list[bytes]:
+def split_at(data: bytes, cuts: list[int]) -> list[bytes]:
     ends = sorted({cut % (len(data) + 1) for cut in cuts})
     return [data[a:b] for a, b in zip([0, *ends], [*ends, len(data)], strict=True) if a < b]
 
@@ -36,17 +36,17 @@ def read_all(parts: list[bytes], *, trusted: bool = True) -> list[list[bytes]]:
 
 
 @given(commands, st.lists(st.integers(0, 4000), max_size=6))
-def test_commands_arrive_whole_however_the_stream_is_cut(
+def test_commands_parse_the_same_however_the_stream_is_split(
     sent: list[list[bytes]], cuts: list[int]
 ) -> None:
-    assert read_all(pieces(b"".join(map(encoded, sent)), cuts)) == sent
+    assert read_all(split_at(b"".join(map(encode_command, sent)), cuts)) == sent
 
 
-@given(st.lists(st.binary(max_size=60) | st.builds(encoded, st.lists(words, max_size=3))))
+@given(st.lists(st.binary(max_size=60) | st.builds(encode_command, st.lists(words, max_size=3))))
 @example([b"*1\r\n$-1\r\n"])
 @example([b"*-1\r\n"])
 @example([b"*1\r\n$1_0\r\n0123456789\r\n"])
-def test_anything_else_is_refused_or_waited_for(parts: list[bytes]) -> None:
+def test_arbitrary_input_is_parsed_buffered_or_rejected(parts: list[bytes]) -> None:
     """Only `FrameError` is raised, parsing terminates, and the split does not matter."""
     outcomes = []
     for cut in (parts, [b"".join(parts)], [bytes((byte,)) for byte in b"".join(parts)]):
@@ -57,11 +57,11 @@ def test_anything_else_is_refused_or_waited_for(parts: list[bytes]) -> None:
     assert outcomes[0] == outcomes[1] == outcomes[2]
 
 
-def test_a_person_can_type_commands_as_lines() -> None:
+def test_inline_commands_are_parsed() -> None:
     assert read_all([b"PING\r\nGET  user:1\n", b"\r\n"]) == [[b"PING"], [b"GET", b"user:1"], []]
 
 
-def test_quotes_and_escapes_are_read_as_redis_reads_them() -> None:
+def test_quotes_and_escapes_are_parsed_as_in_redis() -> None:
     line = rb'''SET a "b c" 'it\'s \n' x"\x41\n\"\q" ""''' + b"\r\n"
     assert read_all([line]) == [[b"SET", b"a", b"b c", b"it's \\n", b'xA\n"q', b""]]
 
@@ -82,12 +82,12 @@ def test_quotes_and_escapes_are_read_as_redis_reads_them() -> None:
         (b"x" * (LINE_BYTES_MAX + 1), "command is too long"),
     ],
 )
-def test_a_frame_that_breaks_the_rules_is_refused_with_a_reason(stream: bytes, reason: str) -> None:
+def test_malformed_frame_is_rejected_with_a_reason(stream: bytes, reason: str) -> None:
     with pytest.raises(FrameError, match=reason):
         read_all([stream])
 
 
-def test_strangers_cannot_send_much() -> None:
+def test_unauthenticated_clients_have_lower_size_limits() -> None:
     for stream in (
         b"*%d\r\n" % (UNAUTHENTICATED_ARGUMENTS_MAX + 1),
         b"*1\r\n$%d\r\n" % (UNAUTHENTICATED_BYTES_MAX + 1),

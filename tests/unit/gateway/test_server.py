@@ -19,17 +19,17 @@ LARGE = bytes(UNSENT_BYTES_MAX)
     ("command", "answer", "count"),
     [(b"PING\r\n", b"+PONG\r\n", 5 * PENDING_REPLIES_MAX), (b"GET large\r\n", bulk(LARGE), 12)],
 )
-def test_it_never_waits_while_something_of_a_pipeline_is_left(
+def test_server_never_blocks_while_pipelined_commands_remain(
     command: bytes, answer: bytes, count: int
 ) -> None:
     gateway, waits = MemoryGateway(), 0
-    gateway.say(gateway.session(), b"SET", b"large", LARGE)
-    gateway.settle_all()
+    gateway.send(gateway.session(), b"SET", b"large", LARGE)
+    gateway.complete_all()
 
     def turn(descriptor: int) -> None:
         nonlocal waits
-        if gateway.batch.under_way:
-            gateway.settle_all()
+        if gateway.batch.in_flight:
+            gateway.complete_all()
         else:
             waits += not select.select([descriptor], [], [], 0)[0]
 
@@ -52,9 +52,9 @@ def test_it_never_waits_while_something_of_a_pipeline_is_left(
     assert waits == 0
 
 
-def test_a_listing_shows_the_writes_before_it_in_a_pipeline_and_none_behind_it() -> None:
+def test_key_listing_sees_only_earlier_writes_in_its_pipeline() -> None:
     gateway = MemoryGateway()
-    gateway.batch.turn = lambda _: gateway.settle_all()  # type: ignore[attr-defined]
+    gateway.batch.turn = lambda _: gateway.complete_all()  # type: ignore[attr-defined]
     with socket.create_server(("127.0.0.1", 0)) as listener:
         server = GatewayServer(gateway.store, listener, connections_max=1)
         with socket.create_connection(listener.getsockname()) as client:

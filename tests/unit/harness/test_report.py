@@ -10,7 +10,7 @@ import pytest
 
 from kvctl.check import History, check
 from kvctl.check.verdict import summary_lines
-from tests.unit.check.history_builder import OneCopy, followed_by, one_by_one, told
+from tests.unit.check.history_builder import SingleCopyStore, followed_by, make_history, sequential
 
 pytest.importorskip("matplotlib", reason="kvctl[report] is not installed")
 
@@ -24,11 +24,11 @@ pytestmark = pytest.mark.slow  # matplotlib takes a second to load
 
 @pytest.fixture(scope="module")
 def history() -> History:
-    correct = OneCopy(random.Random(3), "register").run(60)
-    return followed_by(correct, *one_by_one("x write <old> | x write new | y read <old>"))
+    correct = SingleCopyStore(random.Random(3), "register").run(60)
+    return followed_by(correct, *sequential("x write <old> | x write new | y read <old>"))
 
 
-def test_the_page_shows_the_verdict_and_each_violation_and_needs_nothing_from_outside(
+def test_report_is_self_contained_and_shows_the_verdict_and_violations(
     history: History,
 ) -> None:
     verdict = check(history, "register", promised=["recency"])
@@ -44,7 +44,7 @@ def test_the_page_shows_the_verdict_and_each_violation_and_needs_nothing_from_ou
 
 
 def test_the_page_explains_a_violation_that_does_not_affect_the_verdict() -> None:
-    stale = told(*one_by_one("0 write a | 1 read -"))
+    stale = make_history(*sequential("0 write a | 1 read -"))
     tolerant, strict = (
         render_report(stale, check(stale, "register", promised=promised), title="", commands=())
         for promised in (["recency"], ["recency", "linearizability"])
@@ -55,10 +55,10 @@ def test_the_page_explains_a_violation_that_does_not_affect_the_verdict() -> Non
     assert "not required" not in strict
 
 
-def test_a_picture_shows_which_servers_stored_a_write_and_which_were_read() -> None:
+def test_diagram_shows_the_replicas_of_each_operation() -> None:
     """Only the SVG's labels are checked. The arrows need visual inspection."""
     routes = {1: ("n4", ("n4", "n5")), 3: ("n1", ("n1", "n2"))}
-    stale = told(*one_by_one("0 write a | 1 read -"))
+    stale = make_history(*sequential("0 write a | 1 read -"))
     lines = [
         msgspec.structs.replace(line, node=routes[line.index][0], replicas=routes[line.index][1])
         if line.index in routes
@@ -73,15 +73,15 @@ def test_a_picture_shows_which_servers_stored_a_write_and_which_were_read() -> N
 
 @pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("value", ["$a_b_c$", "$5-$6", "日本"])
-def test_a_picture_shows_a_value_as_it_is(value: str) -> None:
-    history = told(*one_by_one(f"0 read {value}"))
+def test_diagram_shows_values_literally(value: str) -> None:
+    history = make_history(*sequential(f"0 read {value}"))
     assert f">read {value}<" in draw_violation(history, check(history, "register").violations[0])
 
 
-def test_a_picture_begins_at_the_violation_and_not_at_all_that_was_read() -> None:
+def test_diagram_starts_at_the_violation_rather_than_the_earliest_write() -> None:
     lines = [f"0 {kind} add e{number}" for number in range(9) for kind in ("invoke", "ok")]
     elements = ";".join(f"e{number}" for number in range(8))
-    history = told(*lines, "1 invoke read -", f"1 ok read [{elements}]")
+    history = make_history(*lines, "1 invoke read -", f"1 ok read [{elements}]")
     verdict = check(history, "set", promised=["recency"])
     assert "starting 0.000 s into the run" in draw_violation(history, verdict.violations[0])
     late = History(
@@ -92,29 +92,29 @@ def test_a_picture_begins_at_the_violation_and_not_at_all_that_was_read() -> Non
     assert "starting 5.000 s into the run" in draw_violation(late, verdict.violations[0])
 
 
-def test_a_store_that_refused_for_hours_does_not_make_the_page_grow(
+def test_report_size_is_bounded_for_many_rejected_operations(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(plots, "DOTS_MAX", 100)
     rejected = ("0 invoke write a", "0 fail write a")
-    sizes = [len(plot_run(told(*rejected * number))) for number in (100, 1_000)]
+    sizes = [len(plot_run(make_history(*rejected * number))) for number in (100, 1_000)]
     assert sizes[1] < 2 * sizes[0]
 
 
-def test_a_history_without_operations_has_a_page_too() -> None:
+def test_empty_history_has_a_report() -> None:
     verdict = check(History([]), "register", promised=["recency"])
     assert "The history contains no operations." in render_report(
         History([]), verdict, title="", commands=()
     )
 
 
-def test_the_text_counts_only_violations_of_what_was_promised() -> None:
-    history = told(*one_by_one("0 write a | 0 read - | 0 read - | 0 read - | 0 read -"))
+def test_summary_counts_only_violations_of_required_guarantees() -> None:
+    history = make_history(*sequential("0 write a | 0 read - | 0 read - | 0 read - | 0 read -"))
     lines = list(summary_lines(check(history, "register", promised="recency")))
     assert lines[-1] == "violations not shown: 1"
 
 
-def test_the_text_begins_with_the_verdict_and_says_how_many_violations_there_are(
+def test_summary_starts_with_the_verdict_and_lists_further_violations(
     history: History,
 ) -> None:
     verdict = check(history, "register", promised=["recency", "linearizability"])

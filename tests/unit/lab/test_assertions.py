@@ -20,8 +20,8 @@ restart n1
 """
 
 
-def finding(script: str, claim: str) -> tuple[bool, str]:
-    return parse_assertion(claim).evaluate(parse_script(script).run_to_end().cluster)
+def evaluate_after(script: str, assertion: str) -> tuple[bool, str]:
+    return parse_assertion(assertion).evaluate(parse_script(script).run_to_end().cluster)
 
 
 @pytest.mark.parametrize(
@@ -59,15 +59,15 @@ def finding(script: str, claim: str) -> tuple[bool, str]:
         ("crash n3\ncrash n2\ntime 9s", "unnoticed(n3)", False, "n2 must be running"),
     ],
 )
-def test_a_claim_says_why_it_holds_or_what_is_missing(
+def test_assertion_gives_the_reason_for_its_result(
     script: str, claim: str, holds: bool, why: str
 ) -> None:
-    result = finding(script, claim)
+    result = evaluate_after(script, claim)
     assert result[0] is holds
     assert why in result[1]
 
 
-def test_a_write_that_is_lost_stays_lost() -> None:
+def test_write_reported_as_lost_never_reappears() -> None:
     """The assertion must not hold prematurely, so no later read may find the value."""
     run = parse_script(LOSE_THE_ONLY_DISK + "settle 10s\nexpect lost(cart)").run_to_end()
     run.take("settle 1m")
@@ -76,12 +76,12 @@ def test_a_write_that_is_lost_stays_lost() -> None:
         assert "replied to the client: no value (read from" in run.take("settle").summary
 
 
-def test_a_delete_that_two_nodes_forgot_does_not_keep_the_value_from_coming_back() -> None:
+def test_deleted_value_is_resurrected_after_tombstones_are_reaped() -> None:
     setup = "put cart apples\nsettle\ncrash n3\ndel cart --via n1\nsettle\n"
     reap = "forget n1 cart\nforget n2 cart\n"
     repair = "restart n3\nrepair n1 n3\nsettle 10s\nrepair n2 n3\nsettle 10s\n"
-    assert finding(setup + repair, "back(cart)")[0] is False
-    resurrected = finding(setup + reap + repair, "back(cart)")
+    assert evaluate_after(setup + repair, "back(cart)")[0] is False
+    resurrected = evaluate_after(setup + reap + repair, "back(cart)")
     assert resurrected == (True, "apples reappeared after the delete was acknowledged")
 
 
@@ -94,19 +94,19 @@ def test_a_delete_that_two_nodes_forgot_does_not_keep_the_value_from_coming_back
         ("lost(cart) by n1", "lost(KEY) does not accept `by NODE`"),
     ],
 )
-def test_a_bad_claim_is_answered_with_the_possible_ones(claim: str, message: str) -> None:
+def test_invalid_assertion_lists_the_valid_forms(claim: str, message: str) -> None:
     with pytest.raises(StoreError) as caught:
         parse_assertion(claim)
     assert caught.value.message == message
     assert "down(NODE) [by NODE]" in caught.value.hint
 
 
-def test_a_claim_about_a_node_that_is_not_there_names_it() -> None:
+def test_assertion_on_an_unknown_node_is_rejected() -> None:
     with pytest.raises(StoreError, match="n9"):
         parse_assertion("down(n9)").evaluate(Run().cluster)
 
 
-def test_a_script_ends_where_something_else_was_expected() -> None:
+def test_script_stops_at_a_failed_expect() -> None:
     with pytest.raises(RefutedError) as caught:
         parse_script("put cart a\nexpect siblings(cart) > 1\nget cart", "f").run_to_end()
     assert caught.value.message.startswith("line 2 of f ('expect siblings(cart) > 1'): ")

@@ -12,7 +12,7 @@ from kvctl.lab.steps.diagram import draw
 from kvctl.lab.steps.script import parse_script
 from kvctl.lab.steps.session import Run
 
-SHOWN = {
+EXPECTED_SUMMARIES = {
     "gossip": "n1 received newer heartbeats for n2 and n3",
     "hint": "n2 stored cart = apples; n2 sent n4 an acknowledgment of the hinted write",
     "join": "n4 stored 14 keys",
@@ -26,25 +26,25 @@ SHOWN = {
 
 
 @cache
-def played(name: str) -> Run:
+def example_run(name: str) -> Run:
     """Run an example to its end. The result is shared by all tests in this file."""
     return parse_script(example_text(name), name).run_to_end()
 
 
-def test_each_part_of_the_store_has_its_run() -> None:
-    assert {*EXAMPLES} == SHOWN.keys()
+def test_every_example_has_an_expected_summary() -> None:
+    assert {*EXAMPLES} == EXPECTED_SUMMARIES.keys()
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
-def test_a_run_shows_its_part_of_the_store(name: str) -> None:
-    summaries = [step.summary for step in played(name).history]
-    assert any(SHOWN[name] in summary for summary in summaries), summaries
+def test_example_demonstrates_its_topic(name: str) -> None:
+    summaries = [step.summary for step in example_run(name).history]
+    assert any(EXPECTED_SUMMARIES[name] in summary for summary in summaries), summaries
     assert example_summary(name).endswith(".")
 
 
 @pytest.mark.parametrize("name", EXAMPLES)
-def test_a_diagram_has_the_messages_of_its_run(name: str) -> None:
-    first, *lines = draw(played(name)).splitlines()
+def test_diagram_shows_the_messages_of_the_run(name: str) -> None:
+    first, *lines = draw(example_run(name)).splitlines()
     assert first == "sequenceDiagram"
     assert any(arrow in line for line in lines for arrow in ("->>", "-x"))
     assert all(len(line) < 700 for line in lines)

@@ -15,8 +15,8 @@ from kvctl_node.errors import StoreError
 pytestmark = pytest.mark.slow
 
 
-def holds(claim: Assertion, run: Run) -> bool:
-    return claim.evaluate(run.cluster).holds
+def holds(assertion: Assertion, run: Run) -> bool:
+    return assertion.evaluate(run.cluster).holds
 
 
 @pytest.mark.parametrize(
@@ -28,7 +28,7 @@ def holds(claim: Assertion, run: Run) -> bool:
         ("down(n2) by n1", "seed=1"),
     ],
 )
-def test_a_way_is_found_and_no_step_of_it_can_be_left_out(claim: str, settings: str) -> None:
+def test_search_finds_a_minimal_run(claim: str, settings: str) -> None:
     """The seeds are chosen so that the search succeeds early."""
     assertion = parse_assertion(claim)
     result = find(assertion, parse_settings(settings.split()), runs_max=100)
@@ -42,7 +42,7 @@ def test_a_way_is_found_and_no_step_of_it_can_be_left_out(claim: str, settings: 
         )
 
 
-def test_the_same_seed_finds_the_same_way() -> None:
+def test_same_seed_finds_the_same_run() -> None:
     assertion, settings = parse_assertion("siblings(cart) > 1"), parse_settings(["seed=2"])
     first, second = (find(assertion, settings, runs_max=50) for _ in range(2))
     assert first.run is not None
@@ -50,19 +50,19 @@ def test_the_same_seed_finds_the_same_way() -> None:
     assert first.run.text == second.run.text
 
 
-def test_what_cannot_be_is_not_found() -> None:
+def test_impossible_assertion_is_not_found() -> None:
     """This seed's runs also heal links, which the searches above do not cover."""
     result = find(parse_assertion("clients(cart) > 9"), parse_settings(["seed=9"]), runs_max=3)
     assert result.run is None
     assert result.runs == 3
 
 
-def test_a_claim_about_a_node_that_is_not_there_is_refused_at_once() -> None:
+def test_assertion_on_an_unknown_node_is_rejected_before_searching() -> None:
     with pytest.raises(StoreError, match="n9"):
         find(parse_assertion("down(n9)"), parse_settings(), runs_max=3)
 
 
-def test_a_run_is_shortened_to_what_leads_there() -> None:
+def test_shrinking_removes_irrelevant_steps() -> None:
     run = Run(None, ["put cart a", "fill 3", "get cart", "crash n3", "time 10s", "restart n3"])
     short = shrink_run(
         Run(None, run.lines[:5]), lambda candidate: candidate.cluster.hosts["n3"].node is None
@@ -70,7 +70,7 @@ def test_a_run_is_shortened_to_what_leads_there() -> None:
     assert short.lines == ["crash n3"]
 
 
-def test_the_fewest_parts_are_those_that_are_needed() -> None:
+def test_minimize_keeps_only_the_required_items() -> None:
     attempts = []
 
     def suffices(parts: list[int]) -> bool:
@@ -81,7 +81,7 @@ def test_the_fewest_parts_are_those_that_are_needed() -> None:
     assert len(attempts) < 64
 
 
-def test_steps_that_only_let_a_timer_run_out_become_one_wait() -> None:
+def test_shrinking_merges_waits_into_one_step() -> None:
     steps = ["pause n3", *["where cart", "time 100ms"] * 80]
     assertion = parse_assertion("down(n3)")
     short = shrink_run(Run(None, steps), lambda run: assertion.evaluate(run.cluster).holds)

@@ -16,7 +16,7 @@ PUZZLES = all_puzzles()
 
 
 @pytest.mark.parametrize("puzzle", PUZZLES, ids=lambda puzzle: puzzle.name)
-def test_a_puzzle_is_solved_by_its_own_steps(puzzle: Puzzle) -> None:
+def test_reference_solution_solves_the_puzzle(puzzle: Puzzle) -> None:
     attempt = Attempt(puzzle)
     steps = [line for line in puzzle.solution if not line.startswith("#")]
     *before, last, expected = steps
@@ -29,7 +29,7 @@ def test_a_puzzle_is_solved_by_its_own_steps(puzzle: Puzzle) -> None:
     assert attempt.run.text.rstrip().endswith(f"expect {puzzle.goal.text}")
 
 
-def test_puzzles_are_numbered_and_have_what_a_newcomer_needs() -> None:
+def test_puzzles_are_numbered_and_have_a_task_hints_and_comments() -> None:
     assert [puzzle.number for puzzle in PUZZLES] == list(range(1, len(PUZZLES) + 1))
     for puzzle in PUZZLES:
         assert puzzle.task.endswith(".")
@@ -66,7 +66,7 @@ def test_a_lesson_names_the_anomaly_in_standard_terms(name: str, term: str) -> N
         ("sloppy", "cluster r=1", "the `cluster` line does not match this puzzle's settings"),
     ],
 )
-def test_an_attempt_keeps_to_the_rules_of_its_puzzle(name: str, line: str, message: str) -> None:
+def test_attempt_enforces_the_puzzle_rules(name: str, line: str, message: str) -> None:
     attempt = Attempt(find_puzzle(name))
     with pytest.raises(StoreError) as caught:
         attempt.take(line)
@@ -75,7 +75,7 @@ def test_an_attempt_keeps_to_the_rules_of_its_puzzle(name: str, line: str, messa
     assert attempt.run.lines == ["put cart set"]
 
 
-def test_a_saved_run_may_name_the_cluster_of_its_puzzle() -> None:
+def test_cluster_line_that_matches_the_puzzle_is_accepted() -> None:
     attempt = Attempt(find_puzzle("1"))
     assert attempt.take("cluster r=1 w=1") is None
     assert attempt.run.lines == []
@@ -91,7 +91,7 @@ def test_progress_keeps_hints_and_the_shortest_solution(tmp_path: Path) -> None:
     assert PuzzleProgress(tmp_path).get("old-value").solution == []
 
 
-def test_a_damaged_record_of_progress_is_named(tmp_path: Path) -> None:
+def test_corrupt_progress_file_is_reported(tmp_path: Path) -> None:
     (tmp_path / "puzzles.json").write_bytes(b"{")
     with pytest.raises(HomeError, match="is corrupt"):
         PuzzleProgress(tmp_path)

@@ -30,12 +30,12 @@ deliver n3>n1
 """
 
 
-def said(*steps: str, settings: str = "") -> list[str]:
+def step_summaries(*steps: str, settings: str = "") -> list[str]:
     run = Run(parse_settings(settings.split()))
     return [run.take(step).summary for step in steps]
 
 
-def test_a_put_is_told_from_the_client_to_the_quorum() -> None:
+def test_put_is_narrated_from_request_to_quorum() -> None:
     steps = ["put cart apples --via n1", "deliver n1>n2 put", "deliver n2>n1", "deliver", "deliver"]
     assert [taken.events for taken in Run(None, steps).history] == [
         ("n1 stored cart = apples", "n1 sent the write for cart to n2 and n3"),
@@ -64,7 +64,7 @@ def test_braces_in_a_key_are_printed_literally() -> None:
     assert "n1 sent the write for {to} to n2 and n3" in Run().take("put {to} a --via n1").events
 
 
-def test_a_node_that_dies_before_it_answers_has_stored_the_write() -> None:
+def test_node_that_crashes_before_replying_has_stored_the_write() -> None:
     run = parse_script(CRASH).run_to_end()
     assert run.history[2].events[:2] == (
         "n2 stored cart = apples",
@@ -82,7 +82,7 @@ def test_a_node_that_dies_before_it_answers_has_stored_the_write() -> None:
     [*((example_text(name), 5) for name in EXAMPLES), (CRASH, 0), (CRASH, 5), (CRASH, 999)],
     ids=[*EXAMPLES, "not prepared", "partly prepared", "prepared"],
 )
-def test_steps_that_were_taken_back_can_be_taken_again(text: str, prepared: int) -> None:
+def test_undone_steps_can_be_redone(text: str, prepared: int) -> None:
     run = parse_script(text).run_to_end()
     for _ in range(prepared):
         run.prepare_undo()
@@ -94,7 +94,7 @@ def test_steps_that_were_taken_back_can_be_taken_again(text: str, prepared: int)
 
 
 @pytest.mark.slow
-def test_nodes_come_and_go_while_a_client_finds_all_it_wrote() -> None:
+def test_adding_and_removing_a_node_under_load_loses_no_keys() -> None:
     run = Run(parse_settings(["partitions=8"]))
     for step in ("fill 20 k$n", "add n4", "bench --time 2s", "settle 9s", "remove n4", "settle 9s"):
         run.take(step)
@@ -115,7 +115,7 @@ def test_nodes_come_and_go_while_a_client_finds_all_it_wrote() -> None:
 
 
 @pytest.mark.parametrize("change", ["capacity n1=3", "add n5", "remove n4"])
-def test_a_change_that_is_cancelled_leaves_the_nodes_as_they_were(change: str) -> None:
+def test_canceled_change_leaves_the_topology_unchanged(change: str) -> None:
     run = Run(parse_settings(["nodes=4", "partitions=8"]), ["fill 20"])
     before = run.cluster.config.nodes, run.cluster.ring.owners
     assert "pending" in run.take(change).summary
@@ -126,18 +126,18 @@ def test_a_change_that_is_cancelled_leaves_the_nodes_as_they_were(change: str) -
 
 
 @pytest.mark.parametrize("wiped", [("n1", "n2"), ("n1", "n2", "n3")])
-def test_members_can_change_after_most_disks_were_wiped(wiped: tuple[str, ...]) -> None:
+def test_membership_can_change_after_a_majority_of_disks_is_wiped(wiped: tuple[str, ...]) -> None:
     steps = [f"{verb} {name}" for verb in ("crash", "wipe", "restart") for name in wiped]
     run = Run(parse_settings(["partitions=8"]), [*steps, "settle 3s", "add n4", "settle 3s"])
     assert run.cluster.ring.partitions_of("n4")
 
 
-def test_a_node_with_more_capacity_owns_more() -> None:
+def test_node_with_more_capacity_owns_more_ranges() -> None:
     run = Run(parse_settings(["nodes=4", "partitions=8"]), ["capacity n1=3", "settle 3s"])
     assert len(run.cluster.ring.partitions_of("n1")) == 8
 
 
-def test_a_client_counts_what_fails_while_it_measures() -> None:
+def test_bench_counts_errors() -> None:
     run = Run()
     for name in ("n2", "n3"):
         run.cluster.time.after(0.5, partial(run.cluster.kill, name))
@@ -147,7 +147,7 @@ def test_a_client_counts_what_fails_while_it_measures() -> None:
     assert sample.startswith("first error: ")
 
 
-def test_the_name_of_a_message_chooses_it_among_those_that_are_alike() -> None:
+def test_message_selectors_distinguish_similar_messages() -> None:
     keys = ("cart", "7", "cart", "n1>n2", "put", "'a b'", "7")
     in_flight = Run(None, [f"put {key} v --via n1" for key in keys]).cluster.in_flight
     assert [
@@ -155,22 +155,22 @@ def test_the_name_of_a_message_chooses_it_among_those_that_are_alike() -> None:
     ] == in_flight.flights
 
 
-def test_answers_of_all_data_centers_add_up() -> None:
-    last = said("put cart a --via n1 -w each", "settle", settings="dc=aabb")[-1]
+def test_required_responses_are_summed_over_data_centers() -> None:
+    last = step_summaries("put cart a --via n1 -w each", "settle", settings="dc=aabb")[-1]
     assert "has 4 of 4 required responses" in last
 
 
-def test_the_first_line_puts_nodes_into_zones() -> None:
+def test_zones_setting_spreads_replicas_across_zones() -> None:
     ring = Run(parse_settings(["zones=aabb", "n=2"])).cluster.ring
     assert all(len({"n1", "n2"}.intersection(owners)) == 1 for owners in ring.owners)
 
 
-def test_a_run_is_the_text_that_it_was_read_from() -> None:
+def test_run_text_round_trips() -> None:
     run = parse_script(CRASH).run_to_end()
     assert run.text == CRASH.partition("\n")[2]
 
 
-def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> None:
+def test_saved_run_keeps_its_undone_steps() -> None:
     run = parse_script(CRASH).run_to_end()
     run.undo(2)
     reloaded = parse_script(run.text).run_to_marker()
@@ -211,11 +211,13 @@ def test_a_run_that_was_taken_back_is_saved_with_the_steps_still_to_come() -> No
         (("put cart a --via n1", "get cart --via n3 --repair blocking", "settle"), "n3 stored"),
     ],
 )
-def test_what_clients_and_disks_do_is_a_step(steps: tuple[str, ...], last: str) -> None:
-    assert last in said(*steps)[-1]
+def test_client_disk_and_clock_steps_report_their_effects(
+    steps: tuple[str, ...], last: str
+) -> None:
+    assert last in step_summaries(*steps)[-1]
 
 
-def test_what_other_clients_write_does_not_hide_a_retry() -> None:
+def test_retry_is_recognized_after_writes_by_other_clients() -> None:
     """Nodes keep idempotency records for the last few requests of each client."""
     run = Run(None, ["pause n1", "put cart a --as ann --via n1"])
     for name in ("ben", "cid", "dan"):
@@ -225,8 +227,8 @@ def test_what_other_clients_write_does_not_hide_a_retry() -> None:
     assert "replied to ann: OK" in run.take("settle").summary
 
 
-def test_a_retry_waits_until_what_a_dead_node_passed_on_cannot_replace_a_later_write() -> None:
-    summaries = said(
+def test_retry_waits_for_a_forwarded_write_to_expire() -> None:
+    summaries = step_summaries(
         *("put cart old --via n4", "crash n4", "retry --via n1", "drop all n1>"),
         *("put cart new --via n2 --as ben", "deliver all n2>n3", "deliver n4>n3"),
         settings="nodes=4 r=1 w=1",
@@ -235,7 +237,7 @@ def test_a_retry_waits_until_what_a_dead_node_passed_on_cannot_replace_a_later_w
     assert summaries[2].startswith("the client waited for any write forwarded by n4 to expire")
 
 
-def test_steps_back_that_were_prepared_repeat_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_prepared_undo_replays_no_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     run = Run(None, ["where cart"] * 50)
     while run.prepare_undo():  # the dashboard does this while idle
         pass
@@ -248,7 +250,7 @@ def test_steps_back_that_were_prepared_repeat_nothing(monkeypatch: pytest.Monkey
 
 
 @pytest.mark.parametrize("here", [0, 1, 2])
-def test_a_file_opens_where_it_says_and_has_the_rest_for_later(here: int) -> None:
+def test_script_opens_at_its_marker_with_the_rest_as_redo_steps(here: int) -> None:
     lines = ["put cart a", "settle"]
     script = parse_script("\n".join((*lines[:here], "here", *lines[here:])))
     run = script.run_to_marker()
@@ -258,7 +260,7 @@ def test_a_file_opens_where_it_says_and_has_the_rest_for_later(here: int) -> Non
     assert run.lines == script.run_to_end().lines == lines
 
 
-def test_a_later_step_that_is_not_possible_stays_the_next_one() -> None:
+def test_invalid_redo_step_stays_on_the_redo_stack() -> None:
     run = parse_script("here\nrestart n9\n").run_to_marker()
     for _ in range(2):
         with pytest.raises(StoreError, match="n9"):
@@ -301,16 +303,14 @@ def test_a_later_step_that_is_not_possible_stays_the_next_one() -> None:
         ("crash n2\ncrash n3\nbench", "cannot preload the benchmark keys", ""),
     ],
 )
-def test_a_bad_line_is_named_with_what_would_be_possible(
-    text: str, message: str, hint: str
-) -> None:
+def test_invalid_line_is_reported_with_a_hint(text: str, message: str, hint: str) -> None:
     with pytest.raises(ScriptError) as caught:
         parse_script(text, "f").run_to_end()
     assert message in caught.value.message
     assert hint in caught.value.hint
 
 
-def test_a_step_that_is_not_possible_changes_nothing() -> None:
+def test_invalid_step_changes_nothing() -> None:
     run = parse_script(CRASH).run_to_end()
     before = run_document(run)
     for step in (
@@ -328,7 +328,7 @@ def test_a_step_that_is_not_possible_changes_nothing() -> None:
     assert [fault.id for fault in run.cluster.faults] == ["f1"], "as when the run is repeated"
 
 
-def test_a_step_that_a_slow_node_refuses_does_not_keep_it_busy() -> None:
+def test_rejected_step_does_not_occupy_a_slow_node() -> None:
     run, repeated = (Run(None, ["slow n1 10ms"]) for _ in range(2))
     with pytest.raises(StoreError):
         run.take("cancel")
@@ -336,7 +336,7 @@ def test_a_step_that_a_slow_node_refuses_does_not_keep_it_busy() -> None:
 
 
 @pytest.mark.slow
-def test_the_same_file_gives_the_same_run_whatever_the_hash_seed() -> None:
+def test_run_does_not_depend_on_the_hash_seed() -> None:
     code = (
         "import sys, msgspec; from tests.unit.lab.test_steps import CRASH, dump_script_run;"
         "sys.stdout.write(dump_script_run(CRASH + 'time 9s\\nrestart n2\\ntime 3s\\nsettle'))"

@@ -9,7 +9,7 @@ from kvctl.lab.tui.lookups import LabLookups
 from kvctl.lab.tui.view import build_view
 
 
-def test_the_log_has_what_the_nodes_tell_and_goes_back_with_the_run() -> None:
+def test_log_shows_node_messages_and_rewinds_on_undo() -> None:
     run = Run()
     lookups = LabLookups(run)
     before = lookups.new_log_lines()
@@ -24,7 +24,7 @@ def test_the_log_has_what_the_nodes_tell_and_goes_back_with_the_run() -> None:
 
 
 @pytest.mark.slow
-def test_the_load_is_what_clients_asked_in_each_second_of_the_run() -> None:
+def test_load_is_sampled_for_each_simulated_second() -> None:
     run = Run(None, ["time 2s", "bench --time 3s", "crash n3", "time 2s"])
     load = build_view(run).nodes["n1"].load
     assert load[0].operations_per_s == 0
@@ -33,7 +33,7 @@ def test_the_load_is_what_clients_asked_in_each_second_of_the_run() -> None:
     assert [sample.is_disturbed for sample in load[-3:]] == [False, True, True]
 
 
-def test_a_request_that_fails_counts_at_the_node_that_was_asked() -> None:
+def test_failed_request_is_counted_on_its_coordinator() -> None:
     run = Run(None, ["put cart a --via n2 --timeout 1s", "time 2s"])
     nodes = build_view(run).nodes
     assert [sum(sample.failed for sample in nodes[name].load) for name in ("n1", "n2")] == [0, 1]

@@ -26,20 +26,20 @@ PAGES = [ROOT / "README.md", *sorted((ROOT / "kvctl/manual/topics").glob("*.md")
 
 
 @pytest.mark.parametrize("path", PAGES, ids=lambda path: path.stem)
-def test_the_tables_of_a_page_are_those_of_the_code(path: Path) -> None:
+def test_generated_sections_are_up_to_date(path: Path) -> None:
     """Run `python -m tests.cluster.examples` to regenerate them."""
     page = path.read_text(encoding="utf-8")
     assert page == with_tables(page)
 
 
 @pytest.mark.parametrize("name", topics())
-def test_no_emphasis_is_broken_over_lines(name: str) -> None:
+def test_no_backtick_span_crosses_a_line_break(name: str) -> None:
     """Man pages are converted line by line."""
     broken = [line for line in topic_text(name).splitlines() if line.count("`") % 2]
     assert [line for line in broken if not line.startswith("```")] == []
 
 
-def test_each_table_from_the_code_stands_in_a_page() -> None:
+def test_every_generated_section_is_used_by_a_page() -> None:
     all_text = "\n".join(path.read_text(encoding="utf-8") for path in PAGES)
     assert [name for name in SECTIONS if f"<!-- generated: {name} -->" not in all_text] == []
 
@@ -100,7 +100,7 @@ def test_every_glossary_entry_is_reachable_and_names_a_page() -> None:
         assert find_term(term.name) == term
 
 
-def test_every_key_of_the_dashboard_is_told() -> None:
+def test_every_global_dashboard_key_is_documented() -> None:
     """The manual's other lists are generated from the code."""
     text = topic_text("dashboard")
     assert [key.name for key in GLOBAL_KEYS if f"`{key.name}`" not in text] == []
@@ -140,7 +140,7 @@ def test_a_man_page_keeps_code_as_it_is_and_shows_tables_as_lists() -> None:
     ]
 
 
-def test_contributors_are_led_to_files_that_are_there() -> None:
+def test_contributing_guide_refers_only_to_existing_files() -> None:
     guide = (ROOT / ".github" / "CONTRIBUTING.md").read_text(encoding="utf-8")
     roots = (ROOT, ROOT / "node" / "kvctl_node", ROOT / "kvctl")
     named = [path for path in re.findall(r"`([\w./]+)`", guide) if "/" in path]

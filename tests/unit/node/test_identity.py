@@ -19,7 +19,7 @@ from kvctl_node.membership.identity import (
     open_identity,
 )
 
-USUAL: dict[str, Any] = {
+DEFAULTS: dict[str, Any] = {
     "cluster_id": "shop",
     "name": "n1",
     "durability": "os",
@@ -35,7 +35,7 @@ USUAL: dict[str, Any] = {
 
 
 def start(storage: MemoryStorageEngine, **overrides: Any) -> NodeIdentity:
-    return open_identity(storage, **USUAL | overrides)
+    return open_identity(storage, **DEFAULTS | overrides)
 
 
 @pytest.fixture
@@ -43,7 +43,7 @@ def storage() -> MemoryStorageEngine:
     return MemoryStorageEngine()
 
 
-def test_new_storage_begins_generation_and_epoch_one(storage: MemoryStorageEngine) -> None:
+def test_new_storage_starts_at_generation_and_epoch_one(storage: MemoryStorageEngine) -> None:
     identity = start(storage)
     assert (identity.generation, identity.actor_epoch, identity.actor) == (1, 1, "n1#1")
     assert identity.storage_uuid == "founder"
@@ -72,7 +72,7 @@ def test_new_storage_begins_generation_and_epoch_one(storage: MemoryStorageEngin
         "truncated log",
     ],
 )
-def test_what_a_second_start_finds(
+def test_restart_detects_stale_disk(
     storage: MemoryStorageEngine, then: dict[str, Any], uuid: str, rebuilds: str
 ) -> None:
     """A node with a stale disk skips the epochs it may have used and retires its old actors."""
@@ -92,7 +92,7 @@ def test_what_a_second_start_finds(
         assert restarted.actor_epoch == first.actor_epoch
 
 
-def test_a_clean_stop_costs_no_epoch_at_the_next_boot(storage: MemoryStorageEngine) -> None:
+def test_reboot_after_clean_stop_keeps_actor_epoch(storage: MemoryStorageEngine) -> None:
     start(storage)
     mark_clean_stop(storage)
     storage.commit()
@@ -100,7 +100,7 @@ def test_a_clean_stop_costs_no_epoch_at_the_next_boot(storage: MemoryStorageEngi
     assert not storage.metadata(REBUILDING)
 
 
-def test_copies_go_on_minting_under_their_own_actors_when_others_were_dropped(
+def test_existing_records_keep_their_actor_after_epoch_is_raised(
     storage: MemoryStorageEngine,
 ) -> None:
     identity = start(storage)
@@ -109,7 +109,7 @@ def test_copies_go_on_minting_under_their_own_actors_when_others_were_dropped(
     assert identity.actor_for("n1#1") == "n1#1" != identity.actor
 
 
-def test_a_wiped_disk_never_gets_the_founders_vote(storage: MemoryStorageEngine) -> None:
+def test_wiped_disk_never_inherits_founding_uuid(storage: MemoryStorageEngine) -> None:
     """This holds even if the node crashes before it learns any topology."""
     wiped = start(storage, known_generation=7, known_actor_epoch=3)
     assert wiped.generation > 7 and wiped.actor_epoch > 3
@@ -119,7 +119,7 @@ def test_a_wiped_disk_never_gets_the_founders_vote(storage: MemoryStorageEngine)
         assert wiped.storage_uuid == restarted.storage_uuid == "fresh"
 
 
-def test_a_new_database_beside_an_old_mark_is_a_wiped_disk(storage: MemoryStorageEngine) -> None:
+def test_new_database_with_old_marker_counts_as_wiped_disk(storage: MemoryStorageEngine) -> None:
     start(storage, disk_doubt="the end is missing")
     assert storage.metadata(REBUILDING) == b"its disk was wiped"
 
@@ -135,7 +135,7 @@ COPIED = {"cluster_id": "copy", "former_clusters": ("shop",), "disk_doubt": IS_C
         (COPIED | {"name": "n2"}, "n1 from another cluster"),
     ],
 )
-def test_the_disk_of_another_node_is_refused_by_name(
+def test_other_nodes_disk_is_rejected_with_its_name(
     storage: MemoryStorageEngine, other: dict[str, Any], whose: str
 ) -> None:
     start(storage)
@@ -143,7 +143,7 @@ def test_the_disk_of_another_node_is_refused_by_name(
         start(storage, **other)
 
 
-def test_a_copied_cluster_takes_over_its_disks_without_a_rebuild(
+def test_copied_cluster_adopts_disks_without_rebuild(
     storage: MemoryStorageEngine,
 ) -> None:
     before = start(storage)

@@ -26,7 +26,7 @@ from kvctl_node.server import main
 from kvctl_node.storage.engine import SqliteStorageEngine
 from tests.unit.node.runtime.runtime_fixtures import (
     DEADLINE_S,
-    client_of,
+    connect_client,
     make_config,
     make_keys,
     wait_until,
@@ -60,7 +60,7 @@ def home(tmp_path: Path) -> Home:
     return Home(tmp_path)
 
 
-def ended(home: Home, capsys: pytest.CaptureFixture[str]) -> tuple[int, str]:
+def run_until_failure(home: Home, capsys: pytest.CaptureFixture[str]) -> tuple[int, str]:
     """Run a node that is expected to fail, and return its exit code and stderr."""
     code = main(home.arguments())
     error = capsys.readouterr().err
@@ -92,7 +92,7 @@ def stop_at_start(monkeypatch: pytest.MonkeyPatch) -> None:
     ],
     ids=["configuration", "exposed key", "directory"],
 )
-def test_what_was_set_up_wrongly_ends_with_a_sentence_and_a_code(
+def test_setup_error_exits_with_message_and_code(
     home: Home,
     capsys: pytest.CaptureFixture[str],
     harm: Callable[[Home], object],
@@ -100,13 +100,13 @@ def test_what_was_set_up_wrongly_ends_with_a_sentence_and_a_code(
     words: str,
 ) -> None:
     harm(home)
-    exit_code, error = ended(home, capsys)
+    exit_code, error = run_until_failure(home, capsys)
     assert exit_code == code
     assert words in error
     assert "Traceback" not in error
 
 
-def test_a_node_that_is_not_in_the_configuration_ends_with_2_and_makes_nothing(
+def test_unknown_node_exits_with_2_and_creates_nothing(
     home: Home, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(home.arguments(name="n9")) == 2
@@ -114,11 +114,13 @@ def test_a_node_that_is_not_in_the_configuration_ends_with_2_and_makes_nothing(
     assert not (home.directory / "nodes").exists()
 
 
-def test_a_directory_in_use_ends_with_73(home: Home, capsys: pytest.CaptureFixture[str]) -> None:
+def test_locked_data_directory_exits_with_73(
+    home: Home, capsys: pytest.CaptureFixture[str]
+) -> None:
     storage = SqliteStorageEngine.open(
         home.node, home.config.storage, partitions=home.config.partitions
     )
-    code, error = ended(home, capsys)
+    code, error = run_until_failure(home, capsys)
     storage.close()
     assert code == 73
     assert "in use" in error
@@ -127,7 +129,7 @@ def test_a_directory_in_use_ends_with_73(home: Home, capsys: pytest.CaptureFixtu
     assert isinstance(record["at_ms"], int)
 
 
-def test_a_commit_that_fails_ends_with_74_and_says_why(
+def test_failed_commit_exits_with_74_and_reports_cause(
     home: Home, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     start, commit = Node.start, SqliteStorageEngine.commit
@@ -144,7 +146,7 @@ def test_a_commit_that_fails_ends_with_74_and_says_why(
 
     monkeypatch.setattr(Node, "start", start_and_fill_disk)
     monkeypatch.setattr(SqliteStorageEngine, "commit", fail_after_start)
-    code, error = ended(home, capsys)
+    code, error = run_until_failure(home, capsys)
     assert code == 74
     assert error == "node n1: the disk is full.\nhint: free some space.\n"
     record = home.exit_record()
@@ -152,20 +154,20 @@ def test_a_commit_that_fails_ends_with_74_and_says_why(
     assert "storage failed" in (home.node / "node.log").read_text()
 
 
-def test_a_taken_port_ends_with_75_and_names_port_and_node(
+def test_port_in_use_exits_with_75_and_names_port_and_node(
     home: Home, capsys: pytest.CaptureFixture[str]
 ) -> None:
     port = home.config.node("n1").client_port
     with socket.socket() as other:
         other.bind(("127.0.0.1", port))
         other.listen()
-        code, error = ended(home, capsys)
+        code, error = run_until_failure(home, capsys)
     assert code == 75
     assert f"port {port} of n1 is in use" in error
     assert home.exit_record()["kind"] == "port_taken"
 
 
-def test_a_bug_ends_with_70_a_sentence_and_a_traceback(
+def test_internal_error_exits_with_70_and_prints_traceback(
     home: Home, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Node, "start", lambda self, now: {}["bug"])
@@ -177,9 +179,7 @@ def test_a_bug_ends_with_70_a_sentence_and_a_traceback(
 
 
 @pytest.mark.slow
-def test_a_start_removes_the_exit_record_of_the_one_before(
-    home: Home, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_startup_removes_previous_exit_record(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
     stop_at_start(monkeypatch)
     home.node.mkdir(parents=True)
     (home.node / "exit.json").write_text("{}")
@@ -188,7 +188,7 @@ def test_a_start_removes_the_exit_record_of_the_one_before(
 
 
 @pytest.mark.slow
-def test_every_start_has_a_higher_generation_than_any_known_one(
+def test_each_start_exceeds_all_known_generations(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stop_at_start(monkeypatch)
@@ -205,11 +205,11 @@ def test_every_start_has_a_higher_generation_than_any_known_one(
 
 
 @pytest.mark.slow
-def test_a_node_serves_as_its_own_process_and_stops_cleanly_when_told(home: Home) -> None:
+def test_node_process_serves_requests_and_stops_cleanly_on_sigterm(home: Home) -> None:
     process = subprocess.Popen(
         [sys.executable, "-m", "kvctl_node", *home.arguments()], stderr=subprocess.PIPE, text=True
     )
-    client = client_of(home.config, home.keys, "n1")
+    client = connect_client(home.config, home.keys, "n1")
     replies: list[StatusDone] = []
     try:
         client.send([ClientStatus(1)])
@@ -237,9 +237,7 @@ def test_a_node_serves_as_its_own_process_and_stops_cleanly_when_told(home: Home
     storage.close()
 
 
-def test_a_node_that_ends_for_want_of_room_still_says_why(
-    home: Home, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_exit_record_is_written_on_full_disk(home: Home, monkeypatch: pytest.MonkeyPatch) -> None:
     """All writes fail, including those to stderr, which is redirected to a file."""
     home.node.mkdir(parents=True, exist_ok=True)
     server._reserve_exit_space(home.node)

@@ -66,7 +66,7 @@ def test_r_w_and_level_become_consistency_levels(
         (RequestOptions(w=6), 9, "-w 9 for the nearest level, ALL"),
     ],
 )
-def test_what_no_level_can_say_is_refused_with_the_nearest(
+def test_quorum_without_a_matching_level_suggests_the_nearest(
     asked: RequestOptions, copies: int, nearest: str
 ) -> None:
     with pytest.raises(InvalidRequestError) as caught:
@@ -74,12 +74,12 @@ def test_what_no_level_can_say_is_refused_with_the_nearest(
     assert nearest in caught.value.hint
 
 
-def test_only_levels_that_meet_promise_that_reads_see_writes() -> None:
+def test_only_overlapping_quorums_guarantee_recency() -> None:
     assert Guarantee.RECENCY in quorum_guarantees(QuorumConfig(3, 2, 2, "strict"))
     assert Guarantee.RECENCY not in quorum_guarantees(QuorumConfig(3, 1, 2, "strict"))
 
 
-def test_every_replica_of_a_key_is_asked_so_that_an_old_one_shows() -> None:
+def test_requests_rotate_over_all_replicas_to_expose_stale_ones() -> None:
     replicas = [Mock(name=name, datacenter="dc1") for name in ("a", "b", "c")]
     metadata = Mock(get_replicas=lambda keyspace, key: list(replicas))
     policy = routing_policy("dc1")
@@ -118,7 +118,7 @@ def test_requests_reach_two_more_nodes_before_the_client_timeout(
     assert all(statement.is_idempotent for statement in statements)
 
 
-def test_a_request_with_several_responses_is_answered_once() -> None:
+def test_request_with_several_responses_completes_once() -> None:
     session, on_done = Mock(), Mock()
     CassandraStore(session, Mock(), {}, HostClock()).submit(StoreRequest("k", b"v"), on_done)
     on_result, on_error = session.execute_async.return_value.add_callbacks.call_args.args
@@ -193,7 +193,7 @@ LOST = ConnectionShutdown("closed")
         (NoHostAvailable("", {A: OverloadedErrorMessage(0, "", {})}), [A], UnavailableError),
     ],
 )
-def test_a_failed_write_says_whether_it_may_have_been_stored(
+def test_failed_write_is_classified_as_rejected_or_indeterminate(
     error: Exception, sent_to: Sequence[str], family: type[StoreError]
 ) -> None:
     future = SimpleNamespace(attempted_hosts=sent_to)
@@ -210,9 +210,7 @@ def test_a_failed_write_says_whether_it_may_have_been_stored(
         (Unauthorized('code=2100 message="You may not"'), "You may not"),
     ],
 )
-def test_a_failed_read_is_never_in_doubt_and_told_in_a_sentence(
-    error: Exception, told: str
-) -> None:
+def test_failed_read_is_unavailable_with_a_readable_message(error: Exception, told: str) -> None:
     failure = translate_error(error, SimpleNamespace(attempted_hosts=[A]), writes=False)
     assert (type(failure), failure.message) == (UnavailableError, told)
 
@@ -233,17 +231,17 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / ".cassandra"
 
 
-def keep(path: Path, text: str, mode: int = 0o600) -> None:
+def write_file(path: Path, text: str, mode: int = 0o600) -> None:
     path.write_text(text)
     path.chmod(mode)
 
 
-def test_the_login_comes_from_the_environment_or_the_file_of_cqlsh(
+def test_credentials_come_from_the_environment_or_the_cqlsh_file(
     home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = "cassandra://a"
     assert load_credentials(parse_url(url)) is None
-    keep(home / "credentials", "[PlainTextAuthProvider]\nusername = fred\npassword = 50%x\n")
+    write_file(home / "credentials", "[PlainTextAuthProvider]\nusername = fred\npassword = 50%x\n")
     assert load_credentials(parse_url(url)) == ("fred", "50%x")
     assert load_credentials(parse_url("cassandra://fred@a")) == ("fred", "50%x")
     assert load_credentials(parse_url("cassandra://eve@a")) == ("eve", "")
@@ -255,22 +253,22 @@ def test_the_login_comes_from_the_environment_or_the_file_of_cqlsh(
 @pytest.mark.parametrize(
     ("text", "mode"), [("[plain_text_auth]\npassword = s3cret\n", 0o644), ("s3cret\n", 0o600)]
 )
-def test_a_file_that_others_read_or_that_is_malformed_is_refused_without_its_secret(
+def test_insecure_or_malformed_credentials_file_is_rejected_without_leaking(
     text: str, mode: int, home: Path
 ) -> None:
-    keep(home / "credentials", text, mode)
+    write_file(home / "credentials", text, mode)
     with pytest.raises(InvalidRequestError) as caught:
         load_credentials(parse_url("cassandra://a"))
     assert "s3cret" not in f"{caught.value.message} {caught.value.hint}"
     assert caught.value.__cause__ is None
 
 
-def test_tls_is_set_where_cqlsh_has_it(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tls_is_configured_from_cqlshrc(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert load_tls_context(URL) is None
-    keep(home / "cqlshrc", "[connection]\nssl = true\n")
+    write_file(home / "cqlshrc", "[connection]\nssl = true\n")
     with pytest.raises(InvalidRequestError, match="requires a CA certificate"):
         load_tls_context(URL)
-    keep(home / "cqlshrc", "[connection]\nssl = true\n[ssl]\nvalidate = false\n")
+    write_file(home / "cqlshrc", "[connection]\nssl = true\n[ssl]\nvalidate = false\n")
     context = load_tls_context(URL)
     assert context is not None
     assert context.verify_mode is ssl.CERT_NONE
@@ -280,9 +278,11 @@ def test_tls_is_set_where_cqlsh_has_it(home: Path, monkeypatch: pytest.MonkeyPat
 
 
 def test_cqlshrc_supplies_the_login_unless_a_credentials_file_does(home: Path) -> None:
-    keep(home / "cqlshrc", "[authentication]\nusername = fred\npassword = 50%x\n")
+    write_file(home / "cqlshrc", "[authentication]\nusername = fred\npassword = 50%x\n")
     assert load_credentials(URL) == ("fred", "50%x")
     assert load_credentials(parse_url("cassandra://eve@a")) == ("eve", "")
-    keep(home / "cqlshrc", "[authentication]\nusername = fred\ncredentials = ~/.cassandra/other\n")
-    keep(home / "other", "[PlainTextAuthProvider]\nusername = ann\npassword = pw\n")
+    write_file(
+        home / "cqlshrc", "[authentication]\nusername = fred\ncredentials = ~/.cassandra/other\n"
+    )
+    write_file(home / "other", "[PlainTextAuthProvider]\nusername = ann\npassword = pw\n")
     assert load_credentials(URL) == ("ann", "pw")

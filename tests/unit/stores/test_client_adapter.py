@@ -31,7 +31,7 @@ class CountedTarget(MemoryTarget):
         return store
 
 
-def test_the_next_batch_uses_the_connections_of_the_last_one() -> None:
+def test_next_batch_reuses_the_connections() -> None:
     target = CountedTarget(in_flight=3)
     with StoreClient(target) as client:
         for _ in range(2):

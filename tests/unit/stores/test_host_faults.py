@@ -26,7 +26,7 @@ from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.engine import SqliteStorageEngine
 
-DIES_WHILE_IT_WRITES = """
+CRASH_WHILE_WRITING = """
 import sys
 from pathlib import Path
 from kvctl_node.protocol.host_fault import AFTER_A_COMMIT, MachineFault
@@ -58,12 +58,10 @@ def write(engine: SqliteStorageEngine, turns: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("damage", [None, flip_bit, truncate_log])
-def test_a_node_that_died_at_a_commit_doubts_its_disk_only_if_it_was_damaged(
+def test_disk_is_unverified_after_a_crash_only_if_it_is_corrupt(
     damage: Callable[[Path, int], int] | None, tmp_path: Path
 ) -> None:
-    result = subprocess.run(
-        [sys.executable, "-c", DIES_WHILE_IT_WRITES, str(tmp_path)], check=False
-    )
+    result = subprocess.run([sys.executable, "-c", CRASH_WHILE_WRITING, str(tmp_path)], check=False)
     assert result.returncode == -signal.SIGKILL
     if damage is not None:
         assert damage(tmp_path, 3) == 1
@@ -76,7 +74,7 @@ def test_a_node_that_died_at_a_commit_doubts_its_disk_only_if_it_was_damaged(
         engine.close()
 
 
-def test_a_slow_and_a_full_disk_are_hit_until_they_are_mended(tmp_path: Path) -> None:
+def test_slow_and_full_disk_faults_count_hits_until_cleared(tmp_path: Path) -> None:
     host, engine = open_host(tmp_path)
     now = Instant(0.0, 0)
     host.on_command(MachineFault(commit_delay_ms=1), now)
@@ -91,7 +89,7 @@ def test_a_slow_and_a_full_disk_are_hit_until_they_are_mended(tmp_path: Path) ->
     engine.close()
 
 
-def test_a_wrong_clock_is_wrong_by_what_was_asked_and_only_on_the_wall(tmp_path: Path) -> None:
+def test_clock_fault_offsets_only_the_wall_clock(tmp_path: Path) -> None:
     clock = SystemClock()
     host = HostFaults(clock, partial(free_disk_bytes, tmp_path), tuple(CrashPoint))
     before = clock.now()
@@ -111,13 +109,13 @@ def test_a_wrong_clock_is_wrong_by_what_was_asked_and_only_on_the_wall(tmp_path:
         MachineFault(clock_offset_ms=1 << 50),
     ],
 )
-def test_a_fault_that_makes_no_sense_is_refused(fault: MachineFault, tmp_path: Path) -> None:
+def test_invalid_fault_is_rejected(fault: MachineFault, tmp_path: Path) -> None:
     with pytest.raises(InvalidRequestError):
         open_host(tmp_path)[0].on_command(fault, Instant(0.0, 0))
 
 
 @pytest.mark.parametrize(("runs", "hits"), [(True, 12), (False, 0)])
-def test_a_fault_is_taken_back_from_a_node_that_answers_late(
+def test_clearing_a_fault_is_retried_while_the_node_runs(
     runs: bool, hits: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     responses = iter([0, None, 12])
@@ -137,7 +135,7 @@ def test_a_fault_is_taken_back_from_a_node_that_answers_late(
 
 
 @pytest.mark.parametrize("opens", [True, False])
-def test_a_node_comes_back_on_its_damaged_disk_or_on_a_new_one_and_nobody_waits_until_it_serves(
+def test_corrupted_node_is_restarted_or_wiped_without_waiting_for_readiness(
     opens: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The replicas that must verify the node's records may be down and start later.
@@ -163,13 +161,13 @@ def test_a_node_comes_back_on_its_damaged_disk_or_on_a_new_one_and_nobody_waits_
 
 
 @pytest.mark.parametrize("damage", [flip_bit, truncate_log])
-def test_a_node_that_another_fault_has_stopped_cleanly_has_no_log_to_damage(
+def test_cleanly_stopped_node_has_no_log_to_corrupt(
     damage: Callable[[Path, int], int], tmp_path: Path
 ) -> None:
     assert damage(tmp_path, 3) == 0
 
 
-def test_every_harm_comes_and_data_is_damaged_on_one_disk_only() -> None:
+def test_schedule_has_every_disk_fault_and_corrupts_only_one_disk() -> None:
     nodes = ("n1", "n2", "n3", "n4", "n5")
     for seed in range(100):
         faults = generate_schedule(seed, (FaultKind.DISK, FaultKind.KILL), nodes, 300.0)

@@ -15,7 +15,7 @@ from tests.cli.cli_run import Command
 from tests.unit.harness.memory_target import MemoryStore, MemoryTarget
 
 
-def test_keys_that_are_missing_or_have_another_value_are_told_from_those_as_sent() -> None:
+def test_verifier_reports_missing_and_mismatched_keys() -> None:
     verifier = LoadVerifier()
     client = cast(Client, StoreClient(MemoryTarget()))
     with client, client.batch() as batch:
@@ -43,7 +43,7 @@ def test_keys_that_are_missing_or_have_another_value_are_told_from_those_as_sent
         (1000, 1, "verified 0 keys in the target store; 1,000 could not be read back"),
     ],
 )
-def test_a_store_that_dies_is_not_asked_for_every_other_record(
+def test_load_stops_early_when_the_store_dies(
     dies_at: int, code: int, told: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     requests: list[str] = []

@@ -14,7 +14,7 @@ from kvctl.stores.native import KvctlTarget, config_guarantees
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 
 
-def test_a_node_that_somebody_stopped_is_not_started_and_leaves_the_run_undecided(
+def test_stopped_nodes_are_not_started_and_make_the_check_inconclusive(
     tmp_path: Path,
 ) -> None:
     directory = cluster_directory("shop", tmp_path)
@@ -30,9 +30,7 @@ def test_a_node_that_somebody_stopped_is_not_started_and_leaves_the_run_undecide
 
 
 @pytest.mark.parametrize(("level", "is_recent"), [("local", False), ("quorum", True)])
-def test_reads_of_one_data_center_promise_nothing_of_writes_in_another(
-    level: str, is_recent: bool
-) -> None:
+def test_local_consistency_level_does_not_guarantee_recency(level: str, is_recent: bool) -> None:
     nodes = (NodeSpec("n1", dc="a"), NodeSpec("n2", dc="b"))
     strict = QuorumConfig(2, 2, 2, mode="strict")
     config = ClusterConfig(nodes, quorum=strict, replicas={"a": 1, "b": 1}, level=level)

@@ -14,11 +14,13 @@ from kvctl.stores.etcd import EtcdStore, is_rejection
 from kvctl.stores.redis import is_indeterminate
 from kvctl.stores.url import parse_url
 
-SILENCE = failures.TimeoutError("Timeout reading from 127.0.0.1:1")
-NOBODY = failures.ConnectionError("Error 111 connecting to 127.0.0.1:1. Connection refused.")
+READ_TIMEOUT = failures.TimeoutError("Timeout reading from 127.0.0.1:1")
+CONNECTION_REFUSED = failures.ConnectionError(
+    "Error 111 connecting to 127.0.0.1:1. Connection refused."
+)
 
 
-def hidden(*causes: Exception) -> failures.RedisClusterException:
+def cluster_error(*causes: Exception) -> failures.RedisClusterException:
     """Return the Redis Cluster client's error after failing with `causes`, newest first."""
     for cause, earlier in itertools.pairwise(causes):
         cause.__context__ = earlier
@@ -30,11 +32,11 @@ def hidden(*causes: Exception) -> failures.RedisClusterException:
 @pytest.mark.parametrize(
     ("error", "may_be_stored"),
     [
-        (SILENCE, True),
+        (READ_TIMEOUT, True),
         (failures.ConnectionError("Connection closed by server."), True),
         (failures.ResponseError("INDETERMINATE no answer came."), True),
         (failures.ResponseError("UNAVAILABLE too few replicas."), False),
-        (NOBODY, False),
+        (CONNECTION_REFUSED, False),
         (failures.TimeoutError("Timeout connecting to server"), False),
         (failures.ConnectionError("Error 32 while writing to socket. Broken pipe."), False),
         (failures.OutOfMemoryError("command not allowed when used memory > 'maxmemory'."), False),
@@ -44,12 +46,15 @@ def hidden(*causes: Exception) -> failures.RedisClusterException:
         (failures.ClusterDownError("The cluster is down"), False),
         (failures.ClusterError("TTL exhausted."), False),
         (failures.SlotNotCoveredError("Slot 7 is not covered"), False),
-        (hidden(NOBODY), False),
-        (hidden(failures.ConnectionError("Error 111 connecting to b:1."), SILENCE), True),
+        (cluster_error(CONNECTION_REFUSED), False),
+        (
+            cluster_error(failures.ConnectionError("Error 111 connecting to b:1."), READ_TIMEOUT),
+            True,
+        ),
     ],
     ids=str,
 )
-def test_redis_may_have_stored_what_it_did_not_refuse(
+def test_redis_errors_are_classified_as_rejected_or_indeterminate(
     error: Exception, may_be_stored: bool
 ) -> None:
     assert is_indeterminate(error) is may_be_stored
@@ -69,11 +74,13 @@ def test_redis_may_have_stored_what_it_did_not_refuse(
         (0, "Bad Gateway", False),
     ],
 )
-def test_etcd_may_have_stored_what_it_did_not_refuse(code: int, said: str, refused: bool) -> None:
+def test_etcd_errors_are_classified_as_rejected_or_indeterminate(
+    code: int, said: str, refused: bool
+) -> None:
     assert is_rejection(code, said) is refused
 
 
-def test_etcd_is_asked_again_behind_a_proxy_that_closes_each_connection() -> None:
+def test_etcd_reconnects_through_a_proxy_that_closes_connections() -> None:
     class Closing(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             self.rfile.read(int(self.headers["Content-Length"]))

@@ -12,20 +12,28 @@ from kvctl.harness.options import Plan
 from kvctl.stores.url import StoreUrl, parse_url, split_server, without_password
 from kvctl_node.errors import InvalidRequestError
 
-HERE = ("127.0.0.1:1",)
+SERVERS = ("127.0.0.1:1",)
 
 
 @pytest.mark.parametrize(
     ("text", "url", "shown"),
     [
-        ("redis://127.0.0.1:1", StoreUrl("redis", HERE), "redis://127.0.0.1:1"),
-        ("redis://127.0.0.1:1/0", StoreUrl("redis", HERE, database="0"), "redis://127.0.0.1:1/0"),
+        ("redis://127.0.0.1:1", StoreUrl("redis", SERVERS), "redis://127.0.0.1:1"),
+        (
+            "redis://127.0.0.1:1/0",
+            StoreUrl("redis", SERVERS, database="0"),
+            "redis://127.0.0.1:1/0",
+        ),
         (
             "redis://default:a%2Fb%40c@127.0.0.1:1/12",  # the form that `kvctl exec` provides
-            StoreUrl("redis", HERE, "default", "a/b@c", "12"),
+            StoreUrl("redis", SERVERS, "default", "a/b@c", "12"),
             "redis://default@127.0.0.1:1/12",
         ),
-        ("redis://:p/@:@127.0.0.1:1", StoreUrl("redis", HERE, "", "p/@:"), "redis://127.0.0.1:1"),
+        (
+            "redis://:p/@:@127.0.0.1:1",
+            StoreUrl("redis", SERVERS, "", "p/@:"),
+            "redis://127.0.0.1:1",
+        ),
         ("etcd://a:1/, b:2/", StoreUrl("etcd", ("a:1", "b:2")), "etcd://a:1/, b:2/"),
         (
             "etcd://root:pw@a:1,b:2",
@@ -42,14 +50,12 @@ HERE = ("127.0.0.1:1",)
         ),
     ],
 )
-def test_a_url_is_used_with_its_password_and_shown_without(
-    text: str, url: StoreUrl, shown: str
-) -> None:
+def test_password_is_parsed_but_not_displayed(text: str, url: StoreUrl, shown: str) -> None:
     assert parse_url(text) == url
     assert without_password(text) == shown
 
 
-def test_a_password_can_come_from_where_the_clients_of_the_store_have_it(
+def test_redis_password_can_come_from_the_environment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("REDISCLI_AUTH", "secret")
@@ -57,31 +63,31 @@ def test_a_password_can_come_from_where_the_clients_of_the_store_have_it(
     assert parse_url("redis://:other@a:1").password == "other"
 
 
-def test_a_password_on_a_command_line_is_refused_where_it_need_not_be() -> None:
+def test_password_in_a_cassandra_url_is_rejected() -> None:
     with pytest.raises(InvalidRequestError, match="must not contain a password") as caught:
         parse_url("cassandra://fred:secret@a")
     assert "secret" not in caught.value.hint
 
 
-REFUSED = "redis redis:// etcd://a redis://u:secret@a:x redis://u:secret@ no://:secret@a:1"
+INVALID_URLS = "redis redis:// etcd://a redis://u:secret@a:x redis://u:secret@ no://:secret@a:1"
 
 
 @pytest.mark.parametrize(
-    "text", ["", "cassandra://::1", "cassandra://[a]", "cassandra://a/café", *REFUSED.split()]
+    "text", ["", "cassandra://::1", "cassandra://[a]", "cassandra://a/café", *INVALID_URLS.split()]
 )
-def test_a_refused_url_is_told_without_its_password(text: str) -> None:
+def test_invalid_url_is_reported_without_its_password(text: str) -> None:
     with pytest.raises(InvalidRequestError, match="invalid store URL") as caught:
         parse_url(text)
     assert "secret" not in caught.value.message
 
 
-def test_an_ipv6_address_loses_its_brackets_for_connecting_and_is_quoted_for_the_shell() -> None:
+def test_ipv6_address_is_unbracketed_to_connect_and_quoted_for_the_shell() -> None:
     assert split_server("[::1]:9042") == ("::1", 9042)
     plan = Plan(workload="set", seed=1, target="cassandra://[::1]")
     assert "--target 'cassandra://[::1]' " in plan.command
 
 
-def test_a_plan_is_kept_without_the_password(tmp_path: Path) -> None:
+def test_plan_is_saved_without_the_password(tmp_path: Path) -> None:
     plan = Plan(workload="set", seed=1, target="redis://:secret@a:1/0")
     directory = RunDirectory(tmp_path)
     directory.create(plan)

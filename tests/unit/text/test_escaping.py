@@ -33,18 +33,18 @@ BASH = shutil.which("bash")
         ("a\\b", "a\\b"),
     ],
 )
-def test_what_cannot_be_printed_is_shown_by_its_code(text: str, shown: str) -> None:
+def test_unprintable_characters_are_escaped(text: str, shown: str) -> None:
     assert escape_unprintable(text) == shown
 
 
 @given(st.text())
-def test_shown_text_is_printable_and_on_one_line(text: str) -> None:
+def test_escaped_text_is_printable_and_on_one_line(text: str) -> None:
     assert escape_unprintable(text).isprintable()
 
 
 @pytest.mark.skipif(BASH is None, reason="no bash here to read the words")
 @given(st.lists(st.text(st.characters(exclude_characters="\0")), max_size=3))
-def test_a_shell_reads_back_the_very_words(words: list[str]) -> None:
+def test_bash_parses_joined_arguments_unchanged(words: list[str]) -> None:
     words = [
         word.encode("utf-8", "surrogatepass").decode("utf-8", "surrogateescape") for word in words
     ]
@@ -59,19 +59,17 @@ def test_a_shell_reads_back_the_very_words(words: list[str]) -> None:
     ("word", "shown"),
     [("user:1", "user:1"), ("it's", "'it'\"'\"'s'"), ("$(id)", "'$(id)'"), ("a\n1", r"$'a\n1'")],
 )
-def test_a_word_is_quoted_only_where_a_shell_would_read_something_else(
-    word: str, shown: str
-) -> None:
+def test_argument_is_quoted_only_when_necessary(word: str, shown: str) -> None:
     assert shell_quote(word) == shown
 
 
 @given(st.text(st.characters(exclude_categories=["Cs"])))
-def test_json_is_shown_as_another_spelling_of_the_same_document(text: str) -> None:
+def test_escaped_json_decodes_to_the_same_document(text: str) -> None:
     document = msgspec.json.encode({"key": text}).decode()
     escaped = escape_unprintable_json(document)
     assert escaped.isprintable()
     assert json.loads(escaped) == {"key": text}
 
 
-def test_a_layout_of_our_own_is_kept() -> None:
+def test_keep_exempts_characters_from_escaping() -> None:
     assert escape_unprintable("a\tb\nc\x1b", keep="\n\t") == "a\tb\nc\\x1b"

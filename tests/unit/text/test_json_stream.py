@@ -15,7 +15,7 @@ from kvctl.text.json_stream import split_json_stream
 MAX = 1000
 
 
-def found(text: str | bytes, bytes_max: int = MAX) -> list[tuple[int, object]]:
+def parse_stream(text: str | bytes, bytes_max: int = MAX) -> list[tuple[int, object]]:
     """Return (starting line, object) pairs. Malformed objects are returned as raw text."""
     data = text.encode() if isinstance(text, str) else text
     objects: list[tuple[int, object]] = []
@@ -49,7 +49,7 @@ A, B, C = {"k": "a"}, {"k": "b", "more": [{"k": 1}]}, {"k": "c"}
     ],
 )
 def test_each_layout_gives_the_same_objects(text: str, expected: list[object]) -> None:
-    assert found(text) == expected
+    assert parse_stream(text) == expected
 
 
 @pytest.mark.parametrize(
@@ -70,8 +70,8 @@ def test_each_layout_gives_the_same_objects(text: str, expected: list[object]) -
         ('{"k":"c"}\n{"k":"a', [(1, C), (2, '{"k":"a')]),
     ],
 )
-def test_a_damaged_object_takes_no_other_with_it(text: str, expected: list[object]) -> None:
-    assert found(text) == expected
+def test_malformed_object_does_not_affect_its_neighbors(text: str, expected: list[object]) -> None:
+    assert parse_stream(text) == expected
 
 
 VALUES = st.recursive(
@@ -89,23 +89,23 @@ OBJECTS = st.dictionaries(st.text(), VALUES, max_size=2)
     st.booleans(),
     st.sampled_from(["utf-8", "utf-8-sig", "utf-16"]),
 )
-def test_whatever_json_writes_is_read_back(
+def test_json_dumps_output_round_trips(
     objects: list[dict[str, object]], indent: int | None, is_array: bool, encoding: str
 ) -> None:
     texts = [objects] if is_array else objects
     written = "\n".join(json.dumps(item, indent=indent) for item in texts)
-    assert [item for _, item in found(written.encode(encoding), 1 << 20)] == objects
+    assert [item for _, item in parse_stream(written.encode(encoding), 1 << 20)] == objects
 
 
 @pytest.mark.slow
 @given(st.lists(OBJECTS, min_size=2, max_size=4), st.data())
-def test_of_lines_of_which_one_is_cut_off_the_others_are_read(
+def test_truncated_line_does_not_affect_other_lines(
     objects: list[dict[str, object]], data: st.DataObject
 ) -> None:
     lines = [json.dumps(item) for item in objects]
     torn = data.draw(st.integers(0, len(lines) - 1))
     lines[torn] = lines[torn][: data.draw(st.integers(1, len(lines[torn]) - 1))]
-    read = found("\n".join(lines), 1 << 20)
+    read = parse_stream("\n".join(lines), 1 << 20)
     assert [item for line, item in read if line != torn + 1] == objects[:torn] + objects[torn + 1 :]
 
 
@@ -118,14 +118,14 @@ class EndlessArray(io.RawIOBase):
         return b'{"k":"a"},'
 
 
-def test_an_array_is_read_one_by_one_in_bounded_memory() -> None:
+def test_array_is_streamed_in_bounded_memory() -> None:
     texts = split_json_stream(EndlessArray(), bytes_max=MAX)  # type: ignore[arg-type]
     assert list(islice(texts, 5)) == [(1, b'{"k":"a"}')] * 5
 
 
-def test_what_is_too_long_is_told_and_the_next_line_read() -> None:
+def test_oversized_object_is_reported_and_skipped() -> None:
     long = json.dumps({"k": "x" * 5 * MAX})
-    assert found(f'{long}\n{{"k":"c"}}\n[{long}\n,{{"k":"a"}}]') == [
+    assert parse_stream(f'{long}\n{{"k":"c"}}\n[{long}\n,{{"k":"a"}}]') == [
         (1, None),
         (2, C),
         (3, None),

@@ -13,12 +13,12 @@ from kvctl.text.shell_split import split_command_line
 
 
 @given(st.lists(st.text(st.characters(codec="utf-8")), min_size=1))
-def test_what_is_written_as_a_command_is_read_as_the_same_words(words: list[str]) -> None:
+def test_split_reverses_shell_join(words: list[str]) -> None:
     assert split_command_line(shell_join(*words)) == words
 
 
 @given(st.lists(st.text("ab \\'\"$()`\n*~", max_size=6), min_size=1))
-def test_what_other_programs_quote_is_read_too(words: list[str]) -> None:
+def test_split_reverses_shlex_join(words: list[str]) -> None:
     assert split_command_line(shlex.join(words)) == words
 
 
@@ -34,11 +34,11 @@ def test_what_other_programs_quote_is_read_too(words: list[str]) -> None:
         ("", []),
     ],
 )
-def test_words_are_those_of_a_shell(line: str, words: list[str]) -> None:
+def test_quotes_and_escapes_follow_shell_rules(line: str, words: list[str]) -> None:
     assert split_command_line(line) == words
 
 
 @pytest.mark.parametrize("line", ["put 'a", 'put "a', "put $'a", "put a\\"])
-def test_a_missing_quotation_mark_is_refused(line: str) -> None:
+def test_unterminated_quote_is_rejected(line: str) -> None:
     with pytest.raises(ValueError, match="No "):
         split_command_line(line)

@@ -48,12 +48,12 @@ widths = st.integers(1, 12)
         ("e" + "\u0301" * (MARKS_MAX + 1), "e" + "\u0301" * MARKS_MAX + r"\u0301"),
     ],
 )
-def test_what_has_no_certain_width_is_shown_by_its_code(text: str, shown: str) -> None:
+def test_characters_of_ambiguous_width_are_escaped(text: str, shown: str) -> None:
     assert stabilize_width(text) == shown
 
 
 @pytest.mark.slow
-def test_of_every_character_that_is_shown_all_agree_how_wide_it_is() -> None:
+def test_width_of_every_unescaped_character_is_consistent() -> None:
     """Compare kvctl, Rich (which lays out the screen) and wcwidth (which terminals follow)."""
     differing = []
     for code in range(sys.maxunicode + 1):
@@ -68,7 +68,7 @@ def test_of_every_character_that_is_shown_all_agree_how_wide_it_is() -> None:
 
 
 @given(texts)
-def test_steady_text_is_printable_stays_as_it_is_and_is_as_wide_as_the_terminal_has_it(
+def test_stabilized_text_is_printable_idempotent_and_of_consistent_width(
     text: str,
 ) -> None:
     stable = stabilize_width(text)
@@ -78,7 +78,7 @@ def test_steady_text_is_printable_stays_as_it_is_and_is_as_wide_as_the_terminal_
 
 
 @given(texts, widths)
-def test_cut_text_has_room_and_only_cut_text_has_a_mark(text: str, width: int) -> None:
+def test_truncated_text_fits_and_changes_only_if_too_wide(text: str, width: int) -> None:
     stable = stabilize_width(text)
     for truncated in (truncate(stable, width, "…"), truncate_middle(stable, width, "…")):
         assert cell_len(truncated) <= width
@@ -88,7 +88,7 @@ def test_cut_text_has_room_and_only_cut_text_has_a_mark(text: str, width: int) -
 
 
 @given(texts, widths)
-def test_wrapped_text_is_complete_and_every_piece_has_room(text: str, width: int) -> None:
+def test_split_by_width_loses_nothing_and_every_piece_fits(text: str, width: int) -> None:
     stable = stabilize_width(text)
     pieces = split_by_width(stable, max(2, width))
     assert "".join(pieces) == stable
@@ -96,7 +96,7 @@ def test_wrapped_text_is_complete_and_every_piece_has_room(text: str, width: int
 
 
 @given(texts, widths)
-def test_no_mark_is_cut_off_its_letter(text: str, width: int) -> None:
+def test_combining_mark_stays_with_its_base_character(text: str, width: int) -> None:
     stable = stabilize_width(text)
     for piece in (
         *split_by_width(stable, width),

@@ -18,7 +18,7 @@ def client_with(*keys: str) -> MagicMock:
     return MagicMock(scan=lambda **_: iter(entries))
 
 
-def test_of_two_backups_into_one_directory_the_first_to_end_stays_whole(tmp_path: Path) -> None:
+def test_first_of_two_concurrent_backups_to_finish_is_kept_intact(tmp_path: Path) -> None:
     def overtake() -> None:
         write_backup(client_with("b", "c"), "shop", tmp_path, r=2)
 
@@ -29,7 +29,7 @@ def test_of_two_backups_into_one_directory_the_first_to_end_stays_whole(tmp_path
     assert {path.name for path in tmp_path.iterdir()} == {RECORDS_FILE, MANIFEST_FILE}
 
 
-def test_a_restore_deletes_the_versions_that_it_found_though_a_read_would_miss_them(
+def test_restore_deletes_with_the_context_from_its_scan(
     tmp_path: Path,
 ) -> None:
     write_backup(client_with(), "shop", tmp_path, r=2)

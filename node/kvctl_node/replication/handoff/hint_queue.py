@@ -27,7 +27,7 @@ class SentHint(NamedTuple):
     """The replicas in the target data center that the record could not be sent to."""
 
 
-class HintQueue:
+class HintDeliveryQueue:
     """The size, counters and delivery task of one target's hints."""
 
     def __init__(self, runner: TaskRunner) -> None:

@@ -42,7 +42,7 @@ from kvctl_node.ports import Hint, HintedKey, Instant, Record, StorageEngine
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
-from kvctl_node.replication.handoff.hint_queue import DC_PREFIX, HintQueue, SentHint
+from kvctl_node.replication.handoff.hint_queue import DC_PREFIX, HintDeliveryQueue, SentHint
 from kvctl_node.replication.handoff.hint_targets import HintTargets
 from kvctl_node.replication.task import Task, TaskRunner
 from kvctl_node.topology.active import ActiveRing
@@ -71,7 +71,7 @@ class HintedHandoff:
         self._outbox = outbox
         self._limits = limits
         self._timing = timing
-        self._queues: dict[str, HintQueue] = {}
+        self._queues: dict[str, HintDeliveryQueue] = {}
         self._next_report_s = 0.0
         """When to log the next batch of hint events."""
         self._is_paused = False
@@ -161,11 +161,11 @@ class HintedHandoff:
         if new_hints != record.hints:
             self._storage.put(partition, key, structs.replace(record, hints=new_hints))
 
-    def _queue(self, target: str) -> HintQueue:
+    def _queue(self, target: str) -> HintDeliveryQueue:
         queue = self._queues.get(target)
         if queue is None:
             runner = TaskRunner(self._outbox, self._timing.replica_timeout_ms)
-            queue = self._queues[target] = HintQueue(runner)
+            queue = self._queues[target] = HintDeliveryQueue(runner)
             runner.start(self._deliver_loop(target, queue))
         return queue
 
@@ -240,7 +240,7 @@ class HintedHandoff:
                 if hint_queue.count
             }
 
-    def _deliver_loop(self, target: str, queue: HintQueue) -> Task[None]:
+    def _deliver_loop(self, target: str, queue: HintDeliveryQueue) -> Task[None]:
         """Deliver a target's hints in repeated passes whenever the target is reachable.
 
         Delivery pauses while the disk is full, because removing a hint rewrites its entire record.
@@ -282,7 +282,7 @@ class HintedHandoff:
         return REMOTE_WINDOW_FACTOR * window if target[0] == DC_PREFIX else window
 
     def _next_hints(
-        self, target: str, queue: HintQueue, now: Instant
+        self, target: str, queue: HintDeliveryQueue, now: Instant
     ) -> Iterator[tuple[HintedKey, Record, Hint]]:
         """Yield the next page of hints with their records.
 
@@ -303,7 +303,7 @@ class HintedHandoff:
             else:
                 yield entry, record, hint
 
-    def _redirect_hints(self, target: str, queue: HintQueue, now: Instant) -> None:
+    def _redirect_hints(self, target: str, queue: HintDeliveryQueue, now: Instant) -> None:
         """Redirect an unreachable target's hints for an ownership change or decommission."""
         for entry, _, _ in self._next_hints(target, queue, now):
             if self._ring.is_decommissioning:
@@ -330,7 +330,9 @@ class HintedHandoff:
 
     # ------------------------------------------------------------ delivery
 
-    def _send_batch(self, target: str, queue: HintQueue, now: Instant) -> dict[int, SentHint]:
+    def _send_batch(
+        self, target: str, queue: HintDeliveryQueue, now: Instant
+    ) -> dict[int, SentHint]:
         """Send the next batch of hinted records, and return them by message ID."""
         sent: dict[int, SentHint] = {}
         for entry, record, hint in self._next_hints(target, queue, now):
@@ -359,7 +361,7 @@ class HintedHandoff:
         )
         self._outbox.send(receiver, message)
 
-    def _await_acks(self, queue: HintQueue, sent: Mapping[int, SentHint]) -> Task[None]:
+    def _await_acks(self, queue: HintDeliveryQueue, sent: Mapping[int, SentHint]) -> Task[None]:
         """Wait for acknowledgments, and remove the hints that were delivered."""
         awaited = {
             (node, message_id)

@@ -22,7 +22,7 @@ _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(list[int])
 
 
-class Membership(Enum):
+class MemberStatus(Enum):
     """This node's standing in the active topology."""
 
     MEMBER = auto()
@@ -83,7 +83,7 @@ class ReplicaAuthority:
     def __init__(self, ring: ActiveRing, storage: StorageEngine, *, knows_ring: bool) -> None:
         self._ring = ring
         self._storage = storage
-        self._membership = Membership.MEMBER
+        self._membership = MemberStatus.MEMBER
         self._unverified = UnverifiedKeys(storage)
         self.knows_ring = knows_ring
         """Whether the ring is known. Until then, no background task touches the data."""
@@ -117,9 +117,9 @@ class ReplicaAuthority:
         """Whether `answers_for` is true for every key."""
 
     def _find_refusal(self) -> Refusal | None:
-        if self._membership is Membership.REMOVED:
+        if self._membership is MemberStatus.REMOVED:
             return Refusal.REMOVED
-        if self._membership is Membership.NOT_JOINED:
+        if self._membership is MemberStatus.NOT_JOINED:
             return Refusal.NOT_JOINED
         if not self.knows_ring:
             return Refusal.UNKNOWN_RING
@@ -160,7 +160,7 @@ class ReplicaAuthority:
 
     # ------------------------------------------------------------ the node
 
-    def on_topology(self, membership: Membership) -> None:
+    def on_topology(self, membership: MemberStatus) -> None:
         """Record that a topology is active, and this node's standing in it."""
         self.knows_ring, self._membership = True, membership
         self._refresh()

@@ -16,11 +16,11 @@ from kvctl.analysis.diagrams.ring_raster import (
     ring_strip,
 )
 from kvctl.analysis.diagrams.sparkline import sparkline
-from tests.unit.analysis.model.scripted_cluster import NAMES, ring_of
+from tests.unit.analysis.model.scripted_cluster import NAMES, make_ring
 
 
 @pytest.mark.parametrize("size", [(38, 18), (60, 30), (20, 8), (11, 5)])
-def test_the_raster_holds_the_whole_circle(size: tuple[int, int]) -> None:
+def test_raster_contains_the_full_circle(size: tuple[int, int]) -> None:
     raster = ring_raster(*size)
     assert (len(raster), {len(row) for row in raster}) == (size[1], {size[0]})
     positions = [
@@ -29,7 +29,7 @@ def test_the_raster_holds_the_whole_circle(size: tuple[int, int]) -> None:
     assert {int(position * 10) for position in positions} == {*range(10)}
 
 
-def test_the_circle_begins_at_the_top_and_runs_clockwise() -> None:
+def test_circle_starts_at_the_top_and_runs_clockwise() -> None:
     raster = ring_raster(40, 20)
     samples = (raster[0][21][1], raster[10][39][0], raster[19][20][1] or raster[19][20][0])
     assert [position and round(4 * position) for position in samples] == [0, 1, 2]
@@ -37,7 +37,7 @@ def test_the_circle_begins_at_the_top_and_runs_clockwise() -> None:
 
 @pytest.mark.parametrize("size", [(38, 18), (62, 30)])
 @pytest.mark.parametrize("end", [0.1, 0.5, 0.9])
-def test_lines_inside_the_ring_never_touch_it(size: tuple[int, int], end: float) -> None:
+def test_inner_lines_and_labels_do_not_overlap_the_ring(size: tuple[int, int], end: float) -> None:
     raster = ring_raster(*size)
     line = inner_line(0.0, end, *size)
     x, y = inner_label_origin(end, 3, *size)
@@ -45,13 +45,13 @@ def test_lines_inside_the_ring_never_touch_it(size: tuple[int, int], end: float)
     assert all(raster[y][x] == (None, None) for x, y in inside)
 
 
-def test_every_position_has_a_partition() -> None:
+def test_every_position_maps_to_a_range() -> None:
     assert (partition_at(0.0, 64), partition_at(0.999999999, 64)) == (0, 63)
     assert [partition_at(position, 8) for position in ring_strip(8)] == [*range(8)]
 
 
-def test_each_owner_has_one_arc_and_what_moves_lies_at_its_end() -> None:
-    ring, moving = ring_of(partitions=1024), frozenset(range(0, 1024, 3))
+def test_each_node_has_one_arc_with_moving_ranges_at_the_end() -> None:
+    ring, moving = make_ring(partitions=1024), frozenset(range(0, 1024, 3))
     arcs = layout_arcs(ring, moving)
     assert sorted(arcs.order) == [*range(1024)]
     pieces = [
@@ -68,9 +68,9 @@ def test_each_owner_has_one_arc_and_what_moves_lies_at_its_end() -> None:
         assert arcs.owners[arcs.order[int(middle * 1024)]] == node
 
 
-def test_nodes_of_every_data_center_have_arcs_side_by_side() -> None:
+def test_arcs_include_nodes_from_every_data_center() -> None:
     """The topology lists the replicas of one data center first."""
-    ring = ring_of(NAMES[:4], n=4, partitions=1024)
+    ring = make_ring(NAMES[:4], n=4, partitions=1024)
     ring = replace(ring, owners=tuple(tuple(sorted(row)) for row in ring.owners))
     assert [*layout_arcs(ring).midpoints] == ["n1"]
     dcs = (frozenset({"n2", "n4"}), frozenset({"n1", "n3"}))
@@ -81,7 +81,7 @@ def test_nodes_of_every_data_center_have_arcs_side_by_side() -> None:
     ("samples", "width", "top", "shown"),
     [([0, 5, 10], 5, None, "  ▁▅█"), ([], 3, None, "   "), ([1, 2, 3, 99], 2, 9, "▃█")],
 )
-def test_a_sparkline_fills_its_width_from_the_right(
+def test_sparkline_is_right_aligned(
     samples: list[float], width: int, top: float | None, shown: str
 ) -> None:
     assert sparkline(samples, width, top=top) == shown

@@ -11,7 +11,7 @@ def event(node: str, seq: int, kind: str, **clock: int) -> NodeEvent:
     return NodeEvent(0, node, 1, seq, kind, {}, clock)
 
 
-def test_an_arrow_leads_from_what_a_node_had_heard_of() -> None:
+def test_arrow_points_from_cause_to_effect() -> None:
     started = event("n3", 1, "node_started", n3=1)
     alive = event("n1", 1, "member_alive", n1=1, n3=1)
     diagram = mermaid_diagram([started, alive], ["n1", "n3"], {event_key(alive): "member=n3"})
@@ -25,7 +25,7 @@ def test_an_arrow_leads_from_what_a_node_had_heard_of() -> None:
     ]
 
 
-def test_nothing_in_an_event_means_anything_to_mermaid() -> None:
+def test_mermaid_syntax_in_events_is_escaped() -> None:
     keyword_event = event("end", 1, "kind", end=1)
     diagram = mermaid_diagram(
         [keyword_event], [], {event_key(keyword_event): 'a;b#c\n%%{init}%% <b> "' + "x" * 99}

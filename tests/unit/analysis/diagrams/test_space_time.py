@@ -18,45 +18,45 @@ from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, NAMES
 COLORS = ["#111111"] * len(NAMES)
 
 
-def told(node: str, kind: str = "member_down", **fields: object) -> NodeEvent:
+def make_event(node: str, kind: str = "member_down", **fields: object) -> NodeEvent:
     return NodeEvent(BEGAN_MS, node, 1, 1, kind, fields, {node: 1})
 
 
 @pytest.mark.parametrize(
     ("events", "row"),
     [
-        ([told("n3", "node_started")], "│  │  ●  │  │  "),
-        ([told("n2", member="n5")], "│  ●╌╌┼╌╌┼╌╌◇  "),
-        ([told("n5", target="n2")], "│  ◇╌╌┼╌╌┼╌╌●  "),
-        ([told("n1", peer="n2")], "●╌╌◇  │  │  │  "),
-        ([told(node, member="n4") for node in ("n1", "n3", "n5")], "●╌╌┼╌╌●╌╌◇╌╌●  "),
-        ([told("n1", member="n9")], "●  │  │  │  │  "),
-        ([told("n1", member="n1")], "●  │  │  │  │  "),
-        ([told("n9", member="n2")], "│  │  │  │  │  "),
+        ([make_event("n3", "node_started")], "│  │  ●  │  │  "),
+        ([make_event("n2", member="n5")], "│  ●╌╌┼╌╌┼╌╌◇  "),
+        ([make_event("n5", target="n2")], "│  ◇╌╌┼╌╌┼╌╌●  "),
+        ([make_event("n1", peer="n2")], "●╌╌◇  │  │  │  "),
+        ([make_event(node, member="n4") for node in ("n1", "n3", "n5")], "●╌╌┼╌╌●╌╌◇╌╌●  "),
+        ([make_event("n1", member="n9")], "●  │  │  │  │  "),
+        ([make_event("n1", member="n1")], "●  │  │  │  │  "),
+        ([make_event("n9", member="n2")], "│  │  │  │  │  "),
     ],
 )
-def test_events_stand_in_the_columns_of_their_nodes_linked_to_the_one_they_are_about(
+def test_event_is_drawn_in_its_node_column_and_linked_to_its_subject(
     events: list[NodeEvent], row: str
 ) -> None:
     assert diagram_row(events, NAMES, 3) == row
 
 
-def test_nodes_that_left_have_a_column_after_the_members() -> None:
-    events = [told("n10"), told("n9", member="n2"), told("n2"), told("n9")]
+def test_removed_nodes_get_columns_after_the_members() -> None:
+    events = [make_event("n10"), make_event("n9", member="n2"), make_event("n2"), make_event("n9")]
     nodes = column_nodes(NAMES, events)
     assert nodes == (*NAMES, "n9", "n10")
     assert diagram_row([events[1]], nodes, 2) == "│ ◇╌┼╌┼╌┼╌● │ "
 
 
-def test_the_text_has_a_line_for_each_event_with_its_details() -> None:
-    lines = timeline_text([told("n2", member="n5", observers=["n1"])], NAMES).splitlines()
+def test_text_has_one_line_per_event_with_details() -> None:
+    lines = timeline_text([make_event("n2", member="n5", observers=["n1"])], NAMES).splitlines()
     assert len(lines) == 2
     assert lines[0].split() == ["time", *NAMES, "event"]
     assert lines[1].endswith('member_down  member=n5 observers=["n1"]')
 
 
-def test_the_svg_is_well_formed_escapes_what_it_tells_and_loads_nothing() -> None:
-    svg = timeline_svg([told("n2", "put", key='<b a="&">', member="n4")], NAMES, COLORS)
+def test_svg_is_well_formed_escaped_and_self_contained() -> None:
+    svg = timeline_svg([make_event("n2", "put", key='<b a="&">', member="n4")], NAMES, COLORS)
     root = ElementTree.fromstring(svg)
     texts = [element.text or "" for element in root.iter() if element.tag.endswith("text")]
     assert any('<b a="&">' in text for text in texts)
@@ -64,5 +64,5 @@ def test_the_svg_is_well_formed_escapes_what_it_tells_and_loads_nothing() -> Non
     assert "http" not in svg.replace("http://www.w3.org/2000/svg", "")
 
 
-def test_control_characters_of_a_key_never_reach_the_screen() -> None:
-    assert "\x1b" not in timeline_text([told("n1", "put", key="a\x1b[2J")], NAMES)
+def test_control_characters_in_keys_are_escaped() -> None:
+    assert "\x1b" not in timeline_text([make_event("n1", "put", key="a\x1b[2J")], NAMES)

@@ -22,7 +22,7 @@ BEGAN_MS = 1_700_000_000_000
 QUIET_MS = BEGAN_MS + IDLE_AFTER_MS
 
 
-def test_rounds_begin_together_on_the_clock_and_seldom_when_nothing_happens() -> None:
+def test_polls_align_to_the_clock_and_slow_down_when_idle() -> None:
     schedule = PollSchedule(BEGAN_MS)
     almost_due_ms = BEGAN_MS + BUSY_INTERVAL_MS - POLL_GAP_MIN_MS + 1
     for now_ms, wait_ms in (
@@ -35,7 +35,7 @@ def test_rounds_begin_together_on_the_clock_and_seldom_when_nothing_happens() ->
         assert schedule.next_poll_delay_s(now_ms) == pytest.approx(wait_ms / 1000)
 
 
-def test_no_paint_comes_between_the_answers_of_a_round() -> None:
+def test_repaints_are_scheduled_between_polling_rounds() -> None:
     for began_ms in range(BEGAN_MS, BEGAN_MS + 1000):
         paint_ms = began_ms + 1000 * next_paint_delay_s(began_ms, 3)
         assert 0 < paint_ms - began_ms < 334
@@ -54,7 +54,7 @@ def test_no_paint_comes_between_the_answers_of_a_round() -> None:
         ("merkle_round", {"trigger": "command", "state": "equal"}, True),
     ],
 )
-def test_the_first_news_after_a_quiet_time_is_told_apart_and_routine_is_none(
+def test_only_significant_events_end_the_idle_state(
     kind: str, said: dict[str, Any], is_news: bool
 ) -> None:
     schedule, event = PollSchedule(BEGAN_MS), NodeEvent(BEGAN_MS, "n1", 1, 1, kind, said)
@@ -74,7 +74,7 @@ def test_the_first_news_after_a_quiet_time_is_told_apart_and_routine_is_none(
         ({"repair": ({"a": "n1", "b": "n2", "state": "equal", "finished": True},)}, True),
     ],
 )
-def test_an_answer_that_tells_of_something_going_on_keeps_it_lively(
+def test_response_showing_activity_ends_the_idle_state(
     said: dict[str, Any], is_quiet: bool
 ) -> None:
     schedule = PollSchedule(BEGAN_MS)

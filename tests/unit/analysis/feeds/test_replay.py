@@ -20,15 +20,15 @@ from tests.unit.analysis.model.scripted_cluster import (
     BEGAN_MS,
     NAMES,
     all_up,
-    answered,
     event,
-    put_seen,
-    silent,
+    no_response,
+    node_response,
+    put_observation,
     view_after,
 )
 
 
-class Watcher:
+class ReducingSink:
     """A feed sink that reduces observations into a view and counts seeks."""
 
     view = ClusterView()
@@ -42,19 +42,19 @@ class Watcher:
         self.view = view
 
 
-def story() -> list[Observation]:
+def outage_observations() -> list[Observation]:
     observations = all_up()
     for second in range(2, 200):
         at_ms = BEGAN_MS + second * 1000
-        observations += [answered(name, at_ms, keys=second) for name in NAMES[1:]]
-        observations.append(silent("n1", at_ms))
+        observations += [node_response(name, at_ms, keys=second) for name in NAMES[1:]]
+        observations.append(no_response("n1", at_ms))
         observations.append(
             event("n2", second, "hint_stored", at_ms=at_ms, target="n1", queued=second)
         )
-    return [*observations, put_seen("k", BEGAN_MS + 200_000, n4="n1")]
+    return [*observations, put_observation("k", BEGAN_MS + 200_000, n4="n1")]
 
 
-def recorded(path: Path, observations: list[Observation]) -> Recording:
+def record_and_read(path: Path, observations: list[Observation]) -> Recording:
     with FeedRecorder(path, cluster="demo", began_ms=BEGAN_MS) as recorder:
         for observation in observations:
             recorder.record(observation)
@@ -62,9 +62,9 @@ def recorded(path: Path, observations: list[Observation]) -> Recording:
 
 
 @pytest.mark.slow
-def test_a_recording_holds_every_observation_and_plays_from_any_moment(tmp_path: Path) -> None:
-    observations = story()
-    recording = recorded(tmp_path / "r", observations)
+def test_recording_keeps_every_observation_and_replays_from_any_time(tmp_path: Path) -> None:
+    observations = outage_observations()
+    recording = record_and_read(tmp_path / "r", observations)
     assert recording.between(0, recording.ended_ms) == observations
     assert stat.S_IMODE((tmp_path / "r").stat().st_mode) == 0o600
     assert len(observations) > 3 * CHECKPOINT_EVERY, "or checkpoints would not be used"
@@ -75,7 +75,7 @@ def test_a_recording_holds_every_observation_and_plays_from_any_moment(tmp_path:
         )
         assert recording.view_at(moment_ms) == expected
 
-    feed, sink = ReplayFeed(recording, clock=lambda: 0), Watcher()
+    feed, sink = ReplayFeed(recording, clock=lambda: 0), ReducingSink()
 
     async def play() -> None:
         task = asyncio.create_task(feed.run(sink))
@@ -95,16 +95,18 @@ def test_a_recording_holds_every_observation_and_plays_from_any_moment(tmp_path:
     assert feed.ended
 
 
-def test_the_rate_of_events_is_bounded_and_what_is_left_out_is_counted(tmp_path: Path) -> None:
+def test_event_rate_is_limited_and_dropped_events_are_counted(tmp_path: Path) -> None:
     burst = [event("n1", seq, "x") for seq in range(1, EVENTS_PER_S_MAX + 31)]
-    recording = recorded(tmp_path / "r", [*all_up(), *burst, answered("n1", BEGAN_MS + 5000)])
+    recording = record_and_read(
+        tmp_path / "r", [*all_up(), *burst, node_response("n1", BEGAN_MS + 5000)]
+    )
     assert EventsMissed(BEGAN_MS + 5000, 30) in recording.between(0, recording.ended_ms)
     view = recording.view_at(recording.ended_ms)
     assert (view.events_missed, len(view.events)) == (30, EVENTS_PER_S_MAX)
 
 
-def test_a_recording_that_was_cut_off_ends_at_its_last_whole_line(tmp_path: Path) -> None:
-    recorded(tmp_path / "r", all_up())
+def test_truncated_recording_ends_at_the_last_complete_line(tmp_path: Path) -> None:
+    record_and_read(tmp_path / "r", all_up())
     (tmp_path / "r").write_bytes((tmp_path / "r").read_bytes()[:-20])
     truncated = read_recording(tmp_path / "r")
     assert truncated.between(0, truncated.ended_ms) == all_up()[:-1]
@@ -127,20 +129,20 @@ HEAD = b'{"format":"kvctl-recording","version":1,"cluster":"demo","began_ms":1}\
         (HEAD.replace(b'"version":1', b'"version":2'), "version 2"),
     ],
 )
-def test_what_cannot_be_played_is_refused(tmp_path: Path, content: bytes, reason: str) -> None:
+def test_invalid_recording_is_rejected(tmp_path: Path, content: bytes, reason: str) -> None:
     (tmp_path / "r").write_bytes(content)
     with pytest.raises((FeedError, NewerFormatError), match=reason):
         read_recording(tmp_path / "r")
 
 
-def test_an_existing_file_is_never_recorded_over(tmp_path: Path) -> None:
+def test_recorder_does_not_overwrite_an_existing_file(tmp_path: Path) -> None:
     (tmp_path / "r").write_bytes(b"mine")
     with pytest.raises(FeedError, match="cannot record"):
         FeedRecorder(tmp_path / "r", cluster="demo", began_ms=BEGAN_MS)
     assert (tmp_path / "r").read_bytes() == b"mine"
 
 
-def test_a_full_disk_ends_the_recording_and_nothing_else(
+def test_full_disk_stops_the_recording_without_raising(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail_with_disk_full(descriptor: int, data: bytes) -> int:
@@ -149,5 +151,5 @@ def test_a_full_disk_ends_the_recording_and_nothing_else(
     with FeedRecorder(tmp_path / "r", cluster="demo", began_ms=BEGAN_MS) as recorder:
         monkeypatch.setattr(os, "write", fail_with_disk_full)
         for name in ("n1", "n2"):
-            recorder.record(answered(name, BEGAN_MS))
+            recorder.record(node_response(name, BEGAN_MS))
     assert recorder.problem == "recording stopped: No space left on device"

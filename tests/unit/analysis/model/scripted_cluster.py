@@ -27,12 +27,12 @@ BEGAN_MS = 1_763_878_400_000
 NAMES = ("n1", "n2", "n3", "n4", "n5")
 
 
-def ring_of(names: tuple[str, ...] = NAMES, *, n: int = 3, partitions: int = 64) -> PartitionMap:
+def make_ring(names: tuple[str, ...] = NAMES, *, n: int = 3, partitions: int = 64) -> PartitionMap:
     """Return a ring of nodes with equal capacity."""
     return first_ring([RingNode(name) for name in names], partitions=partitions, n=n)
 
 
-def cluster_seen(
+def cluster_observation(
     names: tuple[str, ...] = NAMES,
     *,
     n: int = 3,
@@ -47,11 +47,13 @@ def cluster_seen(
         DeclaredNode(name, endpoint=f"tcp://127.0.0.1:{7000 + index}", zone="", capacity=1.0)
         for index, name in enumerate(names)
     )
-    ring = ring_of(names, n=n).to_document()
+    ring = make_ring(names, n=n).to_document()
     return ClusterObservation(at_ms, "demo", nodes, ring, n, r, w, mode, cluster_id)
 
 
-def beliefs(names: tuple[str, ...] = NAMES, *, age_ms: int = 400, **states: str) -> dict[str, Any]:
+def liveness_view(
+    names: tuple[str, ...] = NAMES, *, age_ms: int = 400, **states: str
+) -> dict[str, Any]:
     """Return one node's liveness view, in which every node not named in `states` is up."""
     return {
         name: {
@@ -66,7 +68,7 @@ def beliefs(names: tuple[str, ...] = NAMES, *, age_ms: int = 400, **states: str)
     }
 
 
-def answered(node: str, at_ms: int, **changes: Any) -> NodeResponse:
+def node_response(node: str, at_ms: int, **changes: Any) -> NodeResponse:
     """Return a node's response, with `changes` applied to its own fields or to its snapshot."""
     response_fields = {
         name: tuple(changes.pop(name))
@@ -87,7 +89,7 @@ def answered(node: str, at_ms: int, **changes: Any) -> NodeResponse:
         "in_flight": 0,
         "accepts_writes": True,
         "storage": {"memtable_keys": 120, "memtable_bytes": 36_000, "sstables": 2},
-        "members": beliefs(),
+        "members": liveness_view(),
         "uptime_s": 61.0,
         "cpu_s": 1.0,
         "rss_bytes": 48 * 1024 * 1024,
@@ -105,8 +107,10 @@ def answered(node: str, at_ms: int, **changes: Any) -> NodeResponse:
     return msgspec.convert(document, NodeResponse)
 
 
-def silent(node: str, at_ms: int, word: ProcessStatus = ProcessStatus.DEAD) -> NodeSilent:
-    return NodeSilent(at_ms, node, word)
+def no_response(
+    node: str, at_ms: int, process_status: ProcessStatus = ProcessStatus.DEAD
+) -> NodeSilent:
+    return NodeSilent(at_ms, node, process_status)
 
 
 def event(
@@ -115,15 +119,15 @@ def event(
     kind: str,
     *,
     at_ms: int = BEGAN_MS,
-    own: int = 1,
+    generation: int = 1,
     after: Mapping[str, int] = {},
     **fields: Any,
 ) -> NodeEvent:
     """Return an event whose trace clock includes the other nodes' counters in `after`."""
-    return NodeEvent(at_ms, node, own, seq, kind, fields, {**after, node: seq})
+    return NodeEvent(at_ms, node, generation, seq, kind, fields, {**after, node: seq})
 
 
-def put_seen(key: str, at_ms: int, **hinted: str) -> OperationObservation:
+def put_observation(key: str, at_ms: int, **hinted: str) -> OperationObservation:
     """Return an observation of a put that two nodes acknowledged."""
     contacted = ("n1", "n2", *(hinted or ("n3",)))
     return OperationObservation(at_ms, "put", key, "n1", ("n1", "n2"), hinted, "ok", 2.5, contacted)
@@ -131,7 +135,7 @@ def put_seen(key: str, at_ms: int, **hinted: str) -> OperationObservation:
 
 def all_up(at_ms: int = BEGAN_MS + 1000) -> list[Observation]:
     """Return the observations of a cluster in which every node responds."""
-    return [cluster_seen(), *(answered(name, at_ms) for name in NAMES)]
+    return [cluster_observation(), *(node_response(name, at_ms) for name in NAMES)]
 
 
 def cut_fault(*links: tuple[str, str], hits: int = 0, id: str = "f1") -> dict[str, Any]:

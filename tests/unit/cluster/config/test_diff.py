@@ -20,8 +20,10 @@ from kvctl.errors import ContradictionError
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError
 
-MADE = replace(new_config("shop", UpOptions(nodes=3))[0], cluster_id="1" * 32, made_at="1:2:/there")
-CONFIG = replace(MADE, nodes=number_ports(MADE.nodes, 7000))
+CREATED = replace(
+    new_config("shop", UpOptions(nodes=3))[0], cluster_id="1" * 32, made_at="1:2:/there"
+)
+CONFIG = replace(CREATED, nodes=number_ports(CREATED.nodes, 7000))
 
 
 def other_value(value: Any) -> Any:
@@ -38,7 +40,7 @@ def other_value(value: Any) -> Any:
     raise AssertionError(f"the test knows no other value than {value!r}")
 
 
-def changed(struct: Any, name: str) -> Any:
+def with_changed_field(struct: Any, name: str) -> Any:
     """Return a copy of `struct` with a different value in the field `name`."""
     return replace(struct, **{name: other_value(getattr(struct, name))})
 
@@ -49,28 +51,33 @@ def changed_files() -> Iterator[tuple[str, ClusterConfig]]:
         if field == "nodes":
             for name in value[0].__struct_fields__:
                 path = "nodes" if name == "name" else f"n1.{name}"
-                yield path, replace(CONFIG, nodes=(changed(value[0], name), *value[1:]))
+                yield path, replace(CONFIG, nodes=(with_changed_field(value[0], name), *value[1:]))
             yield "nodes", replace(CONFIG, nodes=value[:2])
         elif isinstance(value, msgspec.Struct):
             for name in value.__struct_fields__:
-                yield f"{field}.{name}", replace(CONFIG, **{field: changed(value, name)})
+                yield f"{field}.{name}", replace(CONFIG, **{field: with_changed_field(value, name)})
         else:
-            yield f"{field}.x" if isinstance(value, dict) else field, changed(CONFIG, field)
+            yield (
+                f"{field}.x" if isinstance(value, dict) else field,
+                with_changed_field(CONFIG, field),
+            )
 
 
 CHANGED = list(changed_files())
-TO_TRY = [(field, file) for field, file in CHANGED if field != "level"]
+TESTABLE_CHANGES = [(field, file) for field, file in CHANGED if field != "level"]
 """All changes except `level`, which requires more than one data center."""
 
 
-def test_every_section_of_the_schema_is_walked_through() -> None:
+def test_generated_changes_cover_every_section_of_the_schema() -> None:
     covered = {field.partition(".")[0] for field, _ in CHANGED}
     assert set(ClusterConfig.__struct_fields__) <= covered
     assert {field for field, _ in CHANGED} >= APPLIED_AT_START
 
 
-@pytest.mark.parametrize(("field", "file"), TO_TRY, ids=[field for field, _ in TO_TRY])
-def test_a_changed_field_is_applied_and_said_or_refused_by_name(
+@pytest.mark.parametrize(
+    ("field", "file"), TESTABLE_CHANGES, ids=[field for field, _ in TESTABLE_CHANGES]
+)
+def test_changed_field_is_applied_and_reported_or_rejected_by_name(
     field: str, file: ClusterConfig
 ) -> None:
     options = UpOptions(config=file)
@@ -88,7 +95,7 @@ def test_a_changed_field_is_applied_and_said_or_refused_by_name(
     assert caught.value.hint
 
 
-def test_the_level_of_a_cluster_with_data_centers_is_applied_at_the_next_start() -> None:
+def test_consistency_level_change_is_applied_at_the_next_start() -> None:
     config = new_config("shop", UpOptions(dc={"a": 3, "b": 3}))[0]
     file = replace(config, level="local")
     messages = ("level changed from quorum to local",)
@@ -97,21 +104,21 @@ def test_the_level_of_a_cluster_with_data_centers_is_applied_at_the_next_start()
         apply_at_start(CONFIG, replace(CONFIG, level="local"), running=False)
 
 
-def test_a_file_that_says_what_the_cluster_has_changes_nothing() -> None:
+def test_identical_file_changes_nothing() -> None:
     assert immutable_changes(CONFIG, CONFIG) == []
     assert apply_at_start(CONFIG, CONFIG, running=True) == (CONFIG, ())
 
 
-def test_what_a_person_leaves_to_kvctl_is_no_change() -> None:
+def test_omitted_generated_fields_are_not_changes() -> None:
     assert immutable_changes(CONFIG, new_config("shop", UpOptions(nodes=3))[0]) == []
-    assert immutable_changes(CONFIG, replace(MADE, name="")) == []
+    assert immutable_changes(CONFIG, replace(CREATED, name="")) == []
 
 
 @pytest.mark.parametrize(
     "field", ["name", "cluster_id", "former_clusters", "made_at", "ports_chosen"]
 )
-def test_a_file_for_a_new_cluster_has_no_identity(field: str) -> None:
+def test_file_for_a_new_cluster_must_not_set_identity_fields(field: str) -> None:
     plain = new_config("shop", UpOptions(nodes=3))[0]
     new_config("shop", UpOptions(config=plain))
     with pytest.raises(ContradictionError, match=field):
-        new_config("shop", UpOptions(config=changed(plain, field)))
+        new_config("shop", UpOptions(config=with_changed_field(plain, field)))

@@ -19,7 +19,7 @@ from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.errors import ConfigError
 
 
-def made_with(options: UpOptions | None = None) -> ClusterConfig:
+def config_for(options: UpOptions | None = None) -> ClusterConfig:
     return new_config("shop", options or UpOptions())[0]
 
 
@@ -31,17 +31,15 @@ def test_without_options_a_cluster_has_five_nodes_and_a_majority_quorum() -> Non
 
 
 @pytest.mark.parametrize(("nodes", "n", "majority"), [(1, 1, 1), (2, 2, 2), (3, 3, 2), (9, 3, 2)])
-def test_small_clusters_get_as_many_replicas_as_nodes_and_a_majority(
-    nodes: int, n: int, majority: int
-) -> None:
+def test_replication_factor_is_capped_at_the_node_count(nodes: int, n: int, majority: int) -> None:
     config, announcements = new_config("shop", UpOptions(nodes=nodes))
     assert config.quorum == QuorumConfig(n=n, r=majority, w=majority)
     expected = f"N={n} R={majority} W={majority}"
     assert [expected in announcement for announcement in announcements] == [True] * (nodes < 3)
 
 
-def test_a_larger_replica_count_gets_its_own_majority_and_a_long_enough_clock() -> None:
-    config = made_with(UpOptions(nodes=12, replicas=11))
+def test_large_replication_factor_scales_the_quorum_and_clock_limit() -> None:
+    config = config_for(UpOptions(nodes=12, replicas=11))
     assert (config.quorum.r, config.quorum.w) == (6, 6)
     assert config.limits.clock_entries >= 2 * 11 + 4
 
@@ -59,15 +57,15 @@ def test_a_larger_replica_count_gets_its_own_majority_and_a_long_enough_clock() 
         UpOptions(nodes=5, base_port=65530),
     ],
 )
-def test_impossible_options_are_refused_with_a_usage_error(options: UpOptions) -> None:
+def test_invalid_options_raise_config_error(options: UpOptions) -> None:
     with pytest.raises(ConfigError):
         new_config("shop", options)
 
 
-def test_options_take_precedence_over_the_file_and_do_not_contradict_its_nodes() -> None:
+def test_options_override_the_file_but_not_its_node_count() -> None:
     file = ClusterConfig(nodes=tuple(NodeSpec(name=name) for name in ("a", "b", "c")))
     options = UpOptions(config=file, nodes=3, r=1, capacity={"b": 2.0}, durability="fsync")
-    config = made_with(options)
+    config = config_for(options)
     assert config.quorum.r == 1
     assert config.node("b").capacity == 2.0
     assert config.storage.durability == "fsync"
@@ -75,42 +73,42 @@ def test_options_take_precedence_over_the_file_and_do_not_contradict_its_nodes()
         new_config("shop", UpOptions(config=file, nodes=4))
 
 
-ONE, CENTERS = UpOptions(), UpOptions(dc={"a": 3, "b": 3})
+SINGLE_DC, TWO_DCS = UpOptions(), UpOptions(dc={"a": 3, "b": 3})
 CONTRADICTIONS = [
-    (ONE, UpOptions(nodes=4), "nodes, not 4", "kvctl node add"),
-    (ONE, UpOptions(replicas=2), "--replicas 2", "fixed"),
-    (ONE, UpOptions(r=1), "-r 1", "without a restart"),
-    (ONE, UpOptions(w=3), "-w 3", "without a restart"),
-    (ONE, UpOptions(mode="strict"), "--mode strict", "without a restart"),
-    (ONE, UpOptions(durability="fsync"), "--durability fsync", "fixed"),
-    (ONE, UpOptions(partitions=64), "--partitions 64", "fixed"),
-    (ONE, UpOptions(capacity={"n2": 2.0}), "--capacity n2=2.0", "kvctl node set"),
+    (SINGLE_DC, UpOptions(nodes=4), "nodes, not 4", "kvctl node add"),
+    (SINGLE_DC, UpOptions(replicas=2), "--replicas 2", "fixed"),
+    (SINGLE_DC, UpOptions(r=1), "-r 1", "without a restart"),
+    (SINGLE_DC, UpOptions(w=3), "-w 3", "without a restart"),
+    (SINGLE_DC, UpOptions(mode="strict"), "--mode strict", "without a restart"),
+    (SINGLE_DC, UpOptions(durability="fsync"), "--durability fsync", "fixed"),
+    (SINGLE_DC, UpOptions(partitions=64), "--partitions 64", "fixed"),
+    (SINGLE_DC, UpOptions(capacity={"n2": 2.0}), "--capacity n2=2.0", "kvctl node set"),
     (
-        ONE,
+        SINGLE_DC,
         UpOptions(zone={"n1": "a"}),
         "already exists and cannot be started with --zone n1=a",
         "",
     ),
-    (ONE, UpOptions(base_port=7000), "--base-port 7000", "fixed"),
-    (ONE, UpOptions(ephemeral=True), "is not ephemeral", "fixed"),
-    (CENTERS, UpOptions(dc={"a": 3, "b": 2}), "--dc b", "kvctl node add"),
-    (CENTERS, UpOptions(dc={"c": 1}), "--dc c", "fixed"),
-    (CENTERS, UpOptions(dc_replicas={"b": 2}), "--replicas b", "fixed"),
-    (CENTERS, UpOptions(replicas=2), "--replicas 2", "fixed"),
+    (SINGLE_DC, UpOptions(base_port=7000), "--base-port 7000", "fixed"),
+    (SINGLE_DC, UpOptions(ephemeral=True), "is not ephemeral", "fixed"),
+    (TWO_DCS, UpOptions(dc={"a": 3, "b": 2}), "--dc b", "kvctl node add"),
+    (TWO_DCS, UpOptions(dc={"c": 1}), "--dc c", "fixed"),
+    (TWO_DCS, UpOptions(dc_replicas={"b": 2}), "--replicas b", "fixed"),
+    (TWO_DCS, UpOptions(replicas=2), "--replicas 2", "fixed"),
 ]
 
 
 @pytest.mark.parametrize(("made", "options", "named", "way_out"), CONTRADICTIONS)
-def test_an_option_that_contradicts_the_cluster_is_refused_by_name(
+def test_option_that_conflicts_with_the_cluster_is_rejected_by_name(
     made: UpOptions, options: UpOptions, named: str, way_out: str
 ) -> None:
     with pytest.raises(ContradictionError) as caught:
-        check_contradictions(made_with(made), options, ephemeral=False)
+        check_contradictions(config_for(made), options, ephemeral=False)
     assert named in caught.value.message
     assert way_out in caught.value.hint
 
 
-def test_options_that_repeat_what_the_cluster_has_are_fine() -> None:
+def test_options_that_match_the_cluster_are_accepted() -> None:
     options = UpOptions(
         nodes=4,
         replicas=3,
@@ -124,9 +122,9 @@ def test_options_that_repeat_what_the_cluster_has_are_fine() -> None:
         zone={"n1": "a"},
         ephemeral=True,
     )
-    check_contradictions(made_with(options), options, ephemeral=True)
-    check_contradictions(made_with(options), UpOptions(), ephemeral=True)
-    check_contradictions(made_with(CENTERS), replace(CENTERS, replicas=3), ephemeral=False)
+    check_contradictions(config_for(options), options, ephemeral=True)
+    check_contradictions(config_for(options), UpOptions(), ephemeral=True)
+    check_contradictions(config_for(TWO_DCS), replace(TWO_DCS, replicas=3), ephemeral=False)
 
 
 @given(nodes=st.integers(1, 12), base=st.integers(1, 65_000))
@@ -142,7 +140,7 @@ def test_numbered_ports_are_distinct_and_consecutive(nodes: int, base: int) -> N
     r=st.none() | st.integers(0, 9),
     w=st.none() | st.integers(0, 9),
 )
-def test_a_configuration_is_either_valid_or_refused(
+def test_configuration_is_either_valid_or_rejected(
     nodes: int, replicas: int | None, r: int | None, w: int | None
 ) -> None:
     options = UpOptions(nodes=nodes, replicas=replicas, r=r, w=w)
@@ -156,13 +154,13 @@ def test_a_configuration_is_either_valid_or_refused(
     check_contradictions(config, options, ephemeral=False)
 
 
-def test_data_centers_number_their_nodes_throughout_and_have_their_own_replicas() -> None:
-    config = made_with(UpOptions(dc={"a": 3, "b": 2}))
+def test_data_centers_share_node_numbering_and_have_their_own_replicas() -> None:
+    config = config_for(UpOptions(dc={"a": 3, "b": 2}))
     assert config.names == ("n1", "n2", "n3", "n4", "n5")
     assert [spec.dc for spec in config.nodes] == [*"aaabb"]
     assert config.replicas == {"a": 3, "b": 2}
     assert config.quorum == QuorumConfig(n=5, r=3, w=3)
-    assert made_with(UpOptions(dc={"a": 3, "b": 3}, replicas=1)).replicas == {"a": 1, "b": 1}
+    assert config_for(UpOptions(dc={"a": 3, "b": 3}, replicas=1)).replicas == {"a": 1, "b": 1}
 
 
 @pytest.mark.parametrize(
@@ -173,6 +171,6 @@ def test_data_centers_number_their_nodes_throughout_and_have_their_own_replicas(
         UpOptions(dc={"a": 3, "b": 3}, config=ClusterConfig((NodeSpec("n1"),))),
     ],
 )
-def test_data_centers_that_contradict_other_options_are_refused(options: UpOptions) -> None:
+def test_dc_options_that_conflict_with_other_options_are_rejected(options: UpOptions) -> None:
     with pytest.raises(ContradictionError):
         new_config("shop", options)

@@ -23,14 +23,14 @@ def examine(home: Path, *, fix: bool = False) -> list[DoctorFinding]:
     return [finding for finding in findings if "a different KVCTL_HOME" not in finding.fix]
 
 
-def the_only(findings: list[DoctorFinding]) -> DoctorFinding:
+def only_finding(findings: list[DoctorFinding]) -> DoctorFinding:
     assert len(findings) == 1, findings
     return findings[0]
 
 
-def assert_mended(home: Path, kind: str) -> None:
+def assert_fixable(home: Path, kind: str) -> None:
     """Assert that a finding of `kind` is reported, and disappears only after a run with `fix`."""
-    finding = the_only(examine(home))
+    finding = only_finding(examine(home))
     assert (finding.kind, finding.fixable) == (kind, True)
-    assert the_only(examine(home, fix=True)).fixed
+    assert only_finding(examine(home, fix=True)).fixed
     assert examine(home) == []

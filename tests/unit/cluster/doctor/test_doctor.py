@@ -18,22 +18,20 @@ from kvctl.cluster.state.registry import ClusterRun, NodeRun, Registry
 from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl_node.config import NodeSpec
-from tests.unit.cluster.doctor.findings import CONFIG, assert_mended, examine, the_only
+from tests.unit.cluster.doctor.findings import CONFIG, assert_fixable, examine, only_finding
 
 
-def test_a_healthy_home_and_a_missing_one_have_no_findings(
-    home: Path, shop: ClusterDirectory
-) -> None:
+def test_healthy_or_missing_home_has_no_findings(home: Path, shop: ClusterDirectory) -> None:
     assert examine(home) == []
     assert examine(home / "nowhere") == []
     assert not (home / "nowhere").exists()
 
 
-def remember_a_ghost(shop: ClusterDirectory) -> None:
+def register_nonexistent_cluster(shop: ClusterDirectory) -> None:
     Registry(shop.home).update("ghost", lambda _: ClusterRun(cluster_id="2" * 32))
 
 
-MENDED: list[tuple[str, Callable[[ClusterDirectory], object]]] = [
+FIXABLE: list[tuple[str, Callable[[ClusterDirectory], object]]] = [
     ("damaged_format", lambda shop: shop.format_path.write_text("one")),
     ("missing_key", lambda shop: (shop.keys / "client.key").unlink()),
     ("missing_key", lambda shop: (shop.keys / "n1.key").unlink()),
@@ -47,18 +45,18 @@ MENDED: list[tuple[str, Callable[[ClusterDirectory], object]]] = [
     ("loose_permissions", lambda shop: shop.keys.chmod(0o744)),
     ("loose_permissions", lambda shop: (shop.keys / "client.key").chmod(0o644)),
     ("loose_permissions", lambda shop: shop.config_path.chmod(0o644)),
-    ("stale_registry", remember_a_ghost),
+    ("stale_registry", register_nonexistent_cluster),
 ]
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("kind", "harm"), MENDED, ids=[kind for kind, _ in MENDED])
-def test_what_is_safe_to_mend_is_mended_when_asked_for(
+@pytest.mark.parametrize(("kind", "harm"), FIXABLE, ids=[kind for kind, _ in FIXABLE])
+def test_fix_repairs_safe_problems_without_deleting_files(
     home: Path, shop: ClusterDirectory, kind: str, harm: Callable[[ClusterDirectory], object]
 ) -> None:
     before = set(home.rglob("*"))
     harm(shop)
-    assert_mended(home, kind)
+    assert_fixable(home, kind)
     assert before <= set(home.rglob("*"))
     assert shop.load().cluster_id == CONFIG.cluster_id
 
@@ -71,48 +69,44 @@ def test_what_is_safe_to_mend_is_mended_when_asked_for(
         ("missing_config", "cluster.json", ""),
     ],
 )
-def test_what_only_a_person_can_mend_is_named_and_left_alone(
+def test_problems_that_need_manual_repair_are_only_reported(
     home: Path, shop: ClusterDirectory, kind: str, file: str, text: str
 ) -> None:
     (shop.node("n1") / "data.sqlite").write_bytes(b"precious")
     corrupted = shop.path / file
     corrupted.write_text(text) if text else corrupted.unlink()
-    finding = the_only(examine(home, fix=True))
+    finding = only_finding(examine(home, fix=True))
     assert (finding.kind, finding.fixable, finding.fixed) == (kind, False, False)
     assert (shop.node("n1") / "data.sqlite").read_bytes() == b"precious"
     assert not text or corrupted.read_text() == text
 
 
 @pytest.mark.slow
-def test_a_process_remembered_and_gone_is_forgotten(home: Path, shop: ClusterDirectory) -> None:
+def test_dead_process_is_removed_from_the_registry(home: Path, shop: ClusterDirectory) -> None:
     run = NodeRun(wanted="running", pid=2**22 + 5, started_s=1.0, nonce="feed", generation=4)
     Registry(home).update(
         "shop", lambda _: ClusterRun(cluster_id=CONFIG.cluster_id, nodes={"n1": run})
     )
-    assert_mended(home, "stale_process")
+    assert_fixable(home, "stale_process")
     recorded = Registry(home).read("shop").node("n1")
     assert (recorded.pid, recorded.wanted, recorded.generation) == (0, "running", 4)
 
 
 @pytest.mark.slow
-def test_a_lost_registry_is_rebuilt_from_the_nodes_disks(
-    home: Path, shop: ClusterDirectory
-) -> None:
+def test_missing_registry_is_rebuilt_from_node_data(home: Path, shop: ClusterDirectory) -> None:
     Registry(home).delete("shop")
     with sqlite3.connect(shop.node("n1") / "data.sqlite") as connection:
         connection.execute("CREATE TABLE metadata (name TEXT, value BLOB, checksum INTEGER)")
         connection.execute("INSERT INTO metadata VALUES ('generation', '7', 0)")
         connection.execute("INSERT INTO metadata VALUES ('actor_epoch', '3', 0)")
     connection.close()
-    assert_mended(home, "missing_registry")
+    assert_fixable(home, "missing_registry")
     recorded = Registry(home).read("shop").node("n1")
     assert (recorded.generation, recorded.actor_epoch, recorded.wanted) == (7, 3, "stopped")
 
 
 @pytest.mark.slow
-def test_an_unreadable_registry_is_set_aside_and_rebuilt(
-    home: Path, shop: ClusterDirectory
-) -> None:
+def test_unreadable_registry_is_set_aside_and_rebuilt(home: Path, shop: ClusterDirectory) -> None:
     Registry(home).path.write_bytes(b"no database, " * 100)
     shop.keys.chmod(0o755)
     expected = ["unreadable_registry", "loose_permissions"]
@@ -122,17 +116,17 @@ def test_an_unreadable_registry_is_set_aside_and_rebuilt(
     assert (home / "registry.unreadable").exists()
 
 
-def test_a_directory_that_never_became_a_cluster_is_deleted(home: Path) -> None:
+def test_half_created_cluster_directory_is_deleted(home: Path) -> None:
     directory = cluster_directory("half", home)
     (directory.path / "nodes" / "n1").mkdir(parents=True)
     directory.path.chmod(0o700)
-    assert_mended(home, "half_created")
+    assert_fixable(home, "half_created")
     assert not directory.path.exists()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", [0o1777, 0o777, 0o775, 0o755])
-def test_the_mode_of_the_home_is_left_to_whoever_made_it(
+def test_fix_does_not_change_the_permissions_of_the_home(
     home: Path, shop: ClusterDirectory, mode: int
 ) -> None:
     home.chmod(mode)
@@ -144,12 +138,12 @@ def test_the_mode_of_the_home_is_left_to_whoever_made_it(
     assert [finding.kind for finding in examine(home)] == remaining
 
 
-def test_what_kvctl_did_not_make_is_neither_changed_nor_deleted(home: Path) -> None:
+def test_foreign_directory_is_never_modified(home: Path) -> None:
     directory = cluster_directory("mine", home)
     directory.path.mkdir(parents=True)
     (directory.path / "thesis.txt").write_text("three years of work")
     directory.path.chmod(0o755)
-    finding = the_only(examine(home, fix=True))
+    finding = only_finding(examine(home, fix=True))
     assert (finding.kind, finding.fixable) == ("foreign_directory", False)
     mine = Cluster(name="mine", home=home)
     with pytest.raises(HomeError, match=r"thesis\.txt"):
@@ -160,31 +154,31 @@ def test_what_kvctl_did_not_make_is_neither_changed_nor_deleted(home: Path) -> N
     assert stat.S_IMODE(directory.path.stat().st_mode) == 0o755
 
 
-def test_a_command_that_died_while_it_held_the_lock_is_reported_once(
+def test_command_that_died_holding_the_lock_is_reported_once(
     home: Path, shop: ClusterDirectory
 ) -> None:
     shop.lock_path.write_text(json.dumps({"pid": 7, "command": "kvctl wipe n1", "since_ms": 1}))
-    finding = the_only(examine(home))
+    finding = only_finding(examine(home))
     assert finding.kind == "interrupted_command"
     assert "kvctl wipe n1" in finding.message
     assert examine(home) == []
 
 
-def test_a_cluster_that_is_being_changed_is_not_taken_for_a_broken_one(
+def test_locked_cluster_is_reported_as_busy_rather_than_broken(
     home: Path, shop: ClusterDirectory
 ) -> None:
     shop.config_path.unlink()
     with hold_lock(shop.lock_path, wait_s=0, command="kvctl up"):
-        finding = the_only(examine(home, fix=True))
+        finding = only_finding(examine(home, fix=True))
     assert (finding.kind, finding.fixable) == ("busy", False)
     assert "kvctl up" in finding.message
 
 
-def test_a_port_taken_from_a_stopped_node_is_named(home: Path, shop: ClusterDirectory) -> None:
+def test_port_conflict_on_a_stopped_node_is_reported(home: Path, shop: ClusterDirectory) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
         spec = NodeSpec(name="n1", client_port=port, peer_port=15001, event_port=15002)
         shop.save(replace(CONFIG, nodes=(spec,)))
-        finding = the_only(examine(home))
+        finding = only_finding(examine(home))
     assert (finding.kind, finding.fixable) == ("port_taken", False)
     assert str(port) in finding.message

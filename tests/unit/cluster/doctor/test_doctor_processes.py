@@ -30,10 +30,10 @@ from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.registry import ClusterRun, NodeRun, Registry, ScheduledAction
 from kvctl.errors import AlreadyRunningError, ClusterNotFoundError
 from kvctl.paths import ClusterDirectory, cluster_directory
-from tests.unit.cluster.doctor.findings import CONFIG, assert_mended, examine
+from tests.unit.cluster.doctor.findings import CONFIG, assert_fixable, examine
 
 Spawn = Callable[..., subprocess.Popen[bytes]]
-EARLIER = "2" * 32
+PREVIOUS_CLUSTER_ID = "2" * 32
 """The ID of a cluster that previously used the same directory."""
 
 
@@ -64,7 +64,7 @@ def spawn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Spawn]:
         yield start
 
 
-def test_autoscaling_whose_process_died_is_started_again(
+def test_dead_autoscaler_is_restarted(
     home: Path, shop: ClusterDirectory, spawn: Spawn, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     started: list[ClusterDirectory] = []
@@ -80,28 +80,28 @@ def test_autoscaling_whose_process_died_is_started_again(
 
 @pytest.mark.parametrize(
     ("place", "name", "cluster_id"),
-    [("gone", "n1", ""), ("shop", "n1", EARLIER), ("shop", "n9", "")],
+    [("gone", "n1", ""), ("shop", "n1", PREVIOUS_CLUSTER_ID), ("shop", "n9", "")],
     ids=["of a deleted cluster", "of the one that was here before", "no node of its cluster"],
 )
-def test_a_process_that_no_cluster_claims_is_ended(
+def test_orphan_process_is_stopped(
     home: Path, shop: ClusterDirectory, spawn: Spawn, place: str, name: str, cluster_id: str
 ) -> None:
     directory = cluster_directory(place, home)
     process = spawn(directory, cluster_id, name)
     assert Cluster(name="shop", home=home).running_pids() == {}
-    assert_mended(home, "orphan_process")
+    assert_fixable(home, "orphan_process")
     assert process.wait(60) == -signal.SIGTERM
 
 
-def test_a_process_is_ended_though_the_whole_home_was_removed(home: Path, spawn: Spawn) -> None:
+def test_orphan_is_stopped_even_if_the_home_was_deleted(home: Path, spawn: Spawn) -> None:
     process = spawn(cluster_directory("gone", home))
     home.rmdir()
-    assert_mended(home, "orphan_process")
+    assert_fixable(home, "orphan_process")
     assert process.wait(60) == -signal.SIGTERM
     assert not home.exists()
 
 
-def test_a_process_of_the_cluster_that_was_moved_from_here_is_left_alone(
+def test_process_of_a_moved_cluster_is_left_running(
     home: Path, shop: ClusterDirectory, spawn: Spawn, tmp_path: Path
 ) -> None:
     elsewhere = tmp_path / "elsewhere" / "clusters" / "shop"
@@ -113,21 +113,21 @@ def test_a_process_of_the_cluster_that_was_moved_from_here_is_left_alone(
     assert process.poll() is None
 
 
-def test_a_process_whose_cluster_cannot_be_told_is_left_alone(
+def test_process_is_left_running_if_the_configuration_is_unreadable(
     home: Path, shop: ClusterDirectory, spawn: Spawn
 ) -> None:
     shop.config_path.write_text("{")
-    process = spawn(shop, EARLIER)
+    process = spawn(shop, PREVIOUS_CLUSTER_ID)
     assert [finding.kind for finding in examine(home, fix=True)] == ["unreadable_config"]
     assert process.poll() is None
 
 
-def test_up_ends_what_is_left_of_the_cluster_that_had_the_directory_before(
+def test_up_stops_orphans_of_the_previous_cluster_in_the_directory(
     home: Path, spawn: Spawn
 ) -> None:
     directory = cluster_directory("shop", home)
-    stray = spawn(directory, EARLIER)
-    another = spawn(cluster_directory("lab", home), EARLIER)
+    stray = spawn(directory, PREVIOUS_CLUSTER_ID)
+    another = spawn(cluster_directory("lab", home), PREVIOUS_CLUSTER_ID)
     directory.path.mkdir(parents=True)
     sentence = stop_orphans(directory)
     assert f"n1 (process {stray.pid})" in sentence
@@ -136,9 +136,7 @@ def test_up_ends_what_is_left_of_the_cluster_that_had_the_directory_before(
     assert stop_orphans(directory) == ""
 
 
-def test_down_ends_what_stands_still_for_a_cluster_that_was_removed(
-    home: Path, spawn: Spawn
-) -> None:
+def test_down_stops_paused_nodes_of_a_deleted_cluster(home: Path, spawn: Spawn) -> None:
     gone = Cluster(name="gone", home=home)
     process = spawn(gone.directory)
     os.kill(process.pid, signal.SIGSTOP)
@@ -148,7 +146,7 @@ def test_down_ends_what_stands_still_for_a_cluster_that_was_removed(
         gone.down()
 
 
-def test_no_cluster_is_made_beside_nodes_that_stand_still_and_were_moved_from_there(
+def test_up_fails_while_nodes_moved_from_its_directory_still_run(
     home: Path,
     shop: ClusterDirectory,
     spawn: Spawn,
@@ -166,9 +164,7 @@ def test_no_cluster_is_made_beside_nodes_that_stand_still_and_were_moved_from_th
     assert process.poll() is None
 
 
-def test_a_process_of_another_home_is_only_mentioned(
-    home: Path, spawn: Spawn, tmp_path: Path
-) -> None:
+def test_process_of_another_home_is_only_reported(home: Path, spawn: Spawn, tmp_path: Path) -> None:
     elsewhere = cluster_directory("gone", tmp_path / "elsewhere")
     process = spawn(elsewhere)
     findings = Home(home).doctor(fix=True)
@@ -177,19 +173,17 @@ def test_a_process_of_another_home_is_only_mentioned(
     assert process.poll() is None
 
 
-def test_a_node_process_the_registry_does_not_know_is_remembered(
+def test_unregistered_node_process_is_added_to_the_registry(
     home: Path, shop: ClusterDirectory, spawn: Spawn
 ) -> None:
     process = spawn(shop)
-    assert_mended(home, "unknown_process")
+    assert_fixable(home, "unknown_process")
     recorded = Registry(home).read("shop").node("n1")
     assert (recorded.pid, recorded.wanted) == (process.pid, "running")
     assert process_state(recorded.identity) is ProcessState.RUNNING
 
 
-def test_a_pause_that_nobody_lifted_is_lifted(
-    home: Path, shop: ClusterDirectory, spawn: Spawn
-) -> None:
+def test_overdue_resume_is_carried_out(home: Path, shop: ClusterDirectory, spawn: Spawn) -> None:
     process = spawn(shop)
     os.kill(process.pid, signal.SIGSTOP)
     run = NodeRun(
@@ -202,12 +196,12 @@ def test_a_pause_that_nobody_lifted_is_lifted(
     Registry(home).update(
         "shop", lambda _: ClusterRun(cluster_id=CONFIG.cluster_id, nodes={"n1": run})
     )
-    assert_mended(home, "overdue")
+    assert_fixable(home, "overdue")
     assert process_state(run.identity) is ProcessState.RUNNING
 
 
 @pytest.mark.slow
-def test_a_cluster_that_was_to_stop_itself_is_stopped_with_all_beside_it(
+def test_overdue_expiry_stops_the_cluster_and_its_sidecars(
     home: Path, shop: ClusterDirectory, spawn: Spawn, tmp_path: Path
 ) -> None:
     """The sidecar refers to the home directory through a symlink."""
@@ -222,11 +216,11 @@ def test_a_cluster_that_was_to_stop_itself_is_stopped_with_all_beside_it(
     linked = cluster_directory("shop", tmp_path / "link")
     spawn_background(linked, "later", due_ms=int(time.time() + 60) * 1000)
     assert find_background_processes(shop.path)
-    assert_mended(home, "overdue")
+    assert_fixable(home, "overdue")
     assert not find_background_processes(shop.path) and Registry(home).read("shop").expiry is None
 
 
-def test_a_node_that_died_in_its_pause_is_not_taken_for_paused(
+def test_node_that_died_while_paused_has_no_overdue_resume(
     home: Path, shop: ClusterDirectory
 ) -> None:
     run = NodeRun(wanted="running", deferred=ScheduledAction("x", "resume", due_ms=1))

@@ -19,7 +19,7 @@ from kvctl.paths import cluster_directory
 from kvctl_node.errors import ConfigError
 
 
-def test_a_cluster_that_was_purged_while_this_one_waited_is_made_anew(tmp_path: Path) -> None:
+def test_cluster_purged_while_waiting_for_the_lock_is_recreated(tmp_path: Path) -> None:
     directory = cluster_directory("shop", tmp_path)
     lock_attempts: list[Path] = []
 
@@ -36,7 +36,7 @@ def test_a_cluster_that_was_purged_while_this_one_waited_is_made_anew(tmp_path: 
     assert len(lock_attempts) == 2 and directory.exists()
 
 
-def test_a_cluster_that_cannot_be_made_leaves_no_directory(tmp_path: Path) -> None:
+def test_failed_creation_leaves_no_directory(tmp_path: Path) -> None:
     shop = Cluster(name="shop", home=tmp_path)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
@@ -49,7 +49,7 @@ def test_a_cluster_that_cannot_be_made_leaves_no_directory(tmp_path: Path) -> No
             assert not shop.directory.path.exists()
 
 
-def test_a_cluster_is_not_made_anew_around_data_whose_configuration_is_gone(tmp_path: Path) -> None:
+def test_up_rejects_existing_data_without_a_configuration(tmp_path: Path) -> None:
     shop = Cluster(name="shop", home=tmp_path)
     data = shop.directory.node("n1")
     data.mkdir(parents=True)

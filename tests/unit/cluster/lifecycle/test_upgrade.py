@@ -27,7 +27,7 @@ def directory(tmp_path: Path) -> ClusterDirectory:
     return ClusterDirectory(unpack(4, tmp_path) / "clusters" / "shop")
 
 
-def make_original(directory: ClusterDirectory) -> None:
+def mark_as_original(directory: ClusterDirectory) -> None:
     """Record the current disk markers in each database, so the nodes do not look copied."""
     for name in NODES:
         node_directory = directory.node(name)
@@ -40,17 +40,17 @@ def make_original(directory: ClusterDirectory) -> None:
         database.close()
 
 
-def held(directory: ClusterDirectory, told: list[str]) -> LockedState:
-    return LockedState(directory, directory.load_copy(), Caller(notify=told.append))
+def locked_state(directory: ClusterDirectory, messages: list[str]) -> LockedState:
+    return LockedState(directory, directory.load_copy(), Caller(notify=messages.append))
 
 
-def test_who_waits_for_long_is_told_how_far_it_is(
+def test_long_upgrade_reports_progress(
     directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    make_original(directory)
+    mark_as_original(directory)
     monkeypatch.setattr(upgrade, "PROGRESS_INTERVAL_S", 0.0)
     messages: list[str] = []
-    upgrade_data(held(directory, messages), NODES)
+    upgrade_data(locked_state(directory, messages), NODES)
     *progress, last = messages
     percentages = [int(line.split()[-1].removesuffix("%")) for line in progress]
     assert progress[0].startswith(f"upgrading data to storage format {FORMAT_VERSION}: ")
@@ -61,31 +61,31 @@ def test_who_waits_for_long_is_told_how_far_it_is(
     assert not list(directory.path.rglob("*-shm"))
 
 
-def test_a_whole_copy_is_told_from_a_cluster_in_its_place(directory: ClusterDirectory) -> None:
+def test_copied_cluster_is_distinguished_from_the_original(directory: ClusterDirectory) -> None:
     config = directory.load()
     assert directory.is_copy(with_origin(directory, config))
     with pytest.raises(CopiedClusterError):
-        upgrade_data(held(directory, []), NODES)
-    make_original(directory)
+        upgrade_data(locked_state(directory, []), NODES)
+    mark_as_original(directory)
     assert not directory.is_copy(with_origin(directory, config))
 
 
-def test_a_setting_that_is_changed_first_leaves_the_place_to_be_noted(
+def test_origin_is_recorded_even_if_the_configuration_was_saved_first(
     directory: ClusterDirectory,
 ) -> None:
-    make_original(directory)
+    mark_as_original(directory)
     directory.save(directory.load())
     assert not directory.load().made_at
-    upgrade_data(held(directory, []), NODES)
+    upgrade_data(locked_state(directory, []), NODES)
     assert directory.load().made_at == str(directory.current_origin())
 
 
-def test_a_damaged_node_is_named_with_the_way_out(directory: ClusterDirectory) -> None:
-    make_original(directory)
+def test_corrupt_node_is_reported_with_a_recovery_hint(directory: ClusterDirectory) -> None:
+    mark_as_original(directory)
     with sqlite3.connect(directory.node("n1") / "data.sqlite") as database:
         database.execute("UPDATE log SET checksum = checksum + 1")
     database.close()
     with pytest.raises(NodeStartError, match="cannot upgrade the data on n1") as caught:
-        upgrade_data(held(directory, []), NODES)
+        upgrade_data(locked_state(directory, []), NODES)
     assert "kvctl -c shop wipe n1" in caught.value.hint
     assert read_format_version(directory.node("n1")) == 4

@@ -34,22 +34,22 @@ from kvctl.errors import (
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import ConfigError, UnavailableError
 from kvctl_node.protocol.admin_messages import RETRY_HINT, ChangeRequest, PlanAnswer
-from tests.unit.cluster.membership.test_progress import answer
+from tests.unit.cluster.membership.test_progress import changes_response
 
 CONFIG = ClusterConfig(
     nodes=(NodeSpec("n1"), NodeSpec("n2", capacity=2.0, zone="b"), NodeSpec("n4"))
 )
 NAMES = ("n1", "n2", "n3", "n4")
-BEGUN = PlanAnswer(epoch=3, version="3-a", shares={}, moves=1, keys=0, bytes=0)
+PLAN = PlanAnswer(epoch=3, version="3-a", shares={}, moves=1, keys=0, bytes=0)
 
 
-def test_new_servers_take_the_next_free_names() -> None:
+def test_new_nodes_get_the_next_free_names() -> None:
     change = bootstrap_request(CONFIG, ["east"], count=3, capacity=0.5, zone="c")
     assert [node.name for node in change.joining] == ["east", "n3", "n5"]
     assert {(node.capacity, node.zone) for node in change.joining} == {(0.5, "c")}
 
 
-def test_a_name_that_is_taken_and_one_that_is_none_are_refused() -> None:
+def test_invalid_names_and_capacities_are_rejected() -> None:
     with pytest.raises(ContradictionError, match="'n2' already exists"):
         bootstrap_request(CONFIG, ["n2"])
     with pytest.raises(ConfigError, match="invalid node name"):
@@ -60,14 +60,14 @@ def test_a_name_that_is_taken_and_one_that_is_none_are_refused() -> None:
         reweight_request(CONFIG, {"n1": -1.0})
 
 
-def test_a_replacement_is_like_what_it_replaces() -> None:
+def test_replacement_inherits_capacity_and_zone() -> None:
     change = replacement_request(CONFIG, "n2")
     [new] = change.joining
     assert (new.name, new.capacity, new.zone) == ("n3", 2.0, "b")
     assert change.request().remove == ("n2",)
 
 
-def test_a_plan_is_named_after_the_map_and_the_change() -> None:
+def test_plan_version_identifies_the_topology_and_the_change() -> None:
     changes = [
         bootstrap_request(CONFIG),
         bootstrap_request(CONFIG, capacity=2.0),
@@ -90,19 +90,21 @@ def test_a_plan_is_named_after_the_map_and_the_change() -> None:
         (bootstrap_request(CONFIG).plan_version("2-b"), "the topology has changed"),
     ],
 )
-def test_a_plan_for_something_else_is_not_carried_out(
+def test_plan_for_another_change_or_topology_is_rejected(
     version: str, why: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
-    monkeypatch.setattr(propose, "plan_change", lambda *_: BEGUN)
+    monkeypatch.setattr(propose, "plan_change", lambda *_: PLAN)
     state: Any = SimpleNamespace(directory=None, config=CONFIG)
     with pytest.raises(ContradictionError, match=why):
         begin_change(state, bootstrap_request(CONFIG), version, timeout_s=1)
 
 
-def test_why_a_new_server_got_no_place_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_port_allocation_failure_for_a_new_node_is_reported(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
-    monkeypatch.setattr(propose, "plan_change", lambda *_: BEGUN)
+    monkeypatch.setattr(propose, "plan_change", lambda *_: PLAN)
     monkeypatch.setattr(propose, "find_ports", Mock(side_effect=PortTakenError("no port.")))
     state: Any = SimpleNamespace(directory=None, config=CONFIG, save=Mock())
     with pytest.raises(PortTakenError):
@@ -113,54 +115,59 @@ def test_why_a_new_server_got_no_place_is_told(monkeypatch: pytest.MonkeyPatch) 
     ("wiped", "in_doubt", "asked"),
     [(("n3",), False, ""), (("n1", "n2"), False, "n1"), (("n1", "n2"), True, "n3")],
 )
-def test_new_disks_are_admitted_by_force_only_if_no_vote_can_and_by_a_node_in_no_doubt(
+def test_forced_disk_admission_needs_a_lost_majority_and_a_certain_coordinator(
     wiped: tuple[str, ...], in_doubt: bool, asked: str
 ) -> None:
     standing = dict.fromkeys(NAMES[:3], "voter")
-    responses = {name: answer(name, standing=standing) for name in standing}
+    responses = {name: changes_response(name, standing=standing) for name in standing}
     for name in wiped:
-        responses[name] = answer(name, standing=standing, uuid=f"new {name}", in_doubt=in_doubt)
+        responses[name] = changes_response(
+            name, standing=standing, uuid=f"new {name}", in_doubt=in_doubt
+        )
     assert admission_coordinator(responses) == asked
 
 
-def test_who_left_is_kept_until_most_members_know() -> None:
-    gone = answer("n3", epoch=5, removed=True)
-    outdated = {name: answer(name, epoch=4) for name in ("n1", "n2", "n3")}
+def test_decommissioned_node_is_kept_until_a_majority_knows() -> None:
+    gone = changes_response("n3", epoch=5, removed=True)
+    outdated = {name: changes_response(name, epoch=4) for name in ("n1", "n2", "n3")}
     assert not list(removable_nodes(NAMES[:3], outdated)), "all are members"
-    only_n4_knows = {**outdated, "n4": answer("n3", epoch=5, removed=True)}
+    only_n4_knows = {**outdated, "n4": changes_response("n3", epoch=5, removed=True)}
     assert list(removable_nodes(NAMES, only_n4_knows)) == []
-    majority_knows = {name: answer(name, epoch=5) for name in ("n1", "n2")}
+    majority_knows = {name: changes_response(name, epoch=5) for name in ("n1", "n2")}
     assert list(removable_nodes(NAMES, majority_knows)) == ["n4"], "it is dead, too"
     assert list(removable_nodes(NAMES, majority_knows | {"n4": gone})) == ["n4"]
-    n4_may_stop = {**only_n4_knows, "n4": answer("n3", epoch=5, removed=True, may_stop=True)}
+    n4_may_stop = {
+        **only_n4_knows,
+        "n4": changes_response("n3", epoch=5, removed=True, may_stop=True),
+    }
     assert list(removable_nodes(NAMES, n4_may_stop)) == ["n4"]
 
 
-def test_who_is_no_member_is_kept_while_the_nodes_vote_on_the_next_map() -> None:
+def test_non_member_is_kept_during_a_topology_vote() -> None:
     """The next topology may include the node. A lagging node's vote is already decided."""
-    majority = {name: answer(name, epoch=5) for name in ("n1", "n2")}
-    voting = majority | {"n3": answer("n3", epoch=5, voting=True)}
+    majority = {name: changes_response(name, epoch=5) for name in ("n1", "n2")}
+    voting = majority | {"n3": changes_response("n3", epoch=5, voting=True)}
     assert list(removable_nodes(NAMES, voting)) == []
-    assert list(removable_nodes(NAMES, majority | {"n3": answer("n3", epoch=4, voting=True)})) == [
-        "n4"
-    ]
-    left = answer("n3", epoch=5, removed=True, may_stop=True)
+    assert list(
+        removable_nodes(NAMES, majority | {"n3": changes_response("n3", epoch=4, voting=True)})
+    ) == ["n4"]
+    left = changes_response("n3", epoch=5, removed=True, may_stop=True)
     assert list(removable_nodes(NAMES, voting | {"n4": left})) == ["n4"]
 
 
-def test_a_change_is_not_through_while_the_nodes_vote_on_it(
+def test_change_is_not_finalized_during_a_vote(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Otherwise nothing would stop the decommissioned node afterward."""
-    nodes = Mock(names=NAMES, broadcast=lambda _: {"n1": answer("n1", voting=True)})
+    nodes = Mock(names=NAMES, broadcast=lambda _: {"n1": changes_response("n1", voting=True)})
     monkeypatch.setattr(Members, "_admin_client", lambda _: nullcontext(nodes))
     monkeypatch.setattr(Members, "_lock", lambda _: pytest.fail("it is too early to tidy up"))
     with pytest.raises(WaitTimeoutError):
         Members(Mock(), Caller()).wait_and_finalize(timeout_s=0.0)
 
 
-def test_members_that_were_given_up_need_not_know_who_left() -> None:
-    assert list(removable_nodes(NAMES, {"n1": answer("n1", lost=("n2", "n3"))})) == ["n4"]
+def test_force_removed_members_do_not_count_toward_the_majority() -> None:
+    assert list(removable_nodes(NAMES, {"n1": changes_response("n1", lost=("n2", "n3"))})) == ["n4"]
 
 
 class BusyNodes:
@@ -169,18 +176,18 @@ class BusyNodes:
     def __init__(self, monkeypatch: pytest.MonkeyPatch, answers: Iterator[dict[str, Any]]) -> None:
         self.names = ("n1", "n2", "n3")
         self.dcs = dict.fromkeys(self.names, "")
-        self.left_behind: list[object] = []
+        self.finalizers: list[object] = []
         self._answers = answers
         directory: Any = SimpleNamespace(exists=lambda: True, load=lambda: CONFIG)
         held: Any = SimpleNamespace(config=CONFIG)
-        self.given_up: list[str] = []
+        self.force_removed: list[str] = []
         self.members = Members(directory, Caller(notify=print))
         monkeypatch.setattr(members_module, "lock_cluster", lambda *_: nullcontext(held))
         monkeypatch.setattr(members_module, "AdminClient", lambda *_: nullcontext(self))
         monkeypatch.setattr(members_module, "admit_new_disks", lambda *_: None)
         monkeypatch.setattr(members_module, "finalize_change", lambda _: None)
-        monkeypatch.setattr(members_module, "spawn_membership_finalizer", self.left_behind.append)
-        monkeypatch.setattr(members_module, "begin_change", lambda *_, **__: BEGUN)
+        monkeypatch.setattr(members_module, "spawn_membership_finalizer", self.finalizers.append)
+        monkeypatch.setattr(members_module, "begin_change", lambda *_, **__: PLAN)
         monkeypatch.setattr(members_module, "declare_lost", self._declare_lost)
         monkeypatch.setattr(members_module, "force_lost", self._declare_lost)
         monkeypatch.setattr(members_module, "POLL_INTERVAL_S", 0.0)
@@ -190,39 +197,41 @@ class BusyNodes:
 
     query_all = broadcast
 
-    def _declare_lost(self, held: Any, _: object, names: list[str], **__: object) -> None:
-        self.given_up += names
-        held.config = ClusterConfig(nodes=tuple(node for node in CONFIG.nodes if node.name != "n4"))
+    def _declare_lost(self, state: Any, _: object, names: list[str], **__: object) -> None:
+        self.force_removed += names
+        state.config = ClusterConfig(
+            nodes=tuple(node for node in CONFIG.nodes if node.name != "n4")
+        )
 
 
-def test_a_change_is_followed_through_a_moment_without_answers(
+def test_following_a_change_tolerates_brief_unresponsiveness(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    moving = {"n1": answer("n1", phase="pending", pending=True)}
+    moving = {"n1": changes_response("n1", phase="pending", pending=True)}
     members = {name: f"disk-of-{name}" for name in CONFIG.names}
-    done = {name: answer(name, epoch=6, members=members) for name in ("n1", "n2")}
+    done = {name: changes_response(name, epoch=6, members=members) for name in ("n1", "n2")}
     nodes = BusyNodes(monkeypatch, iter([moving, {}, {}, done, {}, done]))
     change = reweight_request(CONFIG, {"n1": 2.0})
-    phases = [progress.phase for progress in nodes.members.follow(change, BEGUN, timeout_s=9)]
+    phases = [progress.phase for progress in nodes.members.follow(change, PLAN, timeout_s=9)]
     assert phases == ["pending", "stable"]
 
 
-def test_whoever_follows_a_change_in_vain_leaves_it_going(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_finalizer_is_spawned_if_following_a_change_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(members_module, "UNRESPONSIVE_TIMEOUT_S", 0.0)
     nodes = BusyNodes(monkeypatch, iter([{}]))
     with pytest.raises(ClusterUnreachableError, match="no node has responded"):
-        list(nodes.members.follow(decommission_request(CONFIG, ["n4"]), BEGUN, timeout_s=9))
-    assert nodes.left_behind, "nobody would end n4"
+        list(nodes.members.follow(decommission_request(CONFIG, ["n4"]), PLAN, timeout_s=9))
+    assert nodes.finalizers, "nobody would end n4"
 
 
 @pytest.mark.parametrize("phase", ["asks", "starts servers"])
-def test_a_server_stays_if_the_nodes_may_yet_decide_that_it_joins(
+def test_joining_node_is_kept_once_the_change_is_proposed(
     monkeypatch: pytest.MonkeyPatch, phase: str
 ) -> None:
     discarded: list[str] = []
     state: Any = SimpleNamespace(config=CONFIG, directory=None, save=Mock(), update_nodes=Mock())
     monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
-    monkeypatch.setattr(propose, "plan_change", lambda *_: BEGUN)
+    monkeypatch.setattr(propose, "plan_change", lambda *_: PLAN)
     monkeypatch.setattr(propose, "_connect_new_nodes", lambda *_: None)
     monkeypatch.setattr(propose, "start_new_nodes", lambda *_, **__: {})
     interrupted_step = "_wait_for_decision" if phase == "asks" else "start_new_nodes"
@@ -231,100 +240,104 @@ def test_a_server_stays_if_the_nodes_may_yet_decide_that_it_joins(
     with pytest.raises(KeyboardInterrupt):
         begin_change(state, MembershipChange(joining=(NodeSpec("n4"),)), None, timeout_s=1)
     assert discarded == ([] if phase == "asks" else ["n4"])
-    proposals = [call(["n4"], proposed_epoch=BEGUN.epoch + 1)] if phase == "asks" else []
+    proposals = [call(["n4"], proposed_epoch=PLAN.epoch + 1)] if phase == "asks" else []
     assert state.update_nodes.call_args_list == proposals
 
 
-def test_whoever_is_interrupted_while_the_nodes_decide_leaves_it_going(
+def test_finalizer_is_spawned_if_consensus_times_out(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     time_out = Mock(side_effect=WaitTimeoutError("the nodes did not agree."))
-    nodes = BusyNodes(monkeypatch, iter([{"n1": answer("n1")}] * 2))
+    nodes = BusyNodes(monkeypatch, iter([{"n1": changes_response("n1")}] * 2))
     monkeypatch.setattr(members_module, "begin_change", time_out)
     with pytest.raises(WaitTimeoutError):
         nodes.members.begin(decommission_request(CONFIG, ["n4"]))
-    assert nodes.left_behind, "nobody would end n4"
+    assert nodes.finalizers, "nobody would end n4"
 
 
-def test_who_waits_in_vain_to_give_members_up_hears_that_it_may_yet_happen(
+def test_force_remove_timeout_says_that_the_nodes_keep_retrying(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(propose, "stop_nodes", Mock())
-    nodes = Mock(names=NAMES[:3], broadcast=lambda _: {"n1": answer("n1")})
+    nodes = Mock(names=NAMES[:3], broadcast=lambda _: {"n1": changes_response("n1")})
     with pytest.raises(WaitTimeoutError) as caught:
         propose.declare_lost(Mock(), nodes, ["n2", "n3"], timeout_s=0)
     assert "keep retrying" in caught.value.hint
 
 
-def test_a_node_that_learns_a_map_just_now_is_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_planning_is_retried_while_a_node_switches_topology(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(propose, "_POLL_INTERVAL_S", 0.0)
     hints = iter([RETRY_HINT, RETRY_HINT, "", "kvctl up"])
 
     def ask(asked: dict[str, ChangeRequest], _: object) -> dict[str, PlanAnswer]:
         if hint := next(hints):
             raise UnavailableError("n1 refuses.", hint)
-        return dict.fromkeys(asked, BEGUN)
+        return dict.fromkeys(asked, PLAN)
 
     nodes: Any = SimpleNamespace(names=("n1", "n2"), dcs={"n1": "", "n2": ""}, query=ask)
-    assert plan_change(nodes, ChangeRequest()) is BEGUN
+    assert plan_change(nodes, ChangeRequest()) is PLAN
     with pytest.raises(UnavailableError):
         plan_change(nodes, ChangeRequest())
 
 
-def test_a_change_waits_for_the_one_that_is_under_way(monkeypatch: pytest.MonkeyPatch) -> None:
-    quiet = {"n1": answer("n1")}
-    moving = {"n1": answer("n1", phase="pending", pending=True)}
+def test_change_waits_for_the_previous_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    quiet = {"n1": changes_response("n1")}
+    moving = {"n1": changes_response("n1", phase="pending", pending=True)}
     polls = iter([moving, moving, quiet])
     nodes = BusyNodes(monkeypatch, polls)
-    assert nodes.members.begin(reweight_request(CONFIG, {"n1": 2.0})) is BEGUN
+    assert nodes.members.begin(reweight_request(CONFIG, {"n1": 2.0})) is PLAN
     assert next(polls, None) is None, "it began amid another change"
 
 
-def test_a_name_that_another_change_took_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    nodes = BusyNodes(monkeypatch, iter([{"n1": answer("n1")}]))
+def test_name_taken_by_a_concurrent_change_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    nodes = BusyNodes(monkeypatch, iter([{"n1": changes_response("n1")}]))
     before = ClusterConfig(nodes=(NodeSpec("n1"), NodeSpec("n3"), NodeSpec("n4")))
     change = bootstrap_request(before, ["n2"])
     with pytest.raises(NameTakenError, match="already in use: n2"):
         nodes.members.begin(change)
 
 
-def stuck(*responding: str) -> Iterator[dict[str, Any]]:
+def stuck_change(*responding: str) -> Iterator[dict[str, Any]]:
     """Yield one poll during a change with no known blocker, then one after it completes."""
     members = {name: f"disk-of-{name}" for name in CONFIG.names}
-    yield dict.fromkeys(responding, answer("n1", phase="switched", pending=True, members=members))
-    yield {"n1": answer("n1")}
+    yield dict.fromkeys(
+        responding, changes_response("n1", phase="switched", pending=True, members=members)
+    )
+    yield {"n1": changes_response("n1")}
 
 
 @pytest.mark.parametrize(
     ("answering", "by_force", "is_given_up"),
     [("n1", False, True), ("n1", True, True), ("n4", False, False)],
 )
-def test_who_is_dead_amid_a_change_is_given_up_before_the_next(
+def test_dead_node_is_force_removed_during_a_stuck_change(
     monkeypatch: pytest.MonkeyPatch, answering: str, by_force: bool, is_given_up: bool
 ) -> None:
-    nodes = BusyNodes(monkeypatch, stuck(answering))
+    nodes = BusyNodes(monkeypatch, stuck_change(answering))
     plan = nodes.members.begin(
         decommission_request(CONFIG, ["n4"], gives_up=True, by_force=by_force)
     )
-    assert nodes.given_up == ["n4"] * is_given_up
-    assert plan is (EMPTY_PLAN if is_given_up else BEGUN)
+    assert nodes.force_removed == ["n4"] * is_given_up
+    assert plan is (EMPTY_PLAN if is_given_up else PLAN)
 
 
-def test_nobody_is_given_up_for_a_plan_from_before_another_change(
+def test_stale_plan_does_not_force_remove_nodes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    nodes = BusyNodes(monkeypatch, stuck("n1"))
+    nodes = BusyNodes(monkeypatch, stuck_change("n1"))
     nodes.members.begin(
         decommission_request(CONFIG, ["n4"], gives_up=True, by_force=True), version="2-b"
     )
-    assert not nodes.given_up
+    assert not nodes.force_removed
 
 
-def test_who_went_with_the_change_before_is_not_asked_to_leave_again(
+def test_node_removed_during_the_previous_change_is_not_removed_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    nodes = BusyNodes(monkeypatch, stuck("n1"))
+    nodes = BusyNodes(monkeypatch, stuck_change("n1"))
     monkeypatch.setattr(members_module, "begin_change", begin := Mock())
     nodes.members.begin(decommission_request(CONFIG, ["n2", "n4"], gives_up=True))
-    assert nodes.given_up == ["n2", "n4"]
+    assert nodes.force_removed == ["n2", "n4"]
     assert begin.call_args.args[1].leaving == ("n2",)

@@ -13,14 +13,14 @@ from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.client_messages import Description
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
-from tests.unit.cluster.membership.test_progress import answer
+from tests.unit.cluster.membership.test_progress import changes_response
 
 ROWS = (("n1", "n2"), ("n2", "n3"), ("n3", "n1"), ("n1", "n3"))
 RING = PartitionMap(1, NO_PREVIOUS, ("n1", "n2", "n3"), ROWS)
 CONFIG = ClusterConfig((), QuorumConfig(n=2, r=1, w=2))
 
 
-def nodes_that_say(answers: dict[str, ChangesAnswer], *, describes: bool = True) -> Any:
+def fake_admin_client(answers: dict[str, ChangesAnswer], *, describes: bool = True) -> Any:
     """Return an admin client that gets these responses, and the ring if `describes` is set."""
     description = Description(0, "", "shop", RING.to_document(), (2, 1, 1, "sloppy"), {})
     connections = SimpleNamespace(
@@ -29,8 +29,8 @@ def nodes_that_say(answers: dict[str, ChangesAnswer], *, describes: bool = True)
     return SimpleNamespace(broadcast=lambda _: answers, connections=connections)
 
 
-def test_partitions_that_only_they_own_are_lost_with_their_keys() -> None:
-    nodes = nodes_that_say({"n2": answer("n2", owned=2, keys=60)})
+def test_ranges_with_no_surviving_replica_are_lost() -> None:
+    nodes = fake_admin_client({"n2": changes_response("n2", owned=2, keys=60)})
     assert estimate_data_loss(nodes, ["n1", "n3"], CONFIG) == DataLossEstimate(
         (), 2, of=4, keys=60, enough_for_writes=2
     )
@@ -39,30 +39,30 @@ def test_partitions_that_only_they_own_are_lost_with_their_keys() -> None:
     )
 
 
-def test_who_was_given_up_before_holds_no_copy_either() -> None:
-    nodes = nodes_that_say({"n2": answer("n2", lost=("n3",))})
+def test_previously_force_removed_nodes_do_not_count_as_replicas() -> None:
+    nodes = fake_admin_client({"n2": changes_response("n2", lost=("n3",))})
     assert estimate_data_loss(nodes, ["n1"], CONFIG) == DataLossEstimate(
         (), 2, of=4, keys=None, enough_for_writes=2
     )
 
 
 @pytest.mark.parametrize(("level", "warned"), [("local", True), ("quorum", False)])
-def test_as_many_nodes_as_a_write_waits_for_may_have_its_only_copies(
-    level: str, warned: bool
-) -> None:
+def test_removing_a_write_quorum_of_nodes_warns_about_lost_writes(level: str, warned: bool) -> None:
     config = ClusterConfig((), QuorumConfig(4, 3, 3), replicas={"a": 3, "b": 1}, level=level)
-    cost = estimate_data_loss(nodes_that_say({"n2": answer("n2")}), ["n1"], config)
+    cost = estimate_data_loss(fake_admin_client({"n2": changes_response("n2")}), ["n1"], config)
     assert ("acknowledged writes may be lost" in "".join(cost.warnings())) == warned
 
 
-def test_those_that_answer_are_running() -> None:
-    nodes = nodes_that_say({name: answer(name) for name in ("n1", "n2")})
+def test_responding_nodes_are_reported_as_running() -> None:
+    nodes = fake_admin_client({name: changes_response(name) for name in ("n1", "n2")})
     assert estimate_data_loss(nodes, ["n1", "n3"], CONFIG).running == ("n1",)
     assert estimate_data_loss(nodes, ["n1", "n2"], CONFIG) == DataLossEstimate(("n1", "n2")), (
         "nobody else can tell"
     )
 
 
-def test_a_cost_that_nobody_tells_is_not_taken_for_none() -> None:
+def test_estimate_fails_if_no_node_describes_the_ring() -> None:
     with pytest.raises(ClusterUnreachableError, match="n2"):
-        estimate_data_loss(nodes_that_say({"n2": answer("n2")}, describes=False), ["n1"], CONFIG)
+        estimate_data_loss(
+            fake_admin_client({"n2": changes_response("n2")}, describes=False), ["n1"], CONFIG
+        )

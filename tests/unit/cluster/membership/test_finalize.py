@@ -22,42 +22,42 @@ from kvctl_node.config import AutoscaleConfig, QuorumConfig
 from kvctl_node.errors import ConfigError
 
 
-def held_in(home: Path, options: UpOptions) -> LockedState:
+def locked_state(home: Path, options: UpOptions) -> LockedState:
     directory = cluster_directory("shop", home)
     directory.path.mkdir(parents=True)
     directory.write_format()
     return LockedState(directory, directory.save(new_config("shop", options)[0]))
 
 
-def follow(held: LockedState, n: int, **replicas: int) -> None:
+def sync_replication_factor(state: LockedState, n: int, **replicas: int) -> None:
     snapshot: Any = SimpleNamespace(ring_epoch=4, quorum=QuorumConfig(n, 2, 2), replicas=replicas)
-    _sync_quorum(held, {"n1": snapshot})
+    _sync_quorum(state, {"n1": snapshot})
 
 
-def test_autoscaling_keeps_as_many_servers_as_n_has_grown_to(tmp_path: Path) -> None:
-    state = held_in(tmp_path, UpOptions(nodes=3, replicas=2))
+def test_autoscale_bounds_grow_with_the_replication_factor(tmp_path: Path) -> None:
+    state = locked_state(tmp_path, UpOptions(nodes=3, replicas=2))
     state.save(replace(state.config, autoscale=AutoscaleConfig(enabled=True, min=2, max=2)))
-    follow(state, 3)
+    sync_replication_factor(state, 3)
     assert state.directory.load().autoscale == AutoscaleConfig(enabled=True, min=3, max=3)
 
 
-def test_a_name_that_is_free_again_is_no_longer_one_that_autoscaling_added(tmp_path: Path) -> None:
-    state = held_in(tmp_path, UpOptions(nodes=5))
+def test_discarded_node_is_removed_from_the_autoscaler_state(tmp_path: Path) -> None:
+    state = locked_state(tmp_path, UpOptions(nodes=5))
     write_state(state.directory, AutoscaleState(added=("n4", "n5")))
     discard_node(state, "n4", is_empty=True)
     assert read_state(state.directory).added == ("n5",)
 
 
-def test_autoscaling_goes_on_while_no_node_runs(tmp_path: Path) -> None:
-    state = held_in(tmp_path, UpOptions(nodes=3))
+def test_autoscaling_stays_enabled_while_no_node_runs(tmp_path: Path) -> None:
+    state = locked_state(tmp_path, UpOptions(nodes=3))
     state.save(replace(state.config, autoscale=AutoscaleConfig(enabled=True)))
     assert is_enabled(Cluster(name="shop", home=tmp_path))
 
 
-def test_clocks_get_room_for_as_many_owners_as_n_has_grown_to(tmp_path: Path) -> None:
+def test_clock_limit_grows_with_the_replication_factor(tmp_path: Path) -> None:
     dcs = {"a": 3, "b": 3, "c": 3}
-    state = held_in(tmp_path, UpOptions(dc=dcs, dc_replicas={**dcs, "c": 2}))
-    follow(state, 9, **dcs)
+    state = locked_state(tmp_path, UpOptions(dc=dcs, dc_replicas={**dcs, "c": 2}))
+    sync_replication_factor(state, 9, **dcs)
     assert state.directory.load().limits.clock_entries == 22
 
 
@@ -71,10 +71,10 @@ def test_clocks_get_room_for_as_many_owners_as_n_has_grown_to(tmp_path: Path) ->
         pytest.param(0, False, 1.0, False, id="a guess"),
     ],
 )
-def test_a_capacity_stays_written_down_unless_its_change_was_taken_back(
+def test_new_capacity_is_kept_unless_the_change_was_rolled_back(
     tmp_path: Path, epoch: int, pending: bool, capacity: float, is_back: bool
 ) -> None:
-    state = held_in(tmp_path, UpOptions(nodes=3))
+    state = locked_state(tmp_path, UpOptions(nodes=3))
     change = reweight_request(state.config, {"n1": 0.3})
     state.save(with_capacities(state.config, change.capacities))
     newest: Any = SimpleNamespace(epoch=epoch, pending=pending, capacities={"n1": capacity})
@@ -82,8 +82,8 @@ def test_a_capacity_stays_written_down_unless_its_change_was_taken_back(
     assert change.was_rolled_back(state.directory.load(), {"n1": 1.0}) == is_back
 
 
-def test_a_configuration_that_would_be_refused_is_not_written(tmp_path: Path) -> None:
-    state = held_in(tmp_path, UpOptions(nodes=3))
+def test_invalid_configuration_is_not_saved(tmp_path: Path) -> None:
+    state = locked_state(tmp_path, UpOptions(nodes=3))
     with pytest.raises(ConfigError, match="N=3 exceeds the number of nodes"):
         state.save(replace(state.config, nodes=state.config.nodes[:2]))
     assert state.directory.load().names == ("n1", "n2", "n3")

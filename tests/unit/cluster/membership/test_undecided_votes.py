@@ -16,7 +16,7 @@ from kvctl.cluster.state.registry import ClusterRun, NodeRun
 from kvctl.errors import WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import RETRY_HINT, ChangeRequest, ChangesAnswer
-from tests.unit.cluster.membership.test_progress import answer
+from tests.unit.cluster.membership.test_progress import changes_response
 
 Answers = dict[str, ChangesAnswer]
 
@@ -27,7 +27,7 @@ N4_PROPOSED = ClusterRun(nodes={"n4": NodeRun(proposed_epoch=5)})
 
 def stable(epoch: int, responding: tuple[str, ...] = MEMBERS, **fields: Any) -> Answers:
     fields = {"capacities": dict.fromkeys(MEMBERS, 1.0)} | fields
-    return {name: answer(name, epoch, **fields) for name in responding}
+    return {name: changes_response(name, epoch, **fields) for name in responding}
 
 
 def adding_n4(epoch: int) -> Answers:

@@ -13,7 +13,7 @@ from kvctl_node.protocol.admin_messages import CHANGES
 from kvctl_node.runtime.curve_keys import create_keys
 
 
-def test_who_does_not_listen_is_not_waited_for(tmp_path: Path) -> None:
+def test_broadcast_does_not_wait_for_a_node_that_refuses_connections(tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
     config = ClusterConfig(nodes=(NodeSpec("n1", client_port=port),))

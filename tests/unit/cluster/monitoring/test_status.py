@@ -41,7 +41,7 @@ from kvctl_node.protocol.status import NodeSnapshot
         ),
     ],
 )
-def test_a_node_in_trouble_is_up_and_says_what_is_wrong(
+def test_degraded_node_is_up_with_a_reason(
     snapshot: NodeSnapshot, reason: str, tmp_path: Path
 ) -> None:
     directory = ClusterDirectory(tmp_path)

@@ -28,15 +28,15 @@ class ScriptedNodes:
         self.names: tuple[str, ...] = NAMES
         self.dcs: dict[str, str] = {}
         self.answers = answers
-        self.asked: list[tuple[str, Mapping[str, Any]]] = []
+        self.requests: list[tuple[str, Mapping[str, Any]]] = []
         self.connections = self
 
     def query(
         self, arguments: Mapping[str, Any], command: AdminCommand[Any, Any]
     ) -> dict[str, Any]:
         plain = msgspec.json.decode(msgspec.json.encode(arguments))
-        self.asked.append((command.name, plain))
-        responses = self._said(command.name, arguments)
+        self.requests.append((command.name, plain))
+        responses = self._scripted_responses(command.name, arguments)
         return {name: command.read_answer(response) for name, response in responses.items()}
 
     broadcast = AdminClient.broadcast
@@ -44,26 +44,26 @@ class ScriptedNodes:
     def query_one(self, node: str, command: AdminCommand[Any, Any], arguments: Any) -> Any:
         return self.query({node: arguments}, command)[node]
 
-    def _said(self, command: str, names: Iterable[str]) -> Script:
+    def _scripted_responses(self, command: str, names: Iterable[str]) -> Script:
         answers = self.answers[command]
         if callable(answers):
             answers = answers()
         return {name: answers[name] for name in names if name in answers}
 
     def query_status(self, names: Iterable[str], *, timeout_s: float) -> Snapshots:
-        return msgspec.convert(self._said("status", names), Snapshots)
+        return msgspec.convert(self._scripted_responses("status", names), Snapshots)
 
     def unresponsive(self, answers: Iterable[str]) -> tuple[str, ...]:
         return tuple(name for name in self.names if name not in set(answers))
 
 
-def maps(**changed: Any) -> Script:
+def topologies(**changed: Any) -> Script:
     """Return responses with the same stable topology, with `changed` applied to n2."""
     same = {"epoch": 1, "phase": "stable", "pending": False, "uuid": "d", "members": {}}
     return {name: {**same, **(changed if name == "n2" else {})} for name in NAMES}
 
 
-def missing(text: str, **answers: Any) -> str:
+def unmet_reason(text: str, **answers: Any) -> str:
     return parse_condition(text, NAMES)(ScriptedNodes(**answers))  # type: ignore[arg-type]
 
 
@@ -116,8 +116,8 @@ def without(script: Script, *silent: str) -> Script:
         (without(reachable(), "n2", "n3"), "n2, n3 are not responding"),
     ],
 )
-def test_ready_means_that_each_sees_each(status: Script, expected: str) -> None:
-    assert missing("ready", status=status) == expected
+def test_ready_requires_every_node_to_reach_every_other(status: Script, expected: str) -> None:
+    assert unmet_reason("ready", status=status) == expected
 
 
 @pytest.mark.parametrize(
@@ -129,7 +129,7 @@ def test_ready_means_that_each_sees_each(status: Script, expected: str) -> None:
     ],
 )
 def test_hints_are_counted_over_all_nodes(text: str, answers: Script, expected: str) -> None:
-    assert missing(text, hints=answers) == expected
+    assert unmet_reason(text, hints=answers) == expected
 
 
 def cuts(*links: tuple[str, str], **more: Any) -> Script:
@@ -154,10 +154,10 @@ def cuts(*links: tuple[str, str], **more: Any) -> Script:
         ({}, {}, "no nodes are responding"),
     ],
 )
-def test_a_fault_is_noticed_when_nobody_counts_on_those_it_takes_away(
+def test_noticed_requires_every_affected_node_to_detect_the_fault(
     faults: Script, status: Script, expected: str
 ) -> None:
-    assert missing("noticed", faults=faults, status=status) == expected
+    assert unmet_reason("noticed", faults=faults, status=status) == expected
 
 
 @pytest.mark.parametrize(
@@ -169,17 +169,15 @@ def test_a_fault_is_noticed_when_nobody_counts_on_those_it_takes_away(
         (without(views(), "n1", "n2"), "no other nodes are responding"),
     ],
 )
-def test_seen_asks_every_other_node_that_lives_and_not_the_one_it_is_about(
-    answers: Script, expected: str
-) -> None:
-    assert missing("seen n3=down", gossip=answers) == expected
+def test_seen_checks_every_live_node_except_the_subject(answers: Script, expected: str) -> None:
+    assert unmet_reason("seen n3=down", gossip=answers) == expected
 
 
-def test_a_node_is_seen_left_though_the_cluster_lists_it_no_more() -> None:
+def test_seen_left_accepts_a_node_that_is_no_longer_a_member() -> None:
     left = {name: {"n9": views(n1={"n3": "left"})["n1"]["n3"]} for name in NAMES}
-    assert missing("seen n9=left", gossip=left) == ""
+    assert unmet_reason("seen n9=left", gossip=left) == ""
     with pytest.raises(InvalidRequestError, match="unknown node 'n8'"):
-        missing("seen n8=left", gossip=left)
+        unmet_reason("seen n8=left", gossip=left)
 
 
 @pytest.mark.parametrize(
@@ -191,7 +189,7 @@ def test_a_node_is_seen_left_though_the_cluster_lists_it_no_more() -> None:
         ("converged", "n2 left the cluster without being stopped", "run `kvctl up`"),
     ],
 )
-def test_more_time_is_no_advice_for_a_state_that_is_over(
+def test_timeout_hint_suggests_more_time_only_if_waiting_can_help(
     text: str, missing: str, expected: str
 ) -> None:
     assert timeout_hint(text, missing).startswith(expected)
@@ -201,9 +199,9 @@ def test_more_time_is_no_advice_for_a_state_that_is_over(
     ("changed", "expected"),
     [
         ({}, ""),
-        ({"changes": maps(pending=True)}, "a membership change is in progress"),
-        ({"changes": maps(removed=True)}, "n2 left the cluster without being stopped"),
-        ({"changes": maps(clean=False)}, "n2 may still hold data for other nodes"),
+        ({"changes": topologies(pending=True)}, "a membership change is in progress"),
+        ({"changes": topologies(removed=True)}, "n2 left the cluster without being stopped"),
+        ({"changes": topologies(clean=False)}, "n2 may still hold data for other nodes"),
         ({"hints": hints(n2=1)}, "n2 has 1 hint for n2"),
         ({"gossip": views(n1={"n3": "suspect"})}, "n1 sees n3 as suspect but n2 sees it as up"),
         ({"gossip": without(views(), "n1")}, "n1 is not responding"),
@@ -217,16 +215,16 @@ def test_more_time_is_no_advice_for_a_state_that_is_over(
     ],
     ids=str,
 )
-def test_converged_wants_rest_no_hints_one_view_and_equal_roots(
+def test_converged_requires_stable_topology_no_hints_and_matching_state(
     changed: dict[str, Script], expected: str
 ) -> None:
-    quiet = {"hints": hints(), "gossip": views(), "merkle_roots": roots(), "changes": maps()}
+    quiet = {"hints": hints(), "gossip": views(), "merkle_roots": roots(), "changes": topologies()}
     responses = {**quiet, **changed}
-    assert missing("converged", **responses) == expected
+    assert unmet_reason("converged", **responses) == expected
 
 
 @pytest.mark.parametrize("text", ["", "red", "hints", "hints=x", "seen", "seen n3", "seen n9=up"])
-def test_anything_else_is_nothing_to_wait_for(text: str) -> None:
+def test_unknown_condition_is_rejected(text: str) -> None:
     with pytest.raises(InvalidRequestError) as caught:
         parse_condition(text, NAMES)
     assert caught.value.hint
@@ -249,7 +247,7 @@ def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(repair_sessions, "_POLL_INTERVAL_S", 0)
 
 
-def test_a_repair_of_all_asks_for_each_pair_once_and_follows_it_to_its_end() -> None:
+def test_full_repair_starts_each_pair_once_and_follows_it_to_completion() -> None:
     polls = iter(
         [
             {
@@ -264,15 +262,15 @@ def test_a_repair_of_all_asks_for_each_pair_once_and_follows_it_to_its_end() -> 
         repair_status=lambda: next(polls),
     )
     updates = list(repair(nodes, [], timeout_s=5))  # type: ignore[arg-type]
-    assert nodes.asked[0] == ("repair", {"n1": {"peers": ["n2", "n3"]}, "n2": {"peers": ["n3"]}})
+    assert nodes.requests[0] == ("repair", {"n1": {"peers": ["n2", "n3"]}, "n2": {"peers": ["n3"]}})
     assert [[pair.state for pair in update.values()] for update in updates] == [
         ["comparing", "equal", "repaired"],
         ["repaired", "equal", "repaired"],
     ]
-    assert nodes.asked[2] == ("repair_status", {"n1": {"sessions": [1]}})
+    assert nodes.requests[2] == ("repair_status", {"n1": {"sessions": [1]}})
 
 
-def test_pairs_of_a_node_that_does_not_answer_are_interrupted_not_left_out() -> None:
+def test_pairs_of_an_unresponsive_node_are_reported_as_interrupted() -> None:
     nodes = ScriptedNodes(
         repair={"n2": {"sessions": {"n3": 3}}},
         repair_status={"n2": {"pairs": [row("n2", "n3", 3, "equal")]}},
@@ -291,18 +289,16 @@ def test_pairs_of_a_node_that_does_not_answer_are_interrupted_not_left_out() -> 
     ("status", "reason"),
     [({}, "n1 is not responding"), ({"n1": {"pairs": []}}, "n1 was restarted")],
 )
-def test_a_node_that_goes_away_in_the_middle_ends_its_comparison(
-    status: Script, reason: str
-) -> None:
+def test_node_failure_interrupts_its_exchange(status: Script, reason: str) -> None:
     nodes = ScriptedNodes(merkle={"n1": {"session": 7}}, repair_status=status)
     *_, last = compare(nodes, "n1", "n2", 4, timeout_s=5)  # type: ignore[arg-type]
-    assert nodes.asked[0] == ("merkle", {"n1": {"peer": "n2", "partition": 4}})
+    assert nodes.requests[0] == ("merkle", {"n1": {"peer": "n2", "partition": 4}})
     assert [(progress.state, progress.reason) for progress in last.values()] == [
         ("interrupted", reason)
     ]
 
 
-def test_a_comparison_that_takes_too_long_names_the_pair() -> None:
+def test_exchange_timeout_names_the_pair() -> None:
     nodes = ScriptedNodes(
         merkle={"n1": {"session": 7}},
         repair_status={"n1": {"pairs": [row("n1", "n2", 7, "comparing")]}},
@@ -311,7 +307,7 @@ def test_a_comparison_that_takes_too_long_names_the_pair() -> None:
         list(compare(nodes, "n1", "n2", None, timeout_s=0.01))  # type: ignore[arg-type]
 
 
-def test_pairs_that_share_nothing_are_left_out() -> None:
+def test_pairs_without_shared_ranges_are_omitted() -> None:
     nodes = ScriptedNodes(
         merkle={"n1": {"session": 7}},
         repair_status={"n1": {"pairs": [row("n1", "n2", 7, "equal", partitions=0)]}},
@@ -321,11 +317,11 @@ def test_pairs_that_share_nothing_are_left_out() -> None:
 
 
 ROWS = [("n1", "n2", "n4"), ("n2", "n3", "n5"), ("n1", "n3", "n4"), ("n2", "n1", "n5")]
-CENTERS = dict(zip(("n1", "n2", "n3", "n4", "n5"), "aaabb", strict=True))
+DCS = dict(zip(("n1", "n2", "n3", "n4", "n5"), "aaabb", strict=True))
 
 
-def test_few_pairs_bring_each_partition_to_a_data_center_once() -> None:
-    pairs = cross_dc_pairs(ROWS, CENTERS, "b")
+def test_cross_dc_pairs_cover_each_range_exactly_once() -> None:
+    pairs = cross_dc_pairs(ROWS, DCS, "b")
     flat_pairs = [(near, far) for near, peers in pairs.items() for far in peers]
     assert all(
         sum({source, target} <= set(row) for source, target in flat_pairs) == 1 for row in ROWS
@@ -333,13 +329,13 @@ def test_few_pairs_bring_each_partition_to_a_data_center_once() -> None:
     assert len(flat_pairs) == 2
 
 
-def test_a_data_center_is_repaired_across_the_links_first_and_then_within() -> None:
+def test_dc_repair_runs_across_data_centers_first_and_then_locally() -> None:
     nodes = ScriptedNodes(
         repair=lambda: {"n4": {"sessions": {}}, "n5": {"sessions": {}}},
         repair_status={},
     )
-    nodes.names, nodes.dcs = tuple(CENTERS), CENTERS
+    nodes.names, nodes.dcs = tuple(DCS), DCS
     list(repair_dc(nodes, "b", ROWS, timeout_s=5))  # type: ignore[arg-type]
-    across, within = (requests for command, requests in nodes.asked if command == "repair")
+    across, within = (requests for command, requests in nodes.requests if command == "repair")
     assert {peer for request in across.values() for peer in request["peers"]} <= {"n1", "n2", "n3"}
     assert within == {"n4": {"peers": ["n5"]}}

@@ -23,7 +23,7 @@ from kvctl.cluster.processes.ports import (
 from kvctl.errors import PortTakenError
 from kvctl_node.config import NodeSpec
 
-THREE = tuple(NodeSpec(name=name) for name in ("n1", "n2", "n3"))
+THREE_NODES = tuple(NodeSpec(name=name) for name in ("n1", "n2", "n3"))
 
 
 @pytest.fixture
@@ -33,31 +33,31 @@ def listener() -> Iterator[socket.socket]:
 
 
 def test_chosen_ports_are_free_distinct_and_below_the_ephemeral_range() -> None:
-    chosen = choose_ports(THREE, rng=random.Random(1))
+    chosen = choose_ports(THREE_NODES, rng=random.Random(1))
     assert len(assigned_ports(chosen)) == 9
     assert all(is_free("127.0.0.1", port) and port < 32_768 for port in assigned_ports(chosen))
 
 
-def test_ports_already_chosen_stay_and_are_not_given_twice() -> None:
-    chosen = choose_ports(THREE, rng=random.Random(1))
+def test_existing_ports_are_kept_and_not_reused() -> None:
+    chosen = choose_ports(THREE_NODES, rng=random.Random(1))
     grown = choose_ports((*chosen, NodeSpec(name="n4")), rng=random.Random(1))
     assert grown[:3] == chosen
     assert len(assigned_ports(grown)) == 12
 
 
-def test_ports_of_clusters_that_are_down_are_left_alone() -> None:
-    first = choose_ports(THREE, rng=random.Random(7))
-    second = choose_ports(THREE, reserved=assigned_ports(first), rng=random.Random(7))
+def test_ports_of_stopped_clusters_are_not_chosen() -> None:
+    first = choose_ports(THREE_NODES, rng=random.Random(7))
+    second = choose_ports(THREE_NODES, reserved=assigned_ports(first), rng=random.Random(7))
     assert assigned_ports(first).isdisjoint(assigned_ports(second))
 
 
 def test_a_port_with_a_listener_is_not_chosen(listener: socket.socket) -> None:
     taken = listener.getsockname()[1]
     rng = Mock(randrange=Mock(side_effect=[taken - 4, 15_100]))
-    assert assigned_ports(choose_ports(THREE, rng=rng)) == set(range(15_100, 15_109))
+    assert assigned_ports(choose_ports(THREE_NODES, rng=rng)) == set(range(15_100, 15_109))
 
 
-def test_a_taken_port_is_named_with_its_node_and_its_holder(listener: socket.socket) -> None:
+def test_port_conflict_names_the_node_and_the_holding_process(listener: socket.socket) -> None:
     port = listener.getsockname()[1]
     spec = NodeSpec(name="n2", client_port=15_000, peer_port=port, event_port=15_002)
     with pytest.raises(PortTakenError) as caught:
@@ -66,14 +66,14 @@ def test_a_taken_port_is_named_with_its_node_and_its_holder(listener: socket.soc
     assert f"process {os.getpid()}" in caught.value.message
 
 
-def test_no_free_block_is_an_error_that_offers_a_way_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_free_port_block_suggests_base_port(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ports, "is_free", lambda host, port: False)
     with pytest.raises(PortTakenError) as caught:
-        choose_ports(THREE, rng=random.Random(1))
+        choose_ports(THREE_NODES, rng=random.Random(1))
     assert "--base-port" in caught.value.hint
 
 
-def test_ports_a_person_chose_stay_beside_those_that_are_chosen() -> None:
+def test_explicit_ports_are_kept_when_others_are_chosen() -> None:
     [spec] = choose_ports((NodeSpec(name="n1", client_port=7000),), rng=random.Random(5))
     assert spec.client_port == 7000
     assert 0 not in (spec.peer_port, spec.event_port)
@@ -81,7 +81,7 @@ def test_ports_a_person_chose_stay_beside_those_that_are_chosen() -> None:
 
 
 @pytest.mark.slow
-def test_a_system_that_lists_no_sockets_still_tells_of_ones_own_processes(
+def test_own_processes_are_found_when_listing_sockets_is_denied(
     listener: socket.socket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(psutil, "net_connections", Mock(side_effect=psutil.AccessDenied))  # macOS
@@ -95,7 +95,7 @@ def test_a_system_that_lists_no_sockets_still_tells_of_ones_own_processes(
             assert (process and process.pid) == pid
 
 
-def test_servers_with_the_same_port_are_told_apart_by_their_address(
+def test_listeners_on_the_same_port_are_distinguished_by_address(
     listener: socket.socket,
 ) -> None:
     """Some external stores give each server on a host its own address and the same port."""

@@ -54,7 +54,7 @@ def child() -> Iterator[Child]:
         process.kill()
 
 
-def test_a_process_is_running_paused_and_gone(child: Child) -> None:
+def test_process_state_follows_stop_continue_and_terminate(child: Child) -> None:
     process, identity = child
     assert process_state(identity) is ProcessState.RUNNING
     assert send_signal(identity, signal.SIGSTOP)
@@ -70,7 +70,7 @@ def test_a_process_is_running_paused_and_gone(child: Child) -> None:
 @pytest.mark.parametrize(
     ("threads", "expected"), [(1, ProcessState.GONE), (2, ProcessState.RUNNING)]
 )
-def test_a_zombie_is_gone_when_its_last_thread_is(
+def test_zombie_is_gone_once_its_last_thread_exits(
     child: Child,
     monkeypatch: pytest.MonkeyPatch,
     seems_to_run: bool,
@@ -97,7 +97,7 @@ def test_a_zombie_is_gone_when_its_last_thread_is(
         lambda identity: identity._replace(pid=os.getpid()),
     ],
 )
-def test_a_stranger_with_the_same_pid_is_never_signalled(
+def test_unrelated_process_with_the_same_pid_is_never_signaled(
     child: Child, stranger: Callable[[ProcessIdentity], ProcessIdentity]
 ) -> None:
     process, identity = child
@@ -108,7 +108,7 @@ def test_a_stranger_with_the_same_pid_is_never_signalled(
 
 
 @pytest.mark.parametrize("refusal", [None, psutil.AccessDenied(), OSError(0, ""), SystemError()])
-def test_a_process_whose_command_line_is_refused_for_a_moment_still_runs(
+def test_process_is_running_while_its_command_line_is_unreadable(
     child: Child, refusal: Exception | None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def unreadable_cmdline(process: psutil.Process) -> list[str]:
@@ -125,7 +125,7 @@ def test_a_process_whose_command_line_is_refused_for_a_moment_still_runs(
 @pytest.mark.parametrize(
     ("nonce", "expected"), [("feed", ProcessState.RUNNING), ("beef", ProcessState.GONE)]
 )
-def test_a_process_stays_the_same_when_the_clock_was_set_and_its_start_seems_to_move(
+def test_process_identity_survives_a_system_clock_change(
     child: Child, nonce: str, expected: ProcessState, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, identity = child
@@ -134,21 +134,21 @@ def test_a_process_stays_the_same_when_the_clock_was_set_and_its_start_seems_to_
     assert process_state(identity._replace(nonce=nonce)) is expected
 
 
-def test_a_process_that_ignores_sigterm_is_killed_after_the_grace_and_reported() -> None:
+def test_process_that_ignores_sigterm_is_killed_after_the_grace_period() -> None:
     process, identity = spawn(IGNORES_SIGTERM)
     with process:
         assert terminate_processes([identity], grace_s=0.05) == [identity]
         assert process.wait(60) == -signal.SIGKILL
 
 
-def test_a_paused_process_ends_on_sigterm_without_being_killed(child: Child) -> None:
+def test_paused_process_exits_on_sigterm_without_sigkill(child: Child) -> None:
     _, identity = child
     send_signal(identity, signal.SIGSTOP)
     assert wait_for_state([identity], ProcessState.PAUSED, timeout_s=5) == []
     assert terminate_processes([identity], grace_s=5) == []
 
 
-def test_an_adopted_child_leaves_no_zombie() -> None:
+def test_tracked_child_leaves_no_zombie() -> None:
     process, identity = spawn(READS_STDIN)
     track_child(process)
     with process:
@@ -167,7 +167,7 @@ def test_an_adopted_child_leaves_no_zombie() -> None:
         ([], {}),
     ],
 )
-def test_only_the_module_itself_is_taken_for_a_node(
+def test_only_the_node_module_is_recognized_as_a_node(
     arguments: list[str], expected: dict[str, str]
 ) -> None:
     assert module_options(arguments, "kvctl_node") == expected

@@ -11,7 +11,7 @@ from kvctl_node.errors import StoreError
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-def test_a_closed_terminal_ends_a_command_as_ctrl_c_does(number: signal.Signals) -> None:
+def test_sigterm_and_sighup_raise_keyboard_interrupt(number: signal.Signals) -> None:
     before = signal.getsignal(number)
     with pytest.raises(KeyboardInterrupt), interrupt_on_termination():
         signal.raise_signal(number)
@@ -28,7 +28,7 @@ def test_a_closed_terminal_ends_a_command_as_ctrl_c_does(number: signal.Signals)
     ],
     ids=["it ran", "its nodes were dead", "started", "made"],
 )
-def test_a_command_that_fails_stops_only_a_cluster_that_it_has_made_or_started(
+def test_failed_command_stops_the_cluster_only_if_it_started_it(
     before: object, after: bool, is_stopped: bool
 ) -> None:
     down, is_up = Mock(), Mock(side_effect=[before, after])

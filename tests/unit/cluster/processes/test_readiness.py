@@ -28,12 +28,12 @@ def snapshot(name: str, *reachable: str) -> NodeSnapshot:
     return NodeSnapshot(nonce=f"nonce of {name}", peers=peers)
 
 
-def all_see_all() -> Snapshots:
+def fully_connected() -> Snapshots:
     return {name: snapshot(name, *NAMES) for name in NAMES}
 
 
-def test_every_node_that_was_started_has_to_answer_itself() -> None:
-    snapshots = all_see_all()
+def test_every_started_node_must_respond_with_its_own_nonce() -> None:
+    snapshots = fully_connected()
     assert check_readiness(NAMES, PROCESSES, snapshots) == ""
     snapshots["n2"].nonce = "of the process before"
     assert "responding as n2" in check_readiness(NAMES, PROCESSES, snapshots)
@@ -42,43 +42,43 @@ def test_every_node_that_was_started_has_to_answer_itself() -> None:
 
 
 @pytest.mark.parametrize(("blind", "unseen"), [("n1", "n3"), ("n3", "n1")])
-def test_one_direction_that_is_not_seen_is_enough_to_wait(blind: str, unseen: str) -> None:
-    snapshots = all_see_all()
+def test_one_unreachable_direction_delays_readiness(blind: str, unseen: str) -> None:
+    snapshots = fully_connected()
     snapshots[blind] = snapshot(blind, *(name for name in NAMES if name != unseen))
     assert check_readiness(NAMES, PROCESSES, snapshots) == f"{blind} cannot reach {unseen}"
     assert check_readiness([unseen], PROCESSES, snapshots) != ""
 
 
-def test_a_start_waits_neither_for_links_of_others_nor_for_nodes_that_hang() -> None:
-    snapshots = all_see_all()
+def test_start_ignores_unrelated_links_and_hung_nodes() -> None:
+    snapshots = fully_connected()
     snapshots["n1"] = snapshot("n1", "n2")  # cannot reach n3
     del snapshots["n3"]
     assert check_readiness(["n2"], PROCESSES, snapshots) == ""
-    snapshots = {**all_see_all(), "n1": snapshot("n1", "n2")}
+    snapshots = {**fully_connected(), "n1": snapshot("n1", "n2")}
     assert check_readiness(["n2"], PROCESSES, snapshots) == ""
 
 
-def test_nobody_waits_to_see_a_node_that_has_left() -> None:
-    snapshots = {**all_see_all(), "n1": snapshot("n1", "n2"), "n2": snapshot("n2", "n1")}
+def test_readiness_ignores_a_leaving_node() -> None:
+    snapshots = {**fully_connected(), "n1": snapshot("n1", "n2"), "n2": snapshot("n2", "n1")}
     assert check_readiness(["n1"], PROCESSES, snapshots) == "n1 cannot reach n3"
     snapshots["n3"].state = "leaving"
     assert check_readiness(["n1"], PROCESSES, snapshots) == ""
 
 
-def test_nobody_waits_for_servers_that_were_to_join_and_never_did() -> None:
+def test_readiness_ignores_nodes_that_never_finished_joining() -> None:
     """The joining nodes know each other, but no member knows them."""
     snapshots = {name: snapshot(name, "n1", "n2") for name in NAMES}
     for name in ("n2", "n3"):
         snapshots[name].state = "rebuilding"
         snapshots[name].rebuilding = True
     assert check_readiness(["n1"], PROCESSES, snapshots) == "n1 cannot reach n3"
-    assert check_read_quorums(config_of(2), snapshots) != ""
+    assert check_read_quorums(config_with_r(2), snapshots) != ""
     snapshots["n1"].peers.clear()
     assert check_readiness(["n1"], PROCESSES, snapshots) == ""
-    assert check_read_quorums(config_of(2), snapshots) == ""
+    assert check_read_quorums(config_with_r(2), snapshots) == ""
 
 
-def test_a_node_that_ended_is_reported_in_its_own_words(tmp_path: Path) -> None:
+def test_startup_failure_reports_the_nodes_own_error(tmp_path: Path) -> None:
     directory = cluster_directory("shop", tmp_path)
     directory.node("n1").mkdir(parents=True)
     assert "no error was logged" in start_failure(directory, "n1").message
@@ -93,7 +93,7 @@ def test_a_node_that_ended_is_reported_in_its_own_words(tmp_path: Path) -> None:
     assert error.hint == "free it."
 
 
-def config_of(r: int) -> ClusterConfig:
+def config_with_r(r: int) -> ClusterConfig:
     return ClusterConfig(nodes=tuple(map(NodeSpec, NAMES)), quorum=QuorumConfig(3, r, 3))
 
 
@@ -101,26 +101,26 @@ def config_of(r: int) -> ClusterConfig:
     ("r", "rebuilding", "waits"),
     [(2, "", False), (2, "n1", False), (2, "n1 n2", True), (1, "n1 n2", False), (3, "n3", True)],
 )
-def test_reads_are_waited_for_while_fewer_than_r_nodes_can_vouch_for_a_key(
+def test_startup_waits_while_fewer_than_r_replicas_are_authoritative(
     r: int, rebuilding: str, waits: bool
 ) -> None:
     snapshots = {
         name: NodeSnapshot(rebuilding="its disk was wiped" * (name in rebuilding)) for name in NAMES
     }
-    missing = check_read_quorums(config_of(r), snapshots)
+    missing = check_read_quorums(config_with_r(r), snapshots)
     assert bool(missing) is waits
     assert all(name in missing for name in rebuilding.split()) or not waits
 
 
-def test_a_rebuild_is_not_waited_for_when_the_node_to_rebuild_from_is_down() -> None:
+def test_startup_does_not_wait_for_a_rebuild_whose_source_is_down() -> None:
     snapshots = {name: NodeSnapshot(rebuilding="its disk was wiped") for name in ("n1", "n2")}
-    assert check_read_quorums(config_of(2), snapshots) == ""
+    assert check_read_quorums(config_with_r(2), snapshots) == ""
 
 
-def test_a_rebuild_is_not_waited_for_across_a_link_that_is_cut() -> None:
+def test_startup_does_not_wait_for_a_rebuild_across_a_cut_link() -> None:
     snapshots = {name: NodeSnapshot(rebuilding="its machine went down") for name in NAMES}
     snapshots["n1"].transport = TransportSnapshot(cut_peers=("n2",))
-    assert check_read_quorums(config_of(2), snapshots) == ""
+    assert check_read_quorums(config_with_r(2), snapshots) == ""
 
 
 class BusyNodes:
@@ -140,7 +140,7 @@ class BusyNodes:
         self.now += seconds
 
 
-def test_a_busy_node_is_not_called_silent_when_the_time_is_up(
+def test_slow_node_is_not_reported_as_unresponsive_on_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     busy = BusyNodes()

@@ -24,10 +24,10 @@ from kvctl.errors import NodeStartError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE
 
-NOTE = b'{"code":74,"message":"The disk is full."}'
+EXIT_REPORT = b'{"code":74,"message":"The disk is full."}'
 
 
-def test_a_process_that_outlives_its_command_is_no_warning(tmp_path: Path) -> None:
+def test_detached_process_causes_no_resource_warning(tmp_path: Path) -> None:
     with warnings.catch_warnings(record=True) as warned:
         warnings.simplefilter("always")
         pid = spawn_detached(
@@ -48,7 +48,7 @@ def test_a_process_that_outlives_its_command_is_no_warning(tmp_path: Path) -> No
 def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> ClusterDirectory:
     cluster_dir = ClusterDirectory(tmp_path)
     cluster_dir.node("n1").mkdir(parents=True)
-    (cluster_dir.node("n1") / EXIT_FILE).write_bytes(NOTE)
+    (cluster_dir.node("n1") / EXIT_FILE).write_bytes(EXIT_REPORT)
     monkeypatch.setattr("kvctl.cluster.processes.spawn.spawn_detached", lambda *_, **__: 1)
     return cluster_dir
 
@@ -57,15 +57,15 @@ def spawn(directory: ClusterDirectory) -> None:
     spawn_node(directory, "n1", "c", NodeRun())
 
 
-def test_the_room_of_the_last_note_is_kept_for_the_next(directory: ClusterDirectory) -> None:
+def test_previous_exit_file_is_kept_to_reserve_disk_space(directory: ClusterDirectory) -> None:
     spawn(directory)
     exit_file = directory.node("n1") / EXIT_FILE
     assert not exit_file.exists()
-    assert exit_file.with_name(EXIT_RESERVE_FILE).read_bytes() == NOTE
+    assert exit_file.with_name(EXIT_RESERVE_FILE).read_bytes() == EXIT_REPORT
     spawn(directory)
 
 
-def test_a_directory_that_takes_no_writes_is_named(
+def test_read_only_directory_is_reported(
     directory: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fail = Mock(side_effect=OSError(errno.EROFS, "Read-only file system"))

@@ -15,19 +15,22 @@ from kvctl.cluster.processes.version_skew import (
     other_releases,
 )
 
-FIRST = ("--directory", "/d", "--name", "n1")
+BASE_OPTIONS = ("--directory", "/d", "--name", "n1")
 
 
 @pytest.mark.parametrize(
     ("options", "found"),
     [
-        (FIRST, {"n1": Release("0.1.0", "4")}),
-        ((*FIRST, "--cluster-id", "c"), {"n1": Release("0.2.0", "5")}),
-        ((*FIRST, "--cluster-id", "c", *Release("9.0.0", "9").arguments), {"n1": ("9.0.0", "9")}),
-        ((*FIRST, "--cluster-id", "c", *CURRENT_RELEASE.arguments), {}),
+        (BASE_OPTIONS, {"n1": Release("0.1.0", "4")}),
+        ((*BASE_OPTIONS, "--cluster-id", "c"), {"n1": Release("0.2.0", "5")}),
+        (
+            (*BASE_OPTIONS, "--cluster-id", "c", *Release("9.0.0", "9").arguments),
+            {"n1": ("9.0.0", "9")},
+        ),
+        ((*BASE_OPTIONS, "--cluster-id", "c", *CURRENT_RELEASE.arguments), {}),
     ],
 )
-def test_a_command_line_tells_the_version(
+def test_version_is_inferred_from_the_command_line(
     options: tuple[str, ...], found: dict[str, Release]
 ) -> None:
     command = [sys.executable, "-c", "print(flush=True), input()", "-m", "kvctl_node", *options]

@@ -21,7 +21,7 @@ from kvctl_node.errors import DataDirectoryError
 from kvctl_node.storage.disk.directory_lock import lock_directory
 
 
-def test_a_second_command_is_told_who_holds_the_lock(tmp_path: Path) -> None:
+def test_waiting_command_reports_the_lock_holder(tmp_path: Path) -> None:
     path = tmp_path / "lock"
     messages: list[str] = []
     with hold_lock(path, wait_s=0, command="kvctl repair"):
@@ -36,7 +36,7 @@ def test_a_second_command_is_told_who_holds_the_lock(tmp_path: Path) -> None:
     assert "kvctl repair" in messages[0]
 
 
-def test_the_lock_is_free_again_after_an_error_and_names_nobody(tmp_path: Path) -> None:
+def test_lock_is_released_and_cleared_after_an_error(tmp_path: Path) -> None:
     path = tmp_path / "lock"
     with pytest.raises(KeyError), hold_lock(path, wait_s=0):
         raise KeyError
@@ -47,7 +47,7 @@ def test_the_lock_is_free_again_after_an_error_and_names_nobody(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("is_purged", [False, True])
-def test_who_waits_gets_the_lock_or_hears_that_the_cluster_is_gone(
+def test_waiter_gets_the_lock_or_learns_that_the_cluster_was_purged(
     tmp_path: Path, is_purged: bool
 ) -> None:
     directory = tmp_path / "shop"
@@ -73,7 +73,7 @@ def test_who_waits_gets_the_lock_or_hears_that_the_cluster_is_gone(
     assert order == ["first", "gone" if is_purged else "second"]
 
 
-def test_a_lock_on_a_file_that_was_just_deleted_is_taken_anew(
+def test_lock_is_retaken_if_its_file_was_just_deleted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "lock"
@@ -91,7 +91,7 @@ def test_a_lock_on_a_file_that_was_just_deleted_is_taken_anew(
         assert is_held(path)
 
 
-def test_the_kernel_releases_the_lock_of_a_command_that_was_killed(tmp_path: Path) -> None:
+def test_lock_is_released_when_its_holder_is_killed(tmp_path: Path) -> None:
     path = tmp_path / "lock"
     code = (
         "import sys, os, signal, pathlib\n"
@@ -116,7 +116,7 @@ def test_the_kernel_releases_the_lock_of_a_command_that_was_killed(tmp_path: Pat
     ],
     ids=["a command", "a look", "the registry", "a node"],
 )
-def test_a_file_system_without_locks_is_named_and_nobody_is_blamed(
+def test_file_system_without_locks_is_reported_as_the_cause(
     use: Callable[[Path], object],
     error: type[Exception],
     tmp_path: Path,

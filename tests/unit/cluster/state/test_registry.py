@@ -27,7 +27,7 @@ RUN = ClusterRun(
 )
 
 
-def test_an_update_needs_no_room_on_the_disk_that_the_one_before_did_not_have(
+def test_update_needs_no_additional_disk_space(
     tmp_path: Path,
 ) -> None:
     registry = Registry(tmp_path)
@@ -43,7 +43,7 @@ def test_an_update_needs_no_room_on_the_disk_that_the_one_before_did_not_have(
     assert files() == before
 
 
-def test_a_cluster_that_nobody_noted_or_that_was_forgotten_is_blank(tmp_path: Path) -> None:
+def test_unknown_or_deleted_cluster_reads_as_empty(tmp_path: Path) -> None:
     registry = Registry(tmp_path)
     assert registry.read("shop") == ClusterRun()
     assert not registry.path.exists()
@@ -54,7 +54,7 @@ def test_a_cluster_that_nobody_noted_or_that_was_forgotten_is_blank(tmp_path: Pa
     assert registry.read_all() == {}
 
 
-def test_its_user_alone_can_read_it_and_finds_plain_json(tmp_path: Path) -> None:
+def test_registry_is_private_and_stores_plain_json(tmp_path: Path) -> None:
     registry = Registry(tmp_path)
     registry.update("shop", lambda _: RUN)
     assert stat.S_IMODE(registry.path.stat().st_mode) == 0o600
@@ -66,7 +66,7 @@ def test_its_user_alone_can_read_it_and_finds_plain_json(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("content", [b"no database at all, but longer than a header" * 9, b"{}"])
-def test_a_damaged_registry_is_an_error_with_a_way_out(tmp_path: Path, content: bytes) -> None:
+def test_corrupt_registry_raises_with_a_recovery_hint(tmp_path: Path, content: bytes) -> None:
     registry = Registry(tmp_path)
     registry.path.write_bytes(content)
     with pytest.raises(RegistryError) as caught:
@@ -76,7 +76,7 @@ def test_a_damaged_registry_is_an_error_with_a_way_out(tmp_path: Path, content: 
     assert registry.read("shop") == ClusterRun()
 
 
-def test_updates_from_several_threads_are_all_kept(tmp_path: Path) -> None:
+def test_concurrent_updates_are_not_lost(tmp_path: Path) -> None:
     def add(number: int) -> None:
         Registry(tmp_path).update(
             "shop", lambda run: run.with_nodes({f"n{number}": NodeRun(pid=number)})
@@ -87,7 +87,7 @@ def test_updates_from_several_threads_are_all_kept(tmp_path: Path) -> None:
     assert len(Registry(tmp_path).read("shop").nodes) == 12
 
 
-def test_a_registry_that_cannot_be_locked_is_an_unusable_home(tmp_path: Path) -> None:
+def test_unlockable_registry_exits_with_code_5(tmp_path: Path) -> None:
     Registry(tmp_path).update("shop", lambda _: RUN)
     lock = tmp_path / "registry.lock"
     lock.unlink()
@@ -97,7 +97,7 @@ def test_a_registry_that_cannot_be_locked_is_an_unusable_home(tmp_path: Path) ->
     assert exit_code_of(caught.value) == 5
 
 
-def test_what_another_version_wrote_is_told_without_the_names_of_its_fields(tmp_path: Path) -> None:
+def test_entry_from_another_release_is_reported_without_field_names(tmp_path: Path) -> None:
     registry = Registry(tmp_path)
     registry.update("shop", lambda _: RUN)
     with sqlite3.connect(registry.path) as database:

@@ -15,14 +15,14 @@ def stamp_of(dot: tuple[str, int]) -> int:
     return 1000 * ACTORS.index(dot[0]) + dot[1]
 
 
-def context_of(members: frozenset[tuple[str, int]]) -> CausalContext:
+def make_context(members: frozenset[tuple[str, int]]) -> CausalContext:
     context = EMPTY_CONTEXT
     for actor, counter in sorted(members, key=lambda dot: hash(dot) % 7):
         context = context.with_dot(actor, counter, stamp_of((actor, counter)))
     return context
 
 
-def dots_in(context: CausalContext) -> frozenset[tuple[str, int]]:
+def covered_dots(context: CausalContext) -> frozenset[tuple[str, int]]:
     return frozenset(
         (actor, counter)
         for actor in ACTORS
@@ -33,21 +33,21 @@ def dots_in(context: CausalContext) -> frozenset[tuple[str, int]]:
 
 @given(dot_sets)
 @example(frozenset({("n1#1", 2)}))  # Counter 2 without counter 1.
-def test_a_context_covers_exactly_the_dots_put_into_it(members):
-    context = context_of(members)
+def test_context_covers_exactly_its_dots(members):
+    context = make_context(members)
     context.check_invariants()
-    assert dots_in(context) == members
+    assert covered_dots(context) == members
 
 
 @given(dot_sets, dot_sets)
-def test_union_is_the_union_of_the_sets(left, right):
+def test_union_matches_set_union(left, right):
     """Equality includes timestamps, so union is commutative, associative and idempotent."""
-    union = context_of(left).union(context_of(right))
-    assert union == context_of(left | right)
+    union = make_context(left).union(make_context(right))
+    assert union == make_context(left | right)
 
 
 @given(dot_sets)
-def test_the_same_set_has_one_representation_whatever_the_order(members):
+def test_representation_is_independent_of_insertion_order(members):
     forwards, backwards = EMPTY_CONTEXT, EMPTY_CONTEXT
     for dot in sorted(members):
         forwards = forwards.with_dot(*dot, stamp_of(dot))
@@ -57,6 +57,6 @@ def test_the_same_set_has_one_representation_whatever_the_order(members):
 
 
 @given(dot_sets, st.sampled_from(ACTORS))
-def test_the_highest_counter_counts_detached_dots_too(members, actor):
+def test_highest_counter_includes_detached_dots(members, actor):
     expected = max((counter for name, counter in members if name == actor), default=0)
-    assert context_of(members).highest_counter(actor) == expected
+    assert make_context(members).highest_counter(actor) == expected

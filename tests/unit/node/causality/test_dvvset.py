@@ -31,13 +31,13 @@ class Replicas(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.copies: dict[str, StoredObject] = dict.fromkeys(ACTORS, EMPTY_OBJECT)
+        self.replicas: dict[str, StoredObject] = dict.fromkeys(ACTORS, EMPTY_OBJECT)
         self.contexts: list[CausalContext] = [EMPTY_CONTEXT]
         self.values = 0
         self.written: dict[tuple[str, int], bytes | None] = {}
-        self.first_name: dict[tuple[str, int], tuple[str, int]] = {}
+        self.original_dot: dict[tuple[str, int], tuple[str, int]] = {}
         """For each replacement dot, the dot that it replaces."""
-        self.ended_for_good: set[tuple[str, int]] = set()
+        self.seen_by_put: set[tuple[str, int]] = set()
         """Dots covered by the context of a put, excluding those superseded only by a replacement.
         """
         self.superseded: set[tuple[str, int]] = set()
@@ -47,7 +47,7 @@ class Replicas(RuleBasedStateMachine):
         seen = self.contexts[choice % len(self.contexts)]
         self.values += 1
         value = None if delete else b"%d" % self.values
-        before = self.copies[actor]
+        before = self.replicas[actor]
         after, new = put_version(before, value, actor=actor, seen=seen, stamp_ms=self.values)
         after.check_invariants()
         assert new in after.siblings
@@ -59,22 +59,22 @@ class Replicas(RuleBasedStateMachine):
             {s.dot for s in before.siblings} - covered | {dot}
         ), "a put dominates exactly its context"
         self.superseded |= {earlier for earlier in self.written if self.has_seen(seen, earlier)}
-        self.ended_for_good |= {earlier for earlier in self.written if seen.covers(*earlier)}
-        self.copies[actor] = after
+        self.seen_by_put |= {earlier for earlier in self.written if seen.covers(*earlier)}
+        self.replicas[actor] = after
         self.contexts.append(seen.with_dot(*dot, self.values))
 
     def has_seen(self, seen: CausalContext, dot: tuple[str, int]) -> bool:
-        first = self.first_name.get(dot)
+        first = self.original_dot.get(dot)
         return seen.covers(*dot) or (first is not None and seen.covers(*first))
 
     @rule(actor=st.sampled_from(ACTORS), reporter=st.sampled_from(ACTORS))
     def replace(self, actor: str, reporter: str) -> None:
         """Replace a write of `actor` with one that also supersedes the versions on `reporter`."""
-        before = self.copies[actor]
+        before = self.replicas[actor]
         own = [s for s in before.siblings if s.actor == actor and not s.replaces]
         if not own:
             return
-        write, reported = own[-1], self.copies[reporter]
+        write, reported = own[-1], self.replicas[reporter]
         if is_superseded(reported, write.dot):
             return
         self.values += 1
@@ -84,36 +84,36 @@ class Replicas(RuleBasedStateMachine):
         dot = replacement.dot
         assert dot not in self.written, "a dot must identify a single value"
         self.written[dot] = write.value
-        self.first_name[dot] = write.dot
-        if write.dot in self.ended_for_good:
+        self.original_dot[dot] = write.dot
+        if write.dot in self.seen_by_put:
             self.superseded.add(dot)
         self.superseded |= {
             earlier for earlier in self.written if reported.context.covers(*earlier)
         }
         self.superseded.add(write.dot)
-        self.copies[actor] = after
+        self.replicas[actor] = after
 
     @rule(actor=st.sampled_from(ACTORS))
     def read(self, actor: str) -> None:
-        self.contexts.append(self.copies[actor].context)
+        self.contexts.append(self.replicas[actor].context)
 
     @rule(receiver=st.sampled_from(ACTORS), sender=st.sampled_from(ACTORS))
     def replicate(self, receiver: str, sender: str) -> None:
-        ours, theirs = self.copies[receiver], self.copies[sender]
+        ours, theirs = self.replicas[receiver], self.replicas[sender]
         merged = merge_objects(ours, theirs)
         assert encode_object(merged) == encode_object(merge_objects(theirs, ours))
         assert merge_objects(merged, theirs) == merged
         assert merge_objects(merged, ours) == merged
-        self.copies[receiver] = merged
+        self.replicas[receiver] = merged
 
     @invariant()
     def merging_is_associative(self) -> None:
-        x, y, z = self.copies.values()
+        x, y, z = self.replicas.values()
         assert merge_objects(merge_objects(x, y), z) == merge_objects(x, merge_objects(y, z))
 
     @invariant()
-    def exactly_what_nobody_superseded_survives_a_full_merge(self) -> None:
-        x, y, z = self.copies.values()
+    def only_unsuperseded_versions_survive_full_merge(self) -> None:
+        x, y, z = self.replicas.values()
         everything = merge_objects(merge_objects(x, y), z)
         alive = {sibling.dot: sibling.value for sibling in everything.siblings}
         expected = {d: v for d, v in self.written.items() if d not in self.superseded}
@@ -121,22 +121,22 @@ class Replicas(RuleBasedStateMachine):
         assert alive or not self.written, "at least one write must survive"
 
     @invariant()
-    def the_encoding_is_canonical(self) -> None:
-        for stored in self.copies.values():
+    def encoding_is_canonical(self) -> None:
+        for stored in self.replicas.values():
             content = encode_object(stored)
             assert decode_object(content) == stored
             assert compute_digest(content) == compute_digest(encode_object(decode_object(content)))
 
 
 Replicas.TestCase.settings = settings(max_examples=60, stateful_step_count=30, deadline=None)
-test_replicas_keep_the_laws_of_versions = pytest.mark.slow(Replicas.TestCase)
+test_replicas_satisfy_dvvset_properties = pytest.mark.slow(Replicas.TestCase)
 
 
 def put(stored, value, actor, seen):
     return put_version(stored, value, actor=actor, seen=seen, stamp_ms=0)[0]
 
 
-def test_the_story_of_d1_to_d5_ends_with_one_version_that_sx_reconciled():
+def test_dynamo_paper_version_history_is_reconciled_by_sx():
     """Figure 3 of the Dynamo paper (SOSP 2007, section 4.4)."""
     d1 = put(EMPTY_OBJECT, b"D1", "sx#1", EMPTY_CONTEXT)
     assert fold_version(d1.context) == [("sx", 1)]
@@ -156,14 +156,14 @@ def test_the_story_of_d1_to_d5_ends_with_one_version_that_sx_reconciled():
         assert merge_objects(old, d5) == d5
 
 
-def test_two_writers_from_one_context_through_one_replica_leave_both_values():
+def test_concurrent_puts_through_one_replica_create_siblings():
     base = put(EMPTY_OBJECT, b"base", "n1#1", EMPTY_CONTEXT)
     first = put(base, b"a", "n1#1", base.context)
     second = put(first, b"b", "n1#1", base.context)
     assert [s.value for s in second.siblings] == [b"a", b"b"]
 
 
-def test_the_answer_to_a_blind_put_does_not_cover_the_sibling_its_client_never_saw():
+def test_blind_put_context_does_not_cover_unseen_sibling():
     first, a = put_version(EMPTY_OBJECT, b"a", actor="n1#1", seen=EMPTY_CONTEXT, stamp_ms=0)
     second, b = put_version(first, b"b", actor="n1#1", seen=EMPTY_CONTEXT, stamp_ms=0)
     returned_context = EMPTY_CONTEXT.with_dot(*b.dot, 0)
@@ -173,7 +173,7 @@ def test_the_answer_to_a_blind_put_does_not_cover_the_sibling_its_client_never_s
 
 
 @given(st.lists(st.sampled_from([0, 1]), min_size=1, max_size=20))
-def test_two_clients_that_put_with_their_own_last_answer_leave_the_two_newest(turns):
+def test_two_clients_reusing_own_context_leave_only_their_latest_values(turns):
     stored = EMPTY_OBJECT
     contexts = [EMPTY_CONTEXT, EMPTY_CONTEXT]
     last: dict[int, bytes] = {}
@@ -187,7 +187,7 @@ def test_two_clients_that_put_with_their_own_last_answer_leave_the_two_newest(tu
     assert sorted(s.value for s in stored.siblings) == sorted(last.values())
 
 
-def test_a_tombstone_beside_a_value_is_a_conflict_and_alone_reads_as_deleted():
+def test_tombstone_reads_as_deleted_only_without_live_sibling():
     value = put(EMPTY_OBJECT, b"a", "n1#1", EMPTY_CONTEXT)
     deleted = put(value, None, "n1#1", value.context)
     assert deleted.deleted
@@ -197,7 +197,7 @@ def test_a_tombstone_beside_a_value_is_a_conflict_and_alone_reads_as_deleted():
     assert [s.value for s in both.siblings] == [None, b"b"]
 
 
-def test_a_folded_version_comes_with_the_writes_that_it_counts_and_that_were_not_seen() -> None:
+def test_fold_gaps_lists_counted_but_unseen_writes() -> None:
     blind = CausalContext((), (("n1#3", 3, 0),))
     assert (fold_version(blind), fold_gaps(blind)) == ([("n1", 3)], [("n1", 1, 2)])
     later = CausalContext((("n1#1", 4, 0), ("n1#3", 1, 0)), (("n1#3", 3, 0), ("n2#0", 2, 0)))

@@ -31,19 +31,19 @@ NODES = ("x#1", "y#1", "z#1")
 NO_LIMIT = 10_000
 
 
-class Copy(NamedTuple):
+class ReplicaRecord(NamedTuple):
     """A replica's record of a key: the object and its idempotency log."""
 
     stored: StoredObject = EMPTY_OBJECT
     recent: IdempotencyLog = EMPTY_IDEMPOTENCY_LOG
 
-    def merged(self, other: Copy) -> Copy:
+    def merge(self, other: ReplicaRecord) -> ReplicaRecord:
         recent = self.recent.union(other.recent, entries_max=NO_LIMIT)
-        return Copy(merge_objects(self.stored, other.stored, recent.applied), recent)
+        return ReplicaRecord(merge_objects(self.stored, other.stored, recent.applied), recent)
 
-    def remembering(self, stored: StoredObject, applied: IdempotencyRecord) -> Copy:
+    def with_write(self, stored: StoredObject, applied: IdempotencyRecord) -> ReplicaRecord:
         recent = self.recent.with_request(applied, entries_max=NO_LIMIT, retry_window_ms=1)
-        return Copy(stored, recent)
+        return ReplicaRecord(stored, recent)
 
 
 class Request(NamedTuple):
@@ -62,15 +62,15 @@ class Minted(NamedTuple):
 
 
 def put(
-    copy: Copy, node: str, request: Request, attempt: int, stamp_ms: int
-) -> tuple[Copy, Minted, CausalContext]:
+    record: ReplicaRecord, node: str, request: Request, attempt: int, stamp_ms: int
+) -> tuple[ReplicaRecord, Minted, CausalContext]:
     """Apply a put as `Replica.mint` does.
 
     Return the new record, the minted dot and the context that the put superseded.
     """
-    seen = copy.stored.context if request.given is None else request.given
+    seen = record.stored.context if request.given is None else request.given
     stored, write = put_version(
-        copy.stored,
+        record.stored,
         b"%d" % request.sequence,
         actor=node,
         seen=seen,
@@ -78,10 +78,10 @@ def put(
         request=(1, request.sequence),
         attempt=attempt,
     )
-    stored = drop_superseded_attempts(stored, copy.recent.applied)
+    stored = drop_superseded_attempts(stored, record.recent.applied)
     minted = Minted(write.dot, request, attempt, compute_basis(seen))
     applied = (stamp_ms, 1, request.sequence, *write.dot, attempt, minted.basis)
-    return copy.remembering(stored, applied), minted, seen
+    return record.with_write(stored, applied), minted, seen
 
 
 class RetryingClients(RuleBasedStateMachine):
@@ -89,21 +89,21 @@ class RetryingClients(RuleBasedStateMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.copies: dict[str, Copy] = dict.fromkeys(NODES, Copy())
+        self.records: dict[str, ReplicaRecord] = dict.fromkeys(NODES, ReplicaRecord())
         self.contexts: list[CausalContext] = [EMPTY_CONTEXT]
         self.requests: list[Request] = []
         self.attempts: list[int] = []
         self.minted: list[Minted] = []
         self.superseded_by: dict[Dot, set[Dot]] = {}
         """For each dot, the dots of the puts that superseded it."""
-        self.second_names: set[Dot] = set()
+        self.replacement_dots: set[Dot] = set()
         self.now_ms = 0
 
     def mint(self, node: str, request: Request, attempt: int) -> None:
         self.now_ms += 1
-        record, minted, seen = put(self.copies[node], node, request, attempt, self.now_ms)
+        record, minted, seen = put(self.records[node], node, request, attempt, self.now_ms)
         record.stored.check_invariants()
-        self.copies[node] = record
+        self.records[node] = record
         for earlier in self.minted:
             if seen.covers(*earlier.dot):
                 self.superseded_by.setdefault(earlier.dot, set()).add(minted.dot)
@@ -119,20 +119,20 @@ class RetryingClients(RuleBasedStateMachine):
         self.mint(node, request, 0)
 
     @rule(node=st.sampled_from(NODES), choice=st.integers(0, 1000))
-    def send_again(self, node: str, choice: int) -> None:
+    def retry(self, node: str, choice: int) -> None:
         """Retry a request on a replica that has no idempotency record for it."""
         if not self.requests:
             return
         index = choice % len(self.requests)
         request = self.requests[index]
-        if self.attempts[index] == 0 and not self.copies[node].recent.find(1, request.sequence):
+        if self.attempts[index] == 0 and not self.records[node].recent.find(1, request.sequence):
             self.attempts[index] += 1
             self.mint(node, request, self.attempts[index])
 
     @rule(node=st.sampled_from(NODES), reporter=st.sampled_from(NODES))
     def replace(self, node: str, reporter: str) -> None:
         """Replace a write of `node` with one that also supersedes the versions on `reporter`."""
-        record, (reported, recent) = self.copies[node], self.copies[reporter]
+        record, (reported, recent) = self.records[node], self.records[reporter]
         overwrites = {version.dot for version in self.minted if version.request.given is None}
         own = [
             version
@@ -148,7 +148,7 @@ class RetryingClients(RuleBasedStateMachine):
         stored.check_invariants()
         dot = write.dot
         applied = (self.now_ms, *write.request, *dot, write.attempt, write.basis)
-        self.copies[node] = record.remembering(stored, applied)
+        self.records[node] = record.with_write(stored, applied)
         original = next(version for version in self.minted if version.dot == own[-1].dot)
         superseding_dots = self.superseded_by.get(original.dot, set())
         for version in self.minted:
@@ -156,32 +156,32 @@ class RetryingClients(RuleBasedStateMachine):
                 self.superseded_by.setdefault(version.dot, set()).add(dot)
         self.superseded_by[dot] = set(superseding_dots)
         self.superseded_by.setdefault(original.dot, set()).add(dot)
-        self.second_names.add(dot)
+        self.replacement_dots.add(dot)
         self.minted.append(Minted(dot, original.request, write.attempt, write.basis))
 
     @rule(node=st.sampled_from(NODES))
     def read(self, node: str) -> None:
-        self.contexts.append(self.copies[node].stored.context)
+        self.contexts.append(self.records[node].stored.context)
 
     @rule(receiver=st.sampled_from(NODES), sender=st.sampled_from(NODES))
     def replicate(self, receiver: str, sender: str) -> None:
-        ours, theirs = self.copies[receiver], self.copies[sender]
-        merged = ours.merged(theirs)
-        assert encode_object(merged.stored) == encode_object(theirs.merged(ours).stored)
-        assert merged.merged(theirs) == merged
-        assert merged.merged(ours) == merged
-        self.copies[receiver] = merged
+        ours, theirs = self.records[receiver], self.records[sender]
+        merged = ours.merge(theirs)
+        assert encode_object(merged.stored) == encode_object(theirs.merge(ours).stored)
+        assert merged.merge(theirs) == merged
+        assert merged.merge(ours) == merged
+        self.records[receiver] = merged
 
     @invariant()
     def merging_is_associative(self) -> None:
-        x, y, z = self.copies.values()
-        assert x.merged(y).merged(z) == x.merged(y.merged(z))
+        x, y, z = self.records.values()
+        assert x.merge(y).merge(z) == x.merge(y.merge(z))
 
     @invariant()
     def no_write_is_lost(self) -> None:
         """Check that every write is live or transitively superseded by a live write."""
-        x, y, z = self.copies.values()
-        alive = {version.dot for version in x.merged(y).merged(z).stored.siblings}
+        x, y, z = self.records.values()
+        alive = {version.dot for version in x.merge(y).merge(z).stored.siblings}
         by_request: dict[int, set[Dot]] = {}
         for version in self.minted:
             by_request.setdefault(version.request.sequence, set()).add(version.dot)
@@ -201,16 +201,16 @@ class RetryingClients(RuleBasedStateMachine):
         assert reached == set(by_request)
 
     @invariant()
-    def a_request_ends_as_one(self) -> None:
-        x, y, z = self.copies.values()
-        everything = x.merged(y).merged(z).stored
+    def attempts_are_superseded_together(self) -> None:
+        x, y, z = self.records.values()
+        everything = x.merge(y).merge(z).stored
         alive = {version.dot for version in everything.siblings}
         superseded = [version for version in self.minted if is_superseded(everything, version.dot)]
         replaced = {Dot(version.actor, version.replaces) for version in everything.siblings}
         for version in self.minted:
             for other in superseded:
                 is_same_write = version.request is other.request and other.dot not in replaced
-                if is_same_write and version.dot in alive - self.second_names:
+                if is_same_write and version.dot in alive - self.replacement_dots:
                     assert version.attempt >= other.attempt
                     assert version.basis not in (0, other.basis)
 
@@ -218,40 +218,40 @@ class RetryingClients(RuleBasedStateMachine):
 RetryingClients.TestCase.settings = settings(
     max_examples=150, stateful_step_count=25, deadline=None
 )
-test_one_request_is_one_write = pytest.mark.slow(RetryingClients.TestCase)
+test_retried_request_acts_as_one_write = pytest.mark.slow(RetryingClients.TestCase)
 
 
 @pytest.mark.parametrize("existed", [False, True])
 @pytest.mark.parametrize("ended", [0, 1])
-def test_a_retried_write_that_was_superseded_does_not_come_back(existed: bool, ended: int) -> None:
+def test_superseded_retry_is_not_resurrected(existed: bool, ended: int) -> None:
     """The first attempt reaches only x and the retry only y; a delete supersedes one of them."""
-    shared = Copy()
+    shared = ReplicaRecord()
     if existed:
         shared, _, _ = put(shared, "z#1", Request(1, None), 0, 1)
     old = Request(2, None)
     records = [put(shared, node, old, attempt, 2)[0] for attempt, node in enumerate(("x#1", "y#1"))]
     delete = Request(3, None)
     records[ended], _, _ = put(records[ended], "z#1", delete, 0, 3)
-    both = records[0].merged(records[1]).stored
+    both = records[0].merge(records[1]).stored
     assert [sibling.sequence for sibling in both.siblings] == [3]
 
 
-def test_two_requests_that_supersede_each_other_do_not_both_vanish() -> None:
+def test_mutually_superseding_requests_leave_a_survivor() -> None:
     first, second, blind = Request(1, None), Request(2, None), Request(3, EMPTY_CONTEXT)
-    x, _, _ = put(Copy(), "x#1", first, 0, 1)
+    x, _, _ = put(ReplicaRecord(), "x#1", first, 0, 1)
     x, _, _ = put(x, "x#1", second, 0, 2)
-    y, _, _ = put(Copy(), "y#1", second, 1, 3)
+    y, _, _ = put(ReplicaRecord(), "y#1", second, 1, 3)
     y, _, _ = put(y, "y#1", first, 1, 4)
-    z, _, _ = put(Copy(), "z#1", blind, 0, 5)
-    merged = x.merged(y).merged(z).stored
+    z, _, _ = put(ReplicaRecord(), "z#1", blind, 0, 5)
+    merged = x.merge(y).merge(z).stored
     assert [sibling.sequence for sibling in merged.siblings] in ([1, 3], [2, 3])
 
 
-def test_what_a_put_has_seen_of_a_request_ends_its_other_dot_at_once() -> None:
+def test_put_that_saw_one_attempt_supersedes_the_other() -> None:
     old = Request(1, EMPTY_CONTEXT)
-    x, sibling, _ = put(Copy(), "x#1", old, 0, 1)
-    y, _, _ = put(Copy(), "y#1", old, 1, 1)
-    both = x.merged(y)
+    x, sibling, _ = put(ReplicaRecord(), "x#1", old, 0, 1)
+    y, _, _ = put(ReplicaRecord(), "y#1", old, 1, 1)
+    both = x.merge(y)
     assert len(both.stored.siblings) == 2
     seen = EMPTY_CONTEXT.with_dot(*sibling.dot, 1)
     after, _, _ = put(both, "x#1", Request(2, seen), 0, 2)

@@ -33,7 +33,7 @@ from kvctl_node.errors import InvalidRequestError
 LIMITS = LimitsConfig(value_bytes_max=100, siblings_max=4)
 ACTORS = ("n1#1", "n1#2", "n1#10", "n2#1", "n10#3")
 """Actors whose string order differs from their numeric order."""
-ORDERS = st.lists(
+OPERATIONS = st.lists(
     st.tuples(
         st.sampled_from(ACTORS), st.sampled_from(("blind", "overwrite", "merge")), st.booleans()
     ),
@@ -42,10 +42,10 @@ ORDERS = st.lists(
 )
 
 
-def object_after(orders: list[tuple[str, str, bool]], start: StoredObject) -> StoredObject:
+def apply_operations(operations: list[tuple[str, str, bool]], start: StoredObject) -> StoredObject:
     """Apply each operation on its actor's replica and return the merge of all replicas."""
     replicas = dict.fromkeys(ACTORS, start)
-    for number, (actor, kind, deletes) in enumerate(orders):
+    for number, (actor, kind, deletes) in enumerate(operations):
         local = replicas[actor]
         if kind == "merge":
             for other in ACTORS:
@@ -61,15 +61,15 @@ def object_after(orders: list[tuple[str, str, bool]], start: StoredObject) -> St
     return merged
 
 
-def seen_by_people(stored: StoredObject) -> GetResult:
+def client_view(stored: StoredObject) -> GetResult:
     return GetResult(b"k", encode_object(stored), cluster_id="c")
 
 
-def restored(
-    kept: BackupObject, *, seen: CausalContext = EMPTY_CONTEXT, sequence: int = 1, **limits: int
+def restore_backup(
+    backup: BackupObject, *, seen: CausalContext = EMPTY_CONTEXT, sequence: int = 1, **limits: int
 ) -> StoredObject:
     return restore_object(
-        encode_backup_object(kept),
+        encode_backup_object(backup),
         seen,
         request=(7, sequence),
         stamp_ms=9,
@@ -77,12 +77,12 @@ def restored(
     )
 
 
-@given(ORDERS, st.booleans(), ORDERS)
-def test_people_see_the_same_after_a_backup_was_restored(orders, truncates, later):
-    source = object_after(orders, EMPTY_OBJECT)
+@given(OPERATIONS, st.booleans(), OPERATIONS)
+def test_restore_preserves_client_visible_siblings(orders, truncates, later):
+    source = apply_operations(orders, EMPTY_OBJECT)
     if truncates:
         source, _ = prune_context(source, own_actor="n1#1", entries_max=2, shared_by_all=True)
-    before = seen_by_people(source)
+    before = client_view(source)
     if not before.found:
         return
     line = msgspec.json.encode(
@@ -90,25 +90,25 @@ def test_people_see_the_same_after_a_backup_was_restored(orders, truncates, late
     )
     key, backup = parse_backup_line(line)
     assert (key, backup) == ("k", to_backup_object(before))
-    result = restored(backup)
+    result = restore_backup(backup)
     result.check_invariants()
-    after = seen_by_people(result)
+    after = client_view(result)
     assert after.siblings == before.siblings
 
     # A restored key can be written to, backed up and restored again like any other.
-    source = object_after(later, result)
-    before = seen_by_people(source)
+    source = apply_operations(later, result)
+    before = client_view(source)
     dots = [sibling.dot for sibling in before.siblings]
     assert len(set(dots)) == len(dots)
     if before.found:
-        assert seen_by_people(restored(to_backup_object(before))).siblings == before.siblings
+        assert client_view(restore_backup(to_backup_object(before))).siblings == before.siblings
 
 
-@given(ORDERS, ORDERS)
-def test_what_is_restored_takes_the_place_of_what_was_seen_and_of_nothing_else(orders, more):
+@given(OPERATIONS, OPERATIONS)
+def test_restore_supersedes_only_seen_versions(orders, more):
     backup = BackupObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
-    existing = object_after(orders, EMPTY_OBJECT)
-    result = restored(backup, seen=existing.context)
+    existing = apply_operations(orders, EMPTY_OBJECT)
+    result = restore_backup(backup, seen=existing.context)
     values = {sibling.value for sibling in result.siblings}
     assert (
         {sibling.value for sibling in merge_objects(existing, result).siblings}
@@ -116,38 +116,38 @@ def test_what_is_restored_takes_the_place_of_what_was_seen_and_of_nothing_else(o
         == {b"old", b"other"}
     )
 
-    later = object_after(more, existing)
+    later = apply_operations(more, existing)
     unseen = {
         sibling.value for sibling in later.siblings if not existing.context.covers(*sibling.dot)
     }
     merged = merge_objects(later, result)
     assert {sibling.value for sibling in merged.siblings} == values | unseen
     assert merge_objects(merged, result) == merged, "a retry changes nothing"
-    again = restored(backup, seen=merged.context, sequence=2)
+    again = restore_backup(backup, seen=merged.context, sequence=2)
     assert {sibling.value for sibling in merge_objects(merged, again).siblings} == values
 
 
-@given(ORDERS)
-def test_later_writes_never_collide_with_restored_ones(orders):
-    result = restored(BackupObject({"n1": 9, "n2": 1}, (("n1", 9, b"old"),)))
-    clock_before = dict(seen_by_people(result).siblings[0].version)
-    later = object_after(orders, result)
+@given(OPERATIONS)
+def test_later_writes_do_not_collide_with_restored_dots(orders):
+    result = restore_backup(BackupObject({"n1": 9, "n2": 1}, (("n1", 9, b"old"),)))
+    clock_before = dict(client_view(result).siblings[0].version)
+    later = apply_operations(orders, result)
     later.check_invariants()
     alive = {sibling.value for sibling in later.siblings}
     overwritten = any(kind == "overwrite" for _, kind, _ in orders)
     assert (b"old" in alive) == (not overwritten)
-    clock = dict(seen_by_people(later).siblings[0].version) if alive != {None} else None
+    clock = dict(client_view(later).siblings[0].version) if alive != {None} else None
     if clock is not None:
         assert all(clock[node] >= count for node, count in clock_before.items())
 
 
-def test_a_key_that_was_restored_twice_at_once_has_four_versions_with_names_of_their_own():
+def test_concurrent_restores_create_distinct_dots():
     backup = BackupObject({"n1": 3, "n2": 1}, (("n1", 2, b"old"), ("n2", 1, b"other")))
-    both = merge_objects(restored(backup), restored(backup, sequence=2))
-    assert len({sibling.dot for sibling in seen_by_people(both).siblings}) == 4
+    both = merge_objects(restore_backup(backup), restore_backup(backup, sequence=2))
+    assert len({sibling.dot for sibling in client_view(both).siblings}) == 4
 
 
-ONE = ("n1", 1, b"v")
+SIBLING = ("n1", 1, b"v")
 
 
 @pytest.mark.parametrize(
@@ -159,16 +159,16 @@ ONE = ("n1", 1, b"v")
         ([{"n1": 1}, [["n1", 1, None]]], "no live value"),
         ([{"n1": 1}, [["n1", 2, b"v"]]], "does not cover"),
         ([{"n1": 1}, [["n2", 1, b"v"]]], "does not cover"),
-        ([{"n1": 1}, [ONE, ONE]], "the same dot"),
-        ([{"n1": 0}, [ONE]], "Expected"),
-        ([{"n1": COUNT_MAX + 1}, [ONE]], "Expected"),
+        ([{"n1": 1}, [SIBLING, SIBLING]], "the same dot"),
+        ([{"n1": 0}, [SIBLING]], "Expected"),
+        ([{"n1": COUNT_MAX + 1}, [SIBLING]], "Expected"),
         ([{"n1#1": 1}, [["n1#1", 1, b"v"]]], "Expected"),
         ([{"n1": 9}, [["n1", number, b"v"] for number in range(1, 6)]], "5 siblings"),
         ([{"n1": 1}, [["n1", 1, b"v" * 101]]], "100 bytes"),
-        ([{f"n{number}": 1 for number in range(CLOCK_MAX + 1)}, [ONE]], "1025 entries"),
+        ([{f"n{number}": 1 for number in range(CLOCK_MAX + 1)}, [SIBLING]], "1025 entries"),
     ],
 )
-def test_what_no_backup_can_hold_is_refused(content: Any, reason: str) -> None:
+def test_invalid_backup_object_is_rejected(content: Any, reason: str) -> None:
     encoded = msgspec.msgpack.encode(content) if isinstance(content, list) else content
     with pytest.raises(InvalidRequestError, match=reason):
         restore_object(encoded, EMPTY_CONTEXT, request=(7, 1), stamp_ms=9, limits=LIMITS)

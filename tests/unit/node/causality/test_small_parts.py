@@ -26,19 +26,19 @@ CONTEXT = CausalContext((("n1#1", 3, 30), ("n2#1", 1, 10)), (("n3#1", 4, 5),))
 TOKEN = encode_token(encode_context(CONTEXT), cluster_id="c", key=b"k")
 
 
-def test_a_token_survives_being_text():
+def test_token_round_trips_through_text():
     assert token_from_text(token_to_text(TOKEN)) == TOKEN
     assert decode_token(TOKEN, cluster_id="c", key=b"k") == CONTEXT
 
 
 @pytest.mark.parametrize(("cluster_id", "key"), [("c", b"other"), ("other", b"k"), ("ck", b"")])
-def test_a_token_of_another_key_or_cluster_is_refused(cluster_id, key):
+def test_token_for_other_key_or_cluster_is_rejected(cluster_id, key):
     with pytest.raises(WrongContextError):
         decode_token(TOKEN, cluster_id=cluster_id, key=key)
 
 
 @given(st.integers(0, len(TOKEN) - 1), st.integers(1, 255))
-def test_a_token_with_any_byte_changed_is_refused(place, change):
+def test_token_with_changed_byte_is_rejected(place, change):
     corrupted = bytearray(TOKEN)
     corrupted[place] ^= change
     with pytest.raises(WrongContextError):
@@ -46,25 +46,25 @@ def test_a_token_with_any_byte_changed_is_refused(place, change):
 
 
 @given(st.text())
-def test_any_text_that_is_no_token_is_refused_and_nothing_else(text):
+def test_arbitrary_text_raises_only_wrong_context_error(text):
     with pytest.raises(WrongContextError):
         decode_token(token_from_text(text), cluster_id="c", key=b"k")
 
 
-def test_folding_lays_the_epochs_of_a_node_end_to_end():
+def test_folding_concatenates_actor_epochs_of_a_node():
     context = CausalContext((("n1#1", 3, 0), ("n1#4", 2, 0), ("n2#1", 1, 0)))
     assert fold_version(context) == [("n1", 5), ("n2", 1)]
     assert fold_dot(Dot("n1#1", 3), context) == ("n1", 3)
     assert fold_dot(Dot("n1#4", 1), context) == ("n1", 4)
 
 
-def long_object(entries: int, *, value: bytes | None = b"v") -> StoredObject:
+def object_with_long_clock(entries: int, *, value: bytes | None = b"v") -> StoredObject:
     vector = tuple(sorted((f"n{index}#1", 1, index) for index in range(entries)))
     return StoredObject(CausalContext(vector), (Sibling(f"n{entries - 1}#1", 1, value),))
 
 
-def test_truncation_drops_the_oldest_entries_and_keeps_its_own_and_the_living():
-    stored = long_object(25)
+def test_pruning_drops_oldest_entries_except_own_and_live_ones():
+    stored = object_with_long_clock(25)
     pruned, dropped = prune_context(stored, own_actor="n0#1", entries_max=20, shared_by_all=True)
     assert [entry[0] for entry in dropped] == ["n1#1", "n2#1", "n3#1", "n4#1", "n5#1"]
     assert len(pruned.context.vector) == 20
@@ -72,24 +72,24 @@ def test_truncation_drops_the_oldest_entries_and_keeps_its_own_and_the_living():
     pruned.check_invariants()
 
 
-def test_truncation_waits_until_all_primaries_share_the_entries_or_the_hard_cap_is_passed():
+def test_pruning_waits_for_all_primaries_until_hard_cap():
     unpruned, dropped = prune_context(
-        long_object(80), own_actor="n0#1", entries_max=20, shared_by_all=False
+        object_with_long_clock(80), own_actor="n0#1", entries_max=20, shared_by_all=False
     )
     assert not dropped and len(unpruned.context.vector) == 80
     forced, dropped = prune_context(
-        long_object(81), own_actor="n0#1", entries_max=20, shared_by_all=False
+        object_with_long_clock(81), own_actor="n0#1", entries_max=20, shared_by_all=False
     )
     assert len(forced.context.vector) == 20 and len(dropped) == 61
 
 
-def test_truncation_never_touches_an_object_with_a_tombstone():
-    stored = long_object(100, value=None)
+def test_pruning_skips_object_with_tombstone():
+    stored = object_with_long_clock(100, value=None)
     same, dropped = prune_context(stored, own_actor="n0#1", entries_max=20, shared_by_all=True)
     assert same == stored and not dropped
 
 
-def remember(count: int, *, entries_max: int = 4, clients: int = 100) -> IdempotencyLog:
+def make_log(count: int, *, entries_max: int = 4, clients: int = 100) -> IdempotencyLog:
     """Return a log of `count` requests, 10 ms apart, from `clients` clients in rotation."""
     recent = EMPTY_IDEMPOTENCY_LOG
     for number in range(1, count + 1):
@@ -102,23 +102,23 @@ def remember(count: int, *, entries_max: int = 4, clients: int = 100) -> Idempot
     return recent
 
 
-def test_recent_requests_are_found_by_client_and_sequence():
-    recent = decode_idempotency_log(encode_idempotency_log(remember(3)))
+def test_idempotency_record_is_found_by_client_and_sequence():
+    recent = decode_idempotency_log(encode_idempotency_log(make_log(3)))
     assert recent.find(2, 2) == Dot("n1#1", 2)
     assert recent.find(2, 4) is None
     assert recent.find(8, 2) is None
 
 
-def test_what_was_pushed_out_by_other_clients_can_no_longer_be_decided():
-    recent = remember(6)
+def test_request_evicted_by_other_clients_is_undecidable():
+    recent = make_log(6)
     assert recent.find(2, 2) is None
     assert not recent.proves_not_applied(2, 2, 20, 0), "request 2 was applied and evicted"
     assert recent.proves_not_applied(2, 2, 21, 0)
     assert not recent.proves_not_applied(2, 2, 25, 5), "clock skew widens the undecidable window"
 
 
-def test_only_the_latest_requests_of_one_client_are_kept_and_older_ones_are_undecidable():
-    recent = remember(50, clients=1, entries_max=32)
+def test_only_latest_requests_per_client_are_kept():
+    recent = make_log(50, clients=1, entries_max=32)
     assert [entry[2] for entry in recent.applied] == [48, 49, 50]
     assert recent.floor_ms == 0, "another client's retries stay decidable"
     assert not recent.proves_not_applied(0, 47, 10_000, 0)
@@ -128,7 +128,7 @@ def test_only_the_latest_requests_of_one_client_are_kept_and_older_ones_are_unde
 
 @given(st.lists(st.tuples(st.integers(0, 2), st.integers(1, 30)), max_size=30, unique=True))
 @example([(0, 1), (1, 2), (1, 3), (1, 4), (1, 5), (1, 1)])  # The oldest request arrives last.
-def test_a_request_that_is_not_found_and_decidable_was_never_applied(history):
+def test_applied_request_is_never_proved_unapplied(history):
     recent = EMPTY_IDEMPOTENCY_LOG
     for number, (client, sequence) in enumerate(history, start=1):
         recent = recent.with_request(
@@ -154,7 +154,7 @@ APPLIED = st.tuples(
 
 
 @given(st.lists(APPLIED, max_size=12, unique=True), st.integers(2, 6))
-def test_remembering_a_request_is_uniting_with_a_memory_of_one(history, entries_max):
+def test_adding_request_equals_union_with_singleton_log(history, entries_max):
     recent = EMPTY_IDEMPOTENCY_LOG
     for applied in history:
         before = recent
@@ -164,8 +164,8 @@ def test_remembering_a_request_is_uniting_with_a_memory_of_one(history, entries_
 
 
 @given(st.integers(0, 8), st.integers(0, 8), st.integers(0, 8), st.integers(1, 4))
-def test_uniting_recent_requests_is_commutative_and_idempotent(a, b, c, clients):
-    x, y, z = (remember(count, clients=clients) for count in (a, b, c))
+def test_log_union_is_commutative_idempotent_and_associative(a, b, c, clients):
+    x, y, z = (make_log(count, clients=clients) for count in (a, b, c))
     bound = {"entries_max": 4}
     assert x.union(y, **bound) == y.union(x, **bound)
     assert x.union(y, **bound).union(y, **bound) == x.union(y, **bound)
@@ -175,7 +175,7 @@ def test_uniting_recent_requests_is_commutative_and_idempotent(a, b, c, clients)
     )
 
 
-def test_what_is_not_settled_is_kept_up_to_the_hard_cap():
+def test_unstable_records_are_kept_up_to_hard_cap():
     recent, largest = EMPTY_IDEMPOTENCY_LOG, 0
     for number in range(1, 100):
         applied = (number * 10, 7, number, "n1#1", number, 0, 0)
@@ -186,7 +186,7 @@ def test_what_is_not_settled_is_kept_up_to_the_hard_cap():
     assert not recent.proves_not_applied(7, 1, 10, 0), "it may have been dropped"
 
 
-def test_what_was_sent_again_or_left_in_doubt_stays_until_it_is_settled():
+def test_retried_and_pinned_records_are_kept_until_stable():
     bound = {"entries_max": 4, "retry_window_ms": 1}
     retried = (10, 7, 1, "n2#1", 1, 1, 0)
     recent = EMPTY_IDEMPOTENCY_LOG.with_request((5, 7, 1, "n1#1", 1, 0, 0), **bound)
@@ -203,7 +203,7 @@ def test_what_was_sent_again_or_left_in_doubt_stays_until_it_is_settled():
     assert [entry[2] for entry in trimmed.applied] == [100]
 
 
-def test_no_more_is_sent_again_than_can_be_remembered():
+def test_log_has_no_room_for_retries_at_hard_cap():
     recent, entries_max = EMPTY_IDEMPOTENCY_LOG, 4
     for number in range(1, 4 * HARD_CAP_FACTOR + 1):
         assert recent.has_room(entries_max=entries_max)
@@ -214,7 +214,7 @@ def test_no_more_is_sent_again_than_can_be_remembered():
     assert recent.pin(7, 1, entries_max=entries_max) == recent
 
 
-def test_restarts_keep_few_requests_and_take_no_room_from_retries():
+def test_restart_pins_are_bounded_and_leave_room_for_retries():
     recent = EMPTY_IDEMPOTENCY_LOG
     for number in range(1, 200):
         recent = recent.pin_after_restart("n1", started_ms=number * 10, entries_max=4)
@@ -224,7 +224,7 @@ def test_restarts_keep_few_requests_and_take_no_room_from_retries():
     assert recent.has_room(entries_max=4)
 
 
-def test_of_the_settled_only_what_a_retry_may_ask_for_is_kept():
+def test_stable_records_are_kept_only_while_retryable():
     recent = EMPTY_IDEMPOTENCY_LOG
     for number in range(1, 9):
         stable = [entry for entry in recent.applied if entry[2] != 2]

@@ -8,7 +8,7 @@ from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.loader import parse_config
 from kvctl_node.errors import ConfigError
 
-IN_CENTERS = "".join(
+TWO_DC_NODES = "".join(
     f'[[nodes]]\nname = "{dc}{number}"\ndc = "{dc}"\n' for dc in "ab" for number in "123"
 )
 
@@ -30,22 +30,22 @@ IN_CENTERS = "".join(
         ('[[nodes]]\nname = "n1"\ncolour = "red"', "colour"),
         ('[[nodes]\nname = "n1"', "not a valid configuration"),
         ("[quorum]\nn = 3", "does not define any nodes"),
-        (f"{IN_CENTERS}[replicas]\na = 3\n", "those in [replicas] (a)"),
-        (f"{IN_CENTERS}[replicas]\na = 3\nb = 4\n", "number of nodes (3), not 4"),
-        (f'{IN_CENTERS}[[nodes]]\nname = "x"\n', "only some of the nodes"),
-        (f"{IN_CENTERS}[quorum]\nn = 4\n", "N=4 does not match"),
+        (f"{TWO_DC_NODES}[replicas]\na = 3\n", "those in [replicas] (a)"),
+        (f"{TWO_DC_NODES}[replicas]\na = 3\nb = 4\n", "number of nodes (3), not 4"),
+        (f'{TWO_DC_NODES}[[nodes]]\nname = "x"\n', "only some of the nodes"),
+        (f"{TWO_DC_NODES}[quorum]\nn = 4\n", "N=4 does not match"),
         ('[[nodes]]\nname = "x"\ndc = "a"\n', "only one data center"),
         ('[[nodes]]\nname = "x"\ndc = "A"\n', "invalid data center name"),
     ],
 )
-def test_a_file_that_cannot_work_is_refused_by_name(toml: str, words: str) -> None:
+def test_invalid_config_error_names_file_and_problem(toml: str, words: str) -> None:
     with pytest.raises(ConfigError) as raised:
         parse_config(toml.encode(), toml=True, source="shop.toml")
     assert raised.value.message.startswith("shop.toml")
     assert words in raised.value.message
 
 
-def test_two_nodes_of_one_host_cannot_have_one_port() -> None:
+def test_nodes_on_same_host_cannot_share_port() -> None:
     first = NodeSpec("n1", client_port=7000)
     same_host = NodeSpec("n2", event_port=7000)
     quorum = QuorumConfig(1, 1, 1)

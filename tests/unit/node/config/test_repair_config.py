@@ -6,7 +6,7 @@ from kvctl_node.config import RepairConfig, TimingConfig
 from kvctl_node.errors import ConfigError
 
 
-def test_the_defaults_agree_with_each_other():
+def test_defaults_are_valid():
     RepairConfig().validate(TimingConfig())
 
 
@@ -22,10 +22,10 @@ def test_the_defaults_agree_with_each_other():
         {"reap_grace_ms": TimingConfig().hint_ttl_ms},
     ],
 )
-def test_a_value_out_of_its_range_is_refused_by_name(values):
+def test_out_of_range_error_names_setting(values):
     with pytest.raises(ConfigError, match=f"repair.{next(iter(values))}"):
         RepairConfig(**values).validate(TimingConfig())
 
 
-def test_zero_switches_the_background_off():
+def test_zero_interval_is_accepted_to_disable_background_task():
     RepairConfig(compare_interval_ms=0, reap_interval_ms=0).validate(TimingConfig())

@@ -13,12 +13,12 @@ from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.protocol.consensus_messages import MapPrepare, MapStatus
 from kvctl_node.topology.cluster_map import ClusterMap
 from kvctl_node.topology.transitions import declare_lost
-from tests.simulation.consensus.oracle import MapOracle
-from tests.simulation.consensus.world import MapWorld
+from tests.simulation.consensus.oracle import ConsensusOracle
+from tests.simulation.consensus.world import ConsensusWorld
 from tests.unit.node.topology.cluster_maps import founding_map
 
 
-def status_of(current: ClusterMap, name: str, **changes: object) -> MapStatus:
+def make_status(current: ClusterMap, name: str, **changes: object) -> MapStatus:
     """Return the status of an idle member, with `changes` applied."""
     uuid = f"disk-of-{name}"
     status = MapStatus(uuid, current.epoch, current.hash, False, False, True, True, answers=7)
@@ -44,20 +44,20 @@ def status_of(current: ClusterMap, name: str, **changes: object) -> MapStatus:
         "all in doubt",
     ],
 )
-def test_where_the_chain_ends(
+def test_topology_log_is_caught_up(
     n2: dict[str, object], n3: dict[str, object] | None, is_at_the_end: bool
 ) -> None:
     """`n2` and `n3` override the status of an idle member; None means no response."""
     current = founding_map(3)
     log = TopologyLog(MemoryStorageEngine(), current, may_be_stale=False)
-    statuses = {"n2": status_of(current, "n2", **n2)}
+    statuses = {"n2": make_status(current, "n2", **n2)}
     if n3 is not None:
-        statuses["n3"] = status_of(current, "n3", **n3)
+        statuses["n3"] = make_status(current, "n3", **n3)
     assert log.is_caught_up("n1", statuses) is is_at_the_end
 
 
-def test_only_answers_to_the_last_question_count() -> None:
-    reports, status = MemberReports(), status_of(founding_map(3), "n2")
+def test_only_responses_to_latest_poll_count() -> None:
+    reports, status = MemberReports(), make_status(founding_map(3), "n2")
     reports.record("n2", status, 1.0)
     assert reports.responses_to(7) == {"n2": status}
     assert reports.responses_to(8) == {}
@@ -67,9 +67,9 @@ def test_only_answers_to_the_last_question_count() -> None:
     ("name", "reachable", "from_s", "to_s"),
     [("n1", "n2 n3", 0, 1), ("n2", "n1 n3", 5, 7), ("n3", "n1 n2", 10, 13), ("n3", "", 0, 1)],
 )
-def test_voters_drive_in_their_order(name: str, reachable: str, from_s: int, to_s: int) -> None:
-    world = MapWorld(random.Random(0), 3)
-    part = world.hosts[name].part
+def test_voters_start_proposing_in_order(name: str, reachable: str, from_s: int, to_s: int) -> None:
+    world = ConsensusWorld(random.Random(0), 3)
+    part = world.hosts[name].consensus
     assert part is not None
     new_disk = MapStatus("a new disk", 1, b"", False, False, True, True)
     part.on_map_status("n3" if name == "n2" else "n2", new_disk, world.now)
@@ -80,24 +80,24 @@ def test_voters_drive_in_their_order(name: str, reachable: str, from_s: int, to_
     assert world.time_s > from_s
 
 
-def test_nobody_is_silent_who_was_not_asked() -> None:
+def test_silence_is_measured_only_while_polling() -> None:
     current, reports = founding_map(2), MemberReports()
     assert reports.start_poll_if_due(100.0)
-    reports.record("n1", status_of(current, "n1"), 100.5)
+    reports.record("n1", make_status(current, "n1"), 100.5)
     assert not reports.start_poll_if_due(100.6)
     assert reports.start_poll_if_due(500.0)
     by_member = reports.for_members(current, 503.0)
     assert by_member["n1"].silent_s == by_member["n2"].silent_s == 3.0
 
 
-def test_no_two_attempts_share_a_ballot_even_from_one_disk() -> None:
-    world = MapWorld(random.Random(0), 3)
+def test_ballots_are_unique_after_disk_rollback() -> None:
+    world = ConsensusWorld(random.Random(0), 3)
     host = world.hosts["n1"]
     before = host.storage.image()
     ballots = set()
     for _ in range(2):
-        assert host.part is not None
-        host.part.requested = declare_lost(world.founding, ["n3"])
+        assert host.consensus is not None
+        host.consensus.requested = declare_lost(world.initial, ["n3"])
         world.tick("n1")
         ballots |= {
             message.ballot for _, _, message in world.messages if isinstance(message, MapPrepare)
@@ -105,7 +105,7 @@ def test_no_two_attempts_share_a_ballot_even_from_one_disk() -> None:
         world.messages.clear()
         world.crash("n1")
         host.storage.restore(DiskImage(metadata=before.metadata))
-        world.oracle = MapOracle()
-        world.oracle.begin(world.founding)
+        world.oracle = ConsensusOracle()
+        world.oracle.begin(world.initial)
         world.start("n1")
     assert len(ballots) == 2

@@ -8,7 +8,7 @@ from kvctl_node.coordinator.in_flight import RESOLUTION_MS, RequestsInFlight
 from kvctl_node.ports import Instant
 
 
-class Waiting:
+class IdleRequest:
     """A request that only waits for its deadline."""
 
     size, answered = 1, False
@@ -24,9 +24,9 @@ class Waiting:
 
 
 @given(st.lists(st.integers(0, 5000), max_size=50), st.lists(st.integers(1, 400), max_size=60))
-def test_every_deadline_is_told_once_in_time(deadlines, steps):
+def test_every_deadline_fires_once_and_on_time(deadlines, steps):
     table = RequestsInFlight(backpressure_limit=100)
-    requests = [Waiting(number, due_ms) for number, due_ms in enumerate(deadlines)]
+    requests = [IdleRequest(number, due_ms) for number, due_ms in enumerate(deadlines)]
     for request in requests:
         table.adopt(request)
     now_ms = 0
@@ -43,11 +43,11 @@ def test_every_deadline_is_told_once_in_time(deadlines, steps):
     assert not table.coordinated
 
 
-def test_of_too_many_requests_the_oldest_answered_ones_go(monkeypatch):
+def test_oldest_answered_requests_are_evicted_over_limit(monkeypatch):
     monkeypatch.setattr(in_flight, "COLLECTING_MAX", 2)
     table = RequestsInFlight(backpressure_limit=1)
     for number in range(5):
-        request = Waiting(number, 1000)
+        request = IdleRequest(number, 1000)
         request.answered = number > 0
         table.adopt(request)
     assert list(table.coordinated) == [0, 3, 4]

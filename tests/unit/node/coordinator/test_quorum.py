@@ -10,7 +10,7 @@ from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 NODES = "abcdef"
 
 
-def test_many_of_one_group_do_not_make_up_for_the_other() -> None:
+def test_extra_acks_in_one_group_do_not_satisfy_another() -> None:
     quorum = Quorum([QuorumGroup(2, {*"abc"}, 3), QuorumGroup(2, {*"cd"}, 2, "east")], {*"abcd"})
     for node in "abc":
         quorum.add_ack(node)
@@ -21,7 +21,7 @@ def test_many_of_one_group_do_not_make_up_for_the_other() -> None:
     assert quorum.is_reached
 
 
-def test_nobody_waits_for_nodes_that_are_in_no_group() -> None:
+def test_quorum_does_not_wait_for_nodes_outside_its_groups() -> None:
     quorum = Quorum([QuorumGroup(2, {*"ab"}, 3)], {*"abc"})
     quorum.add_failure("a")
     assert quorum.is_pending
@@ -35,7 +35,7 @@ answers = st.lists(st.tuples(st.booleans(), st.sampled_from(NODES + "x")), max_s
 
 
 @given(st.lists(groups, min_size=1, max_size=3), answers)
-def test_each_node_is_heard_once_and_each_group_needs_its_own(
+def test_each_node_counts_once_and_each_group_needs_its_quorum(
     groups: list[QuorumGroup], answers: list[tuple[bool, str]]
 ) -> None:
     def is_quorum(nodes: set[str]) -> bool:

@@ -29,7 +29,7 @@ def cluster() -> SimulatedCluster:
     return SimulatedCluster(3)
 
 
-def content_of(value: bytes, counter: int = 1) -> bytes:
+def make_content(value: bytes, counter: int = 1) -> bytes:
     """Return an encoded object whose only version is write number `counter` of n2."""
     stored = EMPTY_OBJECT
     for _ in range(counter):
@@ -45,7 +45,7 @@ def get(cluster: SimulatedCluster, number: int, key: bytes, known: bytes = b"") 
     return ReplicaGet(number, key, known, cluster.now.wall_ms + 1000)
 
 
-def answers(cluster: SimulatedCluster, *messages: PeerMessage) -> list[PeerMessage]:
+def send_frame(cluster: SimulatedCluster, *messages: PeerMessage) -> list[PeerMessage]:
     """Deliver a frame from n2 to n1 and return n1's responses."""
     node = cluster.node("n1")
     node.outbox.clear()
@@ -53,17 +53,17 @@ def answers(cluster: SimulatedCluster, *messages: PeerMessage) -> list[PeerMessa
     return node.outbox.to_peers.get("n2", [])
 
 
-def held(cluster: SimulatedCluster, key: bytes) -> bytes | None:
+def stored_content(cluster: SimulatedCluster, key: bytes) -> bytes | None:
     """Return n1's content for the key, or None."""
     return cluster.primary_records(key.decode())["n1"]
 
 
-def test_a_bad_message_is_dropped_and_those_around_it_are_handled(
+def test_invalid_message_is_dropped_and_rest_of_frame_is_handled(
     cluster: SimulatedCluster,
 ) -> None:
     node = cluster.node("n1")
-    good = content_of(b"v")
-    responses = answers(
+    good = make_content(b"v")
+    responses = send_frame(
         cluster,
         put(cluster, 1, b"a", good),
         put(cluster, 2, b"b", b"no object"),
@@ -74,12 +74,17 @@ def test_a_bad_message_is_dropped_and_those_around_it_are_handled(
     assert responses == [ReplicaPutAck(1), ReplicaPutAck(4), ReplicaSame(5)]
     assert node.rejected_messages == 2
     assert [event.kind for event in node.outbox.events].count("message_refused") == 2
-    assert [held(cluster, key) for key in (b"a", b"b", b"c", b"d")] == [good, None, None, good]
+    assert [stored_content(cluster, key) for key in (b"a", b"b", b"c", b"d")] == [
+        good,
+        None,
+        None,
+        good,
+    ]
 
 
-def test_messages_of_one_frame_are_handled_in_their_order(cluster: SimulatedCluster) -> None:
-    first, second = content_of(b"v"), content_of(b"v", counter=2)
-    responses = answers(
+def test_messages_in_frame_are_handled_in_order(cluster: SimulatedCluster) -> None:
+    first, second = make_content(b"v"), make_content(b"v", counter=2)
+    responses = send_frame(
         cluster,
         get(cluster, 1, b"k"),
         put(cluster, 2, b"k", first),
@@ -96,10 +101,10 @@ def test_messages_of_one_frame_are_handled_in_their_order(cluster: SimulatedClus
     ]
 
 
-def test_what_is_past_its_deadline_is_left_and_the_rest_is_done(cluster: SimulatedCluster) -> None:
-    node, content = cluster.node("n1"), content_of(b"v")
+def test_expired_messages_are_skipped_and_others_handled(cluster: SimulatedCluster) -> None:
+    node, content = cluster.node("n1"), make_content(b"v")
     expired_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
-    responses = answers(
+    responses = send_frame(
         cluster,
         ReplicaPut(1, b"late", content, b"", expired_ms),
         put(cluster, 2, b"k", content),
@@ -109,94 +114,94 @@ def test_what_is_past_its_deadline_is_left_and_the_rest_is_done(cluster: Simulat
     assert [type(message) for message in responses] == [ReplicaRefused, ReplicaPutAck, ReplicaSame]
     assert responses[1:] == [ReplicaPutAck(2), ReplicaSame(4)]
     assert node.parts.replica_service.stale_requests == 2
-    assert held(cluster, b"late") is None
+    assert stored_content(cluster, b"late") is None
 
 
 @pytest.mark.parametrize("late_ms", [0, 1])
-def test_a_repair_is_merged_only_until_its_deadline(
-    cluster: SimulatedCluster, late_ms: int
-) -> None:
-    content = content_of(b"v")
+def test_repair_is_merged_only_before_its_deadline(cluster: SimulatedCluster, late_ms: int) -> None:
+    content = make_content(b"v")
     deadline_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - late_ms
-    responses = answers(
+    responses = send_frame(
         cluster,
         HandoffPut(1, b"a", content, b"", deadline_ms),
         HomeCopies(2, ((b"b", compute_digest(content), content, b""),), deadline_ms),
         RepairKeys(3, ((b"c", content, b""),), deadline_ms),
     )
     assert len(responses) == 3 - cluster.node("n1").parts.replica_service.stale_requests
-    assert {held(cluster, key) for key in (b"a", b"b", b"c")} == {None if late_ms else content}
+    assert {stored_content(cluster, key) for key in (b"a", b"b", b"c")} == {
+        None if late_ms else content
+    }
 
 
-def test_several_gets_in_one_message_are_answered_as_one_but_for_those_that_differ(
+def test_batched_gets_share_one_reply_except_for_mismatches(
     cluster: SimulatedCluster,
 ) -> None:
-    content = content_of(b"v")
-    answers(cluster, put(cluster, 1, b"a", content), put(cluster, 2, b"b", content))
+    content = make_content(b"v")
+    send_frame(cluster, put(cluster, 1, b"a", content), put(cluster, 2, b"b", content))
     digest = compute_digest(content)
     gets = [(b"a", digest), (b"b", b"another digest"), (b"none", digest)]
     deadline_ms = cluster.now.wall_ms + 1000
-    assert answers(cluster, ReplicaGets(3, gets[:1], deadline_ms)) == [ReplicaSame(3)]
-    assert answers(cluster, ReplicaGets(4, gets, deadline_ms)) == [
+    assert send_frame(cluster, ReplicaGets(3, gets[:1], deadline_ms)) == [ReplicaSame(3)]
+    assert send_frame(cluster, ReplicaGets(4, gets, deadline_ms)) == [
         ReplicaGetReply(4, ReplicaState.DIFFERENT, content, b"", 1),
         ReplicaGetReply(4, ReplicaState.ABSENT, index=2),
         ReplicaSame(4, [1, 2]),
     ]
 
 
-def test_several_gets_past_their_deadline_are_all_counted(cluster: SimulatedCluster) -> None:
+def test_every_expired_get_in_batch_is_counted(cluster: SimulatedCluster) -> None:
     node = cluster.node("n1")
     expired_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
-    assert not answers(cluster, ReplicaGets(1, [(b"a", b""), (b"b", b"")], expired_ms))
+    assert not send_frame(cluster, ReplicaGets(1, [(b"a", b""), (b"b", b"")], expired_ms))
     assert node.parts.replica_service.stale_requests == 2
 
 
-def test_several_puts_in_one_message_are_stored_in_their_order_and_acknowledged_as_one(
+def test_batched_puts_are_stored_in_order_with_one_ack(
     cluster: SimulatedCluster,
 ) -> None:
-    first, second = content_of(b"v"), content_of(b"w", counter=2)
+    first, second = make_content(b"v"), make_content(b"w", counter=2)
     puts = [
         (b"k", first, b"", b"", 0),
         (b"other", first, b"", b"", 0),
         (b"k", second, b"", compute_digest(first), 0),
     ]
     message = ReplicaPuts(1, puts, cluster.now.wall_ms + 1000)
-    assert answers(cluster, message) == [ReplicaPutAck(1)]
-    assert (held(cluster, b"k"), held(cluster, b"other")) == (second, first)
+    assert send_frame(cluster, message) == [ReplicaPutAck(1)]
+    assert (stored_content(cluster, b"k"), stored_content(cluster, b"other")) == (second, first)
 
 
-def test_of_several_puts_those_that_met_another_copy_are_reported(
+def test_batched_puts_report_divergent_records(
     cluster: SimulatedCluster,
 ) -> None:
-    older, newer = content_of(b"v"), content_of(b"w", counter=2)
-    answers(cluster, put(cluster, 1, b"b", older))
+    older, newer = make_content(b"v"), make_content(b"w", counter=2)
+    send_frame(cluster, put(cluster, 1, b"b", older))
     puts = [(b"a", newer, b"", b"", 0), (b"b", newer, b"", b"", 0), (b"c", newer, b"", b"", 0)]
     message = ReplicaPuts(2, puts, cluster.now.wall_ms + 1000, report=True)
-    assert answers(cluster, message) == [
+    assert send_frame(cluster, message) == [
         ReplicaPutReport(2, ReplicaState.DIFFERENT, older, b"", 1),
         ReplicaPutAck(2, [1]),
     ]
 
 
-def test_several_puts_with_a_bad_one_among_them_are_not_acknowledged(
+def test_batch_with_invalid_put_is_not_acknowledged(
     cluster: SimulatedCluster,
 ) -> None:
-    good = content_of(b"v")
+    good = make_content(b"v")
     puts = [(b"a", good, b"", b"", 0), (b"b", b"no object", b"", b"", 0)]
     message = ReplicaPuts(1, puts, cluster.now.wall_ms + 1000)
-    assert answers(cluster, message) == []
+    assert send_frame(cluster, message) == []
     assert cluster.node("n1").rejected_messages == 1
 
 
-def test_several_puts_are_refused_together(
+def test_batched_puts_are_rejected_together(
     cluster: SimulatedCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = cluster.node("n1")
-    put_a = (b"a", content_of(b"v"), b"", b"", 0)
+    put_a = (b"a", make_content(b"v"), b"", b"", 0)
     expired_ms = cluster.now.wall_ms - cluster.config.timing.clock_skew_ms - 1
-    (late,) = answers(cluster, ReplicaPuts(1, [put_a, put_a], expired_ms))
+    (late,) = send_frame(cluster, ReplicaPuts(1, [put_a, put_a], expired_ms))
     monkeypatch.setattr(node.parts.replica.storage, "accepts_writes", lambda: False)
-    (full,) = answers(cluster, ReplicaPuts(2, [put_a, put_a], expired_ms + 1000))
+    (full,) = send_frame(cluster, ReplicaPuts(2, [put_a, put_a], expired_ms + 1000))
     assert (type(late), late.id, late.kind) == (ReplicaRefused, 1, FailureKind.UNAVAILABLE)
     assert (type(full), full.id, full.kind) == (ReplicaRefused, 2, FailureKind.OVERLOADED)
-    assert held(cluster, b"a") is None
+    assert stored_content(cluster, b"a") is None

@@ -27,7 +27,7 @@ class TimedPart:
         return self.due_s
 
 
-def looks(timers: Timers, at_s: float) -> bool:
+def tick_polls(timers: Timers, at_s: float) -> bool:
     """Tick the timers at `at_s` and return True if they were polled."""
     timers.on_tick(Instant(at_s, 0))
     return timers.has_polled
@@ -50,7 +50,7 @@ def timers(part: TimedPart) -> Timers:
     return timers
 
 
-def test_a_turn_takes_links_then_frames_then_requests_then_timers() -> None:
+def test_turn_handles_links_then_frames_then_requests_then_timers() -> None:
     cluster, steps = SimulatedCluster(1), Mock()
     node = cluster.node("n1")
     node.on_link, node.on_peer_frame = steps.link, steps.frame
@@ -59,26 +59,24 @@ def test_a_turn_takes_links_then_frames_then_requests_then_timers() -> None:
     assert [name for name, _, _ in steps.mock_calls] == ["link", "frame", "requests", "timers"]
 
 
-def test_while_only_puts_and_gets_come_in_timers_are_looked_at_now_and_then(
+def test_timers_are_polled_at_intervals_under_plain_traffic(
     timers: Timers, part: TimedPart
 ) -> None:
-    assert not looks(timers, 100.0 + INTERVAL_S / 2)
+    assert not tick_polls(timers, 100.0 + INTERVAL_S / 2)
     assert part.ticks == 0
-    assert looks(timers, 100.0 + INTERVAL_S)
+    assert tick_polls(timers, 100.0 + INTERVAL_S)
     assert part.ticks == 1
 
 
-def test_what_is_due_before_that_is_looked_at_in_time(timers: Timers, part: TimedPart) -> None:
+def test_timer_due_before_next_interval_is_polled_on_time(timers: Timers, part: TimedPart) -> None:
     part.due_s = 100.0 + INTERVAL_S / 4
     assert timers.next_s() == part.due_s
-    assert not looks(timers, 100.0 + INTERVAL_S / 5)
-    assert looks(timers, 100.0 + INTERVAL_S / 4)
+    assert not tick_polls(timers, 100.0 + INTERVAL_S / 5)
+    assert tick_polls(timers, 100.0 + INTERVAL_S / 4)
 
 
-def test_a_message_that_may_have_left_something_to_do_has_them_looked_at(
-    timers: Timers, part: TimedPart
-) -> None:
+def test_poll_request_triggers_one_immediate_poll(timers: Timers, part: TimedPart) -> None:
     timers.poll_requested = True
-    assert looks(timers, 100.0)
-    assert not looks(timers, 100.0), "a request triggers only one poll"
+    assert tick_polls(timers, 100.0)
+    assert not tick_polls(timers, 100.0), "a request triggers only one poll"
     assert part.ticks == 1

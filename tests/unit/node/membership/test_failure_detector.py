@@ -26,20 +26,20 @@ class Watcher:
         self.records = {member_id(name): Member(member_id(name), generation=1) for name in ALL}
         self.detector = FailureDetector("n1", self.records, suspect_after_ms=4000, interval_ms=1000)
         self.detector.set_members(ALL, at(0))
-        assert self.judge(0) == dict.fromkeys(ALL, UP)
+        assert self.evaluate(0) == dict.fromkeys(ALL, UP)
 
-    def hear(self, seconds: float, *names: str, generation: int = 1) -> None:
+    def heartbeat(self, seconds: float, *names: str, generation: int = 1) -> None:
         """Record a heartbeat from each named node at `seconds`."""
         for name in names:
             record = self.records[member_id(name)]
             record.heard_s, record.generation = seconds, generation
 
-    def observe(self, observer: str, accused: dict[str, int]) -> None:
+    def observe(self, observer: str, suspected: dict[str, int]) -> None:
         """Record that `observer` suspects the given nodes, each in the given generation."""
-        suspicions = {member_id(name): generation for name, generation in accused.items()}
+        suspicions = {member_id(name): generation for name, generation in suspected.items()}
         self.records[member_id(observer)].set(StateKey.ACCUSED, encode_suspicions(suspicions))
 
-    def judge(self, seconds: float, reachable: tuple[str, ...] = ALL) -> dict[str, Liveness]:
+    def evaluate(self, seconds: float, reachable: tuple[str, ...] = ALL) -> dict[str, Liveness]:
         self.detector.evaluate(ALL, reachable, at(seconds))
         self.detector.check_invariants()
         return {name: watch.belief for name, watch in self.detector.members.items()}
@@ -58,41 +58,43 @@ CASES = {
 @pytest.mark.parametrize(
     ("silent", "seconds", "reachable", "observed", "belief"), CASES.values(), ids=CASES
 )
-def test_what_is_believed_of_n2(
+def test_liveness_follows_evidence(
     silent: str, seconds: float, reachable: tuple[str, ...], observed: int | None, belief: Liveness
 ) -> None:
     """`observed` is the generation of n2 that n3 suspects."""
     watcher = Watcher()
-    watcher.hear(3.9, *(name for name in ALL if name not in silent))
+    watcher.heartbeat(3.9, *(name for name in ALL if name not in silent))
     if observed is not None:
         watcher.observe("n3", {"n2": observed})
-    assert watcher.judge(seconds, reachable)["n2"] == belief
+    assert watcher.evaluate(seconds, reachable)["n2"] == belief
     suspects = "n2" in silent and seconds >= 4
     assert watcher.detector.suspicions().get("n2") == (1 if suspects else None)
 
 
-def test_a_verdict_survives_one_late_heartbeat_of_its_observer_and_ends_with_a_newer_one() -> None:
+def test_down_survives_late_observer_heartbeat_and_clears_on_contact() -> None:
     watcher = Watcher()
-    watcher.hear(4.6, "n3")
+    watcher.heartbeat(4.6, "n3")
     watcher.observe("n3", {"n2": 1})
-    assert watcher.judge(4.7)["n2"] == DOWN
+    assert watcher.evaluate(4.7)["n2"] == DOWN
     assert watcher.detector.observers_of("n2") == ("n1", "n3")
-    assert watcher.judge(9)["n2"] == DOWN, "one late heartbeat from n3 is tolerated"
-    assert watcher.judge(12.7)["n2"] == SUSPECT, "n3's suspicion expires after two windows"
-    watcher.hear(13, "n2", "n3")
-    assert watcher.judge(13, ("n3", "n4"))["n2"] == SUSPECT, "only direct contact marks a node up"
-    assert watcher.judge(13)["n2"] == UP
+    assert watcher.evaluate(9)["n2"] == DOWN, "one late heartbeat from n3 is tolerated"
+    assert watcher.evaluate(12.7)["n2"] == SUSPECT, "n3's suspicion expires after two windows"
+    watcher.heartbeat(13, "n2", "n3")
+    assert watcher.evaluate(13, ("n3", "n4"))["n2"] == SUSPECT, (
+        "only direct contact marks a node up"
+    )
+    assert watcher.evaluate(13)["n2"] == UP
 
 
-def test_a_node_that_was_stalled_itself_accuses_nobody_for_a_whole_window() -> None:
+def test_paused_node_suspects_no_peer_for_one_window() -> None:
     watcher = Watcher()
     watcher.observe("n3", {"n2": 1})
     watcher.detector.on_local_pause(at(60))
-    assert set(watcher.judge(63.9).values()) == {UP} and watcher.detector.suspicions() == {}
-    assert watcher.judge(64)["n2"] != UP
+    assert set(watcher.evaluate(63.9).values()) == {UP} and watcher.detector.suspicions() == {}
+    assert watcher.evaluate(64)["n2"] != UP
 
 
-def test_a_member_that_left_is_watched_no_more_until_it_is_back() -> None:
+def test_departed_member_is_not_watched_until_it_rejoins() -> None:
     watcher = Watcher()
     watcher.detector.set_members(["n3", "n4"], at(1))
     assert "n2" not in watcher.detector.members and watcher.detector.left == {"n2": 1}
@@ -116,12 +118,12 @@ def test_a_member_that_left_is_watched_no_more_until_it_is_back() -> None:
         max_size=40,
     )
 )
-def test_down_always_rests_on_own_silence_and_a_fresh_second_observer(steps) -> None:
+def test_down_requires_local_silence_and_fresh_second_observer(steps) -> None:
     watcher, now_s = Watcher(), 0.0
     heard_s = dict.fromkeys(ALL, 0.0)
     for action, first, second in steps:
         if action == "news":
-            watcher.hear(now_s, first, generation=second)
+            watcher.heartbeat(now_s, first, generation=second)
             heard_s[first] = now_s
         elif action == "observes":
             watcher.observe(first, second)
@@ -130,7 +132,7 @@ def test_down_always_rests_on_own_silence_and_a_fresh_second_observer(steps) -> 
             if action == "stall":
                 watcher.detector.on_local_pause(at(now_s))
                 heard_s = dict.fromkeys(ALL, now_s)
-        liveness = watcher.judge(now_s, tuple(second) if action == "wait" else ALL)
+        liveness = watcher.evaluate(now_s, tuple(second) if action == "wait" else ALL)
         window_s = watcher.detector.window_s
         for name in (name for name, state in liveness.items() if state == DOWN):
             assert now_s - heard_s[name] >= window_s
@@ -140,11 +142,11 @@ def test_down_always_rests_on_own_silence_and_a_fresh_second_observer(steps) -> 
 
 
 @pytest.mark.parametrize(("members", "window"), [(2, 4000), (10, 4000), (100, 8000), (256, 9632)])
-def test_the_window_is_fixed_up_to_ten_members_and_then_grows_as_news_takes_longer(members, window):
+def test_window_is_fixed_up_to_ten_members_and_then_grows(members, window):
     assert window_ms(4000, members) == pytest.approx(window, abs=2)
 
 
-def test_phi_is_one_when_nine_of_ten_such_silences_would_have_ended() -> None:
+def test_phi_is_one_at_ninetieth_percentile_of_silence() -> None:
     phi = PhiAccrual(1.0)
     assert phi.phi(100.0) == 0.0, "no heartbeat yet"
     for second in range(100):

@@ -50,10 +50,10 @@ def exchange(left: Gossip, right: Gossip, seed: int = 0) -> None:
     right.check_invariants()
 
 
-def known(one: Gossip) -> dict[int, tuple]:
+def known_records(node: Gossip) -> dict[int, tuple]:
     return {
         identifier: (record.generation, record.heartbeat, record.version, record.values)
-        for identifier, record in one.members.items()
+        for identifier, record in node.members.items()
     }
 
 
@@ -65,7 +65,7 @@ def known(one: Gossip) -> dict[int, tuple]:
         max_size=60,
     )
 )
-def test_after_an_exchange_both_know_the_newer_of_every_record(steps) -> None:
+def test_exchange_gives_both_nodes_newest_records(steps) -> None:
     nodes = [gossip(f"n{index}") for index in range(5)]
     for position, action, number in steps:
         own = nodes[position].own
@@ -77,20 +77,20 @@ def test_after_an_exchange_both_know_the_newer_of_every_record(steps) -> None:
             own.begin_generation(own.generation + 1)
         else:
             other = nodes[(position + 1 + number % 4) % 5]
-            before = [known(nodes[position]), known(other)]
+            before = [known_records(nodes[position]), known_records(other)]
             exchange(nodes[position], other)
-            assert known(nodes[position]) == known(other)
-            for identifier, record in known(other).items():
+            assert known_records(nodes[position]) == known_records(other)
+            for identifier, record in known_records(other).items():
                 stamps = [node[identifier][:3] for node in before if identifier in node]
                 assert record[:2] == max(stamp[:2] for stamp in stamps)
     for node in nodes:
         for other in nodes:
             if node is not other:
                 exchange(node, other)
-    assert all(known(node) == known(nodes[0]) for node in nodes)
+    assert all(known_records(node) == known_records(nodes[0]) for node in nodes)
 
 
-def test_nobody_changes_this_nodes_own_record() -> None:
+def test_gossip_cannot_overwrite_own_record() -> None:
     left, right = gossip("n1"), gossip("n2")
     impostor = member("n1", generation=9)
     impostor.set(StateKey.ACTOR_EPOCH, 5)
@@ -99,7 +99,7 @@ def test_nobody_changes_this_nodes_own_record() -> None:
     assert left.own.generation == 1 and left.members[left.own.id] is left.own
 
 
-def test_an_equal_pair_exchanges_one_digest_and_nothing_else() -> None:
+def test_synced_nodes_exchange_only_a_digest() -> None:
     left, right = gossip("n1"), gossip("n2")
     exchange(left, right)
     rng = random.Random(0)
@@ -108,7 +108,7 @@ def test_an_equal_pair_exchanges_one_digest_and_nothing_else() -> None:
     assert not reply.deltas and not reply.wanted and len(digest) == 2 * 20
 
 
-def test_a_removed_disk_never_comes_back_and_its_name_may_with_another() -> None:
+def test_removed_disk_is_ignored_but_its_name_can_be_reused() -> None:
     left, right = gossip("n1"), gossip("n2")
     old = member("n3", uuid="old", generation=7)
     right.on_deltas([old.delta_since(0, 0, 0.0)], 0.0)
@@ -120,7 +120,7 @@ def test_a_removed_disk_never_comes_back_and_its_name_may_with_another() -> None
     assert left.members[new.id].storage_uuid == "new"
 
 
-def test_the_news_of_one_message_is_bounded_and_every_record_gets_its_turn() -> None:
+def test_deltas_per_message_are_bounded_and_all_are_eventually_sent() -> None:
     crowd, newcomer = gossip("n0"), gossip("new")
     for index in range(1, 1000):
         crowd.on_deltas([member(f"n{index}").delta_since(0, 0, 0.0)], 0.0)
@@ -133,12 +133,12 @@ def test_the_news_of_one_message_is_bounded_and_every_record_gets_its_turn() -> 
 
 
 @given(st.dictionaries(st.integers(0, 2**64 - 1), COUNTERS))
-def test_observations_survive_packing(accused) -> None:
+def test_suspicions_round_trip(accused) -> None:
     assert decode_suspicions(encode_suspicions(accused)) == accused
 
 
 @pytest.mark.parametrize("decode", [decode_digest, decode_suspicions])
-def test_bytes_that_end_in_the_middle_of_an_entry_are_refused(decode) -> None:
+def test_truncated_entry_is_rejected(decode) -> None:
     with pytest.raises(ProtocolError):
         decode(b"\0" * 13)
 
@@ -176,7 +176,7 @@ def history(operations) -> list[Member]:
 
 
 @given(steps, st.lists(st.tuples(st.integers(0, 30), st.integers(0, 30)), max_size=30))
-def test_a_copy_at_a_version_holds_exactly_what_the_owner_had_set_by_then(operations, picks):
+def test_copy_at_any_version_matches_original(operations, picks):
     """Lost, repeated and reordered deltas leave no gaps, and the newest record wins."""
     states = history(operations)
     at_version = {(snapshot.generation, snapshot.version): snapshot.values for snapshot in states}
@@ -194,7 +194,7 @@ def test_a_copy_at_a_version_holds_exactly_what_the_owner_had_set_by_then(operat
     assert (copy.version, copy.values) == (newest.version, newest.values)
 
 
-def test_the_age_of_a_heartbeat_grows_with_every_hand_it_passes_through() -> None:
+def test_heartbeat_age_accumulates_across_hops() -> None:
     owner = Member(member_id(NAME), generation=1)
     owner.set(StateKey.NAME, NAME.encode())
     owner.beat(10.0)
@@ -205,7 +205,7 @@ def test_the_age_of_a_heartbeat_grows_with_every_hand_it_passes_through() -> Non
     assert second.heard_s == 497.5
 
 
-def test_a_newer_heartbeat_never_makes_the_last_sign_of_life_older() -> None:
+def test_newer_heartbeat_never_moves_last_seen_time_back() -> None:
     copy = Member(member_id(NAME), generation=1, heartbeat=3, heard_s=50.0)
     assert copy.apply_heartbeat(4, 45.0) and copy.heard_s == 50.0
     assert not copy.apply_heartbeat(4, 60.0) and copy.heard_s == 50.0
@@ -228,7 +228,7 @@ def test_a_newer_heartbeat_never_makes_the_last_sign_of_life_older() -> None:
         {"values": {StateKey.NAME: (1, b"n1"), StateKey.ACCUSED: (1, b"odd")}},
     ],
 )
-def test_a_delta_no_member_could_have_made_is_refused(change) -> None:
+def test_invalid_delta_is_rejected(change) -> None:
     fields = {
         "member": member_id(NAME),
         "generation": 1,
@@ -243,7 +243,7 @@ def test_a_delta_no_member_could_have_made_is_refused(change) -> None:
         check_delta(MemberDelta(**{**fields, **change}))
 
 
-def test_values_of_a_later_release_are_kept_and_passed_on() -> None:
+def test_unknown_keys_from_later_release_are_kept_and_forwarded() -> None:
     delta = MemberDelta(member_id(NAME), 1, 1, 0, 0, 2, {0: (1, b"n1"), 99: (2, b"new")})
     check_delta(delta)
     copy = Member(delta.member)

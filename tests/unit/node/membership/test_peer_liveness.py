@@ -12,13 +12,13 @@ def at(seconds: float) -> Instant:
     return Instant(seconds, int(seconds * 1000))
 
 
-def play(course: str) -> PeerLiveness:
+def play(script: str) -> PeerLiveness:
     """Replay events about n2 and return n1's liveness view.
 
     Each comma-separated event has a time in seconds, an action and an optional probe number.
     """
     liveness = PeerLiveness("n1", ["n2", "n3"], dead_after_ms=3000)
-    for event in course.split(", "):
+    for event in script.split(", "):
         seconds, action, *numbers = event.split()
         now, sequence = at(float(seconds)), int("".join(numbers) or 0)
         match action:
@@ -73,18 +73,18 @@ CASES = {
 
 
 @pytest.mark.parametrize(("course", "is_reachable"), CASES.values(), ids=CASES)
-def test_who_is_reachable(course: str, is_reachable: bool) -> None:
+def test_reachability_follows_probes(course: str, is_reachable: bool) -> None:
     assert play(course).can_reach("n2") is is_reachable
 
 
-def test_peers_that_left_the_ring_are_forgotten() -> None:
+def test_removed_peers_are_dropped() -> None:
     liveness = play(ALIVE + "1 heard")
     liveness.set_peers(["n3", "n4"], at(2))
     assert not liveness.reachable and liveness.ms_since_received("n2", at(3)) is None
     liveness.check_invariants()
 
 
-def test_silence_of_who_has_just_joined_means_nothing_for_a_while() -> None:
+def test_new_peer_has_grace_period() -> None:
     liveness = PeerLiveness("n1", ["n3"], dead_after_ms=3000)
     liveness.set_peers(["n2", "n3", "n4"], at(10))
     assert liveness.grace_until_s.keys() == {"n2", "n4"}

@@ -60,32 +60,32 @@ SIMPLE: dict[object, st.SearchStrategy[object]] = {
 }
 
 
-def values_of(annotation: object) -> st.SearchStrategy[object]:
+def strategy_for(annotation: object) -> st.SearchStrategy[object]:
     """Return a Hypothesis strategy for a message field with this type annotation."""
     if annotation in SIMPLE:
         return SIMPLE[annotation]
     origin, parameters = typing.get_origin(annotation), typing.get_args(annotation)
     if origin in (typing.Union, types.UnionType):
-        return st.one_of([values_of(parameter) for parameter in parameters])
+        return st.one_of([strategy_for(parameter) for parameter in parameters])
     if origin is typing.Annotated:
         assert parameters[0] is int
         return st.integers(parameters[1].ge, parameters[1].le)
     if origin is dict:
-        return st.dictionaries(values_of(parameters[0]), values_of(parameters[1]), max_size=3)
+        return st.dictionaries(strategy_for(parameters[0]), strategy_for(parameters[1]), max_size=3)
     if origin is list:
-        return st.lists(values_of(parameters[0]), max_size=4)
+        return st.lists(strategy_for(parameters[0]), max_size=4)
     if origin is tuple and parameters[-1] is Ellipsis:
-        return st.lists(values_of(parameters[0]), max_size=4).map(tuple)
+        return st.lists(strategy_for(parameters[0]), max_size=4).map(tuple)
     if origin is tuple:
-        return st.tuples(*[values_of(parameter) for parameter in parameters])
+        return st.tuples(*[strategy_for(parameter) for parameter in parameters])
     assert isinstance(annotation, type) and issubclass(annotation, msgspec.Struct), annotation
     hints = typing.get_type_hints(annotation, include_extras=True)
-    fields = {name: values_of(hints[name]) for name in annotation.__struct_fields__}
+    fields = {name: strategy_for(hints[name]) for name in annotation.__struct_fields__}
     return st.builds(annotation, **fields)
 
 
-def lists_of(kinds: tuple[Kind, ...]) -> st.SearchStrategy[list]:
-    return st.lists(st.one_of([values_of(kind) for kind in kinds]), max_size=4)
+def message_lists(kinds: tuple[Kind, ...]) -> st.SearchStrategy[list]:
+    return st.lists(st.one_of([strategy_for(kind) for kind in kinds]), max_size=4)
 
 
 def encode_as_peer(messages: list) -> bytes:
@@ -99,9 +99,9 @@ def encode_as_peer(messages: list) -> bytes:
 @pytest.mark.parametrize(
     "kind", [*REQUESTS, *REPLIES, *PEER_MESSAGES], ids=lambda kind: kind.__name__
 )
-def test_each_message_type_keeps_every_field(kind: Kind) -> None:
+def test_every_message_type_round_trips(kind: Kind) -> None:
     @settings(max_examples=15)
-    @given(values_of(kind))
+    @given(strategy_for(kind))
     def check(message: object) -> None:
         if kind in REQUESTS:
             decoded = decode_requests(encode_frame([message]))
@@ -114,18 +114,18 @@ def test_each_message_type_keeps_every_field(kind: Kind) -> None:
     check()
 
 
-def test_the_table_of_messages_between_nodes_has_all_of_them() -> None:
+def test_protocol_docstring_lists_every_peer_message() -> None:
     named = set(re.findall(r"\b[A-Z]\w+", protocol.__doc__ or ""))
     assert {kind.__name__ for kind in typing.get_args(peer.PeerMessage)} - named == set()
 
 
-def test_a_frame_above_the_copying_threshold_decodes_like_a_small_one() -> None:
+def test_frame_above_copy_threshold_round_trips() -> None:
     for size in (1, 100_000):
         requests = [ClientGet(1, b"k" * size, 2)]
         assert decode_requests(encode_frame(requests)) == requests
 
 
-def test_the_bytes_of_a_frame_stay_what_they_were() -> None:
+def test_frame_encoding_is_stable() -> None:
     frame = PeerFrame("n1", 1, [ReplicaPutAck(5, [6])])
     assert encode_frame(frame) == b"\x05\x94\xa2n1\x01\x91\x93\x42\x05\x91\x06\xc4\x00"
     tags = [kind.__struct_config__.tag for kind in (*REQUESTS, *REPLIES, *PEER_MESSAGES)]
@@ -133,8 +133,8 @@ def test_the_bytes_of_a_frame_stay_what_they_were() -> None:
 
 
 @pytest.mark.slow
-@given(lists_of(REPLIES))
-def test_each_request_finds_its_own_reply_among_all(replies: list) -> None:
+@given(message_lists(REPLIES))
+def test_batched_replies_expand_to_one_per_request(replies: list) -> None:
     expected = []
     for message in replies:
         if isinstance(message, PutsDone):
@@ -177,16 +177,14 @@ NESTED = b"\x91" * 1_000_000
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_a_malformed_frame_is_refused_with_its_reason(
-    decode: Decode, data: bytes, reason: str
-) -> None:
+def test_malformed_frame_is_rejected_with_reason(decode: Decode, data: bytes, reason: str) -> None:
     with pytest.raises(MalformedFrameError) as caught:
         decode(data)
     assert caught.value.reason == reason
     assert caught.value.message[0].islower() and not caught.value.message.endswith(".")
 
 
-def test_as_many_messages_as_are_allowed_fit_into_a_frame() -> None:
+def test_frame_with_maximum_message_count_is_accepted() -> None:
     assert len(decode_requests(encode_frame([ClientDescribe(1)] * MANY))) == MANY
 
 
@@ -204,7 +202,7 @@ def test_as_many_messages_as_are_allowed_fit_into_a_frame() -> None:
     ],
     ids=["frame", "messages", "entries", "snapshot", "inside a snapshot"],
 )
-def test_announced_lengths_are_not_believed(header: bytes, place: bytes) -> None:
+def test_declared_length_does_not_drive_allocation(header: bytes, place: bytes) -> None:
     tracemalloc = pytest.importorskip("tracemalloc")
     for decode in DECODERS:
         tracemalloc.start()
@@ -222,15 +220,15 @@ def test_announced_lengths_are_not_believed(header: bytes, place: bytes) -> None
 @given(
     st.one_of(
         st.binary(max_size=200).map(lambda data: VERSION + data),
-        lists_of(PEER_MESSAGES).map(encode_as_peer),
-        lists_of(REQUESTS).map(encode_frame),
-        lists_of(REPLIES).map(encode_frame),
+        message_lists(PEER_MESSAGES).map(encode_as_peer),
+        message_lists(REQUESTS).map(encode_frame),
+        message_lists(REPLIES).map(encode_frame),
     ),
     st.lists(st.tuples(st.integers(0, 10_000), st.integers(0, 255)), max_size=6),
     st.binary(max_size=8),
     st.integers(0, 10_000),
 )
-def test_random_and_mutated_frames_raise_nothing_but_a_malformed_frame_error(
+def test_fuzzed_frames_raise_only_malformed_frame_error(
     frame: bytes, changes: list[tuple[int, int]], inserted: bytes, place: int
 ) -> None:
     data = bytearray(frame)

@@ -21,14 +21,14 @@ from kvctl_node.protocol.event_clock import (
 LONGEST_NAME = "n" + "x" * 27
 
 
-def test_the_stamp_of_an_event_does_not_change_afterwards() -> None:
+def test_event_stamp_is_not_changed_by_later_events() -> None:
     clock = EventClock("n1")
     stamp = clock.advance()
     clock.advance()
     assert stamp == {"n1": 1}
 
 
-def test_a_later_life_never_repeats_a_count_of_an_earlier_one() -> None:
+def test_later_generation_never_reuses_a_counter() -> None:
     earlier, later = EventClock("n1", generation=3), EventClock("n1", generation=4)
     for _ in range(1000):
         last = earlier.advance()["n1"]
@@ -37,7 +37,7 @@ def test_a_later_life_never_repeats_a_count_of_an_earlier_one() -> None:
     assert EVENTS_PER_GENERATION > 1_000_000
 
 
-def test_the_same_bytes_from_a_sender_are_not_looked_into_again(
+def test_unchanged_clock_from_sender_is_not_decoded_again(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     clock, other = EventClock("n1"), EventClock("n2")
@@ -52,7 +52,7 @@ def test_the_same_bytes_from_a_sender_are_not_looked_into_again(
 @example(
     [(0, 1, True), (1, 2, False), (2, 2, True)]
 )  # Through a node that emits no event in between.
-def test_a_clock_knows_exactly_the_events_that_came_before(
+def test_clock_covers_exactly_the_causal_past(
     steps: list[tuple[int, int, bool]],
 ) -> None:
     clocks = [EventClock(f"n{index}") for index in range(4)]
@@ -69,7 +69,7 @@ def test_a_clock_knows_exactly_the_events_that_came_before(
         clocks[receiver].check_invariants()
 
 
-def test_a_frame_carries_a_bounded_clock_with_the_own_entry_and_the_latest_changes() -> None:
+def test_frame_clock_is_bounded_and_keeps_own_and_latest_entries() -> None:
     clock = EventClock("own")
     clock.advance()
     for index in range(2 * ENTRIES_MAX):
@@ -87,12 +87,12 @@ def test_a_frame_carries_a_bounded_clock_with_the_own_entry_and_the_latest_chang
 @pytest.mark.parametrize(
     "data", [b"\xc1", b"\x93\x01\x02\x03", b"\x81\xa2n1\xff", b"\x81\x01\x02", bytes(5000)]
 )
-def test_bytes_that_are_no_clock_are_refused(data: bytes) -> None:
+def test_invalid_clock_bytes_are_rejected(data: bytes) -> None:
     with pytest.raises(ProtocolError):
         EventClock("n1").merge("n2", data)
 
 
-def test_a_node_tells_its_events_with_all_that_it_had_heard_of() -> None:
+def test_event_clock_includes_entries_received_from_peers() -> None:
     clocks: dict[str, dict[str, int]] = {}
 
     class Told(SimulatedCluster):

@@ -33,6 +33,6 @@ def recorded_events() -> dict[str, set[str]]:
 
 
 @pytest.mark.slow
-def test_every_event_that_a_node_records_is_described_and_no_other() -> None:
+def test_catalog_lists_exactly_the_recorded_events() -> None:
     assert recorded_events().keys() == EVENT_KINDS.keys()
     assert EVENT_KINDS.keys() > KEY_EVENTS

@@ -19,7 +19,7 @@ from kvctl_node.protocol.status import NodeSnapshot, TransportSnapshot
 STATUS_TAG = 37
 
 
-def read(snapshot: Any) -> NodeSnapshot:
+def decode_snapshot(snapshot: Any) -> NodeSnapshot:
     """Decode a status reply that carries the given raw snapshot."""
     frame = bytes([PROTOCOL_VERSION]) + msgspec.msgpack.encode([[STATUS_TAG, 1, snapshot]])
     [reply] = decode_replies(frame)
@@ -27,21 +27,25 @@ def read(snapshot: Any) -> NodeSnapshot:
     return reply.snapshot
 
 
-def test_fields_may_be_missing_or_new() -> None:
+def test_missing_and_unknown_fields_are_tolerated() -> None:
     raw = {"keys": 7, "tomorrow": [1, {"a": 2}], "transport": {"delayed_frames": 3, "moons": 2}}
-    assert read(raw) == NodeSnapshot(keys=7, transport=TransportSnapshot(delayed_frames=3))
-    [[tag, _, sent]] = msgspec.msgpack.decode(encode_frame([StatusDone(1, read(raw))])[1:])
+    assert decode_snapshot(raw) == NodeSnapshot(
+        keys=7, transport=TransportSnapshot(delayed_frames=3)
+    )
+    [[tag, _, sent]] = msgspec.msgpack.decode(
+        encode_frame([StatusDone(1, decode_snapshot(raw))])[1:]
+    )
     assert (tag, sent["keys"]) == (STATUS_TAG, 7), "the snapshot is a map keyed by field name"
 
 
 @pytest.mark.parametrize("said", [{"keys": "seven"}, {"peers": {"n2": True}}, [1, 2], None])
-def test_a_malformed_snapshot_is_one_error_that_names_the_place(said: Any) -> None:
+def test_malformed_snapshot_error_names_the_path(said: Any) -> None:
     with pytest.raises(MalformedFrameError, match=r"Expected .*\$"):
-        read(said)
+        decode_snapshot(said)
 
 
-def test_a_snapshot_is_read_like_the_dictionary_that_it_was_once() -> None:
-    snapshot = read({"keys": 7, "storage": {"sstables": 2}})
+def test_snapshot_supports_dict_access() -> None:
+    snapshot = decode_snapshot({"keys": 7, "storage": {"sstables": 2}})
     assert snapshot["keys"] == snapshot.keys == dict(snapshot.items())["keys"] == 7
     assert snapshot["storage"].get("sstables") == 2
     assert ("hints" in snapshot, "moons" in snapshot, snapshot.get("moons", 3)) == (True, False, 3)

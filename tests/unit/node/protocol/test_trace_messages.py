@@ -9,12 +9,12 @@ from kvctl_node.coordinator.tracer import is_sampled
 
 
 @pytest.mark.parametrize("step", [1, 2, 3, 10])
-def test_every_row_of_ids_is_sampled_evenly(step: int) -> None:
+def test_id_sequences_are_sampled_evenly(step: int) -> None:
     sampled = sum(is_sampled((3 << 40) + number * step, 10) for number in range(10_000))
     assert 900 < sampled < 1100
 
 
-def test_the_collector_of_the_manual_reads_traces_from_before_its_start() -> None:
+def test_documented_collector_reads_existing_traces() -> None:
     """By default, the collector starts reading at the end of the file."""
     receiver = topic_text("traces").partition("otlpjsonfile:\n")[2].partition("```")[0]
     assert "traces.jsonl]\n" in receiver

@@ -6,7 +6,12 @@ import pytest
 
 from kvctl.sim.memory_storage import MemoryStorageEngine
 from kvctl_node.membership.identity import LOST_COMMITS
-from kvctl_node.replication.replica.authority import DataLoss, Membership, Refusal, ReplicaAuthority
+from kvctl_node.replication.replica.authority import (
+    DataLoss,
+    MemberStatus,
+    Refusal,
+    ReplicaAuthority,
+)
 from kvctl_node.replication.replica.unverified_keys import UNVERIFIED_KEYS_MAX
 from kvctl_node.topology.active import ActiveRing
 from tests.unit.node.topology.cluster_maps import founding_map
@@ -31,7 +36,7 @@ def test_node_wide_reasons_apply_in_order_of_precedence() -> None:
     authority = start(knows_ring=False)
     authority.begin_scrub()
     refusals = [authority.refusal]
-    for membership in (Membership.NOT_JOINED, Membership.REMOVED, Membership.MEMBER):
+    for membership in (MemberStatus.NOT_JOINED, MemberStatus.REMOVED, MemberStatus.MEMBER):
         authority.on_topology(membership)
         refusals.append(authority.refusal)
     assert refusals == [

@@ -14,7 +14,7 @@ from kvctl_node.replication.anti_entropy.key_listing import list_keys
 from kvctl_node.replication.anti_entropy.merkle_pair import PairTree
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.ring.partitioner import leaf_of, partition_of
-from tests.placing import placed
+from tests.placing import place_keys
 
 PARTITIONS = 8
 KEYS = [b"key%d" % number for number in range(40)]
@@ -41,8 +41,8 @@ class Disk:
     def put_new(self, keys: list[bytes], number: int) -> None:
         """Store the keys that do not exist yet in one batch."""
         positions = [(partition_of(key, self.partitions), key) for key in keys]
-        held = self.storage.may_hold(placed(positions))
-        new = placed(position for index, position in enumerate(positions) if index not in held)
+        held = self.storage.may_hold(place_keys(positions))
+        new = place_keys(position for index, position in enumerate(positions) if index not in held)
         records = [record(number + index) for index in range(len(new.keys))]
         self.storage.put_new(new, records)
         self.tree.on_new(new, records)
@@ -55,9 +55,9 @@ class Disk:
 
     def build(self, keys_max: int = 16) -> None:
         self.tree.schedule_rebuild(0, self.partitions)
-        self.build_on(keys_max)
+        self.finish_build(keys_max)
 
-    def build_on(self, keys_max: int = 16) -> None:
+    def finish_build(self, keys_max: int = 16) -> None:
         while self.tree.is_building:
             self.tree.build_slice(self.storage, keys_max)
 
@@ -82,7 +82,7 @@ STEPS = st.lists(
 @pytest.mark.slow
 @settings(max_examples=200, deadline=None)
 @given(STEPS)
-def test_the_tree_equals_its_recomputation_after_any_writes_during_any_rebuilds(steps) -> None:
+def test_tree_matches_recomputation_after_writes_during_rebuilds(steps) -> None:
     disk = Disk(partitions=2)
     for key in KEYS[::2]:
         disk.put(key, 1)
@@ -98,26 +98,26 @@ def test_the_tree_equals_its_recomputation_after_any_writes_during_any_rebuilds(
         elif kind == "slice":
             disk.tree.build_slice(disk.storage, number)
         elif kind == "build":
-            disk.build_on(number)
+            disk.finish_build(number)
         elif kind == "rebuild":
             disk.tree.schedule_rebuild(number, 2)
         else:
             disk.tree.invalidate(number)
         disk.tree.check_invariants(disk.storage)
-    disk.build_on()
+    disk.finish_build()
     disk.tree.check_invariants(disk.storage)
     assert disk.tree.is_ready((0, 1))
     assert disk.tree.drifted == []
 
 
-def test_a_tree_is_not_ready_before_it_was_built() -> None:
+def test_tree_is_not_ready_until_built() -> None:
     disk = Disk()
     assert not disk.pair().is_ready
     disk.build()
     assert disk.pair().is_ready
 
 
-def test_a_pair_sees_only_what_it_shares() -> None:
+def test_pair_tree_covers_only_shared_ranges() -> None:
     disk = Disk()
     disk.build()
     outside = partition_of(b"k", PARTITIONS)
@@ -127,7 +127,7 @@ def test_a_pair_sees_only_what_it_shares() -> None:
     assert pair.root() == before
 
 
-def test_a_damaged_record_makes_its_partition_damaged_and_the_others_stay_usable() -> None:
+def test_corrupt_record_marks_only_its_range_corrupt() -> None:
     disk = Disk()
     for key in KEYS:
         disk.put(key, 1)
@@ -141,12 +141,12 @@ def test_a_damaged_record_makes_its_partition_damaged_and_the_others_stay_usable
     disk.storage.put(partition, KEYS[0], record(1))
     disk.tree.on_change(partition, KEYS[0], None, record(1))
     disk.tree.schedule_rebuild(partition, partition + 1)
-    disk.build_on()
+    disk.finish_build()
     assert disk.tree.corrupt == set()
     disk.tree.check_invariants(disk.storage)
 
 
-def test_a_rebuild_notices_what_changed_on_the_disk_by_itself() -> None:
+def test_rebuild_detects_silent_change_on_disk() -> None:
     disk = Disk()
     disk.build()
     for key in KEYS:
@@ -158,7 +158,7 @@ def test_a_rebuild_notices_what_changed_on_the_disk_by_itself() -> None:
     disk.tree.check_invariants(disk.storage)
 
 
-def test_keys_are_estimated_until_the_tree_is_built() -> None:
+def test_key_count_is_estimated_until_tree_is_built() -> None:
     disk = Disk()
     for key in KEYS:
         disk.put(key, 1)
@@ -167,7 +167,7 @@ def test_keys_are_estimated_until_the_tree_is_built() -> None:
     assert disk.tree.key_estimate((), stored) == 0, "the node owns no ranges"
     half = PARTITIONS // 2
     disk.tree.schedule_rebuild(0, half)
-    disk.build_on()
+    disk.finish_build()
     in_half = disk.tree.count_keys(range(half))
     assert 0 < in_half < len(KEYS)
     assert disk.tree.key_estimate(range(PARTITIONS), stored) == 2 * in_half
@@ -176,7 +176,7 @@ def test_keys_are_estimated_until_the_tree_is_built() -> None:
     assert disk.tree.key_estimate(range(PARTITIONS), stored) == len(KEYS)
 
 
-def test_deleted_keys_are_no_keys_however_they_came_and_go() -> None:
+def test_key_estimate_excludes_tombstones() -> None:
     deleted, alive = (
         encode_object(
             put_version(EMPTY_OBJECT, value, actor="n1", seen=CausalContext(), stamp_ms=1)[0]
@@ -187,7 +187,7 @@ def test_deleted_keys_are_no_keys_however_they_came_and_go() -> None:
     tree = MerkleTree(1)
     tree.schedule_rebuild(0, 1)
     tree.build_slice(MemoryStorageEngine(), 1)
-    keys = placed([(0, b"a"), (0, b"b")])
+    keys = place_keys([(0, b"a"), (0, b"b")])
     estimates = []
     tree.on_new(keys, [live, tombstone])
     estimates.append(tree.key_estimate((0,), 9))
@@ -202,7 +202,7 @@ def test_deleted_keys_are_no_keys_however_they_came_and_go() -> None:
 
 
 @pytest.mark.parametrize("stop", [None, b"key3"])
-def test_a_listing_names_exactly_the_keys_of_the_leaves_asked_for(stop) -> None:
+def test_list_keys_returns_only_keys_of_requested_leaves(stop) -> None:
     disk = Disk()
     for key in KEYS:
         disk.put(key, 1)

@@ -10,7 +10,7 @@ from kvctl_node.replication.task import Task, TaskRunner
 HELD = HomeHeld(7, ())
 
 
-def told(*steps: tuple[float, str, HomeHeld | HandoffAck] | float) -> tuple[list[str], float]:
+def run_steps(*steps: tuple[float, str, HomeHeld | HandoffAck] | float) -> tuple[list[str], float]:
     """Run a task that queries n2 and n3, and return the responders and the time it resumed.
 
     Each step is either a (time, sender, message) response or the time of a tick.
@@ -40,17 +40,17 @@ def told(*steps: tuple[float, str, HomeHeld | HandoffAck] | float) -> tuple[list
     return done[0]
 
 
-def test_it_goes_on_with_the_last_answer() -> None:
-    assert told((1.1, "n2", HELD), 1.2, (1.3, "n3", HELD)) == (["n2", "n3"], 1.3)
+def test_task_resumes_on_last_response() -> None:
+    assert run_steps((1.1, "n2", HELD), 1.2, (1.3, "n3", HELD)) == (["n2", "n3"], 1.3)
 
 
-def test_after_the_time_it_goes_on_with_those_who_answered() -> None:
-    assert told((1.1, "n3", HELD), (1.2, "n3", HELD), 2.9, 3.0) == (["n3"], 3.0)
+def test_task_resumes_with_partial_responses_after_timeout() -> None:
+    assert run_steps((1.1, "n3", HELD), (1.2, "n3", HELD), 2.9, 3.0) == (["n3"], 3.0)
 
 
-def test_an_answer_to_another_question_or_of_another_kind_is_none() -> None:
+def test_response_with_wrong_id_type_or_sender_is_ignored() -> None:
     unrelated = HomeHeld(8, ()), HandoffAck(7)
-    assert told(*[(1.1, "n2", message) for message in unrelated], (1.2, "n4", HELD), 3.0) == (
+    assert run_steps(*[(1.1, "n2", message) for message in unrelated], (1.2, "n4", HELD), 3.0) == (
         [],
         3.0,
     )

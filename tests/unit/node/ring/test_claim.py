@@ -19,30 +19,30 @@ from kvctl_node.ring.preference_list import assign_slots
 from kvctl_node.ring.quota import compute_quotas
 from tests.placing import first_ring
 from tests.unit.node.ring.ring_strategies import (
-    LAWS,
-    assert_lawful,
+    PROPERTY_SETTINGS,
+    assert_valid_placement,
     capacities,
     clusters,
-    equal_servers,
+    equal_nodes,
     partition_counts,
-    server,
+    ring_node,
     zones,
 )
 
-FIVE = [
-    server("n1", 1, "a"),
-    server("n2", 2, "b"),
-    server("n3", 1, "c"),
-    server("n4", 1, "a"),
-    server("n5", 0.5, ""),
+FIVE_NODES = [
+    ring_node("n1", 1, "a"),
+    ring_node("n2", 2, "b"),
+    ring_node("n3", 1, "c"),
+    ring_node("n4", 1, "a"),
+    ring_node("n5", 0.5, ""),
 ]
 
 
-def after(
-    rows: Sequence[ReplicaSet], servers: Sequence[RingNode], n: int = 3
+def reassign(
+    rows: Sequence[ReplicaSet], nodes: Sequence[RingNode], n: int = 3
 ) -> tuple[ReplicaSet, ...]:
     """Return the replica sets after the membership changes to `nodes`."""
-    return claim_partitions(servers, {"": n}, partitions=len(rows), previous={"": rows})
+    return claim_partitions(nodes, {"": n}, partitions=len(rows), previous={"": rows})
 
 
 def gains(before: Sequence[ReplicaSet], now: Sequence[ReplicaSet]) -> Counter[str]:
@@ -51,9 +51,9 @@ def gains(before: Sequence[ReplicaSet], now: Sequence[ReplicaSet]) -> Counter[st
     return Counter(name for old, new in rows for name in new if name not in old)
 
 
-def test_the_first_claim_is_pinned_since_nodes_of_a_cluster_must_agree_on_it() -> None:
+def test_initial_placement_hash_is_stable() -> None:
     """If this test fails, nodes of this version disagree with older nodes about placement."""
-    ring = first_ring(FIVE[::-1], partitions=1024, n=3)
+    ring = first_ring(FIVE_NODES[::-1], partitions=1024, n=3)
     assert ring.hash.hex() == "f657f24bf000fe3188d90239655a04bb"
 
 
@@ -76,51 +76,53 @@ def changes(draw: st.DrawFn, servers: list[RingNode], n: int) -> tuple[list[Ring
             del changed[index]
         taken = {node.name for node in servers}
         unused = draw(st.integers(100, 999).filter(lambda i: f"n{i}" not in taken))
-        changed.append(server(f"n{unused}", draw(capacities), draw(zones)))
+        changed.append(ring_node(f"n{unused}", draw(capacities), draw(zones)))
     return changed, n
 
 
 @pytest.mark.slow
-@LAWS
+@PROPERTY_SETTINGS
 @given(clusters(), partition_counts, st.data())
-def test_all_owners_of_a_history_are_lawful(
+def test_placement_stays_valid_across_topology_changes(
     cluster: tuple[list[RingNode], int], partitions: int, data: st.DataObject
 ) -> None:
     nodes, n = cluster
     rows = first_ring(nodes, partitions=partitions, n=n).owners
-    assert_lawful(rows, nodes, n)
-    assert after(rows, nodes[::-1], n) == rows, "nothing moves when no node changes"
+    assert_valid_placement(rows, nodes, n)
+    assert reassign(rows, nodes[::-1], n) == rows, "nothing moves when no node changes"
     for _ in range(4):
         nodes, n = data.draw(changes(nodes, n))
-        rows = after(rows, nodes, n)
-        assert_lawful(rows, nodes, n)
+        rows = reassign(rows, nodes, n)
+        assert_valid_placement(rows, nodes, n)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("zone_count", [0, 3, 5])
 @pytest.mark.parametrize("count", [5, 10, 30])
-def test_a_join_and_a_leave_move_hardly_more_than_they_must(count: int, zone_count: int) -> None:
-    nodes = [server(f"n{i}", 1.0, f"z{i % zone_count}" if zone_count else "") for i in range(count)]
+def test_join_and_leave_move_near_minimum_of_ranges(count: int, zone_count: int) -> None:
+    nodes = [
+        ring_node(f"n{i}", 1.0, f"z{i % zone_count}" if zone_count else "") for i in range(count)
+    ]
     first = first_ring(nodes, partitions=1024, n=3).owners
-    joined = after(first, [*nodes, server("joiner", 1.0, "z0" if zone_count else "")])
+    joined = reassign(first, [*nodes, ring_node("joiner", 1.0, "z0" if zone_count else "")])
     minimum = gains(first, joined)["joiner"]
     # With zones, a quota may also shift by one between any two nodes in other zones.
     assert minimum <= gains(first, joined).total() <= minimum + count
-    assert minimum <= gains(joined, after(joined, nodes)).total() <= minimum + count
+    assert minimum <= gains(joined, reassign(joined, nodes)).total() <= minimum + count
     taken = [index for index, row in enumerate(joined) if "joiner" in row]
     eighths = {index // 128 for index in taken}
     assert len(eighths) == 8, "the gained ranges are spread around the ring"
 
 
-def test_another_number_of_replicas_moves_none() -> None:
-    two = first_ring(equal_servers(6), partitions=256, n=2).owners
-    three = after(two, equal_servers(6), 3)
+def test_changing_replication_factor_moves_no_existing_replica() -> None:
+    two = first_ring(equal_nodes(6), partitions=256, n=2).owners
+    three = reassign(two, equal_nodes(6), 3)
     assert gains(two, three).total() == 256
-    assert not gains(three, after(three, equal_servers(6), 2))
+    assert not gains(three, reassign(three, equal_nodes(6), 2))
 
 
-def test_the_load_of_a_failed_server_spreads_over_all_others() -> None:
-    ring = first_ring(equal_servers(10), partitions=1024, n=3)
+def test_failed_node_load_spreads_over_all_other_nodes() -> None:
+    ring = first_ring(equal_nodes(10), partitions=1024, n=3)
     fallbacks = Counter(
         slot.node
         for partition in range(1024)
@@ -134,33 +136,42 @@ def test_the_load_of_a_failed_server_spreads_over_all_others() -> None:
 @pytest.mark.parametrize(
     ("servers", "n", "dues"),
     [
-        ([server(f"n{i}", i) for i in (1, 2, 3, 4)], 2, ["1/5", "2/5", "3/5", "4/5"]),
-        ([server("a", 100), server("b"), server("c"), server("d", 2)], 3, ["1", "1/2", "1/2", "1"]),
+        ([ring_node(f"n{i}", i) for i in (1, 2, 3, 4)], 2, ["1/5", "2/5", "3/5", "4/5"]),
         (
-            [server("a", 0.25, "x"), server("b", 4, "y"), server("c", 4, "y"), server("d", 9)],
+            [ring_node("a", 100), ring_node("b"), ring_node("c"), ring_node("d", 2)],
             3,
             ["1", "1/2", "1/2", "1"],
         ),
         (
-            [*(server(f"a{i}", 1, "x") for i in range(4)), server("b", 0.01, "y")],
+            [
+                ring_node("a", 0.25, "x"),
+                ring_node("b", 4, "y"),
+                ring_node("c", 4, "y"),
+                ring_node("d", 9),
+            ],
+            3,
+            ["1", "1/2", "1/2", "1"],
+        ),
+        (
+            [*(ring_node(f"a{i}", 1, "x") for i in range(4)), ring_node("b", 0.01, "y")],
             3,
             ["1/2"] * 4 + ["1"],
         ),
     ],
     ids=["by capacity", "at most one each", "as many zones as replicas", "fewer zones"],
 )
-def test_what_servers_are_due(servers: list[RingNode], n: int, dues: list[str]) -> None:
+def test_quota_shares(servers: list[RingNode], n: int, dues: list[str]) -> None:
     assert compute_quotas(servers, partitions=64, n=n).shares == tuple(map(Fraction, dues))
 
 
 @pytest.mark.parametrize(
     ("servers", "n", "words"),
     [
-        ([server("n1", 0)], 1, "must be positive"),
-        ([server("n1", float("nan"))], 1, "must be positive"),
-        (equal_servers(2), 3, r"number of nodes \(2\)"),
+        ([ring_node("n1", 0)], 1, "must be positive"),
+        ([ring_node("n1", float("nan"))], 1, "must be positive"),
+        (equal_nodes(2), 3, r"number of nodes \(2\)"),
     ],
 )
-def test_impossible_requests_are_refused(servers: list[RingNode], n: int, words: str) -> None:
+def test_impossible_placement_is_rejected(servers: list[RingNode], n: int, words: str) -> None:
     with pytest.raises(ConfigError, match=words):
         first_ring(servers, partitions=64, n=n)

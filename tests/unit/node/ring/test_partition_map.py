@@ -12,16 +12,21 @@ from kvctl_node.errors import ProtocolError
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from tests.placing import first_ring
-from tests.unit.node.ring.ring_strategies import LAWS, clusters, equal_servers, partition_counts
+from tests.unit.node.ring.ring_strategies import (
+    PROPERTY_SETTINGS,
+    clusters,
+    equal_nodes,
+    partition_counts,
+)
 
-DOCUMENT = first_ring(equal_servers(5), partitions=64, n=3).to_document()
+DOCUMENT = first_ring(equal_nodes(5), partitions=64, n=3).to_document()
 SMALL = PartitionMap(1, NO_PREVIOUS, ("n1", "n2", "n3"), (("n1", "n2"), ("n2", "n3")))
 
 
 @pytest.mark.slow
-@LAWS
+@PROPERTY_SETTINGS
 @given(clusters(), partition_counts)
-def test_a_document_round_trips(cluster: tuple[list[RingNode], int], partitions: int) -> None:
+def test_document_round_trips(cluster: tuple[list[RingNode], int], partitions: int) -> None:
     nodes, n = cluster
     ring = first_ring(nodes, partitions=partitions, n=n)
     decoded = PartitionMap.from_document(ring.to_document())
@@ -29,18 +34,18 @@ def test_a_document_round_trips(cluster: tuple[list[RingNode], int], partitions:
     assert len(ring.to_document()) < n * partitions + 200, "a byte for each virtual node"
 
 
-@LAWS
+@PROPERTY_SETTINGS
 @given(st.integers(0, len(DOCUMENT) * 8 - 1))
-def test_a_flipped_bit_is_noticed(bit: int) -> None:
+def test_flipped_bit_is_detected(bit: int) -> None:
     corrupted = bytearray(DOCUMENT)
     corrupted[bit // 8] ^= 1 << bit % 8
     with pytest.raises(ProtocolError):
         PartitionMap.from_document(bytes(corrupted))
 
 
-@LAWS
+@PROPERTY_SETTINGS
 @given(st.binary(max_size=60), st.integers(0, 40))
-def test_garbage_with_a_right_checksum_is_refused_or_canonical(tail: bytes, kept: int) -> None:
+def test_garbage_with_valid_checksum_is_rejected_or_canonical(tail: bytes, kept: int) -> None:
     body = DOCUMENT[:kept] + tail
     document = body + mmh3.mmh3_32_uintdigest(body).to_bytes(4, "big")
     try:
@@ -63,12 +68,12 @@ def test_garbage_with_a_right_checksum_is_refused_or_canonical(tail: bytes, kept
         {"owners": (("n1", "n2", "n3", "n1"),) * 2},
     ],
 )
-def test_a_well_formed_document_of_an_impossible_map_is_refused(changes: dict[str, object]) -> None:
+def test_well_formed_document_with_invalid_map_is_rejected(changes: dict[str, object]) -> None:
     assert PartitionMap.from_document(SMALL.to_document()) == SMALL
     with pytest.raises(ProtocolError):
         PartitionMap.from_document(replace(SMALL, **changes).to_document())
 
 
-def test_a_newer_format_is_refused_by_its_version() -> None:
+def test_newer_format_version_is_rejected() -> None:
     with pytest.raises(ProtocolError, match="version is not 1"):
         PartitionMap.from_document(b"\2" + DOCUMENT[1:])

@@ -8,19 +8,19 @@ import pytest
 
 from kvctl_node.ring.partitioner import LEAF_SHIFT, hash_of, leaf_of, partition_of
 from tests.placing import first_ring
-from tests.unit.node.ring.ring_strategies import equal_servers
+from tests.unit.node.ring.ring_strategies import equal_nodes
 
 KEYS = [f"user:{number}".encode() for number in range(20_000)]
 
 
-def test_the_place_of_a_key_is_pinned_since_stored_data_depends_on_it() -> None:
+def test_key_placement_is_stable_across_releases() -> None:
     keys = [b"", b"cart:1", b"cart:2"]
     assert [partition_of(key, 1024) for key in keys] == [0, 841, 863]
     assert [leaf_of(key) for key in keys] == [0, 26, 22]
 
 
-def test_all_ways_to_place_a_key_agree() -> None:
-    ring, keys = first_ring(equal_servers(3), partitions=64, n=3), KEYS[:50]
+def test_all_placement_functions_agree() -> None:
+    ring, keys = first_ring(equal_nodes(3), partitions=64, n=3), KEYS[:50]
     hashes, partitions = list(map(hash_of, keys)), [partition_of(key, 64) for key in keys]
     assert ring.placed(keys) == (keys, hashes, partitions)
     assert [ring.partition_of(key) for key in keys] == partitions

@@ -80,7 +80,7 @@ class Client:
         except zmq.Again:
             return None
 
-    def has_met(self, events: int) -> bool:
+    def has_seen_event(self, events: int) -> bool:
         """Return True if the connection had one of these monitor events since the last call."""
         while self.monitor.poll(0):
             if int.from_bytes(self.monitor.recv_multipart()[0][:2], "little") & events:
@@ -92,7 +92,9 @@ class Client:
         self.context.destroy(linger=0)
 
 
-def client_of(config: ClusterConfig, keys: Path, node: str, key: CurveKey | None = None) -> Client:
+def connect_client(
+    config: ClusterConfig, keys: Path, node: str, key: CurveKey | None = None
+) -> Client:
     return Client(
         config.node(node).client_endpoint,
         load_key(key_path(keys, node)),
@@ -106,7 +108,7 @@ class EchoNode:
     def __init__(self, trace: list[str]) -> None:
         self.trace = trace
         self.outbox = Outbox()
-        self.timers = SimpleNamespace(wanted=False, has_looked=True, look_s=0.0)
+        self.timers = SimpleNamespace(poll_requested=False, has_polled=True, next_poll_s=0.0)
         self.timers.next_s = lambda: self.due_s
         self.tracer = RequestTracer("n1", self.outbox, ClusterClock(skew_ms=1000))
         self.frames: list[PeerFrame] = []
@@ -126,11 +128,11 @@ class EchoNode:
             for request in requests:
                 self.outbox.reply(client, QuorumSet(request.id))
         timers = self.timers
-        timers.has_looked, timers.wanted = timers.wanted or not any(arrivals), False
+        timers.has_polled, timers.poll_requested = timers.poll_requested or not any(arrivals), False
         return now
 
 
-class StandingClock:
+class ManualClock:
     """A clock that moves only when the test sets it."""
 
     def __init__(self) -> None:
@@ -163,7 +165,7 @@ class FakeStorage:
         self.meta[name] = value
 
 
-class Journal:
+class FakeEventLog:
     """An event log that records its writes and the event kinds."""
 
     def __init__(self, trace: list[str]) -> None:

@@ -18,7 +18,12 @@ from kvctl_node.protocol.status import NodeSnapshot, TransportSnapshot
 from kvctl_node.runtime import event_loop
 from kvctl_node.runtime.event_loop import WAIT_MAX_S, EventLoop
 from kvctl_node.runtime.stop_signal import StopSignal
-from tests.unit.node.runtime.runtime_fixtures import EchoNode, FakeStorage, Journal, StandingClock
+from tests.unit.node.runtime.runtime_fixtures import (
+    EchoNode,
+    FakeEventLog,
+    FakeStorage,
+    ManualClock,
+)
 
 FRAME = PeerFrame("n2", 1, [])
 
@@ -34,7 +39,7 @@ class FakeTransport:
         self.sent: list[dict[bytes, list[object]]] = []
         self.sent_to_peers: list[list[str]] = []
         self.timeouts_ms: list[int] = []
-        self.holds_frames = False
+        self.has_delayed_frames = False
 
     def watch(self, descriptor: int) -> None:
         self.trace.append("watch")
@@ -77,17 +82,17 @@ class Rig:
         self.node = EchoNode(self.trace)
         self.storage = FakeStorage(self.trace)
         self.transport = FakeTransport(self.trace)
-        self.journal = Journal(self.trace)
+        self.journal = FakeEventLog(self.trace)
         self.loop = EventLoop(
             self.node,
             self.storage,  # type: ignore[arg-type]
             self.transport,
             self.journal,
-            clock or StandingClock(),
+            clock or ManualClock(),
         )
 
 
-def snapshot_of(rig: Rig) -> NodeSnapshot:
+def process_snapshot(rig: Rig) -> NodeSnapshot:
     snapshot = NodeSnapshot()
     rig.loop.add_process_stats(snapshot)
     return snapshot
@@ -98,7 +103,7 @@ def rig() -> Rig:
     return Rig()
 
 
-def test_a_turn_handles_everything_commits_once_tells_and_then_sends(rig: Rig) -> None:
+def test_turn_handles_input_commits_logs_events_then_sends(rig: Rig) -> None:
     rig.transport.links = [("n2", True)]
     rig.transport.frames = [FRAME, FRAME]
     rig.transport.requests = [(b"c", [ClientDescribe(1), ClientDescribe(2)])]
@@ -110,7 +115,7 @@ def test_a_turn_handles_everything_commits_once_tells_and_then_sends(rig: Rig) -
     assert rig.journal.kinds == ["something"]
 
 
-def test_what_was_sent_is_not_sent_again(rig: Rig) -> None:
+def test_outbox_is_not_resent(rig: Rig) -> None:
     rig.transport.requests = [(b"c", [ClientDescribe(1)])]
     rig.loop.turn(0)
     assert not rig.loop.turn(0)
@@ -120,7 +125,7 @@ def test_what_was_sent_is_not_sent_again(rig: Rig) -> None:
     assert rig.transport.sent[1:] == [{b"c": [QuorumSet(2)]}]
 
 
-def test_what_goes_to_peers_alone_is_sent_and_where_there_is_nothing_nothing_is(rig: Rig) -> None:
+def test_send_is_called_only_when_outbox_has_messages(rig: Rig) -> None:
     rig.loop.turn(0)
     assert rig.transport.sent == []
     rig.node.outbox.send("n2", ReplicaPutAck(1))
@@ -129,7 +134,7 @@ def test_what_goes_to_peers_alone_is_sent_and_where_there_is_nothing_nothing_is(
     assert rig.transport.sent_to_peers == [["n2"]]
 
 
-def test_a_failed_commit_sends_and_tells_nothing(rig: Rig) -> None:
+def test_failed_commit_sends_no_messages_or_events(rig: Rig) -> None:
     rig.storage.fail = True
     rig.transport.requests = [(b"c", [ClientDescribe(1)])]
     rig.node.outbox.record("something")
@@ -141,9 +146,7 @@ def test_a_failed_commit_sends_and_tells_nothing(rig: Rig) -> None:
     assert not rig.node.outbox.events
 
 
-def test_a_storage_error_while_handling_sends_nothing(
-    rig: Rig, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_storage_error_in_handler_sends_nothing(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(arrivals: Arrivals, now: Instant) -> Instant:
         rig.node.outbox.reply(b"c", QuorumSet(1))
         raise CorruptRecordError("the log is damaged.")
@@ -156,7 +159,7 @@ def test_a_storage_error_while_handling_sends_nothing(
     assert not rig.node.outbox.to_clients
 
 
-def test_a_failed_commit_at_the_start_sends_nothing(rig: Rig) -> None:
+def test_failed_commit_at_startup_sends_nothing(rig: Rig) -> None:
     rig.storage.fail = True
     with pytest.raises(StorageError):
         rig.loop.start()
@@ -164,7 +167,7 @@ def test_a_failed_commit_at_the_start_sends_nothing(rig: Rig) -> None:
     assert rig.journal.kinds == []
 
 
-def test_the_wait_is_rounded_up_to_the_timer_and_never_negative(rig: Rig) -> None:
+def test_wait_is_rounded_up_to_next_timer_and_never_negative(rig: Rig) -> None:
     for due_s, wait_ms in ((0.0101, 11), (0.0001, 1), (0.0, 0), (-5.0, 0), (1.0, 1000)):
         rig.node.due_s = due_s
         assert rig.loop.wait_ms() == wait_ms
@@ -172,24 +175,24 @@ def test_the_wait_is_rounded_up_to_the_timer_and_never_negative(rig: Rig) -> Non
     assert rig.loop.wait_ms() == WAIT_MAX_S * 1000
 
 
-def test_after_a_turn_that_looked_at_no_timers_one_that_does_comes_soon() -> None:
-    clock = StandingClock()
+def test_turn_that_skipped_timers_shortens_next_wait() -> None:
+    clock = ManualClock()
     rig = Rig(clock)
-    rig.node.timers.look_s = 0.02
+    rig.node.timers.next_poll_s = 0.02
     clock.at_s = 0.005
     rig.transport.frames = [FRAME]
     assert rig.loop.turn(0)
     assert "maintain" not in rig.trace
     assert rig.loop.wait_ms() == 15
-    rig.transport.holds_frames = True
+    rig.transport.has_delayed_frames = True
     assert rig.loop.wait_ms() == 995, "delayed frames may be due sooner"
-    rig.transport.holds_frames = False
+    rig.transport.has_delayed_frames = False
     assert not rig.loop.turn(0)
     assert rig.trace[-1] == "maintain"
     assert rig.loop.wait_ms() == 995
 
 
-def test_housekeeping_that_waits_is_done_in_the_next_turn_which_comes_at_once(rig: Rig) -> None:
+def test_pending_maintenance_runs_in_an_immediate_next_turn(rig: Rig) -> None:
     rig.storage.housekeeping_waits = True
     rig.loop.turn(0)
     assert rig.loop.wait_ms() == 0
@@ -200,14 +203,14 @@ def test_housekeeping_that_waits_is_done_in_the_next_turn_which_comes_at_once(ri
     assert rig.loop.wait_ms() == 1000
 
 
-def test_the_last_commit_marks_the_clean_stop_and_nothing_follows_it(rig: Rig) -> None:
+def test_last_commit_marks_clean_stop(rig: Rig) -> None:
     rig.loop.finish()
     assert rig.trace[0] == "stop accepting"
     assert rig.trace[-2:] == ["set clean_stop", "commit"]
     assert rig.storage.meta == {"clean_stop": b"1"}
 
 
-def test_a_stopping_node_goes_on_until_its_peers_fall_silent(rig: Rig) -> None:
+def test_stopping_node_drains_until_peers_are_silent(rig: Rig) -> None:
     batches = [[FRAME], [FRAME], [FRAME], []]
     receive = rig.transport.receive
 
@@ -221,7 +224,7 @@ def test_a_stopping_node_goes_on_until_its_peers_fall_silent(rig: Rig) -> None:
     assert batches == []
 
 
-def test_a_stopping_node_does_not_wait_for_ever_for_silence(
+def test_drain_has_a_time_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     rig = Rig(SteppingClock(itertools.count(0.0, event_loop.DRAIN_MAX_S / 10)))
@@ -231,16 +234,16 @@ def test_a_stopping_node_does_not_wait_for_ever_for_silence(
     assert rig.storage.meta == {"clean_stop": b"1"}
 
 
-def test_the_figures_of_the_process_are_plausible(rig: Rig) -> None:
+def test_process_stats_are_plausible(rig: Rig) -> None:
     rig.loop.turn(0)
-    snapshot = snapshot_of(rig)
+    snapshot = process_snapshot(rig)
     assert snapshot.turns == 1
     assert snapshot.rss_bytes > 1_000_000
     assert snapshot.cpu_s > 0
 
 
 @pytest.mark.parametrize(("frames", "looked_after"), [([], 3), ([FRAME], 0)])
-def test_a_running_loop_keeps_the_process_in_order_when_it_looks_at_the_timers(
+def test_gc_scheduler_runs_only_in_turns_that_poll_timers(
     monkeypatch: pytest.MonkeyPatch, frames: list[PeerFrame], looked_after: int
 ) -> None:
     class Garbage:

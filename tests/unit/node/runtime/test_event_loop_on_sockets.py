@@ -11,15 +11,13 @@ from kvctl_node.ports import Instant
 from kvctl_node.runtime.event_loop import EventLoop
 from kvctl_node.runtime.faults.host_faults import SystemClock
 from kvctl_node.runtime.stop_signal import StopSignal
-from tests.unit.node.runtime.runtime_fixtures import EchoNode, FakeStorage, Journal
+from tests.unit.node.runtime.runtime_fixtures import EchoNode, FakeEventLog, FakeStorage
 from tests.unit.node.runtime.transport.transport_rig import Cluster
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_signal_ends_the_loop_at_once_and_cleanly(
-    cluster: Cluster, number: signal.Signals
-) -> None:
+def test_signal_stops_loop_promptly_and_cleanly(cluster: Cluster, number: signal.Signals) -> None:
     class SignalledNode(EchoNode):
         def start(self, now: Instant) -> None:
             self.due_s = now.monotonic_s + 60.0
@@ -27,7 +25,7 @@ def test_a_signal_ends_the_loop_at_once_and_cleanly(
 
     before, storage = signal.getsignal(number), FakeStorage([])
     transport = cluster.serve("n1").transport
-    loop = EventLoop(SignalledNode([]), storage, transport, Journal([]), SystemClock())
+    loop = EventLoop(SignalledNode([]), storage, transport, FakeEventLog([]), SystemClock())
     with StopSignal() as stop:
         loop.run(stop)
         assert stop.requested
@@ -36,7 +34,7 @@ def test_a_signal_ends_the_loop_at_once_and_cleanly(
     assert signal.getsignal(number) is before
 
 
-def test_a_signal_makes_a_waiting_poll_return(cluster: Cluster) -> None:
+def test_signal_interrupts_blocking_poll(cluster: Cluster) -> None:
     transport = cluster.serve("n1").transport
     with StopSignal() as stop:
         transport.watch(stop.descriptor)

@@ -21,7 +21,7 @@ from kvctl_node.runtime.fd_limits import (
 from kvctl_node.storage.maintenance import COMPACTION_BACKLOG_FACTOR
 from tests.unit.node.test_server import Home
 
-FEW = 40
+LOW_LIMIT = 40
 
 
 def config(nodes: int, **storage: int) -> ClusterConfig:
@@ -29,7 +29,7 @@ def config(nodes: int, **storage: int) -> ClusterConfig:
     return ClusterConfig(nodes=specs, storage=StorageConfig(**storage))
 
 
-def limited(soft: int, hard: int, *command: str) -> subprocess.CompletedProcess[str]:
+def run_with_fd_limit(soft: int, hard: int, *command: str) -> subprocess.CompletedProcess[str]:
     """Run Python with these limits in a subprocess, because a hard limit cannot be raised again."""
     return subprocess.run(
         [sys.executable, *command],
@@ -41,7 +41,7 @@ def limited(soft: int, hard: int, *command: str) -> subprocess.CompletedProcess[
     )
 
 
-def test_what_a_node_needs_grows_with_the_cluster_and_the_tables() -> None:
+def test_fd_budget_grows_with_nodes_and_tables() -> None:
     assert node_fd_budget(config(9)).peers > node_fd_budget(config(3)).peers
     assert (
         node_fd_budget(config(3, compaction_fanout=100)).tables > node_fd_budget(config(3)).tables
@@ -51,47 +51,51 @@ def test_what_a_node_needs_grows_with_the_cluster_and_the_tables() -> None:
 
 
 @pytest.mark.slow
-def test_a_low_soft_limit_is_raised_as_far_as_the_hard_one_allows() -> None:
+def test_low_soft_limit_is_raised_to_hard_limit() -> None:
     program = (
         "from kvctl_node.runtime.fd_limits import allow_open_files; import resource;"
-        f"allow_open_files({FEW}, 'it'); print(resource.getrlimit(resource.RLIMIT_NOFILE)[0])"
+        f"allow_open_files({LOW_LIMIT}, 'it'); print(resource.getrlimit(resource.RLIMIT_NOFILE)[0])"
     )
-    for hard in (FEW, 3 * FEW):
-        assert limited(FEW - 10, hard, "-c", program).stdout.strip() == str(hard)
-    assert limited(FEW, 3 * FEW, "-c", program).stdout.strip() == str(FEW), "high enough already"
+    for hard in (LOW_LIMIT, 3 * LOW_LIMIT):
+        assert run_with_fd_limit(LOW_LIMIT - 10, hard, "-c", program).stdout.strip() == str(hard)
+    assert run_with_fd_limit(LOW_LIMIT, 3 * LOW_LIMIT, "-c", program).stdout.strip() == str(
+        LOW_LIMIT
+    ), "high enough already"
 
 
 @pytest.mark.slow
-def test_a_server_of_many_takes_as_many_connections_as_the_hard_limit_leaves() -> None:
+def test_connection_limit_is_capped_by_hard_limit() -> None:
     program = (
         "from kvctl_node.runtime.fd_limits import allow_connections; import resource;"
-        f"print(allow_connections(100, {FEW}), resource.getrlimit(resource.RLIMIT_NOFILE)[0])"
+        f"print(allow_connections(100, {LOW_LIMIT}), resource.getrlimit(resource.RLIMIT_NOFILE)[0])"
     )
-    for hard, allowed in ((FEW, 1), (2 * FEW, FEW), (9 * FEW, 100)):
-        found, limit = map(int, limited(FEW, hard, "-c", program).stdout.split())
+    for hard, allowed in ((LOW_LIMIT, 1), (2 * LOW_LIMIT, LOW_LIMIT), (9 * LOW_LIMIT, 100)):
+        found, limit = map(int, run_with_fd_limit(LOW_LIMIT, hard, "-c", program).stdout.split())
         assert (found, limit) == (allowed, hard)
 
 
-def test_a_low_hard_limit_is_refused_with_the_number_that_is_needed(
+def test_low_hard_limit_error_names_required_count(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(resource, "getrlimit", lambda which: (FEW, FEW))
+    monkeypatch.setattr(resource, "getrlimit", lambda which: (LOW_LIMIT, LOW_LIMIT))
     for check in (check_hard_limit, ensure_fd_limit):
         with pytest.raises(
             OpenFilesError, match=r"n1 needs up to 1000000 .* limit is 40"
         ) as caught:
             check(1_000_000, "n1")
         assert "ulimit -n" in caught.value.hint
-    check_hard_limit(FEW, "n1")
-    monkeypatch.setattr(resource, "getrlimit", lambda which: (FEW, resource.RLIM_INFINITY))
+    check_hard_limit(LOW_LIMIT, "n1")
+    monkeypatch.setattr(resource, "getrlimit", lambda which: (LOW_LIMIT, resource.RLIM_INFINITY))
     check_hard_limit(1_000_000, "n1")
 
 
 @pytest.mark.slow
-def test_a_node_that_may_open_too_few_files_says_so_before_it_opens_any(tmp_path: Path) -> None:
+def test_node_reports_low_fd_limit_before_opening_storage(tmp_path: Path) -> None:
     home = Home(tmp_path)
-    result = limited(FEW, FEW, "-m", "kvctl_node", *home.arguments())
+    result = run_with_fd_limit(LOW_LIMIT, LOW_LIMIT, "-m", "kvctl_node", *home.arguments())
     assert result.returncode == 71
     needed = node_fd_budget(home.config).total
-    assert f"n1 needs up to {needed} open files, but the system limit is {FEW}" in result.stderr
+    assert (
+        f"n1 needs up to {needed} open files, but the system limit is {LOW_LIMIT}" in result.stderr
+    )
     assert not (home.node / "data.sqlite").exists()

@@ -14,7 +14,7 @@ from kvctl_node.runtime.boot_id import read_boot_id
 from kvctl_node.runtime.python_gc import GcScheduler
 
 
-class Knot:
+class ReferenceCycle:
     """An object that only the cyclic garbage collector can free."""
 
     def __init__(self) -> None:
@@ -30,8 +30,8 @@ def schedule() -> Iterator[GcScheduler]:
     assert gc.isenabled()
 
 
-def tie() -> weakref.ref[Knot]:
-    return weakref.ref(Knot())
+def make_garbage() -> weakref.ref[ReferenceCycle]:
+    return weakref.ref(ReferenceCycle())
 
 
 @pytest.mark.slow
@@ -39,10 +39,10 @@ def tie() -> weakref.ref[Knot]:
     ("idle", "new_objects"),
     [(True, python_gc.IDLE_OBJECTS_MIN), (False, python_gc.BUSY_OBJECTS_MAX)],
 )
-def test_garbage_is_collected_between_turns_once_enough_is_new(
+def test_gc_runs_between_turns_after_enough_allocations(
     schedule: GcScheduler, idle: bool, new_objects: int
 ) -> None:
-    cycle = tie()
+    cycle = make_garbage()
     schedule.after_turn(idle=idle)
     assert cycle() is not None
     kept = [[] for _ in range(new_objects)]
@@ -52,7 +52,7 @@ def test_garbage_is_collected_between_turns_once_enough_is_new(
     assert cycle() is None
 
 
-def test_without_a_boot_id_every_start_counts_as_a_boot(
+def test_missing_boot_id_makes_every_start_a_new_boot(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert read_boot_id() == read_boot_id()
@@ -61,7 +61,9 @@ def test_without_a_boot_id_every_start_counts_as_a_boot(
     assert read_boot_id() != read_boot_id()
 
 
-def test_memory_is_known_on_every_platform(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_resident_memory_falls_back_to_peak_without_procfs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     current = process_stats.resident_bytes()
     monkeypatch.setattr(process_stats, "_STATM", tmp_path / "missing")
     peak = process_stats.resident_bytes()

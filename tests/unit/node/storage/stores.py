@@ -24,7 +24,7 @@ def key(number: int) -> bytes:
     return b"key-%05d" % number
 
 
-def place(number: int) -> tuple[int, bytes]:
+def key_position(number: int) -> tuple[int, bytes]:
     return number % PARTITIONS, key(number)
 
 
@@ -35,7 +35,7 @@ def record(number: int, size: int = 40) -> Record:
 def fill(engine: SqliteStorageEngine, numbers: Iterable[int]) -> None:
     """Write each key in its own commit."""
     for number in numbers:
-        engine.put(*place(number), record(number))
+        engine.put(*key_position(number), record(number))
         engine.commit()
 
 
@@ -45,7 +45,7 @@ def flush(engine: SqliteStorageEngine) -> None:
     assert engine.wait_until_idle(30), engine.stats()
 
 
-def flushed(directory: Path, *ranges: range) -> list[Path]:
+def write_tables(directory: Path, *ranges: range) -> list[Path]:
     """Create a closed store with one SSTable per range and return the paths, oldest first."""
     engine = open_engine(directory)
     for numbers in ranges:
@@ -55,6 +55,6 @@ def flushed(directory: Path, *ranges: range) -> list[Path]:
     return sorted((directory / "sstables").iterdir())
 
 
-def holds(engine: SqliteStorageEngine, numbers: Iterable[int]) -> bool:
+def has_records(engine: SqliteStorageEngine, numbers: Iterable[int]) -> bool:
     """Return True if every numbered key has the record that `fill` writes."""
-    return all(engine.get(*place(number)) == record(number) for number in numbers)
+    return all(engine.get(*key_position(number)) == record(number) for number in numbers)

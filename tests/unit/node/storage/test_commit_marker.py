@@ -35,7 +35,7 @@ def _small_tolerance(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(commit_marker, "_TOLERANCE_NS", TOLERANCE_NS)
 
 
-def later(directory: Path) -> None:
+def wait_past_tolerance(directory: Path) -> None:
     """Wait until the file system's clock has advanced by more than the tolerance."""
     probe = directory / "clock"
     probe.touch()
@@ -45,7 +45,7 @@ def later(directory: Path) -> None:
     probe.unlink()
 
 
-def doubt(directory: Path, *, commits: bool = True) -> str:
+def stale_reason(directory: Path, *, commits: bool = True) -> str:
     """Open and cleanly close the store; return why the disk is stale, or an empty string."""
     with closing(open_engine(directory)) as engine:
         if commits:
@@ -54,7 +54,7 @@ def doubt(directory: Path, *, commits: bool = True) -> str:
         return engine.stale_disk_reason
 
 
-def killed(directory: Path, *, checkpointed: bool = False) -> Path:
+def simulate_kill(directory: Path, *, checkpointed: bool = False) -> Path:
     """Commit ten turns, leave the directory as `kill -9` would, and return it."""
     engine = open_engine(directory)
     fill(engine, range(10))
@@ -70,76 +70,74 @@ def killed(directory: Path, *, checkpointed: bool = False) -> Path:
     return directory
 
 
-def flip(path: Path, place: int) -> None:
+def flip_bit(path: Path, offset: int) -> None:
     data = bytearray(path.read_bytes())
-    data[place] ^= 4
+    data[offset] ^= 4
     with path.open("r+b") as file:
         file.write(data)
 
 
-def test_a_directory_that_was_stopped_or_killed_is_not_doubted(tmp_path: Path) -> None:
-    assert [doubt(tmp_path / "n1") for _ in range(3)] == [""] * 3
-    assert doubt(killed(tmp_path / "n1")) == ""
+def test_stopped_or_killed_directory_is_not_stale(tmp_path: Path) -> None:
+    assert [stale_reason(tmp_path / "n1") for _ in range(3)] == [""] * 3
+    assert stale_reason(simulate_kill(tmp_path / "n1")) == ""
     (tmp_path / "n1").rename(tmp_path / "elsewhere")
-    assert doubt(tmp_path / "elsewhere") == "", "moving the directory is harmless"
+    assert stale_reason(tmp_path / "elsewhere") == "", "moving the directory is harmless"
 
 
 @pytest.mark.parametrize(
     "damage",
     [
-        lambda wal: flip(wal, wal.stat().st_size // 2),
-        lambda wal: flip(wal, -100),
+        lambda wal: flip_bit(wal, wal.stat().st_size // 2),
+        lambda wal: flip_bit(wal, -100),
         lambda wal: os.truncate(wal, wal.stat().st_size - 4096 - FRAME_HEAD_BYTES),
         lambda wal: os.truncate(wal, 0),
         Path.unlink,
-        lambda wal: flip(wal, 18),
+        lambda wal: flip_bit(wal, 18),
     ],
     ids=["bit", "bit of the last frame", "frame", "all", "file", "header"],
 )
-def test_a_commit_log_that_lost_its_tail_is_noticed(
-    tmp_path: Path, damage: Callable[[Path], None]
-) -> None:
-    directory = killed(tmp_path / "n1")
+def test_truncated_commit_log_is_detected(tmp_path: Path, damage: Callable[[Path], None]) -> None:
+    directory = simulate_kill(tmp_path / "n1")
     damage(directory / WAL)
-    assert doubt(directory, commits=False) == REASON_LOG_TRUNCATED
-    assert doubt(directory) == REASON_LOG_TRUNCATED
-    later(tmp_path)
-    assert doubt(directory) == ""
+    assert stale_reason(directory, commits=False) == REASON_LOG_TRUNCATED
+    assert stale_reason(directory) == REASON_LOG_TRUNCATED
+    wait_past_tolerance(tmp_path)
+    assert stale_reason(directory) == ""
 
 
 @pytest.mark.parametrize("page_bytes", [0, 2000, 4096])
-def test_a_kill_in_the_middle_of_a_commit_leaves_no_doubt(tmp_path: Path, page_bytes: int) -> None:
+def test_kill_during_commit_does_not_mark_disk_stale(tmp_path: Path, page_bytes: int) -> None:
     """The last WAL frame has its header, but its page is missing, partial or outdated."""
-    wal = killed(tmp_path / "n1") / WAL
+    wal = simulate_kill(tmp_path / "n1") / WAL
     last_frame = wal.read_bytes()[-FRAME_HEAD_BYTES - 4096 :]
     with wal.open("ab") as file:
         file.write(last_frame[: FRAME_HEAD_BYTES + page_bytes])
-    assert doubt(tmp_path / "n1") == ""
+    assert stale_reason(tmp_path / "n1") == ""
 
 
-def test_damage_in_what_was_checkpointed_already_is_noticed(tmp_path: Path) -> None:
+def test_corruption_in_checkpointed_frames_is_detected(tmp_path: Path) -> None:
     """Replaying the frames before the corruption would overwrite newer pages with older ones."""
-    directory = killed(tmp_path / "n1", checkpointed=True)
-    flip(directory / WAL, -100)
-    assert doubt(directory) == REASON_LOG_TRUNCATED
+    directory = simulate_kill(tmp_path / "n1", checkpointed=True)
+    flip_bit(directory / WAL, -100)
+    assert stale_reason(directory) == REASON_LOG_TRUNCATED
 
 
-def test_a_look_at_the_past_of_a_stopped_node_hides_no_damage_from_it(tmp_path: Path) -> None:
-    directory = killed(tmp_path / "n1", checkpointed=True)
-    flip(directory / WAL, -3 * (FRAME_HEAD_BYTES + 4096) - 100)
+def test_offline_identity_read_does_not_hide_corruption(tmp_path: Path) -> None:
+    directory = simulate_kill(tmp_path / "n1", checkpointed=True)
+    flip_bit(directory / WAL, -3 * (FRAME_HEAD_BYTES + 4096) - 100)
     files = set(directory.iterdir())
     assert read_offline_identity(directory) is not None
     assert set(directory.iterdir()) == files
-    assert doubt(directory) == REASON_LOG_TRUNCATED
+    assert stale_reason(directory) == REASON_LOG_TRUNCATED
 
 
-def test_a_turn_of_metadata_alone_is_missed_as_well(tmp_path: Path) -> None:
+def test_lost_metadata_only_commit_is_detected(tmp_path: Path) -> None:
     directory = tmp_path / "n1"
-    doubt(directory)
+    stale_reason(directory)
     shutil.copy2(directory / DATABASE_FILE, tmp_path)
-    doubt(directory)
+    stale_reason(directory)
     (tmp_path / DATABASE_FILE).replace(directory / DATABASE_FILE)
-    assert doubt(directory) == REASON_LOG_TRUNCATED
+    assert stale_reason(directory) == REASON_LOG_TRUNCATED
 
 
 def copy_back(node: Path, backup: Path) -> None:
@@ -161,28 +159,28 @@ def unpack(node: Path, backup: Path) -> None:
 
 
 @pytest.mark.parametrize("put_back", [copy_back, move_into_place, unpack])
-def test_a_backup_that_is_put_back_is_a_copy_until_that_was_noted(
+def test_restored_backup_is_reported_as_copy_until_next_commit(
     tmp_path: Path, put_back: Callable[[Path, Path], None]
 ) -> None:
     node = tmp_path / "n1"
-    doubt(node)
-    later(tmp_path)
+    stale_reason(node)
+    wait_past_tolerance(tmp_path)
     put_back(node, tmp_path / "backup")
-    assert doubt(node, commits=False) == IS_COPY
-    assert doubt(node) == IS_COPY
-    assert doubt(node) == ""
+    assert stale_reason(node, commits=False) == IS_COPY
+    assert stale_reason(node) == IS_COPY
+    assert stale_reason(node) == ""
 
 
 @pytest.mark.parametrize("in_place", [False, True], ids=["renamed into place", "in place"])
-def test_a_backup_put_back_without_the_files_that_look_unchanged_is_a_copy(
+def test_backup_restored_without_unchanged_files_is_detected_as_copy(
     tmp_path: Path, in_place: bool
 ) -> None:
     """By default, rsync skips files whose size and modification time are equal."""
     node, backup = tmp_path / "n1", tmp_path / "backup"
-    doubt(node)
+    stale_reason(node)
     shutil.copytree(node, backup, copy_function=shutil.copy2)
-    doubt(node)
-    later(tmp_path)
+    stale_reason(node)
+    wait_past_tolerance(tmp_path)
     for path in (path for path in backup.rglob("*") if path.is_file()):
         target = node / path.relative_to(backup)
         before, after = path.stat(), target.stat()
@@ -190,29 +188,29 @@ def test_a_backup_put_back_without_the_files_that_look_unchanged_is_a_copy(
             if not in_place:
                 target.unlink()
             shutil.copy2(path, target)
-    assert doubt(node) == IS_COPY
+    assert stale_reason(node) == IS_COPY
 
 
 @pytest.mark.parametrize(
     ("name", "damage", "why"),
     [
         (MARKER_FILE, Path.unlink, REASON_MARKER_MISSING),
-        (MARKER_FILE, lambda mark: flip(mark, 9), REASON_MARKER_MISSING),
+        (MARKER_FILE, lambda mark: flip_bit(mark, 9), REASON_MARKER_MISSING),
         (MARKER_FILE, lambda mark: os.truncate(mark, 0), REASON_MARKER_MISSING),
         (DATABASE_FILE, Path.unlink, REASON_LOG_TRUNCATED),
     ],
 )
-def test_a_mark_or_a_database_without_the_other_leaves_doubt(
+def test_missing_marker_or_database_marks_disk_stale(
     tmp_path: Path, name: str, damage: Callable[[Path], None], why: str
 ) -> None:
-    doubt(tmp_path)
+    stale_reason(tmp_path)
     damage(tmp_path / name)
-    assert doubt(tmp_path) == why
-    later(tmp_path)
-    assert doubt(tmp_path) == ""
+    assert stale_reason(tmp_path) == why
+    wait_past_tolerance(tmp_path)
+    assert stale_reason(tmp_path) == ""
 
 
-def test_a_clock_that_was_set_back_or_is_behind_that_of_the_disk_leaves_no_doubt(
+def test_clock_behind_file_system_does_not_mark_disk_stale(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now_ns = commit_marker.time.time_ns
@@ -229,13 +227,13 @@ def test_a_clock_that_was_set_back_or_is_behind_that_of_the_disk_leaves_no_doubt
         marker.close()
 
 
-def test_a_mark_that_cannot_be_made_is_an_error_in_a_sentence(tmp_path: Path) -> None:
+def test_unwritable_marker_raises_data_directory_error(tmp_path: Path) -> None:
     (tmp_path / MARKER_FILE).mkdir()
     with pytest.raises(DataDirectoryError, match=MARKER_FILE):
-        doubt(tmp_path)
+        stale_reason(tmp_path)
 
 
-def test_a_directory_that_was_moved_replaced_or_removed_is_noticed(tmp_path: Path) -> None:
+def test_moved_replaced_or_removed_directory_is_detected(tmp_path: Path) -> None:
     directory = tmp_path / "n1"
     directory.mkdir()
     marker = CommitMarker.open(directory)

@@ -23,7 +23,7 @@ from kvctl_node.storage.sstable.bloom_filter import BloomFilter
 from kvctl_node.storage.sstable.reader import SSTable, TableDescription
 from kvctl_node.storage.sstable.table_set import TableSet
 from tests.unit.node.storage import stores
-from tests.unit.node.storage.stores import fill, holds, open_engine, place, record
+from tests.unit.node.storage.stores import fill, has_records, key_position, open_engine, record
 
 BASE = 100
 FANOUT = 4
@@ -65,14 +65,14 @@ def table(first: int, last: int, size: int) -> SSTable:
         "a small table older than a large one is not stranded",
     ],
 )
-def test_the_next_run_is_the_lowest_full_tier(sizes: tuple[int, ...], run: list[int]) -> None:
+def test_lowest_full_tier_is_compacted_first(sizes: tuple[int, ...], run: list[int]) -> None:
     tables = [table(number, number, size) for number, size in enumerate(sizes, 1)]
     chosen = choose_run(tables[::-1], base_bytes=BASE, fanout=FANOUT)
     assert [sstable.description.table_id for sstable in reversed(chosen)] == run
 
 
 @given(sizes=st.lists(st.integers(1, 10 * BASE), max_size=120), keep=st.floats(0.1, 1.0))
-def test_there_are_always_fewer_than_fanout_tables_in_a_tier(sizes: list[int], keep: float) -> None:
+def test_table_count_stays_below_fanout_per_tier(sizes: list[int], keep: float) -> None:
     present: list[SSTable] = []
     for segment, size in enumerate(sizes, 1):
         present.insert(0, table(segment, segment, size))
@@ -115,7 +115,7 @@ def engine(tmp_path: Path, clock: Clock) -> Iterator[SqliteStorageEngine]:
     engine.close()
 
 
-def keep_house(engine: SqliteStorageEngine, until: Callable[[], bool]) -> None:
+def maintain_until(engine: SqliteStorageEngine, until: Callable[[], bool]) -> None:
     """Run maintenance as a node does, until the condition holds and no work is ready."""
     deadline_s = time.monotonic() + WAIT_S
     while engine.maintain() or not until():
@@ -129,18 +129,16 @@ def flush(engine: SqliteStorageEngine, times: int) -> None:
         flushed = engine.stats().flushes
         fill(engine, [flushed])
         engine.freeze_memtable()
-        keep_house(engine, lambda flushed=flushed: engine.stats().flushes > flushed)
+        maintain_until(engine, lambda flushed=flushed: engine.stats().flushes > flushed)
 
 
-def spans(engine: SqliteStorageEngine) -> list[tuple[int, int]]:
+def segment_spans(engine: SqliteStorageEngine) -> list[tuple[int, int]]:
     """Return the first and last log segment of every table, newest first."""
     descriptions = [table.description for table in engine.tables.newest_first]
     return [(description.first_segment, description.last_segment) for description in descriptions]
 
 
-def test_a_run_waits_while_memtables_fill_and_is_merged_once_they_do_not(
-    engine: SqliteStorageEngine, clock: Clock
-) -> None:
+def test_compaction_waits_for_quiet_period(engine: SqliteStorageEngine, clock: Clock) -> None:
     flush(engine, FANOUT - 1)
     assert not engine.stats().compaction_due
     flush(engine, 2)
@@ -152,50 +150,50 @@ def test_a_run_waits_while_memtables_fill_and_is_merged_once_they_do_not(
     assert not engine.maintain(), "the flush restarted the quiet period"
     assert (engine.stats().sstables, engine.stats().compactions) == (FANOUT + 2, 0)
     clock.now_s += QUIET_S
-    keep_house(engine, engine.maintenance.is_idle)
-    assert spans(engine) == [(1, FANOUT + 2)]
+    maintain_until(engine, engine.maintenance.is_idle)
+    assert segment_spans(engine) == [(1, FANOUT + 2)]
 
 
-def test_a_run_that_has_become_long_waits_no_more(engine: SqliteStorageEngine) -> None:
+def test_compaction_backlog_skips_quiet_period(engine: SqliteStorageEngine) -> None:
     flush(engine, COMPACTION_BACKLOG_FACTOR * FANOUT - 1)
     assert (engine.stats().compaction_due, engine.stats().compactions) == (True, 0)
     flush(engine, 1)
-    keep_house(engine, engine.maintenance.is_idle)
-    assert spans(engine) == [(1, COMPACTION_BACKLOG_FACTOR * FANOUT)]
+    maintain_until(engine, engine.maintenance.is_idle)
+    assert segment_spans(engine) == [(1, COMPACTION_BACKLOG_FACTOR * FANOUT)]
 
 
-def test_what_was_dropped_stays_so_while_a_table_that_is_not_merged_has_it(tmp_path: Path) -> None:
+def test_dropped_key_stays_dropped_after_partial_compaction(tmp_path: Path) -> None:
     engine = open_engine(tmp_path, StorageConfig(memtable_bytes=64 * 1024, compaction_fanout=2))
     for number in range(2000):
-        engine.put(*place(number), record(number))
+        engine.put(*key_position(number), record(number))
     stores.flush(engine)
-    engine.drop(*place(5))
+    engine.drop(*key_position(5))
     stores.flush(engine)
     fill(engine, [2000])
     stores.flush(engine)
-    assert spans(engine) == [(2, 3), (1, 1)], "the large table is in another tier"
-    assert engine.get(*place(5)) is None
-    assert holds(engine, range(6, 2001))
+    assert segment_spans(engine) == [(2, 3), (1, 1)], "the large table is in another tier"
+    assert engine.get(*key_position(5)) is None
+    assert has_records(engine, range(6, 2001))
     engine.close()
 
 
 # ------------------------------------------------------------ failures
 
 
-def test_a_merge_that_meets_damage_is_not_taken_and_newer_tables_go_on(
+def test_compaction_skips_corrupt_table_and_merges_newer_ones(
     engine: SqliteStorageEngine, clock: Clock
 ) -> None:
     flush(engine, 2 * FANOUT + 1)
     clock.now_s += QUIET_S
     corrupted = engine.tables.newest_first[FANOUT].path
     corrupted.write_bytes(corrupted.read_bytes().replace(b"content", b"konkret"))
-    keep_house(engine, engine.maintenance.is_idle)
+    maintain_until(engine, engine.maintenance.is_idle)
     older = [(segment, segment) for segment in range(FANOUT + 1, 0, -1)]
-    assert spans(engine) == [(FANOUT + 2, 2 * FANOUT + 1), *older]
+    assert segment_spans(engine) == [(FANOUT + 2, 2 * FANOUT + 1), *older]
     assert engine.stats().corrupt_sstables == (corrupted.name,)
 
 
-def test_a_table_that_is_condemned_while_it_is_merged_is_replaced_once(
+def test_table_quarantined_during_compaction_is_replaced_once(
     engine: SqliteStorageEngine, clock: Clock
 ) -> None:
     written, resume = Event(), Event()
@@ -208,16 +206,16 @@ def test_a_table_that_is_condemned_while_it_is_merged_is_replaced_once(
     engine.on_step = on_step
     flush(engine, FANOUT)
     clock.now_s += QUIET_S
-    keep_house(engine, written.is_set)
+    maintain_until(engine, written.is_set)
     engine.tables.newest_first[1].quarantine("found by a read")
     engine.maintain()
     resume.set()
-    keep_house(engine, engine.maintenance.is_idle)
-    assert spans(engine) == [(1, FANOUT)]
+    maintain_until(engine, engine.maintenance.is_idle)
+    assert segment_spans(engine) == [(1, FANOUT)]
     assert engine.stats().compactions == 1
 
 
-def test_a_merge_that_cannot_be_installed_is_installed_later(
+def test_failed_compaction_install_is_retried(
     engine: SqliteStorageEngine, clock: Clock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     flush(engine, FANOUT)
@@ -228,8 +226,8 @@ def test_a_merge_that_cannot_be_installed_is_installed_later(
 
     with monkeypatch.context() as full:
         full.setattr(TableSet, "install", fail_install)
-        keep_house(engine, lambda: "full" in engine.stats().background_error)
+        maintain_until(engine, lambda: "full" in engine.stats().background_error)
         assert engine.stats().compaction_due
-    keep_house(engine, engine.maintenance.is_idle)
-    assert spans(engine) == [(1, FANOUT)]
-    assert holds(engine, range(FANOUT))
+    maintain_until(engine, engine.maintenance.is_idle)
+    assert segment_spans(engine) == [(1, FANOUT)]
+    assert has_records(engine, range(FANOUT))

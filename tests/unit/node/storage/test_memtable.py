@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from kvctl_node.ports import Record
 from kvctl_node.storage.memtable import Memtable
-from tests.placing import placed
+from tests.placing import place_keys
 
 KEYS = st.lists(st.binary(min_size=1, max_size=3), unique=True)
 
@@ -17,7 +17,7 @@ def record(number: int) -> Record:
 
 
 @given(before=KEYS, after=KEYS)
-def test_records_put_together_count_like_those_put_one_by_one(
+def test_batched_and_single_puts_give_same_memtable(
     before: list[bytes], after: list[bytes]
 ) -> None:
     batched, single = Memtable(1), Memtable(1)
@@ -27,7 +27,7 @@ def test_records_put_together_count_like_those_put_one_by_one(
     assert batched.may_hold(after) == {index for index, key in enumerate(after) if key in before}
     positions = [(key[0], key) for key in after if key not in before]
     records = [record(2 * index) for index in range(len(positions))]
-    batched.put_new(placed(positions), records)
+    batched.put_new(place_keys(positions), records)
     for position, new_record in zip(positions, records, strict=True):
         single.put(*position, record(7))
         single.put(*position, new_record)

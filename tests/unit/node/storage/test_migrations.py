@@ -35,11 +35,11 @@ from kvctl_node.storage.migrations.runner import (
     run_migration,
 )
 from kvctl_node.storage.migrations.v5_hints import LegacyHint
-from tests.old_formats.stores import expected, unpack
+from tests.old_formats.stores import expected_values, unpack
 
 PARTITIONS = 64
 NODES = ("n1", "n2", "n3", "n4")
-Held = tuple[dict[bytes, Record], dict[str, set[bytes]]]
+Contents = tuple[dict[bytes, Record], dict[str, set[bytes]]]
 """The records by key, and the hinted keys by target node."""
 
 
@@ -63,13 +63,13 @@ def open_engine(home: Path) -> SqliteStorageEngine:
 
 
 @contextmanager
-def changing(path: Path) -> Iterator[sqlite3.Connection]:
+def edit_database(path: Path) -> Iterator[sqlite3.Connection]:
     """Open a database, and commit and close it on exit."""
     with closing(sqlite3.connect(path)) as database, database:
         yield database
 
 
-def held(home: Path) -> Held:
+def read_contents(home: Path) -> Contents:
     """Return a node's records and the hints that it stores for other nodes."""
     with closing(open_engine(home)) as engine:
         engine.commit()
@@ -87,16 +87,20 @@ def held(home: Path) -> Held:
 
 
 @pytest.mark.parametrize("data_format", [4, 5])
-def test_every_value_sibling_tombstone_and_hint_is_there(data_format: int, nodes: Path) -> None:
+def test_migration_preserves_values_siblings_tombstones_and_hints(
+    data_format: int, nodes: Path
+) -> None:
     values: dict[str, set[str]] = {}
     deleted: set[str] = set()
     for name in NODES:
         assert read_format_version(nodes / name) == data_format
-        old_hints = hints_of(nodes / name)
+        old_hints = read_legacy_hints(nodes / name)
         upgrade(nodes / name)
         assert read_format_version(nodes / name) == FORMAT_VERSION
-        records, hinted = held(nodes / name)
-        assert held(nodes / name) == (records, hinted), "the contents are stable across restarts"
+        records, hinted = read_contents(nodes / name)
+        assert read_contents(nodes / name) == (records, hinted), (
+            "the contents are stable across restarts"
+        )
         assert hinted == old_hints
         for key, record in records.items():
             stored = decode_object(record.content)
@@ -109,13 +113,13 @@ def test_every_value_sibling_tombstone_and_hint_is_there(data_format: int, nodes
             found.update(
                 version.value.decode() for version in stored.versions if version.value is not None
             )
-    known = expected(nodes.parents[2])
+    known = expected_values(nodes.parents[2])
     assert values.keys() == known.keys()
     assert deleted == {key for key, key_values in known.items() if not key_values}
     assert all(found.issuperset(known[key]) for key, found in values.items())
 
 
-def hints_of(home: Path) -> dict[str, set[bytes]]:
+def read_legacy_hints(home: Path) -> dict[str, set[bytes]]:
     """Return the hinted keys by target from the hints table and commit log of formats 4 and 5."""
     hinted: dict[str, set[bytes]] = {}
     with closing(sqlite3.connect(home / "data.sqlite")) as database:
@@ -129,22 +133,22 @@ def hints_of(home: Path) -> dict[str, set[bytes]]:
 
 
 @pytest.mark.slow
-def test_a_step_that_is_killed_at_any_moment_is_made_once_more(nodes: Path, tmp_path: Path) -> None:
+def test_migration_resumes_after_kill_at_any_step(nodes: Path, tmp_path: Path) -> None:
     steps: list[int] = []
     reference = shutil.copytree(nodes / "n1", tmp_path / "whole")
     upgrade(reference, steps.append)
-    reference_contents = held(reference)
+    reference_contents = read_contents(reference)
     last = len(steps)
     for step in sorted({*range(1, last, max(1, last // 16)), *range(last - 4, last + 1)}):
         home = shutil.copytree(nodes / "n1", tmp_path / f"killed-{step}")
         kill_at(step, home)
         upgrade(home)
-        assert held(home) == reference_contents, f"killed at {step} of {last}"
+        assert read_contents(home) == reference_contents, f"killed at {step} of {last}"
         tables = {path.name for path in (home / "sstables").iterdir()}
         assert len(tables) == len(list((reference / "sstables").iterdir()))
 
 
-def kill_at(moment: int, home: Path) -> None:
+def kill_at(step: int, home: Path) -> None:
     """Run the migration in a child process that receives SIGKILL at the given step."""
     child = os.fork()
     if not child:
@@ -153,7 +157,7 @@ def kill_at(moment: int, home: Path) -> None:
         def advance(count: int) -> None:
             nonlocal passed
             passed += 1
-            if passed == moment:
+            if passed == step:
                 os.kill(os.getpid(), signal.SIGKILL)
 
         upgrade(home, advance)
@@ -161,7 +165,7 @@ def kill_at(moment: int, home: Path) -> None:
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == -signal.SIGKILL
 
 
-def doubt(home: Path) -> str:
+def stale_reason(home: Path) -> str:
     """Migrate the directory and return why its disk is stale, or an empty string."""
     upgrade(home)
     engine = open_engine(home)
@@ -169,10 +173,10 @@ def doubt(home: Path) -> str:
     return engine.stale_disk_reason
 
 
-def test_a_disk_is_doubted_if_it_is_a_copy_or_if_its_log_is_damaged(nodes: Path) -> None:
+def test_copied_disk_or_corrupt_log_is_stale_after_migration(nodes: Path) -> None:
     moved, copied, corrupted = (nodes / name for name in ("n1", "n2", "n4"))
     began = str((moved / "disk.mark").stat().st_ctime_ns).encode()
-    with changing(moved / "data.sqlite") as database:
+    with edit_database(moved / "data.sqlite") as database:
         row = (began, metadata_checksum("disk_mark", began))
         database.execute(
             "UPDATE metadata SET (value, checksum) = (?, ?) WHERE name = 'disk_mark'", row
@@ -181,14 +185,14 @@ def test_a_disk_is_doubted_if_it_is_a_copy_or_if_its_log_is_damaged(nodes: Path)
     frames = bytearray(log.read_bytes())
     frames[len(frames) // 2] ^= 1
     log.write_bytes(frames)
-    assert [doubt(home) for home in (moved, copied, corrupted)] == [
+    assert [stale_reason(home) for home in (moved, copied, corrupted)] == [
         "",
         IS_COPY,
         REASON_LOG_TRUNCATED,
     ]
 
 
-def test_a_look_at_the_mark_is_not_taken_for_a_write_of_the_node(nodes: Path) -> None:
+def test_reading_marker_does_not_advance_last_write_time(nodes: Path) -> None:
     """The node can have reaped only tombstones that were already old at its last write."""
     home = nodes / "n1"
     with closing(sqlite3.connect(home / "data.sqlite")) as database:
@@ -200,10 +204,10 @@ def test_a_look_at_the_mark_is_not_taken_for_a_write_of_the_node(nodes: Path) ->
         assert engine.metadata("reaped_through") == b"1000000"
 
 
-def damage(home: Path, key: bytes) -> None:
+def corrupt_record(home: Path, key: bytes) -> None:
     """Flip a bit in the key's record in every table that contains it."""
     for path in (home / "sstables").iterdir():
-        with changing(path) as table:
+        with edit_database(path) as table:
             blocks = table.execute("SELECT first, header, records FROM blocks").fetchall()
             for first, header, records in blocks:
                 _, sort_keys, ends, _ = msgspec.msgpack.decode(header)
@@ -217,25 +221,25 @@ def damage(home: Path, key: bytes) -> None:
 
 
 @pytest.mark.parametrize("data_format", [4, 5])
-def test_the_filter_of_a_table_that_was_never_finished_is_in_nobodys_way(nodes: Path) -> None:
+def test_orphaned_bloom_filter_does_not_block_migration(nodes: Path) -> None:
     """Earlier releases wrote the filter before registering the table and could crash in between."""
-    with changing(nodes / "n1" / "data.sqlite") as database:
+    with edit_database(nodes / "n1" / "data.sqlite") as database:
         (last,) = database.execute("SELECT max(table_id) FROM manifest").fetchone()
         rows = [(last + number, chunk, b"x") for number in (1, 2) for chunk in (0, 1)]
         database.executemany("INSERT INTO bloom VALUES (?, ?, ?)", rows)
     upgrade(nodes / "n1")
-    assert held(nodes / "n1")[0]
+    assert read_contents(nodes / "n1")[0]
 
 
-def unreadable_after(harm: Callable[[], object], home: Path) -> set[bytes]:
+def unreadable_keys_after(corrupt: Callable[[], object], home: Path) -> set[bytes]:
     """Apply `corrupt`, migrate, and return the unreadable keys. All others must be intact."""
     reference = shutil.copytree(home, home.with_name("whole"))
     upgrade(reference)
-    harm()
+    corrupt()
     upgrade(home)
     unreadable = set()
     with closing(open_engine(home)) as engine:
-        for key, record in held(reference)[0].items():
+        for key, record in read_contents(reference)[0].items():
             try:
                 assert engine.get(partition_of(key, PARTITIONS), key) == record
             except CorruptRecordError:
@@ -243,31 +247,31 @@ def unreadable_after(harm: Callable[[], object], home: Path) -> set[bytes]:
     return unreadable
 
 
-def test_a_damaged_record_stays_damaged_and_takes_no_other_with_it(nodes: Path) -> None:
+def test_corrupt_record_stays_corrupt_without_affecting_others(nodes: Path) -> None:
     home, lost = nodes / "n4", b"product:01"  # This key is in an SSTable and has no newer version.
-    assert unreadable_after(lambda: damage(home, lost), home) == {lost}
+    assert unreadable_keys_after(lambda: corrupt_record(home, lost), home) == {lost}
 
 
-def test_a_page_that_cannot_be_read_takes_no_records_of_other_pages_with_it(nodes: Path) -> None:
+def test_unreadable_page_does_not_affect_records_on_other_pages(nodes: Path) -> None:
     home = nodes / "n2"
     path = min((home / "sstables").iterdir())
     content = bytearray(path.read_bytes())
     offset = content.index(b"article") // PAGE_BYTES * PAGE_BYTES
     page = bytes(content[offset : offset + PAGE_BYTES])
     content[offset : offset + PAGE_BYTES] = bytes(PAGE_BYTES)
-    unreadable = unreadable_after(lambda: path.write_bytes(content), home)
+    unreadable = unreadable_keys_after(lambda: path.write_bytes(content), home)
     assert unreadable
     assert [key for key in unreadable if key not in page] == []
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("data_format", [5])
-def test_hints_are_not_in_memory_all_at_once(nodes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hint_migration_uses_bounded_memory(nodes: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Each key has two hints, which end up in different memtables."""
     home, targets = nodes / "n4", ("n7", "n8")
     keys = {b"hinted-%d" % number for number in range(400)}
     content = bytes(20_000)
-    with changing(home / "data.sqlite") as database:
+    with edit_database(home / "data.sqlite") as database:
         for target, key in product(targets, keys):
             hint = LegacyHint(
                 target, partition_of(key, PARTITIONS), key, content, b"", b"", 1, True
@@ -283,26 +287,26 @@ def test_hints_are_not_in_memory_all_at_once(nodes: Path, monkeypatch: pytest.Mo
     finally:
         tracemalloc.stop()
     assert peak_bytes < len(keys) * len(content) / 2
-    records, hinted = held(home)
+    records, hinted = read_contents(home)
     assert [hinted[target] for target in targets] == [keys, keys]
     assert {records[key].content for key in keys} == {content}
 
 
-def test_what_a_hint_puts_in_the_place_of_a_damaged_record_is_doubted(nodes: Path) -> None:
-    damage(nodes / "n3", b"both")
-    assert doubt(nodes / "n3") == REASON_RECORDS_LOST
+def test_hint_replacing_corrupt_record_marks_disk_stale(nodes: Path) -> None:
+    corrupt_record(nodes / "n3", b"both")
+    assert stale_reason(nodes / "n3") == REASON_RECORDS_LOST
 
 
-def test_a_damaged_commit_log_is_refused_and_left_as_it_is(nodes: Path) -> None:
+def test_corrupt_commit_log_aborts_migration_and_keeps_old_format(nodes: Path) -> None:
     home = nodes / "n1"
-    with changing(home / "data.sqlite") as database:
+    with edit_database(home / "data.sqlite") as database:
         database.execute("UPDATE log SET checksum = checksum + 1")
     with pytest.raises(CorruptRecordError, match="checksum mismatch in commit log"):
         upgrade(home)
     assert read_format_version(home) == 4
 
 
-def test_a_new_directory_has_no_format_and_nothing_is_done(tmp_path: Path) -> None:
+def test_migrating_empty_directory_does_nothing(tmp_path: Path) -> None:
     assert read_format_version(tmp_path) == 0
     upgrade(tmp_path)
     assert data_bytes(tmp_path) == 0

@@ -24,7 +24,7 @@ def early_sqlite(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("early_sqlite")
-def test_an_early_sqlite_opens_new_and_older_data(tmp_path: Path) -> None:
+def test_old_sqlite_opens_new_and_migrated_data(tmp_path: Path) -> None:
     home = unpack(4, tmp_path) / "clusters" / "shop" / "nodes" / "n1"
     run_migration(home, owner="shop n1", reap_grace_ms=0, on_progress=lambda count: None)
     for directory in (home, tmp_path / "new"):
@@ -35,7 +35,7 @@ def test_an_early_sqlite_opens_new_and_older_data(tmp_path: Path) -> None:
 
 
 @pytest.mark.usefixtures("early_sqlite")
-def test_strict_tables_are_no_damage_to_an_early_sqlite(tmp_path: Path) -> None:
+def test_strict_tables_on_old_sqlite_give_version_error_not_corruption(tmp_path: Path) -> None:
     cause = sqlite3.DatabaseError('malformed database schema (log) - near ",": syntax error')
     error = translate_open_error(cause, tmp_path)
     assert isinstance(error, DataDirectoryError)

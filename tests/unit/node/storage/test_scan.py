@@ -40,7 +40,7 @@ def table(tmp_path):
         return engine.tables.newest_first[0].path
 
 
-def scanned(engine, prefix):
+def scan_prefix(engine, prefix):
     found, start = [], Position(0, b"")
     while start is not None:
         page = engine.scan(start, PARTITIONS, limit=512, bytes_max=10**6, prefix=prefix)
@@ -54,7 +54,7 @@ def alter(table, statement):
         connection.execute(statement)
 
 
-def test_a_prefix_reads_only_the_blocks_that_have_its_keys(tmp_path, table, monkeypatch):
+def test_prefix_scan_reads_only_matching_blocks(tmp_path, table, monkeypatch):
     blocks, records = [], []
     payloads = Block.payloads
 
@@ -70,37 +70,37 @@ def test_a_prefix_reads_only_the_blocks_that_have_its_keys(tmp_path, table, monk
     monkeypatch.setattr(reader, "decode_block", count_block)
     monkeypatch.setattr(Block, "payloads", count_records)
     with closing(open_store(tmp_path)) as engine:
-        assert scanned(engine, b"user:") == sorted(USERS)
+        assert scan_prefix(engine, b"user:") == sorted(USERS)
         assert len(records) == len(USERS)
         assert len(blocks) <= 2 * len(USERS), "a prefix may begin at the end of the block before"
-        assert scanned(engine, b"item:") == sorted(OTHERS[:5000]), "too many for the index"
+        assert scan_prefix(engine, b"item:") == sorted(OTHERS[:5000]), "too many for the index"
 
 
-def test_a_table_of_an_earlier_version_is_scanned_without_an_index(tmp_path, table):
+def test_table_without_key_index_is_still_scanned(tmp_path, table):
     alter(table, "DROP TABLE key_index")
     with closing(open_store(tmp_path)) as engine:
-        assert scanned(engine, b"user:") == sorted(USERS)
+        assert scan_prefix(engine, b"user:") == sorted(USERS)
         assert not engine.tables.quarantined_tables()
 
 
-OF_USERS = "instr(content, CAST('user:' AS BLOB))"
+HAS_USER_KEYS = "instr(content, CAST('user:' AS BLOB))"
 
 
 @pytest.mark.parametrize(
     "statement",
     [
-        f"DELETE FROM key_index WHERE {OF_USERS}",
+        f"DELETE FROM key_index WHERE {HAS_USER_KEYS}",
         "DELETE FROM key_index WHERE run = 0",
         "UPDATE OR REPLACE key_index SET run = 0 WHERE run = 1",
-        f"UPDATE key_index SET checksum = checksum + 1 WHERE {OF_USERS}",
+        f"UPDATE key_index SET checksum = checksum + 1 WHERE {HAS_USER_KEYS}",
     ],
 )
-def test_a_damaged_index_hides_no_key(tmp_path, table, statement):
+def test_corrupt_key_index_hides_no_keys(tmp_path, table, statement):
     alter(table, statement)
     with closing(open_store(tmp_path)) as engine:
         with pytest.raises(CorruptRecordError, match="key index"):
-            scanned(engine, b"user:")
-        assert scanned(engine, b"user:") == sorted(USERS), (
+            scan_prefix(engine, b"user:")
+        assert scan_prefix(engine, b"user:") == sorted(USERS), (
             "a quarantined table is scanned without its index"
         )
 
@@ -109,7 +109,7 @@ KEYS = st.lists(st.sampled_from(b"a\x00\xff"), min_size=1, max_size=4).map(bytes
 
 
 @given(st.dictionaries(KEYS, st.integers(0, 3), max_size=30), KEYS)
-def test_the_index_has_exactly_the_keys_with_a_prefix(partition_of, prefix):
+def test_key_index_returns_exactly_keys_with_prefix(partition_of, prefix):
     sort_keys = sorted(encode_sort_key(partition, key) for key, partition in partition_of.items())
     with pytest.MonkeyPatch.context() as patch, closing(sqlite3.connect(":memory:")) as database:
         patch.setattr(key_index, "RUN_KEYS", 7)

@@ -11,7 +11,7 @@ import pytest
 
 from kvctl_node.config import StorageConfig
 from kvctl_node.storage.crash_points import CrashPoint
-from tests.unit.node.storage.stores import fill, flush, holds, open_engine
+from tests.unit.node.storage.stores import fill, flush, has_records, open_engine
 
 CONFIG = StorageConfig(memtable_bytes=4096, frozen_memtables_max=3, compaction_fanout=2)
 
@@ -30,7 +30,7 @@ class FailingDisk:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("point", [CrashPoint.FLUSH_BATCH_WRITTEN, CrashPoint.FLUSH_RENAMED])
-def test_a_failing_flush_refuses_writes_and_recovers(tmp_path: Path, point: CrashPoint) -> None:
+def test_failing_flush_rejects_writes_then_recovers(tmp_path: Path, point: CrashPoint) -> None:
     disk = FailingDisk(point)
     engine = open_engine(tmp_path, CONFIG, on_step=disk.on_step)
     written = 0
@@ -42,17 +42,17 @@ def test_a_failing_flush_refuses_writes_and_recovers(tmp_path: Path, point: Cras
     assert engine.stats().frozen_memtables == CONFIG.frozen_memtables_max
     assert not engine.wait_until_idle(0.2)
     assert "No space left" in engine.stats().background_error
-    assert holds(engine, range(written))
+    assert has_records(engine, range(written))
     disk.broken = False
     assert engine.wait_until_idle(30)
     assert engine.accepts_writes()
     assert engine.stats().background_error == ""
     assert engine.maintain() is False, "nothing is left to do"
-    assert holds(engine, range(written))
+    assert has_records(engine, range(written))
     engine.close()
 
 
-def test_a_failing_compaction_keeps_the_old_tables_and_is_done_later(tmp_path: Path) -> None:
+def test_failing_compaction_keeps_old_tables_and_is_retried(tmp_path: Path) -> None:
     disk = FailingDisk(CrashPoint.COMPACTION_WRITTEN)
     engine = open_engine(tmp_path, CONFIG, on_step=disk.on_step)
     fill(engine, range(200))
@@ -65,11 +65,11 @@ def test_a_failing_compaction_keeps_the_old_tables_and_is_done_later(tmp_path: P
     disk.broken = False
     assert engine.wait_until_idle(30)
     assert engine.stats().sstables < before
-    assert holds(engine, range(200))
+    assert has_records(engine, range(200))
     engine.close()
 
 
-def test_closing_abandons_a_flush_and_loses_nothing(tmp_path: Path) -> None:
+def test_close_during_flush_loses_nothing(tmp_path: Path) -> None:
     started, resume = Event(), Event()
 
     def on_step(step: CrashPoint) -> None:
@@ -84,11 +84,11 @@ def test_closing_abandons_a_flush_and_loses_nothing(tmp_path: Path) -> None:
     resume.set()
     engine.close()
     engine = open_engine(tmp_path, CONFIG)
-    assert holds(engine, range(60))
+    assert has_records(engine, range(60))
     engine.close()
 
 
-def test_writes_need_the_reserve_of_free_space(tmp_path: Path) -> None:
+def test_writes_require_free_space_reserve(tmp_path: Path) -> None:
     free = [0]
     engine = open_engine(tmp_path, free_bytes=lambda: free[0])
     assert not engine.accepts_writes()
@@ -99,7 +99,7 @@ def test_writes_need_the_reserve_of_free_space(tmp_path: Path) -> None:
     engine.close()
 
 
-def test_a_commit_log_at_its_limit_refuses_writes_until_a_flush(tmp_path: Path) -> None:
+def test_full_commit_log_rejects_writes_until_flush(tmp_path: Path) -> None:
     engine = open_engine(tmp_path, StorageConfig(database_bytes_max=10_000))
     written = 0
     while engine.accepts_writes():

@@ -55,7 +55,7 @@ def run_until_killed(directory: Path, acknowledged: int, point: CrashPoint, coun
     engine.close()
 
 
-def killed_at(directory: Path, point: CrashPoint, count: int) -> int:
+def fork_and_kill(directory: Path, point: CrashPoint, count: int) -> int:
     """Run `run_until_killed` in a child process and return the number of acknowledged turns."""
     reader, writer = os.pipe()
     child = os.fork()
@@ -94,10 +94,8 @@ def contents(engine: StorageEngine) -> tuple[list[StoredEntry], list[HintedKey]]
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.parametrize("point", list(CrashPoint))
-def test_every_committed_turn_is_there_after_a_kill(
-    tmp_path: Path, point: CrashPoint, count: int
-) -> None:
-    acknowledged = killed_at(tmp_path, point, count)
+def test_committed_turns_survive_kill(tmp_path: Path, point: CrashPoint, count: int) -> None:
+    acknowledged = fork_and_kill(tmp_path, point, count)
     model = MemoryStorageEngine()
     for turn in range(acknowledged):
         do_turn(model, turn)

@@ -18,7 +18,15 @@ from kvctl_node.errors import CorruptRecordError, DataDirectoryError, DataFormat
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.database import PAGE_BYTES
 from kvctl_node.storage.engine import SqliteStorageEngine
-from tests.unit.node.storage.stores import CONFIG, fill, flush, flushed, holds, open_engine, record
+from tests.unit.node.storage.stores import (
+    CONFIG,
+    fill,
+    flush,
+    has_records,
+    open_engine,
+    record,
+    write_tables,
+)
 
 TABLES, LOG = range(40), range(40, 60)
 """The key numbers in the SSTables and in the commit log of the `store` fixture."""
@@ -27,14 +35,14 @@ TABLES, LOG = range(40), range(40, 60)
 @pytest.fixture
 def store(tmp_path: Path) -> Path:
     """Return a closed store with two SSTables and a commit log."""
-    flushed(tmp_path, TABLES[:20], TABLES[20:])
+    write_tables(tmp_path, TABLES[:20], TABLES[20:])
     engine = open_engine(tmp_path)
     fill(engine, LOG)
     engine.close()
     return tmp_path
 
 
-def test_a_directory_in_use_or_of_other_partitions_is_refused_and_left_unlocked(
+def test_locked_or_mismatched_directory_is_rejected_and_left_unlocked(
     tmp_path: Path,
 ) -> None:
     engine = open_engine(tmp_path / "deep" / "data")
@@ -48,7 +56,7 @@ def test_a_directory_in_use_or_of_other_partitions_is_refused_and_left_unlocked(
     assert (tmp_path / "deep" / "data").stat().st_mode & 0o777 == 0o700
 
 
-LOOK_INTO = """
+READ_DATABASE_SCRIPT = """
 import sqlite3, sys
 database = sqlite3.connect(sys.argv[1], timeout=0)
 database.execute("SELECT * FROM log").fetchall()
@@ -58,9 +66,7 @@ database.close()
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_new", [True, False])
-def test_another_program_cannot_open_the_database_and_take_its_log_away(
-    store: Path, is_new: bool
-) -> None:
+def test_other_process_cannot_open_database_and_remove_wal(store: Path, is_new: bool) -> None:
     """SQLite deletes the write-ahead log when the last connection to a database closes."""
     directory = store / "new" if is_new else store
     engine = open_engine(directory)
@@ -68,7 +74,7 @@ def test_another_program_cannot_open_the_database_and_take_its_log_away(
     fill(engine, range(100, 110))
     flush(engine)
     engine.database.checkpoint()
-    command = [sys.executable, "-c", LOOK_INTO, str(directory / "data.sqlite")]
+    command = [sys.executable, "-c", READ_DATABASE_SCRIPT, str(directory / "data.sqlite")]
     other = subprocess.run(command, capture_output=True, text=True, check=False)
     assert engine.database.wal_path.exists()
     assert "database is locked" in other.stderr
@@ -76,7 +82,7 @@ def test_another_program_cannot_open_the_database_and_take_its_log_away(
 
 
 @pytest.mark.parametrize(("durability", "synchronous"), [("os", 1), ("fsync", 2)])
-def test_durability_sets_what_a_commit_waits_for(
+def test_durability_sets_sqlite_synchronous_mode(
     tmp_path: Path, durability: str, synchronous: int
 ) -> None:
     engine = open_engine(tmp_path, StorageConfig(durability=durability))
@@ -88,7 +94,7 @@ def test_durability_sets_what_a_commit_waits_for(
 # ------------------------------------------------------------ corrupt database
 
 
-def in_database(directory: Path, statement: str) -> None:
+def execute_sql(directory: Path, statement: str) -> None:
     with closing(sqlite3.connect(directory / "data.sqlite", isolation_level=None)) as database:
         database.execute(statement)
 
@@ -106,15 +112,15 @@ def in_database(directory: Path, statement: str) -> None:
         "UPDATE bloom SET bits = zeroblob(length(bits))",
     ],
 )
-def test_what_is_missing_or_changed_in_the_database_is_refused(store: Path, statement: str) -> None:
-    in_database(store, statement)
+def test_missing_or_altered_rows_are_rejected(store: Path, statement: str) -> None:
+    execute_sql(store, statement)
     with pytest.raises(CorruptRecordError):
         open_engine(store)
 
 
 @pytest.mark.parametrize("version", [0, 99])
-def test_another_data_format_may_be_another_kvctl_or_damage(store: Path, version: int) -> None:
-    in_database(store, f"PRAGMA user_version = {version}")
+def test_unknown_data_format_error_mentions_possible_corruption(store: Path, version: int) -> None:
+    execute_sql(store, f"PRAGMA user_version = {version}")
     with pytest.raises(DataFormatError, match=rf"data format {version}.*the file is corrupt or"):
         open_engine(store)
 
@@ -132,7 +138,7 @@ def test_another_data_format_may_be_another_kvctl_or_damage(store: Path, version
     ],
     ids=["truncated header", "truncated", "text", "zeros", "header"],
 )
-def test_a_database_that_is_none_is_refused(store: Path, harm: Callable[[bytes], bytes]) -> None:
+def test_invalid_database_file_is_rejected(store: Path, harm: Callable[[bytes], bytes]) -> None:
     database = store / "data.sqlite"
     database.write_bytes(harm(database.read_bytes()))
     with pytest.raises(CorruptRecordError):
@@ -140,7 +146,7 @@ def test_a_database_that_is_none_is_refused(store: Path, harm: Callable[[bytes],
 
 
 @pytest.mark.slow
-def test_a_flipped_bit_anywhere_is_harmless_or_said(store: Path) -> None:
+def test_flipped_bit_is_harmless_or_detected(store: Path) -> None:
     database = store / "data.sqlite"
     intact = database.read_bytes()
     rng = random.Random(5)
@@ -155,7 +161,7 @@ def test_a_flipped_bit_anywhere_is_harmless_or_said(store: Path) -> None:
         except (CorruptRecordError, DataFormatError):
             rejected += 1
         else:
-            assert holds(engine, [*TABLES, *LOG]), f"byte {offset}"
+            assert has_records(engine, [*TABLES, *LOG]), f"byte {offset}"
             engine.close()
     assert rejected > len(offsets) / 10
 
@@ -164,7 +170,7 @@ def test_a_flipped_bit_anywhere_is_harmless_or_said(store: Path) -> None:
 
 
 @pytest.mark.slow
-def test_segments_recovered_from_the_log_are_released_one_by_one(tmp_path: Path) -> None:
+def test_recovered_log_segments_are_released_individually(tmp_path: Path) -> None:
     """A crash between the flushes of two recovered segments must not lose the second segment."""
     config = StorageConfig(memtable_bytes=4096, compaction_fanout=100)
     flushes_allowed = 0
@@ -189,12 +195,12 @@ def test_segments_recovered_from_the_log_are_released_one_by_one(tmp_path: Path)
             engine.wait_until_idle(0.02)
         engine.wait_until_idle(0.02)
         assert engine.stats().flushes == 1
-        assert holds(engine, range(60))
+        assert has_records(engine, range(60))
         engine.close()
 
 
 @pytest.mark.slow
-def test_the_log_is_emptied_by_flushes_also_if_one_key_is_overwritten_for_ever(
+def test_log_stays_bounded_when_one_key_is_overwritten_repeatedly(
     tmp_path: Path,
 ) -> None:
     engine = open_engine(tmp_path, StorageConfig(memtable_bytes=4096))

@@ -40,7 +40,7 @@ def founding_map(nodes: int | str, partitions: int = PARTITIONS) -> ClusterMap:
     return ClusterMap(members, ReplicaPlacement(quorum, quorum, rows))
 
 
-def removal(current: ClusterMap, names: Collection[str]) -> RebalancePlan:
+def plan_removal(current: ClusterMap, names: Collection[str]) -> RebalancePlan:
     """Return the rebalance plan that removes the named members."""
     return plan_rebalance(
         current, [member for member in current.members if member.name not in names]
@@ -48,7 +48,7 @@ def removal(current: ClusterMap, names: Collection[str]) -> RebalancePlan:
 
 
 @st.composite
-def steps_from(draw: st.DrawFn, current: ClusterMap) -> ClusterMap:
+def next_topologies(draw: st.DrawFn, current: ClusterMap) -> ClusterMap:
     """Draw a topology that may legally follow `current`."""
     fresh = f"disk-{current.epoch + 1}"
     voters = [member.name for member in current.voters]
@@ -67,12 +67,12 @@ def steps_from(draw: st.DrawFn, current: ClusterMap) -> ClusterMap:
         goal = current.goal
         choices += [lambda: begin_change(current, goal)] * 3
     else:
-        choices += [lambda: draw(changes_of(current, fresh))] * 3
+        choices += [lambda: draw(membership_changes(current, fresh))] * 3
     return draw(st.sampled_from(choices))()
 
 
 @st.composite
-def changes_of(draw: st.DrawFn, current: ClusterMap, fresh: str) -> ClusterMap:
+def membership_changes(draw: st.DrawFn, current: ClusterMap, fresh: str) -> ClusterMap:
     """Draw the first topology of a membership change."""
     nodes = draw(st.lists(st.sampled_from(current.members), min_size=1, unique=True))
     for number in range(draw(st.integers(0, 3))):
@@ -87,5 +87,5 @@ def chains(draw: st.DrawFn) -> list[ClusterMap]:
     """Draw a sequence of consecutive topologies."""
     maps = [founding_map(draw(st.integers(1, 5)))]
     for _ in range(draw(st.integers(1, 9))):
-        maps.append(draw(steps_from(maps[-1])))
+        maps.append(draw(next_topologies(maps[-1])))
     return maps

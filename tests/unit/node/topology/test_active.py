@@ -10,7 +10,7 @@ from kvctl_node.topology.transitions import begin_change, finish_change, switch_
 from tests.unit.node.topology.cluster_maps import founding_map
 
 
-def test_reads_follow_the_switch_and_writes_go_to_both_rows() -> None:
+def test_reads_follow_switch_and_writes_go_to_both_replica_sets() -> None:
     stable = founding_map(4, partitions=8)
     rows = (("n1", "n2", "n3"),) * 8
     stable = replace(stable, old=replace(stable.old, rows=rows))

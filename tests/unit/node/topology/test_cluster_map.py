@@ -23,9 +23,14 @@ from kvctl_node.topology.transitions import (
     switch_reads,
     transition_error,
 )
-from tests.unit.node.topology.cluster_maps import chains, founding_map, removal, steps_from
+from tests.unit.node.topology.cluster_maps import (
+    chains,
+    founding_map,
+    next_topologies,
+    plan_removal,
+)
 
-LAWS = settings(
+PROPERTY_SETTINGS = settings(
     max_examples=25,
     deadline=None,
     derandomize=True,
@@ -34,9 +39,9 @@ LAWS = settings(
 
 
 @pytest.mark.slow
-@LAWS
+@PROPERTY_SETTINGS
 @given(chains())
-def test_every_step_is_legal_and_its_map_has_one_document_only(maps: list[ClusterMap]) -> None:
+def test_transitions_are_legal_and_documents_round_trip(maps: list[ClusterMap]) -> None:
     for topology in maps:
         decoded = ClusterMap.from_document(topology.document)
         assert (decoded, decoded.hash) == (topology, topology.hash)
@@ -45,21 +50,21 @@ def test_every_step_is_legal_and_its_map_has_one_document_only(maps: list[Cluste
 
 
 @pytest.mark.slow
-@LAWS
+@PROPERTY_SETTINGS
 @given(chains(), st.data())
-def test_a_step_from_another_map_is_illegal(maps: list[ClusterMap], data: st.DataObject) -> None:
+def test_transition_from_different_topology_is_illegal(
+    maps: list[ClusterMap], data: st.DataObject
+) -> None:
     index = data.draw(st.integers(0, len(maps) - 1))
     other = data.draw(st.integers(0, len(maps) - 1))
-    after = data.draw(steps_from(maps[index]))
+    after = data.draw(next_topologies(maps[index]))
     assert (transition_error(maps[other], after) == "") == (index == other)
 
 
 @pytest.mark.slow
-@LAWS
+@PROPERTY_SETTINGS
 @given(chains(), st.data())
-def test_whoever_tampers_with_a_step_makes_it_illegal(
-    maps: list[ClusterMap], data: st.DataObject
-) -> None:
+def test_tampered_transition_is_illegal(maps: list[ClusterMap], data: st.DataObject) -> None:
     before, after = maps[-2:]
     rows = after.write_placements[-1].rows
     rotated = replace(after.write_placements[-1], rows=(*rows[1:], rows[0]))
@@ -80,9 +85,9 @@ def test_whoever_tampers_with_a_step_makes_it_illegal(
 
 
 @pytest.mark.slow
-@LAWS
+@PROPERTY_SETTINGS
 @given(chains(), st.data())
-def test_two_quorums_of_a_map_have_a_voter_in_common(
+def test_exactly_one_side_of_any_split_has_quorum(
     maps: list[ClusterMap], data: st.DataObject
 ) -> None:
     uuids = sorted(voter.uuid for voter in maps[-1].voters)
@@ -93,13 +98,13 @@ def test_two_quorums_of_a_map_have_a_voter_in_common(
 
 
 THREE = founding_map(3)
-PENDING = removal(THREE, ["n3"]).first_topology
+PENDING = plan_removal(THREE, ["n3"]).first_topology
 """The pending removal of n3."""
 SWITCHED = switch_reads(PENDING)
 WIPED = admit_disk(THREE, "n2", "another-disk")
 
 
-def test_a_document_is_pinned_since_the_disks_of_released_versions_have_them() -> None:
+def test_document_hash_is_stable_across_releases() -> None:
     old, new = ReplicaPlacement(2, 2, (("n1", "n2"),) * 8), ReplicaPlacement(1, 1, (("n1",),) * 8)
     first = RingNode("n1", "disk1", capacity=2.0, zone="a")
     second = RingNode("n2", "disk2", host="127.0.0.1", ports=(1, 2, 3))
@@ -123,7 +128,7 @@ def test_a_document_is_pinned_since_the_disks_of_released_versions_have_them() -
         "removed node does not",
     ],
 )
-def test_who_decides(current: ClusterMap, agreeing: str, decides: bool) -> None:
+def test_voter_quorum(current: ClusterMap, agreeing: str, decides: bool) -> None:
     assert is_quorum(current, {f"disk-of-{name}" for name in agreeing.split()}) is decides
 
 
@@ -136,7 +141,7 @@ def test_who_decides(current: ClusterMap, agreeing: str, decides: bool) -> None:
     ],
     ids=["cancel after reads switched", "a removed disk returns", "all are lost"],
 )
-def test_what_may_never_follow(before: ClusterMap, after: ClusterMap, why: str) -> None:
+def test_illegal_transition_is_rejected(before: ClusterMap, after: ClusterMap, why: str) -> None:
     assert transition_error(before, after).startswith(why)
 
 
@@ -151,6 +156,6 @@ def test_what_may_never_follow(before: ClusterMap, after: ClusterMap, why: str) 
         replace(THREE, ring_epoch=2).document,
     ],
 )
-def test_a_document_that_is_no_map_is_refused(document: bytes) -> None:
+def test_invalid_document_is_rejected(document: bytes) -> None:
     with pytest.raises(ProtocolError):
         ClusterMap.from_document(document)

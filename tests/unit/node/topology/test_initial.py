@@ -11,10 +11,10 @@ from kvctl_node.ring.ownership import OwnerShare, ownership
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from kvctl_node.topology.initial import initial_topology
 from tests.placing import first_ring
-from tests.unit.node.ring.ring_strategies import equal_servers, server
+from tests.unit.node.ring.ring_strategies import equal_nodes, ring_node
 
 
-def test_a_center_is_shared_out_as_if_it_were_alone() -> None:
+def test_each_dc_is_placed_independently() -> None:
     nodes = "".join(
         f'[[nodes]]\nname = "n{index}"\ndc = "{dc}"\n' for index, dc in enumerate("aaaabbb")
     )
@@ -34,7 +34,13 @@ def test_a_center_is_shared_out_as_if_it_were_alone() -> None:
 def test_ownership_counts_replicas_primaries_and_shares() -> None:
     rows = (("n1", "n2"), ("n1", "n3"))
     ring = PartitionMap(1, NO_PREVIOUS, ("n1", "n2", "n3", "n4"), rows)
-    nodes = [server("n4"), server("n3"), server("n2", 2), server("n1", 4), server("x", 9)]
+    nodes = [
+        ring_node("n4"),
+        ring_node("n3"),
+        ring_node("n2", 2),
+        ring_node("n1", 4),
+        ring_node("x", 9),
+    ]
     assert ownership(ring, nodes) == [
         OwnerShare("n1", 2, 2, 0.5, 0.5),
         OwnerShare("n2", 1, 0, 0.25, 0.25),
@@ -42,4 +48,4 @@ def test_ownership_counts_replicas_primaries_and_shares() -> None:
         OwnerShare("n4", 0, 0, 0.0, 0.125),
     ]
     with pytest.raises(ConfigError, match="unknown capacity: n4"):
-        ownership(ring, equal_servers(3))
+        ownership(ring, equal_nodes(3))

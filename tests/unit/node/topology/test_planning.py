@@ -14,7 +14,7 @@ from kvctl_node.topology.next_change import next_placement
 from kvctl_node.topology.placement import ReplicaPlacement, max_incoming_replicas, split_by_dc
 from kvctl_node.topology.planning import plan_rebalance
 from kvctl_node.topology.transitions import finish_change, switch_reads
-from tests.unit.node.topology.cluster_maps import founding_map, removal
+from tests.unit.node.topology.cluster_maps import founding_map, plan_removal
 
 
 @st.composite
@@ -29,7 +29,7 @@ def placements(draw: st.DrawFn) -> ReplicaPlacement:
 
 @settings(deadline=None, derandomize=True)
 @given(placements(), placements())
-def test_changes_lead_to_every_goal_with_few_gainers_at_a_time(
+def test_every_goal_is_reached_with_bounded_pending_replicas(
     start: ReplicaPlacement, goal: ReplicaPlacement
 ) -> None:
     placement = start
@@ -44,7 +44,7 @@ def test_changes_lead_to_every_goal_with_few_gainers_at_a_time(
     assert placement == goal
 
 
-def test_a_capacity_that_moves_nothing_is_remembered_all_the_same() -> None:
+def test_capacity_change_is_recorded_even_if_nothing_moves() -> None:
     current = founding_map(3)  # Every node has all ranges, so a larger one gains nothing.
     nodes = [replace(current.members[0], capacity=2.0), *current.members[1:]]
     plan = plan_rebalance(current, nodes)
@@ -55,7 +55,7 @@ def test_a_capacity_that_moves_nothing_is_remembered_all_the_same() -> None:
     assert not plan_rebalance(reached, nodes).has_effect
 
 
-def test_owners_whose_disks_are_lost_are_replaced_at_once() -> None:
+def test_lost_replicas_are_replaced_in_one_step() -> None:
     start, goal = (
         ReplicaPlacement(2, 2, (("a", "b", "c"),)),
         ReplicaPlacement(2, 2, (("c", "d", "e"),)),
@@ -67,7 +67,7 @@ def test_owners_whose_disks_are_lost_are_replaced_at_once() -> None:
 @pytest.mark.parametrize(
     ("before", "after", "replicas"), [(1, 2, [2]), (1, 3, [2, 3]), (3, 4, [3]), (3, 1, [1])]
 )
-def test_a_small_cluster_has_as_many_replicas_as_members(
+def test_small_cluster_has_one_replica_per_member(
     before: int, after: int, replicas: list[int]
 ) -> None:
     current = founding_map(before)
@@ -76,15 +76,15 @@ def test_a_small_cluster_has_as_many_replicas_as_members(
     assert [topology.write_placements[-1].n for topology in plan.changes] == replicas
 
 
-def test_a_plan_keeps_its_version_while_its_map_is_in_force() -> None:
+def test_plan_version_is_stable_for_same_topology() -> None:
     current = founding_map(3)
-    first, again = removal(current, ["n3"]), removal(current, ["n3"])
+    first, again = plan_removal(current, ["n3"]), plan_removal(current, ["n3"])
     assert (first.version, first.first_topology) == (again.version, again.first_topology)
     with pytest.raises(ConfigError, match="already in progress"):
-        removal(first.first_topology, ["n3"])
+        plan_removal(first.first_topology, ["n3"])
 
 
-def test_another_quorum_is_a_change_of_every_row() -> None:
+def test_quorum_change_affects_every_range_without_streaming() -> None:
     current = founding_map(3)
     plan = plan_rebalance(current, current.members, quorum=QuorumConfig(3, 1, 3))
     [topology] = plan.changes
@@ -96,7 +96,7 @@ def test_another_quorum_is_a_change_of_every_row() -> None:
     ("nodes", "center", "givers"),
     [(3, "", {"n1", "n2", "n3"}), ("aaabbb", "b", {"n4", "n5", "n6"})],
 )
-def test_a_new_server_takes_just_its_share_from_those_in_its_data_center(
+def test_new_node_takes_its_share_from_own_dc(
     nodes: int | str, center: str, givers: set[str]
 ) -> None:
     current = founding_map(nodes, partitions=64)
@@ -109,29 +109,27 @@ def test_a_new_server_takes_just_its_share_from_those_in_its_data_center(
 
 
 @pytest.mark.parametrize(("centers", "leaving"), [("aaabbb", "n6"), ("aaaabb", "n1")])
-def test_each_data_center_has_as_many_replicas_as_its_members_up_to_three(
-    centers: str, leaving: str
-) -> None:
+def test_each_dc_has_one_replica_per_member_up_to_three(centers: str, leaving: str) -> None:
     current = founding_map(centers)
-    goal = removal(current, [leaving]).goal.placement
+    goal = plan_removal(current, [leaving]).goal.placement
     assert [part.n for part in split_by_dc(goal, current.dc_by_node).values()] == [3, 2]
     assert (goal.r, goal.w) == (3, 3)
 
 
-def test_what_changes_in_two_data_centers_changes_in_one_after_the_other() -> None:
-    plan = removal(founding_map("aaaabbbb"), ["n1", "n8"])
+def test_changes_in_two_dcs_are_applied_sequentially() -> None:
+    plan = plan_removal(founding_map("aaaabbbb"), ["n1", "n8"])
     dcs = [
         {topology.dc_by_node[name] for name in topology.incoming_nodes} for topology in plan.changes
     ]
     assert dcs == [{"a"}, {"b"}]
 
 
-def test_servers_that_cannot_hold_the_copies_are_refused() -> None:
+def test_plan_with_too_few_nodes_or_unknown_dc_is_rejected() -> None:
     current = founding_map(4)
     with pytest.raises(ConfigError, match="N=3"):
         plan_rebalance(current, current.members[:2], quorum=QuorumConfig(3, 2, 2))
     current = founding_map("aaab")
     with pytest.raises(ConfigError, match="last node of data center b"):
-        removal(current, ["n4"])
+        plan_removal(current, ["n4"])
     with pytest.raises(InvalidRequestError, match="unknown data center 'c'"):
         plan_rebalance(current, [*current.members, RingNode("n5", "its disk", dc="c")])

@@ -45,7 +45,7 @@ class Rig:
         return [fault.id for fault in self.faults.reports()]
 
     @property
-    def kept(self) -> list[str]:
+    def persisted_ids(self) -> list[str]:
         return [fault.id for fault in decode_faults(self.path.read_bytes())]
 
     def at(self, wall_ms: int) -> Instant:
@@ -60,7 +60,7 @@ class Rig:
         self.control.on_tick(self.at(wall_ms))
 
 
-def write(path: Path, *documents: dict[str, Any]) -> None:
+def write_fault_file(path: Path, *documents: dict[str, Any]) -> None:
     """Replace the fault file, as kvctl does when the node is unresponsive."""
     temporary = path.with_name("draft")
     faults = [
@@ -71,7 +71,7 @@ def write(path: Path, *documents: dict[str, Any]) -> None:
     temporary.replace(path)
 
 
-def test_what_a_fault_has_hit_stays_counted_whatever_becomes_of_it(tmp_path: Path) -> None:
+def test_hit_count_survives_update_reload_and_restart(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     rig.set(CUT)
     rig.faults.plan_delivery("n2", [1, 2])
@@ -79,7 +79,7 @@ def test_what_a_fault_has_hit_stays_counted_whatever_becomes_of_it(tmp_path: Pat
     assert len(rig.events) == 1, "the node's own write must not emit an event"
     rig.set({**CUT, "links": [["n1", "n2"], ["n1", "n4"]]})
     rig.faults.plan_delivery("n4", [1])
-    write(rig.path, CUT, SLOW)
+    write_fault_file(rig.path, CUT, SLOW)
     rig.tick()
     rig.control.close()
     assert [(fault.id, fault.hits) for fault in Rig(tmp_path).faults.reports()] == [
@@ -88,13 +88,13 @@ def test_what_a_fault_has_hit_stays_counted_whatever_becomes_of_it(tmp_path: Pat
     ]
 
 
-def test_a_fault_is_kept_when_it_is_answered_and_a_lifted_one_does_not_come_back(
+def test_set_and_lift_are_persisted_before_reply(
     tmp_path: Path,
 ) -> None:
     first = Rig(tmp_path)
     first.set(CUT)
     first.set(SLOW)
-    assert first.kept == Rig(tmp_path).ids == ["f1", "f2"]
+    assert first.persisted_ids == Rig(tmp_path).ids == ["f1", "f2"]
     first.faults.plan_delivery("n2", [1])
     (lifted,) = first.control.on_lift_command(LiftRequest("f1"), first.at(0)).lifted
     assert (lifted.id, lifted.hits) == ("f1", 1)
@@ -103,7 +103,7 @@ def test_a_fault_is_kept_when_it_is_answered_and_a_lifted_one_does_not_come_back
     assert not first.path.exists()
 
 
-def test_a_fault_is_lifted_by_the_clock_and_stays_lifted(tmp_path: Path) -> None:
+def test_expired_fault_stays_lifted_after_restart(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     rig.set({**CUT, "expires_ms": 5000})
     rig.control.on_tick(rig.at(2000))
@@ -120,14 +120,14 @@ def test_a_fault_is_lifted_by_the_clock_and_stays_lifted(tmp_path: Path) -> None
     )
 
 
-def test_a_fault_put_into_the_file_is_in_force_a_moment_later_and_one_taken_out_is_not(
+def test_fault_file_changes_apply_at_next_poll(
     tmp_path: Path,
 ) -> None:
     rig = Rig(tmp_path)
-    write(rig.path, CUT, SLOW)
+    write_fault_file(rig.path, CUT, SLOW)
     rig.control.on_tick(rig.at(0))
     assert rig.ids == ["f1", "f2"]
-    write(rig.path, SLOW)
+    write_fault_file(rig.path, SLOW)
     rig.control.on_tick(rig.at(0))
     assert rig.ids == ["f1", "f2"], "the file is not polled on every turn"
     rig.tick()
@@ -138,7 +138,7 @@ def test_a_fault_put_into_the_file_is_in_force_a_moment_later_and_one_taken_out_
     assert [kind for kind, _ in rig.events] == ["fault_set"] * 2 + ["fault_lifted"] * 2
 
 
-def test_a_damaged_file_is_put_aside_and_the_node_serves_without_faults(tmp_path: Path) -> None:
+def test_corrupt_fault_file_is_moved_aside_and_ignored(tmp_path: Path) -> None:
     (tmp_path / FAULTS_FILE).write_bytes(b"{half")
     rig = Rig(tmp_path)
     assert rig.ids == []
@@ -146,10 +146,10 @@ def test_a_damaged_file_is_put_aside_and_the_node_serves_without_faults(tmp_path
     assert (tmp_path / "faults.damaged").read_bytes() == b"{half"
     rig.tick()
     rig.set(CUT)
-    assert rig.kept == ["f1"]
+    assert rig.persisted_ids == ["f1"]
 
 
-def test_if_the_file_cannot_be_written_no_fault_is_set_but_one_can_be_lifted(
+def test_unwritable_fault_file_blocks_set_but_not_lift(
     tmp_path: Path,
 ) -> None:
     home = tmp_path / "home"
@@ -167,7 +167,7 @@ def test_if_the_file_cannot_be_written_no_fault_is_set_but_one_can_be_lifted(
     assert rig.ids == ["f2"]
 
 
-def test_a_fault_of_other_nodes_is_refused_and_one_too_many(tmp_path: Path) -> None:
+def test_unrelated_fault_and_fault_over_limit_are_rejected(tmp_path: Path) -> None:
     rig = Rig(tmp_path)
     with pytest.raises(InvalidRequestError, match="does not affect any link to or from n1"):
         rig.set({**CUT, "links": [["n2", "n3"]]})
@@ -178,7 +178,7 @@ def test_a_fault_of_other_nodes_is_refused_and_one_too_many(tmp_path: Path) -> N
         rig.set({**CUT, "id": "more"})
 
 
-def test_the_commands_answer_plain_data(tmp_path: Path) -> None:
+def test_fault_commands_return_plain_data(tmp_path: Path) -> None:
     rig, admin = Rig(tmp_path), AdminCommands()
     rig.control.register(admin)
     for command, arguments in (("fault_set", CUT), ("faults", {}), ("fault_lift", {"id": "f1"})):
@@ -191,17 +191,15 @@ def test_the_commands_answer_plain_data(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("command", ["list", "set", "lift"])
-def test_a_command_sees_a_heal_that_was_written_during_a_pause(
-    tmp_path: Path, command: str
-) -> None:
+def test_command_sees_heal_written_during_pause(tmp_path: Path, command: str) -> None:
     rig = Rig(tmp_path)
     rig.set(CUT)
     rig.set(SLOW)
-    write(rig.path, SLOW)  # The command then arrives before the next poll.
+    write_fault_file(rig.path, SLOW)  # The command then arrives before the next poll.
     if command == "list":
         rig.control.on_list_command(NoArguments(), rig.at(0))
     elif command == "set":
         rig.set(SLOW)
     else:
         rig.control.on_lift_command(LiftRequest("f3"), rig.at(0))
-    assert rig.ids == rig.kept == ["f2"]
+    assert rig.ids == rig.persisted_ids == ["f2"]

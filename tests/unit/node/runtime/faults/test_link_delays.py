@@ -11,7 +11,7 @@ from kvctl_node.runtime.faults.link_delays import FRAME_OVERHEAD_BYTES, DelayedF
 
 
 @given(st.lists(st.integers(0, 20), max_size=60), st.integers(0, 25))
-def test_frames_leave_when_due_earliest_first_and_in_order_among_equals(
+def test_frames_are_released_by_due_time_then_insertion_order(
     dues_s: list[int], now_s: int
 ) -> None:
     delays = LinkDelays()
@@ -25,7 +25,7 @@ def test_frames_leave_when_due_earliest_first_and_in_order_among_equals(
     assert delays.bytes == len(waiting) * (1 + FRAME_OVERHEAD_BYTES)
 
 
-def test_what_does_not_fit_is_refused_and_there_is_room_again_later() -> None:
+def test_full_queue_rejects_frames_until_drained() -> None:
     first, second, third = (DelayedFrame("n2", b"x" * 100, number) for number in (1, 2, 3))
     delays = LinkDelays(bytes_max=2 * (100 + FRAME_OVERHEAD_BYTES))
     assert delays.hold(first, 1.0)

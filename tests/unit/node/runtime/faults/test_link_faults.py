@@ -34,7 +34,7 @@ def faults_at_n1(*given: LinkFault, seed: int = 0) -> LinkFaults:
     return faults
 
 
-def sent(
+def send_messages(
     faults: LinkFaults, count: int, peer: str = "n2"
 ) -> tuple[list[int], dict[int, list[int]]]:
     """Send `count` numbered messages to `peer`; return the immediate ones and the delayed ones."""
@@ -46,9 +46,9 @@ def sent(
 # ------------------------------------------------------------------ single faults
 
 
-def test_a_cut_stops_what_leaves_and_refuses_what_arrives_only_in_its_direction() -> None:
+def test_cut_drops_messages_only_in_its_direction() -> None:
     outward = faults_at_n1(fault(drop=True))
-    assert sent(outward, 3) == ([], {})
+    assert send_messages(outward, 3) == ([], {})
     assert not outward.drops_incoming("n2", 1)
     inward = faults_at_n1(fault(links=(("n2", "n1"),), drop=True))
     assert inward.plan_delivery("n2", [1]) is None
@@ -61,11 +61,11 @@ def test_a_cut_stops_what_leaves_and_refuses_what_arrives_only_in_its_direction(
 @pytest.mark.parametrize(("effect", "copies"), [("loss", 0), ("duplicate", 2)])
 @settings(max_examples=25, deadline=None)
 @given(share=shares, seed=seeds)
-def test_as_many_messages_are_lost_or_doubled_as_was_asked_for(
+def test_loss_and_duplication_match_configured_rate(
     effect: str, copies: int, share: float, seed: int
 ) -> None:
     faults = faults_at_n1(fault(**{effect: share}), seed=seed)
-    immediate, delayed = sent(faults, MANY)
+    immediate, delayed = send_messages(faults, MANY)
     assert immediate == sorted(immediate)
     assert not delayed
     counted = Counter(immediate)
@@ -83,12 +83,12 @@ def test_as_many_messages_are_lost_or_doubled_as_was_asked_for(
     count=st.integers(1, 200),
     seed=seeds,
 )
-def test_every_message_waits_within_the_jitter_around_the_delay(
+def test_delay_stays_within_jitter(
     delay_ms: int, jitter_share: float, count: int, seed: int
 ) -> None:
     jitter_ms = int(delay_ms * jitter_share)
     faults = faults_at_n1(fault(delay_ms=delay_ms, jitter_ms=jitter_ms), seed=seed)
-    immediate, delayed = sent(faults, count)
+    immediate, delayed = send_messages(faults, count)
     waits = [0] * bool(immediate) + list(delayed)
     assert all(delay_ms - jitter_ms <= wait_ms <= delay_ms + jitter_ms for wait_ms in waits)
     everything = immediate + [message for waiting in delayed.values() for message in waiting]
@@ -100,36 +100,36 @@ def test_every_message_waits_within_the_jitter_around_the_delay(
 # ------------------------------------------------------------------ several faults
 
 
-def test_delays_of_several_faults_add_up_and_each_counts_the_message_once() -> None:
+def test_delays_add_up_and_each_fault_counts_message_once() -> None:
     faults = faults_at_n1(fault(1, delay_ms=100), fault(2, delay_ms=20, duplicate=1.0))
-    assert sent(faults, 2) == ([], {120: [0, 0, 1, 1]})
+    assert send_messages(faults, 2) == ([], {120: [0, 0, 1, 1]})
     assert [report.hits for report in faults.reports()] == [2, 2]
 
 
-def test_one_cut_is_enough_and_every_cut_counts_but_nothing_else_does() -> None:
+def test_cut_overrides_other_faults_and_only_cuts_count_hits() -> None:
     faults = faults_at_n1(
         fault(1, delay_ms=100, duplicate=1.0), fault(2, drop=True), fault(3, drop=True)
     )
-    assert sent(faults, 5) == ([], {})
+    assert send_messages(faults, 5) == ([], {})
     assert [report.hits for report in faults.reports()] == [0, 5, 5]
 
 
-def test_copies_of_a_message_on_an_unsteady_link_travel_apart() -> None:
+def test_duplicates_get_independent_jitter() -> None:
     faults = faults_at_n1(fault(delay_ms=1000, jitter_ms=1000, duplicate=1.0), seed=3)
-    immediate, delayed = sent(faults, 1)
+    immediate, delayed = send_messages(faults, 1)
     assert (len(delayed), immediate) == (2, [])
 
 
 # ------------------------------------------------------------------ setting and lifting
 
 
-def test_a_lifted_fault_touches_nothing_more_and_the_others_go_on() -> None:
+def test_lifting_one_fault_leaves_others_active() -> None:
     faults = faults_at_n1(fault(1, drop=True), fault(2, delay_ms=10))
-    sent(faults, 3)
+    send_messages(faults, 3)
     assert faults.plan_delivery("n3", [1]) is None
     assert faults.cut_peers() == ["n2"]
     faults.activate(faults.reports()[1:])
-    assert sent(faults, 1) == ([], {10: [0]})
+    assert send_messages(faults, 1) == ([], {10: [0]})
     faults.activate([])
     assert not faults.active
     assert faults.plan_delivery("n2", [1]) is None
@@ -159,12 +159,12 @@ def test_a_lifted_fault_touches_nothing_more_and_the_others_go_on() -> None:
     ],
     ids=str,
 )
-def test_a_fault_that_makes_no_sense_is_refused(options: dict[str, object]) -> None:
+def test_invalid_fault_is_rejected(options: dict[str, object]) -> None:
     with pytest.raises(InvalidRequestError):
         parse_fault({"id": "f1", "kind": "link", "links": TO_N2, **options})
 
 
-def test_faults_survive_the_file_and_damage_to_it_is_refused() -> None:
+def test_faults_round_trip_and_corrupt_file_is_rejected() -> None:
     given = (fault(1, drop=True, expires_ms=7, hits=3), fault(2, delay_ms=5, jitter_ms=5, loss=0.5))
     assert decode_faults(encode_faults(given)) == given
     for corrupted in (b"", encode_faults(given)[:-9], b'{"faults": [{"id": "f1"}]}'):
@@ -172,7 +172,7 @@ def test_faults_survive_the_file_and_damage_to_it_is_refused() -> None:
             decode_faults(corrupted)
 
 
-def test_a_node_keeps_only_the_links_it_is_at_an_end_of() -> None:
+def test_node_keeps_only_its_own_links() -> None:
     links = (("n1", "n2"), ("n3", "n1"), ("n2", "n3"))
     assert fault(links=links, drop=True).at("n1").links == (("n1", "n2"), ("n3", "n1"))
     assert not fault(links=links, drop=True).touches("n4")
@@ -181,7 +181,7 @@ def test_a_node_keeps_only_the_links_it_is_at_an_end_of() -> None:
 # ------------------------------------------------------------------ message filters
 
 
-def test_only_messages_of_the_kind_are_lost_and_only_the_first_few() -> None:
+def test_filtered_loss_drops_only_first_matching_messages() -> None:
     hint, ack = HandoffPut(1, b"k", b"", b"", 0), HandoffAck(1)
     faults = faults_at_n1(fault(loss=1.0, messages="hint", first=2))
     departures = faults.plan_delivery("n2", [hint, ack, hint, hint])

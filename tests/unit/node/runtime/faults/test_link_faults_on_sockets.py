@@ -6,18 +6,18 @@ import pytest
 
 from kvctl_node.protocol.peer_messages import Ping
 from kvctl_node.runtime.faults import link_delays
-from tests.unit.node.runtime.runtime_fixtures import StandingClock, parse_fault, wait_until
-from tests.unit.node.runtime.transport.transport_rig import Cluster, ask
+from tests.unit.node.runtime.runtime_fixtures import ManualClock, parse_fault, wait_until
+from tests.unit.node.runtime.transport.transport_rig import Cluster, assert_served
 
 
 class Pair:
     """Connected transports for n1 and n2."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self.clock = StandingClock()
+        self.clock = ManualClock()
         self.served = {name: cluster.serve(name, self.clock) for name in ("n1", "n2")}
         self.n1, self.n2 = (served.transport for served in self.served.values())
-        self.heard: dict[str, list[int]] = {"n1": [], "n2": []}
+        self.received: dict[str, list[int]] = {"n1": [], "n2": []}
         self.links: list[tuple[str, bool]] = []
         wait_until(lambda: len(self.links) == 2, self.turn)
 
@@ -30,7 +30,7 @@ class Pair:
                 assert frame.messages, "an empty frame would count as liveness evidence"
                 for message in frame.messages:
                     assert isinstance(message, Ping)
-                    self.heard[transport.name].append(message.sequence)
+                    self.received[transport.name].append(message.sequence)
 
     def send(self, sender: str, *numbers: int) -> None:
         receiver = "n2" if sender == "n1" else "n1"
@@ -46,30 +46,30 @@ def fault(link: tuple[str, str] = ("n1", "n2"), **options: object) -> dict[str, 
     return {"id": "f1", "kind": "link", "links": [link], **options}
 
 
-def test_a_link_cut_one_way_still_carries_the_other_and_stays_connected(pair: Pair) -> None:
+def test_one_way_cut_keeps_connection_and_reverse_direction(pair: Pair) -> None:
     pair.n1.faults.activate([parse_fault(fault(drop=True))])
     pair.send("n1", 1, 2)
     pair.send("n2", 3)
-    wait_until(lambda: pair.heard["n1"] == [3], pair.turn)
+    wait_until(lambda: pair.received["n1"] == [3], pair.turn)
     pair.n1.faults.activate([])
     pair.send("n1", 4)
-    wait_until(lambda: bool(pair.heard["n2"]), pair.turn)
-    assert pair.heard["n2"] == [4], "messages sent over a cut link are dropped, not delayed"
+    wait_until(lambda: bool(pair.received["n2"]), pair.turn)
+    assert pair.received["n2"] == [4], "messages sent over a cut link are dropped, not delayed"
     assert pair.links.count(("n2", True)) == 1
     assert ("n2", False) not in pair.links
     assert pair.n1.peer_traffic.dropped["link_fault"] == 2
 
 
-def test_a_cut_that_only_the_receiver_knows_holds_as_well_and_counts_there(pair: Pair) -> None:
+def test_cut_set_only_on_receiver_drops_and_counts_messages(pair: Pair) -> None:
     pair.n2.faults.activate([parse_fault(fault(drop=True))])
     pair.send("n1", 1, 2)
     wait_until(lambda: pair.n2.faults.reports()[0].hits == 2, pair.turn)
-    assert pair.heard["n2"] == []
+    assert pair.received["n2"] == []
     pair.send("n2", 3)
-    wait_until(lambda: pair.heard["n1"] == [3], pair.turn)
+    wait_until(lambda: pair.received["n1"] == [3], pair.turn)
 
 
-def test_delayed_messages_arrive_in_order_and_not_early_and_what_is_too_much_is_lost(
+def test_delayed_messages_arrive_in_order_on_time_and_overflow_is_dropped(
     pair: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     clock = pair.clock
@@ -84,12 +84,12 @@ def test_delayed_messages_arrive_in_order_and_not_early_and_what_is_too_much_is_
     pair.turn()
     assert pair.n1.next_s() == pytest.approx(0.08)
     clock.at_s = 0.08
-    wait_until(lambda: len(pair.heard["n2"]) == 3, pair.turn)
-    assert pair.heard["n2"] == [1, 2, 3]
+    wait_until(lambda: len(pair.received["n2"]) == 3, pair.turn)
+    assert pair.received["n2"] == [1, 2, 3]
     assert pair.n1.next_s() == float("inf")
 
 
-def test_a_cut_made_meanwhile_stops_messages_that_are_under_way(pair: Pair) -> None:
+def test_new_cut_drops_delayed_messages_in_flight(pair: Pair) -> None:
     slow, cut = parse_fault(fault(delay_ms=20)), parse_fault({**fault(drop=True), "id": "f2"})
     pair.n1.faults.activate([slow])
     pair.send("n1", 1)
@@ -102,12 +102,12 @@ def test_a_cut_made_meanwhile_stops_messages_that_are_under_way(pair: Pair) -> N
     ]
     pair.n1.faults.activate([])
     pair.send("n1", 2)
-    wait_until(lambda: bool(pair.heard["n2"]), pair.turn)
-    assert pair.heard["n2"] == [2]
+    wait_until(lambda: bool(pair.received["n2"]), pair.turn)
+    assert pair.received["n2"] == [2]
 
 
-def test_clients_are_served_whatever_the_faults(cluster: Cluster, pair: Pair) -> None:
+def test_link_faults_do_not_affect_clients(cluster: Cluster, pair: Pair) -> None:
     pair.n1.faults.activate(
         [parse_fault(fault(link, drop=True)) for link in (("n1", "n2"), ("n2", "n1"))]
     )
-    ask(cluster.client(), pair.served["n1"], 5)
+    assert_served(cluster.client(), pair.served["n1"], 5)

@@ -17,7 +17,7 @@ from kvctl_node.runtime.logs.rotating_file import RotatingFile
 NOW = Instant(1.0, 1_700_000_000_123)
 
 
-def test_every_event_is_one_line_in_the_file_and_on_the_socket_and_a_full_disk_costs_some(
+def test_events_are_written_and_published_and_full_disk_only_drops_lines(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     published: list[tuple[bytes, bytes]] = []

@@ -28,7 +28,7 @@ def test_records_are_written_with_time_level_and_origin(tmp_path: Path) -> None:
     )
 
 
-def test_the_last_complaint_that_passes_says_that_more_are_left_out() -> None:
+def test_last_repeat_before_suppression_carries_a_notice() -> None:
     limit = RepeatFilter()
 
     def emit(template: str, created_s: float) -> str:

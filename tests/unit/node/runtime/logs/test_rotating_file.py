@@ -12,7 +12,7 @@ import pytest
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
 
 
-def test_files_are_rotated_at_the_limit_and_only_a_few_are_kept(tmp_path: Path) -> None:
+def test_files_rotate_at_size_limit_and_oldest_are_deleted(tmp_path: Path) -> None:
     path = tmp_path / "log"
     file = RotatingFile(path, bytes_max=30, files_kept=2)
     for number in range(10):
@@ -24,7 +24,7 @@ def test_files_are_rotated_at_the_limit_and_only_a_few_are_kept(tmp_path: Path) 
     assert (tmp_path / "log.2").read_bytes() == b"line 0003\nline 0004\nline 0005\n"
 
 
-def test_a_reopened_file_goes_on_where_it_was_and_counts_what_is_there(tmp_path: Path) -> None:
+def test_reopened_file_appends_and_counts_existing_bytes(tmp_path: Path) -> None:
     path = tmp_path / "log"
     for text in (b"one\n", b"two\n", b"much too long\n", b"three\n"):
         file = RotatingFile(path, bytes_max=8, files_kept=2)
@@ -36,7 +36,7 @@ def test_a_reopened_file_goes_on_where_it_was_and_counts_what_is_there(tmp_path:
 
 
 @pytest.mark.parametrize("reopened", [False, True])
-def test_the_line_after_a_torn_one_begins_afresh(
+def test_line_after_torn_write_starts_on_new_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, reopened: bool
 ) -> None:
     path = tmp_path / "log"
@@ -65,7 +65,7 @@ def test_the_line_after_a_torn_one_begins_afresh(
 
 
 @pytest.mark.parametrize("was_removed", [False, True])
-def test_a_new_file_is_begun_as_soon_as_it_can_be(tmp_path: Path, was_removed: bool) -> None:
+def test_rotation_resumes_after_disk_full(tmp_path: Path, was_removed: bool) -> None:
     """The disk is too full to create a file, and the operator may delete the log to free space."""
     path = tmp_path / "log"
     file = RotatingFile(path, bytes_max=4, files_kept=2)

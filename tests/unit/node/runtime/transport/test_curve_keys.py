@@ -19,21 +19,21 @@ from kvctl_node.runtime.curve_keys import (
 )
 
 
-def mode_of(path: Path) -> int:
+def file_mode(path: Path) -> int:
     return stat.S_IMODE(path.stat().st_mode)
 
 
-def test_every_node_and_the_clients_get_a_private_key(tmp_path: Path) -> None:
+def test_keys_are_created_private_for_nodes_and_client(tmp_path: Path) -> None:
     keys = tmp_path / "keys"
     create_keys(keys, ["n1", "n2"])
     assert sorted(path.name for path in keys.iterdir()) == ["client.key", "n1.key", "n2.key"]
-    assert mode_of(keys) == 0o700
-    assert {mode_of(path) for path in keys.iterdir()} == {0o600}
+    assert file_mode(keys) == 0o700
+    assert {file_mode(path) for path in keys.iterdir()} == {0o600}
     pair = load_key(key_path(keys, "n1"))
     assert zmq.curve_public(pair.secret.encode()) == pair.public.encode()
 
 
-def test_of_two_creators_at_once_the_first_wins(
+def test_concurrent_key_creation_keeps_first_key(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     create_keys(tmp_path, ["n1"])
@@ -47,13 +47,13 @@ def test_of_two_creators_at_once_the_first_wins(
 
 
 @pytest.mark.parametrize("name", ["client", "../n1", "N1", ""])
-def test_a_name_that_is_not_a_nodes_is_refused(tmp_path: Path, name: str) -> None:
+def test_invalid_node_name_is_rejected(tmp_path: Path, name: str) -> None:
     with pytest.raises(ConfigError, match="invalid node name"):
         create_keys(tmp_path / "keys", [name])
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o604])
-def test_a_secret_others_can_reach_is_refused_with_the_remedy(tmp_path: Path, mode: int) -> None:
+def test_exposed_secret_key_is_rejected_with_chmod_hint(tmp_path: Path, mode: int) -> None:
     create_keys(tmp_path, ["n1"])
     path = key_path(tmp_path, "n1")
     path.chmod(mode)
@@ -62,7 +62,7 @@ def test_a_secret_others_can_reach_is_refused_with_the_remedy(tmp_path: Path, mo
     assert caught.value.hint == f"run `chmod 600 {path}`"
 
 
-def test_a_public_half_may_be_readable_but_is_no_key_to_serve_with(tmp_path: Path) -> None:
+def test_public_only_key_file_may_be_readable_but_cannot_authenticate(tmp_path: Path) -> None:
     create_keys(tmp_path, ["n1"])
     path = key_path(tmp_path, "n1")
     public = load_key(path).public
@@ -73,7 +73,7 @@ def test_a_public_half_may_be_readable_but_is_no_key_to_serve_with(tmp_path: Pat
         load_key(path)
 
 
-def test_a_missing_key_says_where_keys_come_from(tmp_path: Path) -> None:
+def test_missing_key_error_suggests_doctor_fix(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="cannot read key file") as caught:
         load_key(tmp_path / "n1.key")
     assert "kvctl doctor --fix" in caught.value.hint
@@ -92,7 +92,7 @@ def test_a_missing_key_says_where_keys_come_from(tmp_path: Path) -> None:
         '{"public": "' + "#" * 40 + '"}',
     ],
 )
-def test_a_damaged_key_file_is_a_config_error(tmp_path: Path, text: str) -> None:
+def test_corrupt_key_file_raises_config_error(tmp_path: Path, text: str) -> None:
     path = tmp_path / "n1.key"
     path.write_text(text)
     path.chmod(0o600)
@@ -100,7 +100,7 @@ def test_a_damaged_key_file_is_a_config_error(tmp_path: Path, text: str) -> None
         load_public_key(path)
 
 
-def test_one_damaged_file_does_not_take_the_others_off_the_list(tmp_path: Path) -> None:
+def test_corrupt_key_file_does_not_hide_other_keys(tmp_path: Path) -> None:
     create_keys(tmp_path, ["n1", "n2"])
     temporary = tmp_path / ".n3.key.123"
     temporary.write_bytes(key_path(tmp_path, "n1").read_bytes())

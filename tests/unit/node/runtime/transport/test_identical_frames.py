@@ -9,9 +9,9 @@ import pytest
 from kvctl_node.protocol.peer_messages import PeerMessage, ReplicaPut, ReplicaPutAck
 from kvctl_node.runtime.transport import frame_io
 from tests.unit.node.runtime.runtime_fixtures import wait_until
-from tests.unit.node.runtime.transport.transport_rig import SMALL, Cluster, Served
+from tests.unit.node.runtime.transport.transport_rig import SMALL, Cluster, EchoServer
 
-Nodes = tuple[Served, Served, Served]
+Nodes = tuple[EchoServer, EchoServer, EchoServer]
 PUT = ReplicaPut(1, b"k", b"v", b"", 2)
 
 
@@ -31,7 +31,7 @@ def nodes(small_cluster_of_three: Cluster) -> Nodes:
     return n1, n2, n3
 
 
-def test_the_same_messages_to_two_peers_are_encoded_once(nodes: Nodes, encode: Mock) -> None:
+def test_identical_frames_are_encoded_once(nodes: Nodes, encode: Mock) -> None:
     n1, n2, n3 = nodes
     n1.send(n2=[PUT], n3=[PUT])
     assert encode.call_count == 1
@@ -41,7 +41,7 @@ def test_the_same_messages_to_two_peers_are_encoded_once(nodes: Nodes, encode: M
     assert n1.transport.peer_traffic.messages_out == 2
 
 
-def test_other_messages_to_another_peer_are_encoded_for_it(nodes: Nodes, encode: Mock) -> None:
+def test_different_frames_are_encoded_separately(nodes: Nodes, encode: Mock) -> None:
     n1, n2, n3 = nodes
     n1.send(n2=[PUT], n3=[PUT, ReplicaPutAck(7)])
     assert encode.call_count == 2
@@ -49,9 +49,7 @@ def test_other_messages_to_another_peer_are_encoded_for_it(nodes: Nodes, encode:
     assert n3.receive(1)[0].messages == [PUT, ReplicaPutAck(7)]
 
 
-def test_the_same_messages_in_another_turn_carry_its_epoch_and_clock(
-    nodes: Nodes, encode: Mock
-) -> None:
+def test_same_messages_in_later_turn_are_encoded_with_new_epoch(nodes: Nodes, encode: Mock) -> None:
     n1, n2, n3 = nodes
     n1.send(ring_epoch=1, n2=[PUT])
     n1.send(ring_epoch=2, n3=[PUT])
@@ -60,7 +58,7 @@ def test_the_same_messages_in_another_turn_carry_its_epoch_and_clock(
     assert n3.receive(1)[0].ring_epoch == 2
 
 
-def test_a_message_too_large_for_two_peers_is_counted_for_each(nodes: Nodes) -> None:
+def test_oversized_message_is_counted_once_per_peer(nodes: Nodes) -> None:
     n1, n2, n3 = nodes
     queue: list[PeerMessage] = [PUT, ReplicaPut(2, b"k", b"v" * SMALL.message_bytes_max, b"", 2)]
     n1.send(n2=queue, n3=queue)

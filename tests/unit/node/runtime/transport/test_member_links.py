@@ -22,7 +22,7 @@ def at(seconds: float) -> Instant:
     return Instant(seconds, 0)
 
 
-def test_a_joiner_is_linked_once_its_key_is_there_and_dropped_when_it_has_left(
+def test_link_opens_when_joiner_key_exists_and_closes_after_leave(
     tmp_path: Path,
 ) -> None:
     config = make_config(("n1", "n2", "n3"))

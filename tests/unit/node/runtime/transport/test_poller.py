@@ -29,9 +29,9 @@ class Pair:
         self.dealer.send(b"hello")
         wait_until(lambda: self.descriptor in self.socket_poll.wait(100))
         self.identity, _ = self.router.recv_multipart()
-        self.settle()
+        self.drain_notifications()
 
-    def settle(self) -> None:
+    def drain_notifications(self) -> None:
         """Process the socket's pending notifications until its descriptor is not readable."""
         wait_until(lambda: not self.router.get(zmq.EVENTS) & zmq.POLLIN)
         wait_until(lambda: not self.socket_poll.wait(0), lambda: self.router.get(zmq.EVENTS))
@@ -50,15 +50,15 @@ def pair() -> Iterator[Pair]:
     sockets.context.destroy(linger=0)
 
 
-def test_a_message_makes_a_socket_ready_and_taking_all_of_them_ends_it(pair: Pair) -> None:
+def test_socket_is_ready_until_all_messages_are_read(pair: Pair) -> None:
     pair.send(1)
     assert pair.socket_poll.wait(1000) == {pair.descriptor}
     assert pair.router.recv_multipart() == [pair.identity, b"0"]
-    pair.settle()
+    pair.drain_notifications()
     assert pair.socket_poll.wait(0) == set()
 
 
-def test_the_descriptor_is_silent_about_messages_that_were_left(pair: Pair) -> None:
+def test_unread_messages_are_reported_only_after_recheck(pair: Pair) -> None:
     pair.send(3)
     wait_until(lambda: pair.router.get(zmq.EVENTS) & zmq.POLLIN)
     assert pair.router.recv_multipart() == [pair.identity, b"0"]
@@ -71,7 +71,7 @@ def test_the_descriptor_is_silent_about_messages_that_were_left(pair: Pair) -> N
     assert pair.socket_poll.wait(20) == set(), "a recheck applies only once"
 
 
-def test_a_socket_that_is_asked_again_in_vain_does_not_keep_from_waiting(pair: Pair) -> None:
+def test_recheck_of_empty_socket_does_not_report_it_ready(pair: Pair) -> None:
     reader, writer = os.pipe()
     pair.socket_poll.add(reader)
     pair.socket_poll.recheck(pair.descriptor)
@@ -83,7 +83,7 @@ def test_a_socket_that_is_asked_again_in_vain_does_not_keep_from_waiting(pair: P
     os.close(writer)
 
 
-def test_messages_from_before_a_socket_was_added_are_found(pair: Pair) -> None:
+def test_messages_queued_before_add_are_reported(pair: Pair) -> None:
     pair.send(1)
     wait_until(lambda: pair.router.get(zmq.EVENTS) & zmq.POLLIN)
     later = SocketPoll()
@@ -91,7 +91,7 @@ def test_messages_from_before_a_socket_was_added_are_found(pair: Pair) -> None:
     assert later.wait(10_000) == {descriptor}
 
 
-def test_what_was_removed_is_not_spoken_of(pair: Pair) -> None:
+def test_removed_socket_is_not_reported(pair: Pair) -> None:
     pair.socket_poll.recheck(pair.descriptor)
     pair.socket_poll.remove(pair.descriptor)
     pair.dealer.send(b"x")
@@ -100,7 +100,7 @@ def test_what_was_removed_is_not_spoken_of(pair: Pair) -> None:
     assert pair.socket_poll.wait(20) == set()
 
 
-def test_room_to_send_makes_a_socket_ready_only_while_that_is_wanted(pair: Pair) -> None:
+def test_writability_is_reported_only_when_requested(pair: Pair) -> None:
     descriptor = pair.socket_poll.add_socket(pair.dealer, POLL_IN_OUT)
     assert descriptor in pair.socket_poll.wait(10_000)
     pair.socket_poll.set_events(descriptor)

@@ -16,11 +16,11 @@ from kvctl_node.runtime.curve_keys import create_keys, key_path, load_key, read_
 from kvctl_node.runtime.transport import authenticator
 from kvctl_node.runtime.transport.curve_sockets import PortTakenError
 from tests.unit.node.runtime.runtime_fixtures import wait_until
-from tests.unit.node.runtime.transport.transport_rig import Cluster, ask
+from tests.unit.node.runtime.transport.transport_rig import Cluster, assert_served
 
 
 @pytest.mark.parametrize("impostor", ["stranger", "n1", "n2"])
-def test_the_clients_key_opens_the_client_socket_and_no_other(
+def test_client_socket_accepts_only_client_key(
     cluster: Cluster, tmp_path: Path, impostor: str
 ) -> None:
     create_keys(tmp_path / "elsewhere", ["stranger"])
@@ -30,25 +30,25 @@ def test_the_clients_key_opens_the_client_socket_and_no_other(
     intruder = cluster.client(key=key)
     intruder.send([ClientDescribe(1)])
     wait_until(lambda: served.transport.snapshot().handshakes_refused == 1, served.turn)
-    ask(cluster.client(), served, 2)
+    assert_served(cluster.client(), served, 2)
     assert served.transport.snapshot().handshakes_accepted == 1
     assert intruder.replies() is None
     assert served.node.requests == [ClientDescribe(2)]
 
 
-def test_a_client_without_a_key_gets_nothing(cluster: Cluster) -> None:
+def test_client_without_key_is_rejected(cluster: Cluster) -> None:
     served = cluster.serve("n1")
     endpoint = cluster.config.node("n1").client_endpoint
     plain = cluster.connect(endpoint, None)
     plain.send([ClientDescribe(1)])
     rejection = zmq.EVENT_DISCONNECTED | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
-    wait_until(lambda: plain.has_met(rejection), served.turn)
-    ask(cluster.client(), served, 2)
+    wait_until(lambda: plain.has_seen_event(rejection), served.turn)
+    assert_served(cluster.client(), served, 2)
     assert plain.replies() is None
     assert served.node.requests == [ClientDescribe(2)]
 
 
-def test_the_clients_key_opens_no_peer_socket(cluster: Cluster) -> None:
+def test_peer_socket_rejects_client_key(cluster: Cluster) -> None:
     served = cluster.serve("n1")
     impostor = cluster.connect(cluster.config.node("n1").peer_endpoint, cluster.key("client"))
     impostor.socket.send(encode_frame(PeerFrame("n2", 1, [])))
@@ -56,7 +56,7 @@ def test_the_clients_key_opens_no_peer_socket(cluster: Cluster) -> None:
     assert served.node.frames == []
 
 
-def test_events_are_for_holders_of_the_clients_key(cluster: Cluster) -> None:
+def test_event_socket_requires_client_key(cluster: Cluster) -> None:
     served = cluster.serve("n1")
     context: zmq.Context[zmq.Socket[bytes]] = zmq.Context()
     receivers: list[str] = []
@@ -85,7 +85,7 @@ def test_events_are_for_holders_of_the_clients_key(cluster: Cluster) -> None:
     assert receivers[0] == "client"
 
 
-def test_a_node_whose_key_came_later_is_let_in(
+def test_peer_key_created_after_startup_is_accepted(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(authenticator, "REREAD_INTERVAL_S", 0.0)
@@ -98,7 +98,7 @@ def test_a_node_whose_key_came_later_is_let_in(
     assert n1.receive(1) == [PeerFrame("n2", 0, [ReplicaPutAck(1)])]
 
 
-def test_strangers_do_not_make_a_node_read_its_keys_over_and_over(
+def test_unknown_keys_do_not_trigger_repeated_key_reloads(
     cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     served = cluster.serve("n1")
@@ -118,20 +118,20 @@ def test_strangers_do_not_make_a_node_read_its_keys_over_and_over(
     assert reads == []
 
 
-def test_a_taken_port_is_named_together_with_the_node(cluster: Cluster) -> None:
+def test_port_in_use_error_names_port_and_node(cluster: Cluster) -> None:
     cluster.serve("n1")
     port = cluster.config.node("n1").peer_port
     with pytest.raises(PortTakenError, match=f"port {port} of n1 is in use"):
         cluster.serve("n1")
 
 
-def test_a_missing_peer_key_is_a_config_error(cluster: Cluster) -> None:
+def test_missing_peer_key_raises_config_error(cluster: Cluster) -> None:
     key_path(cluster.keys, "n2").unlink()
     with pytest.raises(ConfigError, match=r"n2\.key"):
         cluster.serve("n1")
 
 
-def test_more_handshakes_than_a_turn_answers_wait_for_the_next_and_no_longer(
+def test_handshakes_over_turn_limit_are_handled_in_next_turn(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(authenticator, "HANDSHAKES_PER_TURN_MAX", 2)

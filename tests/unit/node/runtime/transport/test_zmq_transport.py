@@ -20,13 +20,18 @@ from kvctl_node.protocol.status import LinkSnapshot
 from kvctl_node.runtime.curve_keys import create_keys, key_path
 from kvctl_node.runtime.transport import frame_io
 from tests.unit.node.runtime.runtime_fixtures import DEADLINE_S, wait_until
-from tests.unit.node.runtime.transport.transport_rig import SMALL, Cluster, ask, linked
+from tests.unit.node.runtime.transport.transport_rig import (
+    SMALL,
+    Cluster,
+    assert_served,
+    connected_pair,
+)
 
 # ------------------------------------------------------------------ malformed frames
 
 VERSION = bytes([PROTOCOL_VERSION])
 GOOD = encode_frame(PeerFrame("n2", 1, [ReplicaPutAck(1)]))
-RUBBISH = {
+MALFORMED_FRAMES = {
     "empty": b"",
     "version": b"\x09\x90",
     "truncated": GOOD[:-1],
@@ -35,69 +40,69 @@ RUBBISH = {
 }
 
 
-def test_rubbish_on_the_peer_socket_is_counted_by_reason_and_the_rest_is_served(
+def test_malformed_peer_frames_are_counted_by_reason_and_skipped(
     cluster: Cluster,
 ) -> None:
     served = cluster.serve("n1")
     peer = cluster.connect(cluster.config.node("n1").peer_endpoint, cluster.key("n2"))
-    for data in RUBBISH.values():
+    for data in MALFORMED_FRAMES.values():
         peer.socket.send(data)
     peer.socket.send_multipart([b"a", b"b", b"c"])
     peer.socket.send(encode_frame(PeerFrame("n1", 0, [])))
     peer.socket.send(GOOD)
     assert served.receive(1) == [decode_peer_frame(GOOD)]
-    reasons = [*RUBBISH, "multipart", "impostor"]
+    reasons = [*MALFORMED_FRAMES, "multipart", "impostor"]
     assert served.transport.peer_traffic.malformed == dict.fromkeys(reasons, 1)
     assert served.transport.peer_traffic.frames_in == 1
 
 
-def test_rubbish_on_the_client_socket_is_counted_by_reason_and_the_rest_is_served(
+def test_malformed_client_frames_are_counted_by_reason_and_skipped(
     cluster: Cluster,
 ) -> None:
     served = cluster.serve("n1")
     client = cluster.client()
     malformed = {
-        **RUBBISH,
+        **MALFORMED_FRAMES,
         "unknown_message": VERSION + b"\x91\x92\x63\x01",
         "truncated": VERSION + b"\x91",
     }
     for data in malformed.values():
         client.socket.send(data)
     client.socket.send_multipart([b"", encode_frame([ClientDescribe(1)])])
-    ask(client, served, 7)
-    ask(cluster.client(), served, 8)
+    assert_served(client, served, 7)
+    assert_served(cluster.client(), served, 8)
     assert served.transport.client_traffic.malformed == dict.fromkeys([*malformed, "multipart"], 1)
 
 
-def test_a_frame_over_the_limit_closes_its_connection_and_no_other(
+def test_oversized_frame_closes_only_its_connection(
     small_cluster: Cluster,
 ) -> None:
     served = small_cluster.serve("n1")
     good, greedy = small_cluster.client(), small_cluster.client()
-    ask(good, served, 1)
-    ask(greedy, served, 2)
+    assert_served(good, served, 1)
+    assert_served(greedy, served, 2)
     greedy.socket.send(VERSION + b"x" * 4 * SMALL.message_bytes_max)
-    wait_until(lambda: greedy.has_met(zmq.EVENT_DISCONNECTED), served.turn)
-    ask(good, served, 3)
+    wait_until(lambda: greedy.has_seen_event(zmq.EVENT_DISCONNECTED), served.turn)
+    assert_served(good, served, 3)
     assert ClientDescribe(3) in served.node.requests
     assert not served.transport.client_traffic.malformed
 
 
-def test_the_largest_frame_allowed_is_served(small_cluster: Cluster) -> None:
+def test_frame_at_size_limit_keeps_connection_open(small_cluster: Cluster) -> None:
     served = small_cluster.serve("n1")
     client = small_cluster.client()
     client.socket.send(VERSION + b"x" * (SMALL.message_bytes_max - 1))
     wait_until(lambda: served.transport.client_traffic.malformed.total() == 1, served.turn)
     assert served.transport.client_traffic.malformed == {"malformed": 1}
-    ask(client, served, 1)
+    assert_served(client, served, 1)
 
 
 # ------------------------------------------------------------------ links
 
 
 @pytest.mark.slow
-def test_links_come_up_and_go_down_with_the_peers_process(cluster: Cluster) -> None:
-    n1, n2 = linked(cluster)
+def test_link_state_follows_peer_process(cluster: Cluster) -> None:
+    n1, n2 = connected_pair(cluster)
     assert n1.node.links == [("n2", True)]
     cluster.opened.remove(n2.transport)
     n2.transport.close()
@@ -109,7 +114,7 @@ def test_links_come_up_and_go_down_with_the_peers_process(cluster: Cluster) -> N
     assert n1.transport.snapshot().links == {"n2": LinkSnapshot(True, 2)}
 
 
-def test_a_peer_that_refuses_our_key_is_not_a_link(cluster: Cluster, tmp_path: Path) -> None:
+def test_peer_that_rejects_key_is_not_reported_as_linked(cluster: Cluster, tmp_path: Path) -> None:
     n2 = cluster.serve("n2")
     own = key_path(cluster.keys, "n1")
     create_keys(tmp_path / "elsewhere", ["n1"])
@@ -122,7 +127,7 @@ def test_a_peer_that_refuses_our_key_is_not_a_link(cluster: Cluster, tmp_path: P
 
 
 @pytest.mark.slow
-def test_a_link_recovers_from_another_program_on_the_peers_port(cluster: Cluster) -> None:
+def test_link_recovers_after_other_program_releases_peer_port(cluster: Cluster) -> None:
     n1 = cluster.serve("n1")
     with socket.create_server(("127.0.0.1", cluster.config.node("n2").peer_port)) as other:
         other.settimeout(DEADLINE_S)
@@ -135,7 +140,7 @@ def test_a_link_recovers_from_another_program_on_the_peers_port(cluster: Cluster
 
 
 @pytest.mark.slow
-def test_a_handshake_that_is_cut_short_is_left_to_the_reconnection(cluster: Cluster) -> None:
+def test_interrupted_handshake_is_retried_and_not_counted_as_failure(cluster: Cluster) -> None:
     n1 = cluster.serve("n1")
     with socket.create_server(("127.0.0.1", cluster.config.node("n2").peer_port)) as starting:
         starting.settimeout(DEADLINE_S)
@@ -148,8 +153,8 @@ def test_a_handshake_that_is_cut_short_is_left_to_the_reconnection(cluster: Clus
     assert n1.transport.snapshot().handshakes_failed == 0
 
 
-def test_messages_to_a_peer_arrive_in_one_frame_in_order(cluster: Cluster) -> None:
-    n1, n2 = linked(cluster)
+def test_messages_to_peer_arrive_in_order_in_one_frame(cluster: Cluster) -> None:
+    n1, n2 = connected_pair(cluster)
     messages = [HandoffAck(10_000 + number) for number in range(50)]
     n1.send(ring_epoch=9, n2=messages)
     assert n2.receive(50) == [PeerFrame("n1", 9, messages)]
@@ -158,7 +163,7 @@ def test_messages_to_a_peer_arrive_in_one_frame_in_order(cluster: Cluster) -> No
     assert n1.transport.peer_traffic.bytes_out == n2.transport.peer_traffic.bytes_in > 50 * 4
 
 
-def test_a_message_to_an_absent_peer_is_dropped_counted_and_never_delivered_later(
+def test_message_to_unreachable_peer_is_dropped_and_counted(
     cluster: Cluster,
 ) -> None:
     n1 = cluster.serve("n1")
@@ -170,10 +175,10 @@ def test_a_message_to_an_absent_peer_is_dropped_counted_and_never_delivered_late
     assert n2.receive(1) == [PeerFrame("n1", 0, [ReplicaPutAck(2)])]
 
 
-def test_a_peer_that_reads_nothing_costs_a_bounded_queue_and_counted_drops(
+def test_stalled_peer_queue_is_bounded_and_drops_are_counted(
     small_cluster: Cluster,
 ) -> None:
-    n1, n2 = linked(small_cluster)
+    n1, n2 = connected_pair(small_cluster)
     sent, put = n1.transport.peer_traffic, ReplicaPut(1, b"k", b"v" * 2000, b"", 2)
     wait_until(lambda: sent.dropped["peer_queue_full"] >= 10, lambda: n1.send(n2=[put]))
     assert len(n2.receive(sent.frames_out)) == sent.frames_out
@@ -182,8 +187,8 @@ def test_a_peer_that_reads_nothing_costs_a_bounded_queue_and_counted_drops(
 # ------------------------------------------------------------------ sizes and bounds
 
 
-def test_a_frame_that_would_get_too_large_is_split_in_order(small_cluster: Cluster) -> None:
-    n1, n2 = linked(small_cluster)
+def test_large_frame_is_split_in_order(small_cluster: Cluster) -> None:
+    n1, n2 = connected_pair(small_cluster)
     messages = [ReplicaPut(number, b"k", b"v" * 900, b"", 2) for number in range(17)]
     messages.insert(5, ReplicaPut(99, b"k", b"v" * 5000, b"", 2))
     n1.send(n2=messages)
@@ -193,10 +198,10 @@ def test_a_frame_that_would_get_too_large_is_split_in_order(small_cluster: Clust
     assert [frame.messages for frame in large] == [[messages[5]]]
 
 
-def test_one_message_over_the_frame_limit_is_dropped_and_the_others_are_sent(
+def test_oversized_message_is_dropped_and_others_are_sent(
     small_cluster: Cluster,
 ) -> None:
-    n1, n2 = linked(small_cluster)
+    n1, n2 = connected_pair(small_cluster)
     sizes = {1: 10, 2: SMALL.message_bytes_max, 3: 10}
     n1.send(n2=[ReplicaGetReply(number, 1, b"v" * size) for number, size in sizes.items()])
     assert [message.id for frame in n2.receive(2) for message in frame.messages] == [1, 3]
@@ -204,11 +209,11 @@ def test_one_message_over_the_frame_limit_is_dropped_and_the_others_are_sent(
     assert n1.node.links == [("n2", True)]
 
 
-def test_more_messages_than_a_frame_may_hold_are_split(
+def test_frame_is_split_at_message_count_limit(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(frame_io, "MESSAGES_PER_FRAME_MAX", 3)
-    n1, n2 = linked(cluster)
+    n1, n2 = connected_pair(cluster)
     n1.send(n2=[HandoffAck(number) for number in range(10)])
     frames = n2.receive(10)
     assert [message.id for frame in frames for message in frame.messages] == list(range(10))
@@ -219,7 +224,7 @@ def test_more_messages_than_a_frame_may_hold_are_split(
     ("bound", "value", "requests_max"),
     [("FRAMES_PER_TURN_MAX", 4, 4), ("BYTES_PER_TURN_MAX", 2500, 3)],
 )
-def test_a_turn_takes_in_only_so_much_and_the_next_the_rest(
+def test_intake_per_turn_is_bounded(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch, bound: str, value: int, requests_max: int
 ) -> None:
     monkeypatch.setattr(frame_io, bound, value)
@@ -238,13 +243,13 @@ def test_a_turn_takes_in_only_so_much_and_the_next_the_rest(
     assert [request.id for request in served.node.requests] == list(range(11))
 
 
-def test_what_a_turn_left_makes_the_next_poll_return_at_once(
+def test_leftover_input_makes_next_poll_return_immediately(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(frame_io, "FRAMES_PER_TURN_MAX", 1)
     served = cluster.serve("n1")
     client = cluster.client()
-    ask(client, served, 0)
+    assert_served(client, served, 0)
     for number in range(1, 6):
         client.send([ClientDescribe(number)])
     wait_until(lambda: bool(served.transport._clients.get(zmq.EVENTS) & zmq.POLLIN))
@@ -254,11 +259,11 @@ def test_what_a_turn_left_makes_the_next_poll_return_at_once(
         assert [request.id for request in requests] == [number]
 
 
-def test_a_request_that_came_while_answers_were_sent_is_found(cluster: Cluster) -> None:
+def test_request_arriving_during_send_is_not_missed(cluster: Cluster) -> None:
     """Sending consumes the socket's pending notifications, which clears its descriptor."""
     served = cluster.serve("n1")
     transport, client = served.transport, cluster.client()
-    ask(client, served, 0)
+    assert_served(client, served, 0)
     client.send([ClientDescribe(1)])
     descriptor = transport._requests_in.descriptor
     identities: list[bytes] = []
@@ -281,14 +286,14 @@ def test_a_request_that_came_while_answers_were_sent_is_found(cluster: Cluster) 
 # ------------------------------------------------------------------ replies
 
 
-def test_a_reply_to_a_client_that_left_is_counted(cluster: Cluster) -> None:
+def test_reply_to_disconnected_client_is_counted_as_dropped(cluster: Cluster) -> None:
     served = cluster.serve("n1")
     served.reply(b"\x00gone", QuorumSet(1))
     assert served.transport.client_traffic.dropped == {"client_gone": 1}
-    ask(cluster.client(), served, 1)
+    assert_served(cluster.client(), served, 1)
 
 
-def test_a_client_that_reads_nothing_costs_a_bounded_queue_and_counted_drops(
+def test_stalled_client_queue_is_bounded_and_drops_are_counted(
     small_cluster: Cluster,
 ) -> None:
     served = small_cluster.serve("n1")
@@ -303,4 +308,4 @@ def test_a_client_that_reads_nothing_costs_a_bounded_queue_and_counted_drops(
     dropped = served.transport.client_traffic.dropped
     reply = partial(served.reply, identities[0], GetDone(1, b"v" * 2000, "n1", ("n1",)))
     wait_until(lambda: dropped["client_queue_full"] >= 10, reply)
-    ask(small_cluster.client(), served, 2)
+    assert_served(small_cluster.client(), served, 2)

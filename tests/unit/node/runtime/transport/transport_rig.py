@@ -16,7 +16,7 @@ from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
 from tests.unit.node.runtime.runtime_fixtures import (
     Client,
     EchoNode,
-    client_of,
+    connect_client,
     make_config,
     make_keys,
     wait_until,
@@ -25,7 +25,7 @@ from tests.unit.node.runtime.runtime_fixtures import (
 SMALL = LimitsConfig(value_bytes_max=2048, frame_bytes_max=8192, frames_queued_max=20)
 
 
-class Served:
+class EchoServer:
     """A transport that replies to client requests and records peer frames and link changes."""
 
     def __init__(self, transport: ZmqTransport) -> None:
@@ -75,13 +75,13 @@ class Cluster:
         self.keys = make_keys(directory, names)
         self.opened: list[ZmqTransport | Client] = []
 
-    def serve(self, name: str, clock: Clock | None = None) -> Served:
-        served = Served(ZmqTransport(self.config, name, self.keys, clock or SystemClock()))
+    def serve(self, name: str, clock: Clock | None = None) -> EchoServer:
+        served = EchoServer(ZmqTransport(self.config, name, self.keys, clock or SystemClock()))
         self.opened.append(served.transport)
         return served
 
     def client(self, node: str = "n1", key: CurveKey | None = None) -> Client:
-        client = client_of(self.config, self.keys, node, key)
+        client = connect_client(self.config, self.keys, node, key)
         self.opened.append(client)
         return client
 
@@ -98,7 +98,7 @@ class Cluster:
             endpoint.close()
 
 
-def ask(client: Client, served: Served, request_id: int) -> None:
+def assert_served(client: Client, served: EchoServer, request_id: int) -> None:
     """Send one request and assert that the node replies to it."""
     client.send([ClientDescribe(request_id)])
     replies: list[object] = []
@@ -106,7 +106,7 @@ def ask(client: Client, served: Served, request_id: int) -> None:
     assert replies == [QuorumSet(request_id)]
 
 
-def linked(cluster: Cluster) -> tuple[Served, Served]:
+def connected_pair(cluster: Cluster) -> tuple[EchoServer, EchoServer]:
     """Start n1 and n2 and wait until they are connected to each other."""
     n1, n2 = cluster.serve("n1"), cluster.serve("n2")
     wait_until(lambda: bool(n1.node.links and n2.node.links), n1.turn, n2.turn)

@@ -15,7 +15,7 @@ from kvctl_node.storage.sstable.bloom_filter import (
 )
 
 
-def asks(bloom: BloomFilter, key: bytes) -> bool:
+def may_contain(bloom: BloomFilter, key: bytes) -> bool:
     return bloom.may_contain(hash_of(key))
 
 
@@ -24,7 +24,7 @@ def asks(bloom: BloomFilter, key: bytes) -> bool:
     others=st.lists(st.binary(max_size=8), max_size=40),
     bits_per_key=st.integers(1, 20),
 )
-def test_a_key_that_was_added_is_always_a_maybe(
+def test_added_keys_are_never_false_negatives(
     keys: list[bytes], others: list[bytes], bits_per_key: int
 ) -> None:
     bloom = BloomFilter.for_keys(len(keys), bits_per_key)
@@ -32,7 +32,7 @@ def test_a_key_that_was_added_is_always_a_maybe(
     assert len(keys) * bits_per_key <= bloom.word_count * 64
     read_back = BloomFilter.from_bytes(bloom.to_bytes())
     queried = keys + others
-    matches = [index for index, key in enumerate(queried) if asks(read_back, key)]
+    matches = [index for index, key in enumerate(queried) if may_contain(read_back, key)]
     assert matches[: len(keys)] == list(range(len(keys)))
     assert bloom.matching_indexes(map(hash_of, queried)) == matches, (
         "batched and single lookups must agree"
@@ -42,15 +42,15 @@ def test_a_key_that_was_added_is_always_a_maybe(
 @pytest.mark.parametrize(
     ("bits_per_key", "rate_max"), [(8, 0.04), (12, 0.0125), (16, 0.006), (24, 0.002)]
 )
-def test_false_positives_are_as_rare_as_was_measured(bits_per_key: int, rate_max: float) -> None:
+def test_false_positive_rate_is_within_measured_bounds(bits_per_key: int, rate_max: float) -> None:
     bloom = BloomFilter.for_keys(10_000, bits_per_key)
     bloom.add(hash_of(b"present-%d" % number) for number in range(10_000))
     lookups = 40_000
-    false_positives = sum(asks(bloom, b"absent-%d" % number) for number in range(lookups))
+    false_positives = sum(may_contain(bloom, b"absent-%d" % number) for number in range(lookups))
     assert false_positives / lookups <= rate_max
 
 
-def test_the_keys_of_one_partition_spread_as_well() -> None:
+def test_false_positive_rate_holds_within_one_token_range() -> None:
     """The partitioner and the filter use different bits of the same hash."""
     inside = [
         key
@@ -60,10 +60,10 @@ def test_the_keys_of_one_partition_spread_as_well() -> None:
     half = len(inside) // 2
     bloom = BloomFilter.for_keys(half, 24)
     bloom.add(map(hash_of, inside[:half]))
-    assert sum(asks(bloom, key) for key in inside[half:]) <= 0.006 * half
+    assert sum(may_contain(bloom, key) for key in inside[half:]) <= 0.006 * half
 
 
-def test_patterns_are_the_same_for_ever() -> None:
+def test_bit_patterns_are_stable_across_releases() -> None:
     """Filters are stored on disk, so different patterns would cause false negatives."""
     patterns = [pattern_bits(number) for number in range(PATTERN_COUNT)]
     assert {len(set(bits)) for bits in patterns} == {PATTERN_BITS}

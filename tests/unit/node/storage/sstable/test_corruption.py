@@ -21,20 +21,20 @@ from kvctl_node.storage.sstable.writer import flush
 from tests.unit.node.storage.stores import key, record
 
 LAST = 478
-HELD = range(2, LAST + 1, 2)
+STORED = range(2, LAST + 1, 2)
 """The even key numbers; the odd ones between them are absent."""
 
 
-def place(number: int) -> bytes:
+def sort_key(number: int) -> bytes:
     return encode_sort_key(number // 40, key(number))
 
 
-FROM_95 = [(place(number), encode_payload(record(number))) for number in HELD if number >= 95]
+FROM_95 = [(sort_key(number), encode_payload(record(number))) for number in STORED if number >= 95]
 
 
-def made(directory: Path, table_id: int = 1) -> SSTable:
+def make_table(directory: Path, table_id: int = 1) -> SSTable:
     memtable = Memtable(table_id)
-    for number in HELD:
+    for number in STORED:
         memtable.put(number // 40, key(number), record(number))
     return flush(directory, memtable, table_id, 10, lambda step: None)
 
@@ -43,13 +43,13 @@ def read_from(table: SSTable, start: Position) -> list[tuple[bytes, bytes]]:
     return list(table.scan(encode_sort_key(*start), encode_sort_key(100, b"")))
 
 
-def check(table: SSTable, step: int = 1) -> int:
+def count_read_errors(table: SSTable, step: int = 1) -> int:
     """Open the table, assert that every read is correct or raises, and return the error count."""
     errors = 0
     table.open()
     for number in range(1, LAST + 2, step):
         try:
-            assert table.find(place(number)) == (record(number) if number in HELD else ABSENT)
+            assert table.find(sort_key(number)) == (record(number) if number in STORED else ABSENT)
         except CorruptRecordError:
             errors += 1
     try:
@@ -60,12 +60,12 @@ def check(table: SSTable, step: int = 1) -> int:
     return errors
 
 
-def test_a_table_returns_what_was_written_and_proves_the_rest_absent(tmp_path: Path) -> None:
-    assert check(made(tmp_path)) == 0
+def test_table_returns_written_records_and_proves_others_absent(tmp_path: Path) -> None:
+    assert count_read_errors(make_table(tmp_path)) == 0
 
 
-def test_too_many_open_files_are_no_damage(tmp_path: Path) -> None:
-    table = made(tmp_path)
+def test_fd_exhaustion_is_not_treated_as_corruption(tmp_path: Path) -> None:
+    table = make_table(tmp_path)
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     free = os.open(os.devnull, os.O_RDONLY)
     os.close(free)
@@ -75,12 +75,12 @@ def test_too_many_open_files_are_no_damage(tmp_path: Path) -> None:
             table.open()
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
-    assert check(table) == 0
+    assert count_read_errors(table) == 0
 
 
 @pytest.mark.slow
-def test_a_flipped_bit_anywhere_gives_the_right_answer_or_an_error(tmp_path: Path) -> None:
-    table = made(tmp_path)
+def test_flipped_bit_gives_correct_result_or_error(tmp_path: Path) -> None:
+    table = make_table(tmp_path)
     intact = table.path.read_bytes()
     assert len(intact) >= 4 * 4096, "the file must have interior pages"
     errors = 0
@@ -89,14 +89,14 @@ def test_a_flipped_bit_anywhere_gives_the_right_answer_or_an_error(tmp_path: Pat
         corrupted[offset] ^= 1 << offset % 8
         table.path.write_bytes(corrupted)
         table.corruption = ""
-        errors += check(table, step=31)
+        errors += count_read_errors(table, step=31)
     assert errors > 50
 
 
-def test_a_damaged_record_leaves_its_neighbours_readable(tmp_path: Path) -> None:
-    table = made(tmp_path)
+def test_corrupt_record_leaves_neighbors_readable(tmp_path: Path) -> None:
+    table = make_table(tmp_path)
     table.path.write_bytes(table.path.read_bytes().replace(b"content-00200", b"content-90200"))
-    assert check(table) == 2, "one error for the record and one for the scan"
+    assert count_read_errors(table) == 2, "one error for the record and one for the scan"
 
 
 # ------------------------------------------------------------ valid databases with wrong rows
@@ -108,16 +108,16 @@ def alter(table: SSTable, statement: str, *values: object) -> None:
         assert connection.execute(statement, values).rowcount >= 1
 
 
-def firsts(table: SSTable) -> list[bytes]:
+def block_first_keys(table: SSTable) -> list[bytes]:
     with closing(sqlite3.connect(table.path)) as connection:
         return [row[0] for row in connection.execute("SELECT first FROM blocks ORDER BY first")]
 
 
 @pytest.mark.parametrize("removed", [0, 2, -1])
-def test_a_block_that_was_removed_is_noticed_by_get_and_scan(tmp_path: Path, removed: int) -> None:
+def test_missing_block_is_detected_by_get_and_scan(tmp_path: Path, removed: int) -> None:
     """Only the preceding block's pointer to its successor reveals a gap between intact blocks."""
-    table = made(tmp_path)
-    blocks = firsts(table)
+    table = make_table(tmp_path)
+    blocks = block_first_keys(table)
     assert len(blocks) >= 5
     alter(table, "DELETE FROM blocks WHERE first = ?", blocks[removed])
     table.open()
@@ -134,22 +134,20 @@ def test_a_block_that_was_removed_is_noticed_by_get_and_scan(tmp_path: Path, rem
     table.close()
 
 
-def test_a_block_of_another_table_is_not_believed(tmp_path: Path) -> None:
+def test_block_from_another_table_is_rejected(tmp_path: Path) -> None:
     """Both tables are intact and have the same keys, but one is older."""
-    older, newer = made(tmp_path), made(tmp_path, table_id=2)
+    older, newer = make_table(tmp_path), make_table(tmp_path, table_id=2)
     shutil.copyfile(older.path, newer.path)
     newer.open()
     with pytest.raises(CorruptRecordError, match="checksum mismatch"):
-        newer.find(place(100))
+        newer.find(sort_key(100))
     newer.close()
 
 
 @pytest.mark.parametrize(("source", "target"), [(1, 3), (3, 1)])
-def test_a_block_in_the_row_of_another_is_not_believed(
-    tmp_path: Path, source: int, target: int
-) -> None:
-    table = made(tmp_path)
-    blocks = firsts(table)
+def test_block_in_wrong_row_is_rejected(tmp_path: Path, source: int, target: int) -> None:
+    table = make_table(tmp_path)
+    blocks = block_first_keys(table)
     for column in ("checksum", "header", "records"):
         copied = f"(SELECT {column} FROM blocks WHERE first = ?)"
         update = f"UPDATE blocks SET {column} = {copied} WHERE first = ?"

@@ -12,14 +12,14 @@ import pytest
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Record
 from kvctl_node.storage.engine import SqliteStorageEngine
-from tests.unit.node.storage.stores import CONFIG, PARTITIONS, flush, key, open_engine, place
+from tests.unit.node.storage.stores import CONFIG, PARTITIONS, flush, key, key_position, open_engine
 
 OLD, NEW, NEWEST = Record(b"old", b"1"), Record(b"new", b"2"), Record(b"newest", b"3")
-KEYS = sorted(range(2400), key=place)
+KEYS = sorted(range(2400), key=key_position)
 """Key numbers in table order, so that each block is read once."""
 
 
-def three_tables(directory: Path) -> list[Path]:
+def write_three_tables(directory: Path) -> list[Path]:
     """Write three tables and return their paths, oldest first.
 
     The oldest has keys 0-399. The second overwrites 100-149 and drops 150-199. The newest
@@ -37,7 +37,9 @@ def three_tables(directory: Path) -> list[Path]:
     return sorted((directory / "sstables").iterdir())
 
 
-def give_up(engine: SqliteStorageEngine, partitions: Collection[int] = range(PARTITIONS)) -> bool:
+def discard_corrupt(
+    engine: SqliteStorageEngine, partitions: Collection[int] = range(PARTITIONS)
+) -> bool:
     """Discard unreadable data in these ranges; return True if no table remains quarantined."""
     assert engine.wait_until_idle(30)
     engine.discard_quarantined(partitions)
@@ -55,10 +57,10 @@ def give_up(engine: SqliteStorageEngine, partitions: Collection[int] = range(PAR
     ],
     ids=["removed", "truncated", "scrambled"],
 )
-def test_older_versions_of_what_was_lost_do_not_come_back(
+def test_lost_table_does_not_resurrect_older_versions(
     tmp_path: Path, harm: Callable[[Path], object]
 ) -> None:
-    oldest, lost, _ = three_tables(tmp_path)
+    oldest, lost, _ = write_three_tables(tmp_path)
     harm(lost)
     engine = open_engine(tmp_path)
     assert engine.wait_until_idle(30)
@@ -66,7 +68,7 @@ def test_older_versions_of_what_was_lost_do_not_come_back(
     for number in (120, 160):
         with pytest.raises(CorruptRecordError):
             engine.get(1, key(number))
-    assert give_up(engine)
+    assert discard_corrupt(engine)
     for _ in range(2):  # The second pass runs after a restart.
         engine.check_invariants()
         assert all(engine.get(1, key(number)) == NEWEST for number in range(100, 110))
@@ -78,10 +80,10 @@ def test_older_versions_of_what_was_lost_do_not_come_back(
     engine.close()
 
 
-def test_a_newer_table_that_is_damaged_while_an_older_one_waits_is_given_up_with_it(
+def test_newer_table_corrupted_during_discard_is_discarded_too(
     tmp_path: Path,
 ) -> None:
-    _, lost, newest = three_tables(tmp_path)
+    _, lost, newest = write_three_tables(tmp_path)
     lost.unlink()
     engine = open_engine(tmp_path)
     assert engine.wait_until_idle(30)
@@ -91,15 +93,15 @@ def test_a_newer_table_that_is_damaged_while_an_older_one_waits_is_given_up_with
     with pytest.raises(CorruptRecordError):
         engine.get(1, key(105))
     assert engine.corrupt_partitions() is None, "the extent of the new corruption is unknown"
-    assert give_up(engine)
+    assert discard_corrupt(engine)
     engine.check_invariants()
     assert all(engine.get(1, key(number)) is None for number in range(100, 200))
     assert engine.get(1, key(300)) == OLD
     engine.close()
 
 
-def test_a_table_without_a_single_damaged_record_is_salvaged_whole(tmp_path: Path) -> None:
-    three_tables(tmp_path)
+def test_quarantined_table_without_corrupt_records_is_fully_salvaged(tmp_path: Path) -> None:
+    write_three_tables(tmp_path)
     engine = open_engine(tmp_path)
     engine.tables.newest_first[1].quarantine("found by someone else")
     assert engine.get(1, key(120)) == NEW, "the record is read from intact bytes"
@@ -109,30 +111,30 @@ def test_a_table_without_a_single_damaged_record_is_salvaged_whole(tmp_path: Pat
     engine.close()
 
 
-def spread_tables(directory: Path) -> Path:
+def write_two_tables(directory: Path) -> Path:
     """Write two tables with the same keys in all ranges and return the newer one's path."""
     engine = open_engine(directory)
     for record in (OLD, NEW):
         for number in KEYS:
-            engine.put(*place(number), record)
+            engine.put(*key_position(number), record)
         flush(engine)
     engine.close()
     return max((directory / "sstables").iterdir())
 
 
-def destroy(path: Path, number: int) -> None:
+def corrupt_block(path: Path, number: int) -> None:
     """Corrupt the block that contains this key."""
     data = path.read_bytes()
     offset = data.index(key(number))
     path.write_bytes(data[:offset] + b"\xff" + data[offset + 1 :])
 
 
-def readable(engine: SqliteStorageEngine) -> dict[int, Record | None]:
+def read_all(engine: SqliteStorageEngine) -> dict[int, Record | None]:
     """Return the result of each key that can be read without an error."""
     results = {}
     for number in KEYS:
         try:
-            results[number] = engine.get(*place(number))
+            results[number] = engine.get(*key_position(number))
         except CorruptRecordError:
             continue
     return results
@@ -143,22 +145,22 @@ def check_salvaged(engine: SqliteStorageEngine, before: Collection[int]) -> None
     assert engine.wait_until_idle(30)
     holes = engine.corrupt_partitions()
     assert holes
-    assert give_up(engine, holes)
+    assert discard_corrupt(engine, holes)
     assert engine.corrupt_partitions() == frozenset()
-    results = readable(engine)
+    results = read_all(engine)
     assert len(results) == len(KEYS)
     assert set(results.values()) <= {NEW, None}
     lost = [number for number, record in results.items() if record is None]
-    assert {place(number)[0] for number in lost} <= holes
+    assert {key_position(number)[0] for number in lost} <= holes
     assert not set(lost).intersection(before)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(9))
-def test_what_can_be_read_of_a_damaged_table_is_kept(tmp_path: Path, seed: int) -> None:
+def test_salvage_keeps_readable_records(tmp_path: Path, seed: int) -> None:
     """The table has random bytes overwritten or is truncated."""
     rng = random.Random(seed)
-    path = spread_tables(tmp_path)
+    path = write_two_tables(tmp_path)
     data = bytearray(path.read_bytes())
     if seed % 3:
         for _ in range(rng.randint(1, 4)):
@@ -169,52 +171,52 @@ def test_what_can_be_read_of_a_damaged_table_is_kept(tmp_path: Path, seed: int) 
         del data[rng.randrange(len(data)) :]
     path.write_bytes(data)
     engine = open_engine(tmp_path)
-    check_salvaged(engine, readable(engine))
+    check_salvaged(engine, read_all(engine))
     engine.close()
 
 
-def test_holes_are_those_on_the_disk_whatever_sqlite_remembers(tmp_path: Path) -> None:
+def test_salvage_reads_disk_instead_of_sqlite_cache(tmp_path: Path) -> None:
     """The first page, which SQLite never rereads, is destroyed while the table is open."""
-    path = spread_tables(tmp_path)
+    path = write_two_tables(tmp_path)
     engine = open_engine(tmp_path)
-    assert engine.get(*place(1)) == NEW
+    assert engine.get(*key_position(1)) == NEW
     data = bytearray(path.read_bytes())
     data[data.index(key(1201))] ^= 0xFF
     data[:512] = bytes(512)
     with path.open("r+b") as file:
         file.write(data)
-    assert len(readable(engine)) < len(KEYS)
+    assert len(read_all(engine)) < len(KEYS)
     assert engine.corrupt_partitions() is None, "not known yet"
     check_salvaged(engine, ())
     engine.close()
 
 
-def test_a_table_that_lost_more_than_is_given_up_stays_in_quarantine(tmp_path: Path) -> None:
-    destroy(spread_tables(tmp_path), 1201)
+def test_table_stays_quarantined_until_all_lost_ranges_are_discarded(tmp_path: Path) -> None:
+    corrupt_block(write_two_tables(tmp_path), 1201)
     engine = open_engine(tmp_path)
-    before = readable(engine)
+    before = read_all(engine)
     assert 1201 not in before
-    assert not give_up(engine, {0, 2, 3})
-    assert engine.corrupt_partitions() == {place(1201)[0]}
+    assert not discard_corrupt(engine, {0, 2, 3})
+    assert engine.corrupt_partitions() == {key_position(1201)[0]}
     check_salvaged(engine, before)
     engine.close()
 
 
-def test_a_table_that_loses_more_after_it_was_given_up_is_asked_for_again(tmp_path: Path) -> None:
-    path = spread_tables(tmp_path)
-    destroy(path, 1201)
+def test_further_corruption_requires_another_discard(tmp_path: Path) -> None:
+    path = write_two_tables(tmp_path)
+    corrupt_block(path, 1201)
     engine = open_engine(tmp_path)
-    assert 1201 not in readable(engine)
+    assert 1201 not in read_all(engine)
     assert engine.wait_until_idle(30)
-    destroy(path, 1205)
-    assert not give_up(engine, {place(1201)[0]})
-    assert engine.corrupt_partitions() == {place(1201)[0], place(1205)[0]}
+    corrupt_block(path, 1205)
+    assert not discard_corrupt(engine, {key_position(1201)[0]})
+    assert engine.corrupt_partitions() == {key_position(1201)[0], key_position(1205)[0]}
     check_salvaged(engine, ())
     engine.close()
 
 
-def test_a_table_that_can_be_read_again_loses_only_what_a_newer_one_hides(tmp_path: Path) -> None:
-    oldest, lost, _ = three_tables(tmp_path)
+def test_table_that_reappears_loses_only_keys_shadowed_by_lost_table(tmp_path: Path) -> None:
+    oldest, lost, _ = write_three_tables(tmp_path)
     lost.unlink()
     moved = oldest.rename(tmp_path / "away")
     engine = open_engine(tmp_path)
@@ -228,15 +230,15 @@ def test_a_table_that_can_be_read_again_loses_only_what_a_newer_one_hides(tmp_pa
     engine.close()
 
 
-def test_what_was_given_up_is_not_taken_for_a_table_that_is_damaged_later(tmp_path: Path) -> None:
-    oldest, lost, _ = three_tables(tmp_path)
+def test_discard_does_not_apply_to_table_corrupted_later(tmp_path: Path) -> None:
+    oldest, lost, _ = write_three_tables(tmp_path)
     lost.unlink()
     engine = open_engine(tmp_path)
     assert engine.wait_until_idle(30)
     oldest.write_bytes(oldest.read_bytes().replace(b"old", b"odd", 1))
-    assert not give_up(engine, {1})
+    assert not discard_corrupt(engine, {1})
     assert engine.stats().corrupt_sstables == (oldest.name, lost.name)
-    assert give_up(engine, {1})
+    assert discard_corrupt(engine, {1})
     assert all(engine.get(1, key(number)) is None for number in range(110, 200))
     engine.close()
 
@@ -244,26 +246,26 @@ def test_what_was_given_up_is_not_taken_for_a_table_that_is_damaged_later(tmp_pa
 # ------------------------------------------------------------ disk space
 
 
-def test_room_for_the_damaged_table_is_enough_to_give_it_up(tmp_path: Path) -> None:
-    _, lost, _ = three_tables(tmp_path)
+def test_discard_needs_only_space_for_corrupt_table(tmp_path: Path) -> None:
+    _, lost, _ = write_three_tables(tmp_path)
     free_bytes = CONFIG.disk_reserve_bytes + lost.stat().st_size
     lost.unlink()
     engine = open_engine(tmp_path, free_bytes=lambda: free_bytes)
-    assert give_up(engine)
+    assert discard_corrupt(engine)
     assert engine.get(1, key(120)) is None
     assert engine.get(1, key(300)) == OLD
     engine.close()
 
 
 @pytest.mark.slow
-def test_sound_tables_are_merged_while_there_is_no_room_for_a_damaged_one(tmp_path: Path) -> None:
-    path = spread_tables(tmp_path)
-    destroy(path, 1201)
+def test_intact_tables_compact_while_salvage_lacks_disk_space(tmp_path: Path) -> None:
+    path = write_two_tables(tmp_path)
+    corrupt_block(path, 1201)
     free_bytes = CONFIG.disk_reserve_bytes + path.stat().st_size - 1
     engine = open_engine(tmp_path, free_bytes=lambda: free_bytes)
-    assert 1201 not in readable(engine)
+    assert 1201 not in read_all(engine)
     for number in range(CONFIG.compaction_fanout):
-        engine.put(*place(number), NEW)
+        engine.put(*key_position(number), NEW)
         engine.commit()
         engine.freeze_memtable()
     deadline_s = time.monotonic() + 30
@@ -280,12 +282,12 @@ def test_sound_tables_are_merged_while_there_is_no_room_for_a_damaged_one(tmp_pa
     engine.close()
 
 
-def test_a_table_that_stays_in_quarantine_has_no_copy_beside_it(tmp_path: Path) -> None:
+def test_quarantined_table_leaves_no_extra_files(tmp_path: Path) -> None:
     """A table stays quarantined when its keys have no other replicas."""
-    destroy(spread_tables(tmp_path), 1201)
+    corrupt_block(write_two_tables(tmp_path), 1201)
     files = set((tmp_path / "sstables").iterdir())
     engine = open_engine(tmp_path)
-    assert 1201 not in readable(engine)
+    assert 1201 not in read_all(engine)
     assert engine.wait_until_idle(30)
     assert engine.corrupt_partitions()
     assert set((tmp_path / "sstables").iterdir()) == files

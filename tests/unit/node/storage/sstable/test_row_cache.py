@@ -10,13 +10,13 @@ from hypothesis import strategies as st
 from kvctl_node.ports import Record
 from kvctl_node.storage.sstable.record_codec import ABSENT
 from kvctl_node.storage.sstable.row_cache import CACHE_ENTRY_OVERHEAD_BYTES, RowCache
-from tests.unit.node.storage.stores import flush, flushed, holds, key, open_engine
+from tests.unit.node.storage.stores import flush, has_records, key, open_engine, write_tables
 
 BUDGET = 40 * CACHE_ENTRY_OVERHEAD_BYTES
 
 
 @given(asked=st.lists(st.integers(0, 200), max_size=600), size=st.sampled_from([0, 100, 5000]))
-def test_an_answer_is_the_one_that_was_put_or_none_and_memory_is_bounded(
+def test_cache_returns_stored_value_or_misses_and_stays_bounded(
     asked: list[int], size: int
 ) -> None:
     cache = RowCache(BUDGET)
@@ -31,7 +31,7 @@ def test_an_answer_is_the_one_that_was_put_or_none_and_memory_is_bounded(
         assert used <= BUDGET + 2 * (CACHE_ENTRY_OVERHEAD_BYTES + size + 10)
 
 
-def test_what_is_asked_again_and_again_stays() -> None:
+def test_frequently_read_entry_is_not_evicted() -> None:
     cache = RowCache(BUDGET)
     cache.put(key(0), None)
     for number in range(1, 1000):
@@ -40,11 +40,11 @@ def test_what_is_asked_again_and_again_stays() -> None:
     assert cache.get(key(1)) is ABSENT
 
 
-def test_a_read_for_a_quorum_and_the_one_to_apply_open_a_table_once(tmp_path: Path) -> None:
-    flushed(tmp_path, range(1))
+def test_repeated_reads_hit_table_once(tmp_path: Path) -> None:
+    write_tables(tmp_path, range(1))
     engine = open_engine(tmp_path)
     for _ in range(3):
-        assert holds(engine, [0])
+        assert has_records(engine, [0])
         assert engine.get(1, b"absent") is None
     stats = engine.stats()
     assert (stats.bloom_hits, stats.bloom_false_positives) == (1, 0)
@@ -52,7 +52,7 @@ def test_a_read_for_a_quorum_and_the_one_to_apply_open_a_table_once(tmp_path: Pa
     engine.close()
 
 
-def test_a_newer_version_is_read_before_and_after_its_flush(tmp_path: Path) -> None:
+def test_newer_version_is_not_shadowed_by_cache_after_flush(tmp_path: Path) -> None:
     engine = open_engine(tmp_path)
     for version in range(3):
         newest = Record(b"%d" % version, b"")
