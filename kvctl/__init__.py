@@ -4,6 +4,7 @@
         client = cluster.client()
 
     client = kvctl.connect("default")            # connect to a cluster that `kvctl up` started
+    client = kvctl.connect_async("default")      # the same for asyncio
     kvctl.Cluster(name="default").kill("n2")     # manage that cluster as the CLI does
     kvctl.Home().clusters()                      # list all clusters
 
@@ -24,8 +25,36 @@ from kvctl_node._compat.finder import install_aliases as _install_aliases
 
 if TYPE_CHECKING:
     from kvctl.api import Cluster
-    from kvctl.client import Client, connect
+    from kvctl.check.guarantees import Guarantee
+    from kvctl.check.history.operation import Fault, Operation, Outcome
+    from kvctl.check.verdict import Finding, Result, Verdict, Violation
+    from kvctl.client.async_client import AsyncClient, connect_async
+    from kvctl.client.batch import Batch
+    from kvctl.client.client import Client
+    from kvctl.client.request import Page, Pending, PendingGet, PendingPage, PendingPut
+    from kvctl.client.results import GetResult, PutResult, Version
+    from kvctl.client.scans import ScanGaps
+    from kvctl.client.topology import ClusterMap
+    from kvctl.cluster.config.up_options import UpOptions
+    from kvctl.cluster.faults.affected_nodes import AffectedNodes
+    from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected, Network
+    from kvctl.cluster.faults.links import LinkSelector
     from kvctl.cluster.home import Home
+    from kvctl.cluster.membership.change_request import MembershipChange
+    from kvctl.cluster.membership.data_loss import DataLossEstimate
+    from kvctl.cluster.membership.manager import Members
+    from kvctl.cluster.monitoring.admin_client import AdminClient
+    from kvctl.cluster.monitoring.models import (
+        ClusterStatus,
+        ClusterSummary,
+        DoctorFinding,
+        NodeStatus,
+        UpReport,
+    )
+    from kvctl.cluster.repair import Replicas
+    from kvctl.cluster.state.autoscale import AutoscaleDocument
+    from kvctl.cluster.state.lock import Caller
+    from kvctl.engine.registry import connect
     from kvctl.errors import (
         ClusterNotFoundError,
         ClusterUnreachableError,
@@ -36,7 +65,36 @@ if TYPE_CHECKING:
         NodeStartError,
         WaitTimeoutError,
     )
+    from kvctl.gateway.http.settings import HttpGatewaySettings
+    from kvctl.gateway.settings import GatewaySettings
+    from kvctl.paths import ClusterDirectory, MadeAt
+    from kvctl.schemas.base import Document
+    from kvctl.schemas.cluster import (
+        BlockedBy,
+        ChangesDocument,
+        DownDocument,
+        GatewayDocument,
+        GatewayState,
+        MovingDocument,
+        NodeDocument,
+        PlaceDocument,
+        SlotDocument,
+    )
+    from kvctl.schemas.data import BackupDocument
+    from kvctl.schemas.replication import HintsDocument
+    from kvctl.schemas.settings import QuorumChange
     from kvctl_node import __version__
+    from kvctl_node.causality.restore import BackupObject
+    from kvctl_node.config.cluster import ClusterConfig, NodeSpec
+    from kvctl_node.config.sections import (
+        AutoscaleConfig,
+        LimitsConfig,
+        QuorumConfig,
+        RepairConfig,
+        StorageConfig,
+        TimingConfig,
+        TracingConfig,
+    )
     from kvctl_node.errors import (
         ConfigError,
         IndeterminateError,
@@ -48,49 +106,257 @@ if TYPE_CHECKING:
         UnavailableError,
         WrongContextError,
     )
+    from kvctl_node.protocol.admin_messages import (
+        AdminCommand,
+        ChangeRequest,
+        ComparisonRow,
+        HintQueueRow,
+        NewMember,
+        NoArguments,
+        PlanAnswer,
+        ShareChange,
+    )
+    from kvctl_node.protocol.link_fault import LinkFault
+    from kvctl_node.protocol.status import (
+        LinkSnapshot,
+        MemberBelief,
+        NodeSnapshot,
+        PeerSnapshot,
+        QuorumSnapshot,
+        StorageStats,
+        TrafficSnapshot,
+        TransportSnapshot,
+    )
+    from kvctl_node.ring.partition_map import PartitionMap
+    from kvctl_node.ring.partitioner import PlacedKeys
 
 _install_aliases(_aliases.MODULES, _aliases.NAMES)
 
-_MODULES = (
-    "kvctl_node",
-    "kvctl_node.errors",
-    "kvctl.errors",
-    "kvctl.client",
-    "kvctl.cluster.home",
-    "kvctl.api",
-)
-"""The modules to search for a public name, in order. Each one imports the earlier ones anyway."""
+_EXPORTS = {
+    "kvctl.api": ("Cluster",),
+    "kvctl.check.guarantees": ("Guarantee",),
+    "kvctl.check.history.operation": ("Fault", "Operation", "Outcome"),
+    "kvctl.check.verdict": ("Finding", "Result", "Verdict", "Violation"),
+    "kvctl.client.async_client": ("AsyncClient", "connect_async"),
+    "kvctl.client.batch": ("Batch",),
+    "kvctl.client.client": ("Client",),
+    "kvctl.client.request": ("Page", "Pending", "PendingGet", "PendingPage", "PendingPut"),
+    "kvctl.client.results": ("GetResult", "PutResult", "Version"),
+    "kvctl.client.scans": ("ScanGaps",),
+    "kvctl.client.topology": ("ClusterMap",),
+    "kvctl.cluster.config.up_options": ("UpOptions",),
+    "kvctl.cluster.faults.affected_nodes": ("AffectedNodes",),
+    "kvctl.cluster.faults.injection": ("FaultOptions", "Healed", "Injected", "Network"),
+    "kvctl.cluster.faults.links": ("LinkSelector",),
+    "kvctl.cluster.home": ("Home",),
+    "kvctl.cluster.membership.change_request": ("MembershipChange",),
+    "kvctl.cluster.membership.data_loss": ("DataLossEstimate",),
+    "kvctl.cluster.membership.manager": ("Members",),
+    "kvctl.cluster.monitoring.admin_client": ("AdminClient",),
+    "kvctl.cluster.monitoring.models": (
+        "ClusterStatus",
+        "ClusterSummary",
+        "DoctorFinding",
+        "NodeStatus",
+        "UpReport",
+    ),
+    "kvctl.cluster.repair": ("Replicas",),
+    "kvctl.cluster.state.autoscale": ("AutoscaleDocument",),
+    "kvctl.cluster.state.lock": ("Caller",),
+    "kvctl.engine.registry": ("connect",),
+    "kvctl.errors": (
+        "ClusterNotFoundError",
+        "ClusterUnreachableError",
+        "ConflictError",
+        "ContradictionError",
+        "KvctlError",
+        "LockedError",
+        "NodeStartError",
+        "WaitTimeoutError",
+    ),
+    "kvctl.gateway.http.settings": ("HttpGatewaySettings",),
+    "kvctl.gateway.settings": ("GatewaySettings",),
+    "kvctl.paths": ("ClusterDirectory", "MadeAt"),
+    "kvctl.schemas.base": ("Document",),
+    "kvctl.schemas.cluster": (
+        "BlockedBy",
+        "ChangesDocument",
+        "DownDocument",
+        "GatewayDocument",
+        "GatewayState",
+        "MovingDocument",
+        "NodeDocument",
+        "PlaceDocument",
+        "SlotDocument",
+    ),
+    "kvctl.schemas.data": ("BackupDocument",),
+    "kvctl.schemas.replication": ("HintsDocument",),
+    "kvctl.schemas.settings": ("QuorumChange",),
+    "kvctl_node": ("__version__",),
+    "kvctl_node.causality.restore": ("BackupObject",),
+    "kvctl_node.config.cluster": ("ClusterConfig", "NodeSpec"),
+    "kvctl_node.config.sections": (
+        "AutoscaleConfig",
+        "LimitsConfig",
+        "QuorumConfig",
+        "RepairConfig",
+        "StorageConfig",
+        "TimingConfig",
+        "TracingConfig",
+    ),
+    "kvctl_node.errors": (
+        "ConfigError",
+        "IndeterminateError",
+        "InvalidRequestError",
+        "OpenFilesError",
+        "OverloadedError",
+        "StoreError",
+        "TooLargeError",
+        "UnavailableError",
+        "WrongContextError",
+    ),
+    "kvctl_node.protocol.admin_messages": (
+        "AdminCommand",
+        "ChangeRequest",
+        "ComparisonRow",
+        "HintQueueRow",
+        "NewMember",
+        "NoArguments",
+        "PlanAnswer",
+        "ShareChange",
+    ),
+    "kvctl_node.protocol.link_fault": ("LinkFault",),
+    "kvctl_node.protocol.status": (
+        "LinkSnapshot",
+        "MemberBelief",
+        "NodeSnapshot",
+        "PeerSnapshot",
+        "QuorumSnapshot",
+        "StorageStats",
+        "TrafficSnapshot",
+        "TransportSnapshot",
+    ),
+    "kvctl_node.ring.partition_map": ("PartitionMap",),
+    "kvctl_node.ring.partitioner": ("PlacedKeys",),
+}
+"""The public names, by the module that defines them."""
 
 __all__ = [
+    "AdminClient",
+    "AdminCommand",
+    "AffectedNodes",
+    "AsyncClient",
+    "AutoscaleConfig",
+    "AutoscaleDocument",
+    "BackupDocument",
+    "BackupObject",
+    "Batch",
+    "BlockedBy",
+    "Caller",
+    "ChangeRequest",
+    "ChangesDocument",
     "Client",
     "Cluster",
+    "ClusterConfig",
+    "ClusterDirectory",
+    "ClusterMap",
     "ClusterNotFoundError",
+    "ClusterStatus",
+    "ClusterSummary",
     "ClusterUnreachableError",
+    "ComparisonRow",
     "ConfigError",
     "ConflictError",
     "ContradictionError",
+    "DataLossEstimate",
+    "DoctorFinding",
+    "Document",
+    "DownDocument",
+    "Fault",
+    "FaultOptions",
+    "Finding",
+    "GatewayDocument",
+    "GatewaySettings",
+    "GatewayState",
+    "GetResult",
+    "Guarantee",
+    "Healed",
+    "HintQueueRow",
+    "HintsDocument",
     "Home",
+    "HttpGatewaySettings",
     "IndeterminateError",
+    "Injected",
     "InvalidRequestError",
     "KvctlError",
+    "LimitsConfig",
+    "LinkFault",
+    "LinkSelector",
+    "LinkSnapshot",
     "LockedError",
+    "MadeAt",
+    "MemberBelief",
+    "Members",
+    "MembershipChange",
+    "MovingDocument",
+    "Network",
+    "NewMember",
+    "NoArguments",
+    "NodeDocument",
+    "NodeSnapshot",
+    "NodeSpec",
     "NodeStartError",
+    "NodeStatus",
     "OpenFilesError",
+    "Operation",
+    "Outcome",
     "OverloadedError",
+    "Page",
+    "PartitionMap",
+    "PeerSnapshot",
+    "Pending",
+    "PendingGet",
+    "PendingPage",
+    "PendingPut",
+    "PlaceDocument",
+    "PlacedKeys",
+    "PlanAnswer",
+    "PutResult",
+    "QuorumChange",
+    "QuorumConfig",
+    "QuorumSnapshot",
+    "RepairConfig",
+    "Replicas",
+    "Result",
+    "ScanGaps",
+    "ShareChange",
+    "SlotDocument",
+    "StorageConfig",
+    "StorageStats",
     "StoreError",
+    "TimingConfig",
     "TooLargeError",
+    "TracingConfig",
+    "TrafficSnapshot",
+    "TransportSnapshot",
     "UnavailableError",
+    "UpOptions",
+    "UpReport",
+    "Verdict",
+    "Version",
+    "Violation",
     "WaitTimeoutError",
     "WrongContextError",
     "__version__",
     "connect",
+    "connect_async",
 ]
 
 
 def __getattr__(name: str) -> Any:
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    owner = next(module for module in map(import_module, _MODULES) if hasattr(module, name))
+    owner = import_module(next(module for module, names in _EXPORTS.items() if name in names))
     value = globals()[name] = getattr(owner, name)
     return value
 
