@@ -44,29 +44,32 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientRequest, ReplyMessage
 from kvctl_node.protocol.events import EVENT_KINDS
 from tests.unit.manual.api_reference import api_reference
+from tests.unit.manual.engine_support import engine_support
 
 ROOT = Path(__file__).parents[3]
 PAGE_GROUPS = {
     "Concepts": "architecture keys failures guarantees disks learn lab glossary",
     "Operations": "install commands dashboard settings membership data-centers autoscale upgrade "
     "limits performance troubleshooting coming-from",
-    "Observability and testing": "testing check scenarios events metrics traces",
-    "Integration": "python scripts exit-codes json records redis stores cassandra protocol",
+    "Observability and testing": "testing example-service check scenarios events metrics traces",
+    "Integration": "python scripts exit-codes json records redis http stores cassandra protocol",
 }
 """The README's table of contents."""
 _SCHEMA_NAMES = {struct: name for name, structs in SCHEMAS.items() for struct in structs}
 _TUNING_SECTIONS = ("storage", "limits", "timing", "repair", "tracing")
-_PLACE = re.compile(r"^(<!-- generated: ([\w ]+) -->\n).*?^(<!-- end -->)$", re.M | re.S)
+_GENERATED_SECTION = re.compile(
+    r"^(<!-- generated: ([\w ]+) -->\n).*?^(<!-- end -->)$", re.M | re.S
+)
 
 
 def with_tables(page: str) -> str:
     """Return `page` with its generated sections brought up to date."""
-    return _PLACE.sub(
+    return _GENERATED_SECTION.sub(
         lambda section: f"{section[1]}\n{SECTIONS[section[2]]().strip()}\n\n{section[3]}", page
     )
 
 
-def about(struct: type) -> str:
+def struct_description(struct: type) -> str:
     """Return the Struct's docstring as one paragraph."""
     return " ".join((inspect.getdoc(struct) or "").split())
 
@@ -139,13 +142,13 @@ def _fields(struct: type, names: dict[type, str] | None) -> str:
         kind = (
             _type_name(types.type_info(hints[field.name]), names)
             if names
-            else _plain(field.annotation)
+            else _simplify_annotation(field.annotation)
         )
         rows.append((f"`{field.name}`", f"`{kind}`", field.description))
     return _table(("Field", "Type", "Description"), rows)
 
 
-def _plain(kind: str) -> str:
+def _simplify_annotation(kind: str) -> str:
     """Remove `UnsetType` from an annotation, and replace `|`, which would end the table cell."""
     return kind.replace(" | UnsetType", "").replace("UnsetType | ", "").replace(" | ", " or ")
 
@@ -153,7 +156,8 @@ def _plain(kind: str) -> str:
 def _structs(titled: Iterable[tuple[str, type]], names: dict[type, str] | None = None) -> str:
     """Render each Struct's description and field table under its title."""
     parts = (
-        f"{title}\n\n{about(struct)}\n\n{_fields(struct, names)}\n" for title, struct in titled
+        f"{title}\n\n{struct_description(struct)}\n\n{_fields(struct, names)}\n"
+        for title, struct in titled
     )
     return "\n".join(parts)
 
@@ -227,7 +231,7 @@ def all_settings() -> str:
             default = str(getattr(section(), field.name))
             rows.append((f"`{field.name}`", default, when, field.description))
         head = ("Setting", "Default", "Changeable", "Description")
-        parts += [f"## [{name}]", "", about(section), "", _table(head, rows), ""]
+        parts += [f"## [{name}]", "", struct_description(section), "", _table(head, rows), ""]
     return "\n".join(parts)
 
 
@@ -243,7 +247,7 @@ def pages() -> str:
     return _table(("Page", "Description"), rows)
 
 
-_PROMISES = {
+_GUARANTEE_LABELS = {
     "one_side_writes": "only one side of a network partition accepts writes",
     "no_silent_choice": "concurrent writes are kept as siblings (no last-write-wins)",
 }
@@ -262,7 +266,7 @@ def guarantees() -> str:
     head = ["Guarantee", *(f"R={item.r} W={item.w} {item.mode}" for item in quorums)]
     rows = [
         [
-            _PROMISES.get(names[0].name, names[0].name.replace("_", " ")),
+            _GUARANTEE_LABELS.get(names[0].name, names[0].name.replace("_", " ")),
             *("yes" if item.holds else "no" for item in names),
         ]
         for names in zip(*promised, strict=True)
@@ -279,18 +283,18 @@ def levels() -> str:
     )
 
 
-def _named(first: str, second: str, rows: Iterable[tuple[str, str]]) -> str:
+def _name_table(first: str, second: str, rows: Iterable[tuple[str, str]]) -> str:
     """Render a two-column table whose first column contains code names."""
     return _table((first, second), [(f"`{name}`", description) for name, description in rows])
 
 
 SECTIONS: dict[str, Callable[[], str]] = {
-    "commands": lambda: _named(
+    "commands": lambda: _name_table(
         "Command",
         "Description",
         ((f"kvctl {item}", value.summary) for item, value in COMMANDS.items()),
     ),
-    "lab steps": lambda: _named(
+    "lab steps": lambda: _name_table(
         "Step",
         "Description",
         ((item.usage.replace("|", " or "), item.summary) for item in STEPS.values()),
@@ -298,19 +302,20 @@ SECTIONS: dict[str, Callable[[], str]] = {
     "lab examples": lambda: _table(
         ("Example", "What it shows"), [(f"`{item}`", example_summary(item)) for item in EXAMPLES]
     ),
-    "lab claims": lambda: _named(
+    "lab claims": lambda: _name_table(
         "Measure", "What it counts", ((item.usage, item.summary) for item in METRICS.values())
     ),
-    "workloads": lambda: _named(
+    "workloads": lambda: _name_table(
         "Workload", "Description", ((name, item.description) for name, item in WORKLOADS.items())
     ),
-    "checked guarantees": lambda: _named("Guarantee", "Definition", GUARANTEES.items()),
+    "checked guarantees": lambda: _name_table("Guarantee", "Definition", GUARANTEES.items()),
+    "engine support": engine_support,
     "pages": pages,
     "python api": api_reference,
     "exit codes": lambda: _table(("Code", "Meaning"), _members(ExitCode)),
     "documents": documents,
     "parts of documents": parts_of_documents,
-    "events": lambda: _named(
+    "events": lambda: _name_table(
         "Kind",
         "Message",
         ((kind, re.sub(r"{(\w+)}", r"`\1`", value)) for kind, value in EVENT_KINDS.items()),
