@@ -23,6 +23,7 @@ from kvctl.client.client import DEFAULT_TIMEOUT_S, Client, connect
 from kvctl.errors import KvctlError
 from kvctl.stores.client_adapter import StoreClient, connect_external
 from kvctl.stores.target import RequestOptions
+from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import StoreError
 
 READY = "ready"
@@ -40,8 +41,8 @@ class WorkerConfig(msgspec.Struct, frozen=True):
     dc: str | None = None
     """The client's data center."""
     level: str | None = None
-    r: int | None = None
-    w: int | None = None
+    r: Quorum | None = None
+    w: Quorum | None = None
     """The write quorum. R and W apply only to external stores; a cluster uses its own settings."""
     number: int = 1
     """The client's number, which is unique within a run."""

@@ -14,13 +14,19 @@ from cassandra.timestamps import MonotonicTimestampGenerator
 
 from kvctl.cassandra.connection import LIMITS, Connection
 from kvctl.cassandra.results import unsupported
-from kvctl.client.request_builder import as_bytes, check_key, check_timeout
+from kvctl.client.request_builder import (
+    QUORUM_NAMES_HINT,
+    as_bytes,
+    check_key,
+    check_timeout,
+    wrong_type_error,
+)
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterUnreachableError
 from kvctl.stores.cassandra import paging, schema
 from kvctl.stores.cassandra.connection import DRIVER_ERRORS, apply_schema, translate_error
 from kvctl.stores.cassandra.target import CONSISTENCY_LEVELS, level_for_quorum
-from kvctl_node.config.data_centers import Quorum, quorum_size
+from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum, quorum_size
 from kvctl_node.errors import InvalidRequestError, StoreError, TooLargeError
 
 _next_timestamp_us = MonotonicTimestampGenerator(warn_on_drift=False)
@@ -82,6 +88,8 @@ class RecordTable:
             return self._default_level if level is None else _named_level(level)
         if level is not None:
             raise InvalidRequestError(f"`level` and `{option}` cannot be used together")
+        if not (quorum in QUORUM_NAMES or isinstance(quorum, int)):
+            raise wrong_type_error(quorum, f"`{option}` must be an integer", QUORUM_NAMES_HINT)
         n = self._connection.replication_factor
         if quorum_size(quorum, n) not in range(1, n + 1):
             raise InvalidRequestError(

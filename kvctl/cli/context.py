@@ -28,6 +28,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.registry import EngineOptions, open_engine
 from kvctl.errors import ClusterUnreachableError, ExitCode
 from kvctl.terminal.output import DIAGRAM_FORMATS, Output, OutputFormat
+from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
@@ -176,7 +177,11 @@ class Invocation:
             self._engine.close()
 
     def connect(
-        self, at: DcOptions = DEFAULT_DC_OPTIONS, *, r: int | None = None, w: int | None = None
+        self,
+        at: DcOptions = DEFAULT_DC_OPTIONS,
+        *,
+        r: Quorum | None = None,
+        w: Quorum | None = None,
     ) -> KeyValueClient:
         """Return a client for the cluster, to be used as a context manager.
 
@@ -189,7 +194,11 @@ class Invocation:
         return client
 
     def connect_full(
-        self, at: DcOptions = DEFAULT_DC_OPTIONS, *, r: int | None = None, w: int | None = None
+        self,
+        at: DcOptions = DEFAULT_DC_OPTIONS,
+        *,
+        r: Quorum | None = None,
+        w: Quorum | None = None,
     ) -> Client:
         """Like `connect`, for a command whose capability requires more of `Client`."""
         return cast("Client", self.connect(at, r=r, w=w))
@@ -228,10 +237,11 @@ class Invocation:
         if engine is None:  # The command has not used its cluster.
             return error
         try:
-            running, names = engine.running_nodes(), engine.config.names
+            running = engine.running_nodes()
+            if running is None:
+                return error
+            names = engine.config.names
         except StoreError:
-            return error
-        if running is None:
             return error
         if not running:
             return ClusterUnreachableError(

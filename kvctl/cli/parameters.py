@@ -22,6 +22,7 @@ The type determines how the text is converted, so commands receive typed values:
     str, Path, bytes   unchanged; bytes are exactly what the shell passed, in any locale
     Seconds            200ms, 5s, 1h30m; Milliseconds requires a unit
     Percentage         10%
+    Quorum             a number of replicas, or one, quorum or all
     list[T]            one element per argument
     Names              names separated by commas or spaces: n1,n2 n3
     dict[str, T]       n1=2,n2=1
@@ -37,6 +38,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from enum import EnumType
 from math import inf, nan
 from pathlib import Path
@@ -46,6 +48,7 @@ from typing import Any, Literal, NamedTuple, NewType, get_args, get_origin
 from kvctl.engine.capabilities import Capability
 from kvctl.text.durations import parse_duration, parse_percentage
 from kvctl.text.node_names import split_list
+from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 from kvctl_node.errors import InvalidRequestError
 
 Seconds = NewType("Seconds", float)
@@ -69,7 +72,22 @@ _DEFAULT_METAVARS = {
     Milliseconds: "DURATION",
     Percentage: "P%",
 }
+
+
+def _parse_quorum(word: str, label: str) -> int | str:
+    if word.lower() in QUORUM_NAMES:  # Cassandra's users write them in capitals.
+        return word.lower()
+    with suppress(ValueError):
+        if int(word) > 0:
+            return min(int(word), sys.maxsize)
+    raise InvalidRequestError(
+        f"{label} must be a positive integer, not {word[:80]!r}",
+        hint="specify a number of replicas, or use one, quorum or all",
+    )
+
+
 _PARSERS: dict[Any, Callable[[str, str], Any]] = {
+    Quorum: _parse_quorum,
     bytes: lambda word, _: os.fsencode(word),
     Seconds: lambda word, label: parse_duration(word, option=label),
     Milliseconds: lambda word, label: max(
@@ -108,6 +126,8 @@ class Parameter:
         self.name = name
         self.default = default
         self.kind = get_args(kind)[0] if NoneType in get_args(kind) else kind
+        if kind == Quorum | None:
+            self.kind = Quorum
         self.flags = [] if is_argument else flags or [f"--{name.strip('_').replace('_', '-')}"]
         """The option's flags, such as `-r`. Empty for a positional argument."""
         self.choices: Sequence[str] = ()

@@ -10,6 +10,7 @@ from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.cluster.membership.data_loss import DataLossEstimate
 from kvctl.schemas.cluster import ChangesDocument, PlaceDocument, RingDocument
 from kvctl_node.config import ClusterConfig
+from kvctl_node.config.data_centers import Quorum
 from kvctl_node.protocol.admin_messages import PlanAnswer
 from kvctl_node.ring.partition_map import PartitionMap
 
@@ -24,14 +25,14 @@ class KeyValueClient(Protocol):
 
     def __exit__(self, *exception: object) -> None: ...
 
-    def check_replicas(self, *, r: int | None = None, w: int | None = None) -> None:
+    def check_replicas(self, *, r: Quorum | None = None, w: Quorum | None = None) -> None:
         """Raise `InvalidRequestError` if the cluster cannot provide these quorums."""
 
     def get(
         self,
         key: bytes,
         *,
-        r: int | None = None,
+        r: Quorum | None = None,
         mode: str | None = None,
         repair: str = "async",
         via: str | None = None,
@@ -44,7 +45,7 @@ class KeyValueClient(Protocol):
         key: bytes,
         value: bytes,
         *,
-        w: int | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         context: str | None = None,
         blind: bool = False,
@@ -57,7 +58,7 @@ class KeyValueClient(Protocol):
         key: bytes,
         *,
         context: str | None = None,
-        w: int | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         via: str | None = None,
     ) -> PutResult:
@@ -70,11 +71,30 @@ class KeyValueClient(Protocol):
         keys_only: bool = False,
         conflicts_only: bool = False,
         limit: int | None = None,
-        r: int | None = None,
+        r: Quorum | None = None,
         via: str | None = None,
         gaps: ScanGaps | None = None,
     ) -> Iterator[GetResult]:
         """Iterate over the keys that start with `prefix`."""
+
+
+class ExpiringClient(KeyValueClient, Protocol):
+    """The client of an engine that has `Capability.EXPIRY`."""
+
+    def put(
+        self,
+        key: bytes,
+        value: bytes,
+        *,
+        w: int | None = None,
+        mode: str | None = None,
+        context: str | None = None,
+        blind: bool = False,
+        via: str | None = None,
+        ttl_s: float | None = None,
+        expires_ms: int | None = None,
+    ) -> PutResult:
+        """Write a value that may expire."""
 
 
 class Ring(Protocol):

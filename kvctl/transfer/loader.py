@@ -14,7 +14,8 @@ from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl.text.problem_summary import ProblemSummary
 from kvctl.transfer.entries import InputEntry, LoadedRecord, quote_text
-from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError
+from kvctl_node.config.data_centers import Quorum
+from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:
     from kvctl.client import Batch, Client, GetResult, Pending
@@ -50,13 +51,17 @@ class Loader:
     """The errors that indicate an outage if many occur consecutively."""
     outage_hint = "check `kvctl status` and `kvctl faults` for the cause"
 
-    def __init__(self, on_rejection: OnRejection, *, in_flight: int, w: int | None = None) -> None:
+    def __init__(
+        self, on_rejection: OnRejection, *, in_flight: int, w: Quorum | None = None
+    ) -> None:
         self.in_flight = in_flight
         """The maximum number of requests in flight."""
         self.loaded = 0
         """The number of records whose versions were all acknowledged."""
         self.rejected = 0
         self.indeterminate = 0
+        self.expired = 0
+        """The number of records that were skipped because all of their values had expired."""
         self.mismatched = 0
         """The number of keys for which verification read back a different value."""
         self.unreachable: ClusterUnreachableError | None = None
@@ -97,10 +102,12 @@ class Loader:
                         if self._is_interrupted:
                             break
                         taken += 1
-                        if isinstance(record, LoadedRecord):
-                            self.submit(batch, line, record)
-                        else:
+                        if not isinstance(record, LoadedRecord):
                             self.reject(line, getattr(record, "key", ""), record)
+                        elif live := record.without_expired():
+                            self.submit(batch, line, live)
+                        else:
+                            self.expired += 1
                         on_entry(size)
                         if self.unreachable is not None:
                             break
@@ -110,7 +117,7 @@ class Loader:
             self._batch = None
             self.seconds = time.monotonic() - began_s
             # An exception abandons the writes in flight, so their outcome is unknown.
-            self.indeterminate = taken - self.loaded - self.rejected
+            self.indeterminate = taken - self.loaded - self.rejected - self.expired
         if self._is_interrupted:
             raise KeyboardInterrupt
         if self.unreachable is not None:
@@ -145,25 +152,39 @@ class Loader:
 
     def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
         """Submit a write for each version of the record on line `number`."""
-        key, versions = record
+        key, versions, _ = record
         progress = RecordProgress(len(versions))
         on_done = partial(self.on_done, number, key, progress)
+        joins = False
         try:
             if len(versions) > 1:  # The first write replaces the stored value, so validate all.
                 for value in versions:
                     batch.check(key, value)
                 batch.check_siblings(versions)
-            for index, value in enumerate(versions):
+            for value, expires_ms in record.with_expiry():
                 if progress.failed:
                     return  # An earlier version failed while this one waited for room.
-                joins = index > 0
                 if value is None:
                     batch.delete(key, blind=joins, joins=joins, w=self._w, on_done=on_done)
                 else:
-                    batch.put(key, value, blind=joins, joins=joins, w=self._w, on_done=on_done)
-        except InvalidRequestError as error:  # The record exceeds a limit, so nothing was sent.
-            progress.failed = True
-            self.reject(number, key, error)
+                    batch.put(
+                        key,
+                        value,
+                        blind=joins,
+                        joins=joins,
+                        w=self._w,
+                        on_done=on_done,
+                        expires_ms=expires_ms,
+                    )
+                joins = True
+        except (InvalidRequestError, UnavailableError) as error:
+            # The record exceeds a limit, or the cluster does not support expiry yet.
+            if not progress.failed:
+                progress.failed = True
+                message = f"may have stored only some of the record's siblings: {error.message}"
+                self.reject(
+                    number, key, IndeterminateError(message, hint=error.hint) if joins else error
+                )
 
     def on_done(self, number: int, key: str, progress: RecordProgress, pending: Pending) -> None:
         """Count the outcome of the write of one version."""
@@ -229,12 +250,15 @@ class Loader:
             "loaded": self.loaded,
             "refused": self.rejected,
             "indeterminate": self.indeterminate,
+            "expired": self.expired,
         }
 
     def summary(self) -> str:
         """Return the counts and the duration as a status line."""
         records = "1 record" if self.loaded == 1 else f"{self.loaded} records"
         parts = [f"{records} loaded in {format_duration(max(self.seconds, 0.001))}"]
+        if self.expired:
+            parts.append(f"{self.expired} expired (skipped)")
         if self.rejected:
             parts.append(f"{self.rejected} rejected")
         if self.indeterminate:
@@ -247,7 +271,7 @@ def _join_hints(hint: str, other: str) -> str:
     return f"{hint}; {other}" if other else hint
 
 
-def delete_scanned(client: Client, results: Iterable[GetResult], *, w: int | None = None) -> int:
+def delete_scanned(client: Client, results: Iterable[GetResult], *, w: Quorum | None = None) -> int:
     """Delete the versions that a scan returned, and return the number of keys.
 
     Each delete uses the scan's causal context, because a scan queries all nodes, whereas a plain

@@ -84,7 +84,8 @@ def _show_get(run: Invocation, result: GetResult, *, explain: bool, is_only_key:
         run.out.explain(explain_read(result, None if config.replicas else config.quorum))
     if not result.found:
         hint = hint_for_pattern(result.text)
-        if not hint and is_table:  # Skip the hint for scripts, which often just probe for a key.
+        # Skip the hint for scripts, which often just probe for a key.
+        if not hint and is_table and Capability.KEY_HISTORY in run.engine.capabilities:
             why_command = kvctl_command("why", result.text)
             hint = f"run `{why_command}` to see whether the key was ever written or deleted"
         return run.report_error(KeyNotFoundError(f"key '{result.text}' not found", hint=hint))

@@ -97,10 +97,10 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
         )
 
 
-def _format_liveness(liveness: MemberBelief | None) -> str:
+def _format_liveness(liveness: MemberBelief | BeliefDocument | None) -> str:
     if liveness is None:
         return "-"
-    if liveness.state in ("up", "left"):
+    if liveness.state in ("up", "left") or liveness.age_ms is msgspec.UNSET:
         return liveness.state
     return f"{liveness.state} {format_duration(liveness.age_ms / 1000)}"
 

@@ -26,7 +26,7 @@ from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.client import GetResult
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
-from kvctl.stores.client_adapter import EXPIRY, StoreClient
+from kvctl.stores.client_adapter import StoreClient
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
 from kvctl.text.plural import pluralize
@@ -71,7 +71,8 @@ def load(
     The format is detected from the content. By default, kvctl reads the JSON fields or the CSV or
     TSV columns named `key` and `value`. Use --key and --value to choose other fields or columns.
     Existing values are overwritten, and if the input repeats a key, its last record wins. See
-    `kvctl help records` for all formats.
+    `kvctl help records` for all formats. A record whose `expires_ms` has passed is skipped and
+    counted.
 
     A rejected record does not stop the import. Each reason for rejection is reported once, at the
     end. The exit code is 1 if any record was rejected. Otherwise, it is 4 if the outcome of any
@@ -156,12 +157,12 @@ def dump(
     """Export all records as JSON Lines or CSV.
 
     The output depends on --format, not on -o. `kvctl load` can import either format, including
-    siblings. Records are streamed in token order, so memory use stays bounded. Deleted keys are
-    omitted. A dump is not a snapshot: a key written during the dump can have either its old or its
-    new value.
+    siblings and expiry times. Records are streamed in token order, so memory use stays bounded.
+    Deleted and expired keys are omitted. A dump is not a snapshot: a key written during the dump
+    can have either its old or its new value.
 
-    With --target, a warning reports any data that the record format cannot represent. If entire
-    keys are skipped, the exit code is 1.
+    With --target, keys that the record format cannot represent, such as Redis lists, are skipped
+    with a warning, and the exit code is 1.
 
     Examples:
       kvctl dump > all.jsonl
@@ -187,7 +188,7 @@ def dump(
                 run.out.json_line(record_document(result))
             progress.advance()
     run.out.note(f"exported {pluralize(progress.records, 'record')}")
-    skipped: dict[str, int] = client.left_out if isinstance(client, StoreClient) else {}
+    skipped: dict[str, int] = client.skipped if isinstance(client, StoreClient) else {}
     for template, count in skipped.items():
         run.out.warn(f"skipped {template.format(pluralize(count, 'key'))}")
-    return ExitCode.NO if skipped.keys() - {EXPIRY} else ExitCode.DONE
+    return ExitCode.NO if skipped else ExitCode.DONE

@@ -19,8 +19,9 @@ from kvctl.stores.target import RequestOptions
 from kvctl.terminal.output import Table, escape_line
 from kvctl.text.command_hints import kvctl_command
 from kvctl.text.plural import pluralize
-from kvctl.transfer.entries import LoadedRecord
+from kvctl.transfer.entries import LoadedRecord, pack_expiry
 from kvctl.transfer.loader import Loader, OnRejection
+from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ if TYPE_CHECKING:
 
 
 def connect(
-    run: Invocation, target: str, at: DcOptions, *, r: int | None = None, w: int | None = None
+    run: Invocation, target: str, at: DcOptions, *, r: Quorum | None = None, w: Quorum | None = None
 ) -> Client:
     """Return a client for the store at the `target` URL, or for the cluster if it is empty.
 
@@ -86,12 +87,14 @@ class ExternalLoader(Loader):
 
     def summary(self) -> str:
         verifier = self._verifier
-        if not (verifier.matched or self.mismatched):
+        if not (verifier.matched or verifier.expired or self.mismatched):
             return super().summary()  # Nothing was read back.
         parts = [
             super().summary(),
             f"verified {pluralize(verifier.matched, 'key')} in the target store",
         ]
+        if verifier.expired:
+            parts.append(f"{verifier.expired:,} expired before verification")
         if verifier.mismatched:
             keys = ", ".join(map(escape_line, map(encode_key, verifier.mismatched_keys)))
             parts.append(
@@ -110,8 +113,11 @@ class ExternalLoader(Loader):
         except StoreError as error:
             self.reject(number, record.key, error)
             return
-        self._verifier.record(encode_key(record.key), value)
-        super().submit(batch, number, LoadedRecord(record.key, (value,)))
+        # A merged value lives as long as the longest-lived value that it was merged from.
+        times = [expires_ms for version, expires_ms in record.with_expiry() if version is not None]
+        expires_ms = None if None in times else max(filter(None, times), default=None)
+        self._verifier.record(encode_key(record.key), value, expires_ms)
+        super().submit(batch, number, LoadedRecord(record.key, (value,), pack_expiry([expires_ms])))
 
     def reject(self, number: int, key: str, error: StoreError) -> None:
         if key and not isinstance(error, IndeterminateError):

@@ -5,7 +5,8 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, cast
 
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import (
@@ -18,11 +19,15 @@ from kvctl.cli.options import (
     WriteQuorum,
     check_mutually_exclusive,
 )
+from kvctl.cli.parameters import Seconds
 from kvctl.cli.render.versions import maybe_trace, show_put
 from kvctl.cli.suggestions import hint_for_pattern
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.streams import open_stdin
 from kvctl_node.errors import InvalidRequestError, TooLargeError
+
+if TYPE_CHECKING:
+    from kvctl.engine.protocols import ExpiringClient
 
 _HINT_NO_VALUE = "use `kvctl put KEY VALUE`, or `kvctl put KEY -` to read from a file or pipe"
 
@@ -43,6 +48,9 @@ def put(
         "Write without a causal context, keeping existing versions as siblings.",
         Capability.SIBLINGS,
     ] = False,
+    ttl: Annotated[
+        Seconds | None, "Time until the value expires (default: never).", Capability.EXPIRY
+    ] = None,
     via: Via = None,
     at: DcOptions,
     trace: Trace = None,
@@ -55,6 +63,7 @@ def put(
 
     Examples:
       kvctl put user:1 alice
+      kvctl put session:9 alice --ttl 10m    expire after ten minutes
       kvctl put photo - < photo.jpg
       kvctl put user:1 bob -w 3 -o json
       kvctl put user:1 bob --level each      require a quorum in every data center
@@ -66,7 +75,10 @@ def put(
     if value == b"-":
         value = _read_stdin(run)
     with run.connect(at, w=w) as client, maybe_trace(run, client, trace):
-        result = client.put(key, value, w=w, mode=mode, context=context, blind=blind, via=via)
+        write = (
+            client.put if ttl is None else partial(cast("ExpiringClient", client).put, ttl_s=ttl)
+        )
+        result = write(key, value, w=w, mode=mode, context=context, blind=blind, via=via)
     show_put(run, result, "stored")
 
 
@@ -109,7 +121,8 @@ def delete(
     """
     with run.connect(at, w=w) as client:
         result = client.delete(key, context=context, w=w, mode=mode, via=via)
-    is_first_write = sum(count for _, count in result.version) == 1
+    has_clock = Capability.SIBLINGS in run.engine.capabilities
+    is_first_write = has_clock and sum(count for _, count in result.version) == 1
     if context is not None or result.degraded or not is_first_write:
         show_put(run, result, "deleted")
         return

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
@@ -39,7 +40,9 @@ def ring(run: Invocation, *, explain: Explain = False) -> None:
         ">SHARE": lambda owner: f"{owner.share:.2%}",
         ">TARGET": lambda owner: f"{owner.target:.2%}",
     }
-    title = f"epoch {document.epoch}, {document.partitions} token ranges, N={n}"
+    title = f"{document.partitions} token ranges, N={n}"
+    if document.epoch is not None:
+        title = f"epoch {document.epoch}, {title}"
     if config.replicas:
         title += f" ({', '.join(f'{dc}: {n}' for dc, n in config.replicas.items())})"
     run.out.result(document, Table.from_items(document.owners, columns, title), document.owners)
@@ -69,12 +72,15 @@ def where(
     unreachable = expand_selectors(nodes_by_dc(config), without)
     placements = [snapshot.locate(key, unreachable) for key in keys]
     is_table = run.out.format is OutputFormat.TABLE
-    columns: Columns = {
+    columns: dict[str, str | Callable[[PlaceDocument], object]] = {
         "KEY": lambda placement: escape_line(placement.key.encode()),
         ">RANGE": "partition",
         "REPLICAS": _format_replicas,
         "FALLBACKS": lambda placement: ",".join(placement.fallbacks),
     }
+    has_fallbacks = Capability.QUORUM_MODES in run.engine.capabilities
+    if is_table and not has_fallbacks:
+        del columns["FALLBACKS"]
     if unreachable:
         separator = ", " if is_table else ","
         title = f"WITHOUT {','.join(unreachable)}"
@@ -88,7 +94,7 @@ def where(
     else:
         run.out.result(placements[0], Table.from_items(placements, columns))
     sees_liveness = snapshot.is_live and Capability.GOSSIP in run.engine.capabilities
-    if sees_liveness and is_table and not run.out.quiet:
+    if has_fallbacks and sees_liveness and is_table and not run.out.quiet:
         _note_unreachable(
             run, {replica for placement in placements for replica in placement.primaries}
         )

@@ -15,7 +15,7 @@ from kvctl.check.history.operation import HistoryLine
 from kvctl.cli.context import Invocation, command
 from kvctl.cluster.monitoring.models import ClusterSummary, DoctorFinding
 from kvctl.cluster.state.autoscale import AutoscaleDocument
-from kvctl.schemas import cluster, data, faults, lab, replication, reports, settings
+from kvctl.schemas import cassandra, cluster, data, faults, lab, replication, reports, settings
 from kvctl.schemas.base import Document, documented_fields
 from kvctl.schemas.demos import Result as DemoResult
 from kvctl.terminal.output import Table
@@ -89,12 +89,12 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "events": (data.EventDocument,),
     "faults": (faults.FaultsDocument,),
     "gateway": (cluster.GatewayDocument,),
-    "get": (data.GetDocument,),
+    "get": (data.GetDocument, cassandra.CassandraGetDocument),
     "history": (HistoryLine,),
     "foresight": (faults.ClusterOutlook,),
     "gossip": (cluster.GossipDocument,),
     "heal": (faults.HealedDocument,),
-    "hints": (replication.HintsDocument,),
+    "hints": (replication.HintsDocument, replication.HintFilesDocument),
     "lab": (lab.LabDocument,),
     "lab-find": (lab.LabWay,),
     "lab-puzzles": (lab.LabPuzzles,),
@@ -109,7 +109,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "node-plan": (cluster.PlanDocument,),
     "node-set": (cluster.PlanDocument,),
     "nodes-acted-on": (cluster.ActedOnDocument,),
-    "put": (data.PutDocument,),
+    "put": (data.PutDocument, cassandra.CassandraPutDocument),
     "repair": (replication.RepairDocument,),
     "ring": (cluster.RingDocument,),
     "scan-keys-only": (data.KeyDocument,),

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from kvctl.cli.context import Invocation
 from kvctl.cluster.config.quorum_overlap import describe_overlap
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.terminal.output import Table
 from kvctl.text.command_hints import kvctl_command
@@ -52,6 +53,9 @@ def show_put(run: Invocation, result: PutResult, verb: str) -> None:
     """Print a write's result as JSON, or as status messages with a warning about siblings."""
     if run.out.is_json:
         run.out.json_line(result.to_json())
+        return
+    if Capability.SIBLINGS not in run.engine.capabilities:  # There is no vector clock to show.
+        run.out.note_if_table(f"{verb} {result.text} (coordinator {result.coordinator})")
         return
     run.out.note_if_table(
         f"{verb} {result.text} on {', '.join(result.acked)} "

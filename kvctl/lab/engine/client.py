@@ -15,6 +15,7 @@ from kvctl.lab.engine.driver import StepDriver
 from kvctl.lab.steps.handlers import FILL_MAX
 from kvctl.sim.cluster import expect_reply
 from kvctl_node.causality.context_token import token_to_text
+from kvctl_node.config.data_centers import Quorum, quorum_size
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 from kvctl_node.protocol.client_messages import ClientReply, GetDone, PutDone
 
@@ -36,23 +37,27 @@ class LabClient:
     def __exit__(self, *exception: object) -> None:
         """Do nothing, because there are no connections to close."""
 
-    def check_replicas(self, *, r: int | None = None, w: int | None = None) -> None:
+    def check_replicas(self, *, r: Quorum | None = None, w: Quorum | None = None) -> None:
         n = self._driver.cluster.config.quorum.n
         for name, count in (("r", r), ("w", w)):
-            if count is not None and count > n:
+            if count is not None and quorum_size(count, n) > n:
                 raise InvalidRequestError(f"{name} must be between 1 and {n}, not {count}")
+
+    def _quorum(self, quorum: Quorum | None) -> int | str | None:
+        """Return the value of a step's -r or -w option."""
+        return quorum_size(quorum, self._driver.cluster.config.quorum.n) if quorum else self._level
 
     def get(
         self,
         key: bytes,
         *,
-        r: int | None = None,
+        r: Quorum | None = None,
         mode: str | None = None,
         repair: str = "async",
         via: str | None = None,
         explain: bool = False,
     ) -> GetResult:
-        options = {"-r": r or self._level, "--mode": mode, "--repair": repair != "async" and repair}
+        options = {"-r": self._quorum(r), "--mode": mode, "--repair": repair != "async" and repair}
         reply = expect_reply(self._request(["get", _text(key)], via, options), GetDone)
         return GetResult(
             key,
@@ -68,16 +73,22 @@ class LabClient:
         key: bytes,
         value: bytes | None,
         *,
-        w: int | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         context: str | None = None,
         blind: bool = False,
         via: str | None = None,
+        ttl_s: float | None = None,
+        expires_ms: int | None = None,
     ) -> PutResult:
         """Write a value, or a tombstone if `value` is None."""
         words = ["del", _text(key)] if value is None else ["put", _text(key), _text(value)]
         after = context and self._client_with_context(key, context)
-        options = {"-w": w or self._level, "--mode": mode, "--blind": blind, "--after": after}
+        options = {"-w": self._quorum(w), "--mode": mode, "--blind": blind, "--after": after}
+        if expires_ms is not None:
+            ttl_s = (expires_ms - self._driver.cluster.wall_ms) / 1000
+        if ttl_s is not None:
+            options["--ttl"] = f"{max(1, round(ttl_s * 1000))}ms"
         reply = expect_reply(self._request(words, via, options), PutDone)
         return PutResult(key, reply, cluster_id=self._cluster_id)
 
@@ -86,7 +97,7 @@ class LabClient:
         key: bytes,
         *,
         context: str | None = None,
-        w: int | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         via: str | None = None,
     ) -> PutResult:
@@ -99,7 +110,7 @@ class LabClient:
         keys_only: bool = False,
         conflicts_only: bool = False,
         limit: int | None = None,
-        r: int | None = None,
+        r: Quorum | None = None,
         via: str | None = None,
         gaps: ScanGaps | None = None,
     ) -> Iterator[GetResult]:
@@ -164,7 +175,7 @@ class _Write(NamedTuple):
     key: bytes
     value: bytes | None
     blind: bool
-    w: int | None
+    w: Quorum | None
     on_done: Callable[[_Outcome], None]
 
 
@@ -205,7 +216,7 @@ class LabBatch:
         *,
         blind: bool,
         joins: bool,
-        w: int | None,
+        w: Quorum | None,
         on_done: Callable[[_Outcome], None],
     ) -> None:
         """Queue a write, or a delete if there is no value."""
