@@ -1,50 +1,50 @@
-"""Key bindings, and the footer that lists them.
+"""Key bindings, and the choice of keys for the footer.
 
 `GLOBAL_KEYS` apply on every page, and each page adds its own in `Page.KEYS`.
 """
 
 from __future__ import annotations
 
-from functools import lru_cache
-
-from rich.text import Text
 from textual.binding import Binding, BindingType
 
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
-from kvctl.dashboard.screens import WIDE_WIDTH
-from kvctl.dashboard.widgets.glyphs import DIM, SEPARATOR
-from kvctl.dashboard.widgets.key_names import Key, key_hints, to_bindings
+from kvctl.dashboard.widgets.key_names import Key, cluster_key, to_bindings
 
 GLOBAL_KEYS = (
-    # Help comes first because it lists the keys that do not fit in the footer.
-    Key("?", "help", "help"),
-    Key("enter", "menu", "open"),
-    Key("K", "kill", "to_node('kill')", modifies_cluster=True),
-    Key("X", "partition", "partition", modifies_cluster=True),
-    Key("U", "undo", "undo", modifies_cluster=True),
-    Key(":", "command", "command", priority=True),
-    Key("/", "filter", "filter", priority=True),
-    Key("q", "quit", "quit"),
-    Key("esc", "back", "step_back"),
-    Key("R", "restart/start", "to_node('restart')", modifies_cluster=True),
-    Key("P", "pause/resume", "to_node('pause')", modifies_cluster=True),
-    Key("H", "heal all", "act('heal')", modifies_cluster=True),
-    Key("A", "add node", "add_node", modifies_cluster=True),
-    Key("D", "remove node", "to_node('node rm')", modifies_cluster=True),
-    Key("W", "wipe disk", "to_node('wipe')", modifies_cluster=True),
-    Key("j/k", "down/up"),
-    Key("space", "freeze", "freeze"),
-    Key("o", "sort"),
-    Key("s", "screenshot", "export_screen"),
+    Key("?", "help", "help", about="Explain the current page and its keys."),
+    Key("q", "quit", "quit", about="Quit the dashboard. The cluster keeps running."),
+    Key("enter", "menu", "open", about="Open a menu of actions for the selected row."),
+    Key(":", "command", "command", priority=True, about="Type a command, such as `kill n2`."),
+    Key("/", "filter", "filter", priority=True, about="Show only the rows that contain some text."),
+    Key("esc", "back", "step_back", about="Clear the filter, or return to the previous page."),
+    Key("b", "keys", "browse", priority=True, about="Browse, inspect and edit the stored keys."),
+    Key("j/k", "down/up", about="Move the cursor down or up, like the arrow keys."),
+    Key("space", "freeze", "freeze", about="Freeze or unfreeze the display."),
+    Key("o", "sort", about="Sort the table by the next column."),
+    Key("s", "screenshot", "export_screen", about="Save the screen as an SVG file."),
+    cluster_key("K", "kill", "to_node('kill')", "Crash the selected node with SIGKILL."),
+    cluster_key("R", "restart", "to_node('restart')", "Restart or start the selected node."),
+    cluster_key("P", "pause", "to_node('pause')", "Pause the selected node, or resume it."),
+    cluster_key("X", "partition", "partition", "Preview and apply a network partition."),
+    cluster_key("L", "link", "link", "Add latency or message loss to links.", priority=True),
+    cluster_key("T", "traffic", "traffic", "Start or stop light background traffic."),
+    cluster_key("H", "heal", "act('heal')", "Remove all network faults."),
+    cluster_key(
+        "F", "repair", "to_node('repair')", "Run anti-entropy repair on the selected node."
+    ),
+    cluster_key("A", "add node", "add_node", "Add a node and stream its ranges to it."),
+    cluster_key("D", "remove node", "to_node('node rm')", "Decommission the selected node."),
+    cluster_key("W", "wipe disk", "to_node('wipe')", "Erase the selected node's data."),
+    cluster_key("U", "undo", "undo", "Undo the last change, such as a kill or a partition."),
 )
 """The keys for all pages. Destructive keys are capitals, so that a typo cannot trigger them."""
-TWO_LINES_HEIGHT = 22
-"""The minimum screen height for a two-line footer."""
+FOOTER_KEYS = ("?", "q", "K", "X", "U", "T", "b", "L", "H", ":", "/")
+"""The global keys in the footer, most important first. Each must mean the same on all pages."""
 REPLAY_KEYS = (
-    Key("left/right", "seek"),
-    Key("< >", "speed", "speed({})"),
-    Key("space", "pause"),
+    Key("left/right", "seek", about="Seek backward or forward in a replay."),
+    Key("< >", "speed", "speed({})", about="Slow down or speed up a replay."),
+    Key("space", "pause", about="Pause or resume a replay."),
 )
 _REMAPPED = (
     ("x", "X", "partition the network"),
@@ -66,6 +66,7 @@ BINDINGS: list[BindingType] = [
     Binding("w", "walk", "locate a key", show=False, priority=True),
     Binding("c", "quorum", "change quorum settings", show=False, priority=True),
     Binding("n", "go_on", "continue the demo", show=False),
+    Binding("t", "traffic", show=False),  # `T` also works on the pages that use `t` themselves
     Binding("ctrl+z", "suspend_process", "suspend", show=False),
     # These take priority over pages and tables, and are active only in a replay.
     Binding("left,comma", "seek(-1)", "back", show=False, priority=True),
@@ -75,43 +76,19 @@ BINDINGS: list[BindingType] = [
 ]
 
 
+def global_footer_keys(*, can_act: bool) -> tuple[Key, ...]:
+    """Return the keys that the footer lists on every page."""
+    by_name = {key.name: key for key in GLOBAL_KEYS}
+    return tuple(
+        by_name[name] for name in FOOTER_KEYS if can_act or not by_name[name].modifies_cluster
+    )
+
+
 def active_keys(page: Page, *, can_act: bool, is_replay: bool = False) -> tuple[Key, ...]:
-    """Return a page's active keys: help and menu first, then its own, then the global ones."""
-    page_keys = {key.name for key in page.KEYS}
-    first = [key for key in GLOBAL_KEYS[:2] if key.name not in page_keys]
+    """Return the footer keys specific to `page`: replay keys, its own keys, then the menu."""
+    menu = (key for key in GLOBAL_KEYS if key.name == "enter")
     active: dict[str, Key] = {}
-    for key in (*first, *(REPLAY_KEYS if is_replay else ()), *page.KEYS, *GLOBAL_KEYS):
-        active.setdefault(key.name, key)
-    return tuple(key for key in active.values() if can_act or not key.modifies_cluster)
-
-
-@lru_cache(maxsize=8)
-def footer_lines(
-    pages: tuple[tuple[str, str], ...], current: str, keys: tuple[Key, ...], size: tuple[int, int]
-) -> list[Text]:
-    """Render the page list and as many clickable key hints as fit.
-
-    A tall screen has one line for pages and one for keys, and keys that overflow continue after the
-    pages. `pages` holds (key, name) pairs, and `current` is the name of the current page.
-    """
-    width, height = size
-    is_tall = height >= TWO_LINES_HEIGHT
-    line = Text()
-    for key, name in pages:
-        # A narrow screen shows only the current page's name.
-        has_room = name == current or width >= WIDE_WIDTH or is_tall
-        page = Text(f"{key} {name}" if has_room else key, "reverse" * (name == current))
-        line.append_text(page.on(click=f"app.simulate_key('{key}')")).append(" ")
-    lines = [line, Text()] if is_tall else [line]
-    to_fill, separator = lines[::-1], SEPARATOR
-    for binding in keys:
-        hint = Text(" ") + key_hints(binding[:2], style=DIM)
-        while to_fill and to_fill[0].cell_len + hint.cell_len + 1 > width:
-            del to_fill[0]
-        if not to_fill:
-            break
-        if to_fill[0] is line:
-            line.append(separator, DIM)
-            separator = ""
-        to_fill[0].append_text(hint)
-    return lines
+    for key in (*(REPLAY_KEYS if is_replay else ()), *page.KEYS, *menu):
+        if key.label and key.name not in FOOTER_KEYS and (can_act or not key.modifies_cluster):
+            active.setdefault(key.name, key)
+    return tuple(active.values())

@@ -72,7 +72,7 @@ class Menus:
         )
         can_act = not self._read_only
         pages = [
-            Key(key, f"{name}: {self._navigator.page_class(name).SUMMARY}")
+            Key(key, name, about=f"{name}: {self._navigator.page_class(name).SUMMARY}")
             for key, name in self._navigator.pages.items()
         ]
         text = help_text(

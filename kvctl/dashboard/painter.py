@@ -14,11 +14,12 @@ from textual.app import App
 from textual.geometry import Size
 
 from kvctl.analysis.feeds.refresh_rate import IDLE_INTERVAL_MS, next_paint_delay_s
-from kvctl.dashboard.keymap import active_keys, footer_lines
+from kvctl.dashboard.keymap import active_keys, global_footer_keys
 from kvctl.dashboard.monitor import FeedMonitor
 from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.screens import Dialog
+from kvctl.dashboard.widgets.footer import footer_lines
 from kvctl.dashboard.widgets.header import header_text
 from kvctl.dashboard.widgets.replay_control import ReplayBar, progress_text
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
@@ -98,8 +99,13 @@ class Painter:
         page_name = "" if context.view.cluster == page.NAME else page.NAME
         header = header_text(context, max(20, self._app.size.width), [page_name, page.breadcrumb])
         self._app.query_one("#header", TextPane).show(header)
-        keys = active_keys(page, can_act=not self._read_only, is_replay=replay is not None)
-        lines = footer_lines(tuple(self._navigator.pages.items()), page.NAME, keys, self._app.size)
+        lines = footer_lines(
+            tuple(self._navigator.pages.items()),
+            page.NAME,
+            global_footer_keys(can_act=not self._read_only),
+            active_keys(page, can_act=not self._read_only, is_replay=replay is not None),
+            self._app.size,
+        )
         self._app.query_one("#keys", WrappedText).show(*lines)
         if replay is not None:
             self._app.query_one(ReplayBar).paint()

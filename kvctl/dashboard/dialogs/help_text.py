@@ -11,7 +11,7 @@ from rich.text import Text
 from kvctl.analysis.explain import Explanation
 from kvctl.analysis.model.state import Condition
 from kvctl.dashboard.actions.commands import USAGES
-from kvctl.dashboard.keymap import GLOBAL_KEYS
+from kvctl.dashboard.keymap import GLOBAL_KEYS, REPLAY_KEYS
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import (
@@ -25,13 +25,12 @@ from kvctl.dashboard.widgets.glyphs import (
 from kvctl.dashboard.widgets.key_names import Key, key_hints
 
 OTHER_KEYS = (
-    Key("ctrl+p", "open the command palette"),
-    Key("O", "reverse the sort order (or click a column heading)"),
-    Key("tab", "focus the next panel"),
-    Key("ctrl+z", "suspend the dashboard (run `fg` to resume)"),
-    Key("left/right", "seek during a replay (press space to pause)"),
-    Key("< >", "decrease or increase the replay speed"),
+    Key("O", "", about="Reverse the sort order. You can also click a heading."),
+    Key("tab", "", about="Focus the next panel."),
+    Key("ctrl+p", "", about="Search all pages and commands."),
+    Key("ctrl+z", "", about="Suspend the dashboard. Run `fg` to resume it."),
 )
+KEY_WIDTH = 10
 EXPLAINED_MAX = 3
 """The maximum number of explanations, since a partitioned cluster would produce many."""
 _SENTENCES = re.compile(r"(?<=\.) (?=[A-Z])")
@@ -57,11 +56,19 @@ def help_text(
     is true. `pages` lists the keys that switch pages, and `commands` the (usage, summary) pairs.
     """
     text = Text()
-    text.append(page.NAME, "bold").append(f": {page.SUMMARY}\n\n")
-    _add_keys(text, [key for key in page.KEYS if can_act or not key.modifies_cluster])
+    text.append(page.NAME, "bold").append(f": {page.SUMMARY}\n")
+    page_keys = [key for key in page.KEYS if can_act or not key.modifies_cluster]
+    _add_keys(text, "Keys on this page", page_keys)
     for question, sentences in explanations:
         _add_heading(text, question)
         text.append("\n".join(sentences) + "\n")
+    overridden = {key.name for key in page.KEYS}
+    global_keys = [key for key in GLOBAL_KEYS if key.name not in overridden]
+    if can_act:
+        _add_keys(text, "Change the cluster", [key for key in global_keys if key.modifies_cluster])
+    view_keys = [key for key in global_keys if not key.modifies_cluster]
+    _add_keys(text, "Navigate", [*view_keys, *OTHER_KEYS])
+    _add_keys(text, "Pages", list(pages))
     _add_heading(text, "About this page")
     page_help = Text("\n".join(_SENTENCES.split(page.HELP)) + "\n")
     page_help.highlight_regex(r"\b[A-Z]{3,}\b", "bold")
@@ -71,11 +78,7 @@ def help_text(
     text.append(f"  {COUNTED} counted toward quorum  {NOT_COUNTED} contacted, not counted")
     text.append(f"  {UNREACHABLE} unreachable\n")
     text.append("  replay bar (click to seek):  + topology change  ! new conflict\n")
-    _add_heading(text, "Global keys")
-    page_keys = {key.name for key in page.KEYS}
-    global_keys = [key for key in GLOBAL_KEYS if key.name not in page_keys]
-    _add_keys(text, [key for key in global_keys if can_act or not key.modifies_cluster])
-    _add_keys(text, [*pages, *OTHER_KEYS])
+    _add_keys(text, "Replay", REPLAY_KEYS)
     _add_heading(text, "Commands (press : to enter one)")
     for usage, summary in commands:
         text.append(f"  {usage:<34} ").append(f"{summary}\n", DIM)
@@ -83,10 +86,14 @@ def help_text(
     return text
 
 
-def _add_keys(text: Text, keys: Iterable[Key]) -> None:
-    for key, label, *_ in keys:
+def _add_keys(text: Text, heading: str, keys: Sequence[Key]) -> None:
+    """Add a section that explains `keys`, unless there are none."""
+    if keys:
+        _add_heading(text, heading)
+    for key in keys:
+        about = " " * (KEY_WIDTH - len(key.name)) + (key.about or key.label)
         text.append("  ")
-        text.append_text(key_hints((key, " " * (10 - len(key)) + label), action="screen.dismiss"))
+        text.append_text(key_hints((key.name, about), action="screen.dismiss"))
         text.append("\n")
 
 

@@ -19,7 +19,7 @@ from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, COUNTED, DIM, OK, WARN
-from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.widgets.key_names import Key, cluster_key
 from kvctl.dashboard.widgets.node_rows import format_age
 from kvctl.dashboard.widgets.sibling_panes import sibling_lines, summarize_value
 from kvctl.dashboard.widgets.sorted_table import SortedTable
@@ -55,13 +55,13 @@ class ConflictsPage(Page):
     NAME = "conflicts"
     SUMMARY = "inspect and resolve siblings"
     KEYS = (
-        Key("left/right", "sibling", "choose({})"),
-        Key("t", "keep", "take", modifies_cluster=True),
-        Key("m", "merge lines", "merge", modifies_cluster=True),
-        Key("e", "edit", "edit", modifies_cluster=True),
-        Key("v", "mark", "mark", modifies_cluster=True),
-        Key("V", "mark all", "mark_all", modifies_cluster=True),
-        Key("l", "rescan", "look"),
+        Key("left/right", "sibling", "choose({})", about="Select the previous or next sibling."),
+        cluster_key("t", "keep", "take", "Keep the selected sibling and discard the others."),
+        cluster_key("m", "merge", "merge", "Merge the siblings, keeping every distinct line."),
+        cluster_key("e", "edit", "edit", "Write a new value that replaces all the siblings."),
+        cluster_key("v", "mark", "mark", "Mark a key, so that t or m resolves several keys."),
+        cluster_key("V", "mark all", "mark_all", "Mark or unmark all the listed keys."),
+        Key("l", "rescan", "look", about="Scan for keys with siblings again."),
     )
     DEFAULT_CSS = """
     ConflictsPage #conflict-keys { height: auto; max-height: 50%; }

@@ -11,7 +11,7 @@ from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import Cell, Column, Row, column_widths
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN, condition_label, condition_style
-from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.widgets.key_names import cluster_key
 from kvctl.dashboard.widgets.node_rows import format_age, format_compact_bytes, format_count
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 from kvctl.text.node_names import natural_order
@@ -37,7 +37,9 @@ class HintsPage(Page):
 
     NAME = "hints"
     SUMMARY = "hinted handoff queues"
-    KEYS = (Key("f", "deliver now", "push", modifies_cluster=True),)
+    KEYS = (
+        cluster_key("f", "deliver now", "push", "Deliver the selected holder's hints immediately."),
+    )
     DEFAULT_CSS = "HintsPage #hint-queues { height: 1fr; }"
 
     def __init__(self) -> None:

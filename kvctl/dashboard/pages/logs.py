@@ -36,12 +36,17 @@ class LogsPage(Page):
     NAME = "logs"
     SUMMARY = "node logs, merged by time"
     KEYS = (
-        Key("left/right", "node", "choose({})"),
-        Key("v", "severity", "choose_severity"),
-        Key("enter", "full entry"),
-        Key("up/down", "scroll"),
-        Key("end", "follow"),
-        Key("/", "search"),
+        Key("left/right", "node", "choose({})", about="Show the log of one node, or of all nodes."),
+        Key(
+            "v",
+            "severity",
+            "choose_severity",
+            about="Switch between warnings, errors and all entries.",
+        ),
+        Key("enter", "full entry", about="Show the selected entry in full."),
+        Key("up/down", "scroll", about="Select an older or newer entry."),
+        Key("end", "follow", about="Jump to the newest entry and keep following."),
+        Key("/", "search", about="Show only the entries that contain some text."),
     )
     DEFAULT_CSS = """
     LogsPage #log-nodes { height: 1; }

@@ -27,7 +27,7 @@ from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import ARROW, BAD, DIM, EMPTY, FULL, OK, PLAIN, WARN
-from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.widgets.key_names import Key, cluster_key
 from kvctl.dashboard.widgets.node_rows import format_age, format_compact_bytes, format_count
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 from kvctl.dashboard.widgets.wrapped_text import TextPane
@@ -165,10 +165,11 @@ class MerklePage(Page):
     NAME = "merkle"
     SUMMARY = "anti-entropy status and Merkle trees"
     KEYS = (
-        Key("enter", "drill down", "descend"),
-        Key("backspace", "go up", "ascend"),
-        Key("m", "compare", "compare", modifies_cluster=True),
-        Key("R", "repair", "repair", modifies_cluster=True),
+        cluster_key("F", "repair", "repair", "Repair the pair's first node against all its peers."),
+        cluster_key("m", "compare", "compare", "Compare the pair's trees without repairing them."),
+        Key("enter", "drill down", "descend", about="Open the selected pair or subtree."),
+        Key("backspace", "go up", "ascend", about="Return to the parent subtree."),
+        cluster_key("R", "", "repair", "Same as F. To restart a node, use another page."),
     )
     DEFAULT_CSS = """
     MerklePage #pairs { height: auto; max-height: 50%; }

@@ -35,7 +35,7 @@ from kvctl.dashboard.widgets.glyphs import (
     WARN,
     node_color,
 )
-from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.widgets.key_names import Key, cluster_key
 from kvctl.dashboard.widgets.node_detail import NodeDetail
 from kvctl.dashboard.widgets.node_rows import (
     NODE_COLUMNS,
@@ -151,7 +151,11 @@ class OverviewPage(Page):
 
     NAME = "overview"
     SUMMARY = "ring, nodes, gossip and recent requests"
-    KEYS = (Key("w", "locate"), Key("c", "quorum", modifies_cluster=True))  # bound for all pages
+    KEYS = (
+        # `keymap` binds these keys for all pages.
+        Key("w", "locate", about="Show which nodes store a key that you type."),
+        cluster_key("c", "quorum", "", "Change R, W or the quorum mode without a restart."),
+    )
     SCOPED_CSS = False
     DEFAULT_CSS = """
     OverviewPage #ring { height: 2; }

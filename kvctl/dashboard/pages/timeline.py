@@ -63,10 +63,10 @@ class TimelinePage(Page):
     NAME = "timeline"
     SUMMARY = "events as a space-time diagram"
     KEYS = (
-        Key("up/down", "select"),
-        Key("end", "follow"),
-        Key("f", "show all", "fold"),
-        Key("E", "export", "export"),
+        Key("up/down", "select", about="Select an event to see its clock and possible causes."),
+        Key("end", "follow", about="Jump to the newest event and keep following."),
+        Key("f", "show all", "fold", about="Show or hide routine and repeated events."),
+        Key("E", "export", "export", about="Save the events as text, SVG and a ShiViz log."),
     )
     DEFAULT_CSS = """
     TimelinePage #events { height: 1fr; }

@@ -19,6 +19,7 @@ Page content:
 Above and below the page:
 
 * `header`: the cluster summary.
+* `footer`: the page list and key hints.
 * `status_bar`: the latest message.
 * `replay_control`: the playback position of a replay.
 * `prompt`: the input line for commands, filters and keys.

@@ -1,6 +1,6 @@
 """Symbols and colors for nodes and their states.
 
-No information depends on color alone. Each state has a glyph and a letter, and each node has a
+No information depends on color alone. Each state has its own glyph, and each node has a
 symbol that the ring uses when colors are unavailable.
 """
 
@@ -33,14 +33,14 @@ OK, WARN, BAD, DIM, PLAIN = "#2ecc71", "#f1c40f", "#ff6b6b", "#8a8f98", ""
 MARK = "#ffffff"
 
 _CONDITION_STYLES = {
-    Condition.UP: ("●U", OK),
-    Condition.SUSPECT: ("◐S", WARN),
-    Condition.DOWN: ("○D", BAD),
-    Condition.PAUSED: ("‖P", "#4e9bff"),
-    Condition.CUT: ("╳C", "#e05dd0"),
-    Condition.UNKNOWN: ("·?", DIM),
+    Condition.UP: ("●", OK),
+    Condition.SUSPECT: ("◐", WARN),
+    Condition.DOWN: ("○", BAD),
+    Condition.PAUSED: ("‖", "#4e9bff"),
+    Condition.CUT: ("╳", "#e05dd0"),
+    Condition.UNKNOWN: ("·", DIM),
 }
-"""Each state's glyph and letter, and its color."""
+"""Each state's glyph and color."""
 ARROW = "→"
 """The separator between a coordinator and its replicas."""
 BREADCRUMB_SEPARATOR = "›"
@@ -56,12 +56,12 @@ FULL, EMPTY = "█░"
 
 
 def condition_symbol(condition: Condition) -> str:
-    """Return the glyph and letter for a condition."""
+    """Return the glyph for a condition."""
     return _CONDITION_STYLES[condition][0]
 
 
 def condition_label(condition: Condition) -> str:
-    """Return the glyph, letter and name of a condition."""
+    """Return the glyph and name of a condition."""
     return f"{condition_symbol(condition)} {condition.value}"
 
 

@@ -27,6 +27,7 @@ class Key(NamedTuple):
 
     name: str
     label: str
+    """A word or two for the footer, or "" to leave the key out of the footer."""
     action: str = ""
     """The Textual action string, or "" if a widget handles the key itself.
 
@@ -36,6 +37,13 @@ class Key(NamedTuple):
     """Whether the key changes the cluster. A read-only dashboard does not list such keys."""
     priority: bool = False
     """Whether the key is handled before the next key press is dispatched."""
+    about: str = ""
+    """A sentence for the help dialog that says what the key does."""
+
+
+def cluster_key(name: str, label: str, action: str, about: str, *, priority: bool = False) -> Key:
+    """Return a key that changes the cluster."""
+    return Key(name, label, action, modifies_cluster=True, priority=priority, about=about)
 
 
 def to_bindings(keys: Iterable[Key]) -> list[BindingType]:

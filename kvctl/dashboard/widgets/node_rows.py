@@ -38,8 +38,9 @@ NODE_COLUMNS = (
 )
 """The basic columns, chosen to fit an 80-column terminal."""
 OBSERVER_WIDTH = 8
-LIVENESS_WIDTHS = (9, 3, 1)
-"""Gossip matrix column widths for glyph, letter and age; glyph and letter; or glyph only."""
+STATE_AND_AGE_WIDTH, GLYPH_AND_AGE_WIDTH = 12, 7
+LIVENESS_WIDTHS = (STATE_AND_AGE_WIDTH, GLYPH_AND_AGE_WIDTH, 3, 1)
+"""Gossip matrix column widths. The narrowest columns show only a glyph."""
 LOAD_COLUMNS = (
     Column("CPU", 5, right=True, optional=True),
     Column("RSS", 7, right=True, optional=True),
@@ -165,7 +166,11 @@ def gossip_rows(context: RenderContext, column_width: int) -> list[Row]:
             else:
                 condition = liveness_condition(entry.state)
                 age = _format_heartbeat_age(entry.age_ms + since_ms)
-                text = f"{condition_symbol(condition)} {age}"[:column_width]
+                text = condition_symbol(condition)
+                if column_width >= STATE_AND_AGE_WIDTH:
+                    text = f"{entry.state} {age}"
+                elif column_width >= GLYPH_AND_AGE_WIDTH:
+                    text += f" {age}"
                 cells.append(Cell(text, condition_style(condition) if is_responding else DIM))
         rows.append(Row(observer, tuple(cells)))
     return rows

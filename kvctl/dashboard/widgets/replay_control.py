@@ -35,11 +35,11 @@ def _format_minutes(duration_ms: int) -> str:
 
 
 MARKS = {
-    Highlight.RECOVERY: (condition_symbol(Condition.UP)[0], OK),
+    Highlight.RECOVERY: (condition_symbol(Condition.UP), OK),
     Highlight.TOPOLOGY: ("+", "bold"),
     Highlight.CONFLICT: ("!", WARN),
-    Highlight.FAULT: (condition_symbol(Condition.CUT)[0], BAD),
-    Highlight.OUTAGE: (condition_symbol(Condition.DOWN)[0], BAD),
+    Highlight.FAULT: (condition_symbol(Condition.CUT), BAD),
+    Highlight.OUTAGE: (condition_symbol(Condition.DOWN), BAD),
 }
 """The symbol and style of each kind of highlight, as listed in the help's legend."""
 

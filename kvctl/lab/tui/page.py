@@ -21,7 +21,7 @@ from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
-from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.widgets.key_names import Key, cluster_key
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.lab.steps.in_flight import InFlightMessage
 from kvctl.lab.steps.message_labels import format_bytes, format_record, version_texts
@@ -56,18 +56,35 @@ class LabPage(Page):
     NAME = "lab"
     SUMMARY = "in-flight messages and step history"
     KEYS = (
-        Key("d", "deliver", "on_message('deliver')", modifies_cluster=True),
-        Key("a", "all", "app.step('deliver all')", modifies_cluster=True),
-        Key("x", "drop", "on_message('drop')", modifies_cluster=True),
-        Key("t", "time", "app.step('time')", modifies_cluster=True),
-        Key("p", "put", "app.type_step('put ')", modifies_cluster=True, priority=True),
-        Key("left/right", "undo/redo"),
-        Key("y", "duplicate", "on_message('duplicate')", modifies_cluster=True),
-        Key("l", "delay", "delay", modifies_cluster=True),
-        Key("e", "settle", "app.step('settle')", modifies_cluster=True),
-        Key("K", "crash", "app.type_step('crash ')", modifies_cluster=True, priority=True),
-        Key("R", "restart", "app.type_step('restart ')", modifies_cluster=True, priority=True),
-        Key("shift+up/shift+down", "scroll steps", "scroll_steps({})"),
+        cluster_key("d", "deliver", "on_message('deliver')", "Deliver the selected message."),
+        cluster_key("a", "all", "app.step('deliver all')", "Deliver all the messages in flight."),
+        cluster_key("x", "drop", "on_message('drop')", "Lose the selected message."),
+        cluster_key("t", "time", "app.step('time')", "Advance the simulated clock."),
+        cluster_key(
+            "p", "put", "app.type_step('put ')", "Type a key and value to write.", priority=True
+        ),
+        cluster_key("r", "get", "app.type_step('get ')", "Type a key to read.", priority=True),
+        Key("left/right", "undo/redo", about="Undo the last step, or redo it."),
+        cluster_key(
+            "y",
+            "duplicate",
+            "on_message('duplicate')",
+            "Put a copy of the selected message in flight.",
+        ),
+        cluster_key("l", "delay", "delay", "Type a delay for the selected message."),
+        cluster_key("e", "settle", "app.step('settle')", "Run the cluster until it converges."),
+        cluster_key(
+            "K", "crash", "app.type_step('crash ')", "Type a node to crash.", priority=True
+        ),
+        cluster_key(
+            "R", "restart", "app.type_step('restart ')", "Type a node to restart.", priority=True
+        ),
+        Key(
+            "shift+up/shift+down",
+            "scroll steps",
+            "scroll_steps({})",
+            about="Scroll through the earlier steps.",
+        ),
     )
     HELP = (
         "The clock is stopped between steps, and messages stay in flight until you deliver them. "

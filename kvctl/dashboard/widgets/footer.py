@@ -1,0 +1,76 @@
+"""The footer, which lists the pages and the most useful keys.
+
+    1 overview 2 nodes 3 conflicts 4 hints ...                            / filter
+    ? help  q quit  K kill  X partition  U undo │ f deliver now  enter menu
+
+The positions of the global keys depend only on the screen size, so they stay in place when the page
+changes. The page's own keys follow the separator. Keys that do not fit are left to the help dialog.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import lru_cache
+
+from rich.text import Text
+
+from kvctl.dashboard.widgets.glyphs import DIM, SEPARATOR
+from kvctl.dashboard.widgets.key_names import Key, key_hints
+
+TWO_LINES_HEIGHT = 22
+"""The minimum screen height for a two-line footer."""
+ESSENTIAL_KEYS = 2
+"""The number of global keys that are listed at any size."""
+PAGE_KEYS_SHARE = 0.52
+"""The fraction of the key line that is reserved for the page's own keys."""
+_DIVIDER = Text.assemble((f" {SEPARATOR} ", DIM))
+
+
+@lru_cache(maxsize=8)
+def footer_lines(
+    pages: tuple[tuple[str, str], ...],
+    current: str,
+    global_keys: tuple[Key, ...],
+    page_keys: tuple[Key, ...],
+    size: tuple[int, int],
+) -> list[Text]:
+    """Render the clickable page list and key hints, on one line if the screen is short.
+
+    `pages` holds (key, name) pairs, and `current` is the name of the current page.
+    """
+    width, height = size
+    if height < TWO_LINES_HEIGHT:
+        line = _hints(global_keys[:ESSENTIAL_KEYS]) + _DIVIDER + _page_list(pages, current, 0)
+        return [_with_page_keys(line, page_keys, width)]
+    count = max(ESSENTIAL_KEYS, len(_fitting(global_keys, int(width * (1 - PAGE_KEYS_SHARE)))))
+    top = _page_list(pages, current, width)
+    if overflow := _hints(_fitting(global_keys[count:], width - top.cell_len - 2)):
+        top += Text(" " * (width - top.cell_len - overflow.cell_len)) + overflow
+    return [top, _with_page_keys(_hints(global_keys[:count]), page_keys, width)]
+
+
+def _page_list(pages: Sequence[tuple[str, str]], current: str, width: int) -> Text:
+    """List the pages, naming only the current one unless all the names fit in `width`."""
+    has_room = len(" ".join(f"{key} {name}" for key, name in pages)) <= width
+    return Text(" ").join(
+        Text(
+            f"{key} {name}" if has_room or name == current else key, "reverse" * (name == current)
+        ).on(click=f"app.simulate_key('{key}')")
+        for key, name in pages
+    )
+
+
+def _with_page_keys(line: Text, keys: Sequence[Key], width: int) -> Text:
+    fitting = _fitting(keys, width - line.cell_len - _DIVIDER.cell_len)
+    return line + _DIVIDER + _hints(fitting) if fitting else line
+
+
+def _fitting(keys: Sequence[Key], width: int) -> Sequence[Key]:
+    """Return the longest prefix of `keys` whose hints fit in `width`."""
+    while keys and _hints(keys).cell_len > width:
+        keys = keys[:-1]
+    return keys
+
+
+def _hints(keys: Sequence[Key]) -> Text:
+    return key_hints(*((key.name, key.label) for key in keys), style=DIM)

@@ -1,0 +1,52 @@
+"""Tests for the footer, the key explanations in the help dialog, and the repair key."""
+
+from __future__ import annotations
+
+import pytest
+
+from kvctl.dashboard.dialogs.help_text import help_text
+from kvctl.dashboard.keymap import GLOBAL_KEYS, active_keys, global_footer_keys
+from kvctl.dashboard.pages import PAGES, page_class
+from kvctl.dashboard.widgets.footer import footer_lines
+from kvctl.lab.tui.page import LabPage
+from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
+
+
+def footer(name: str, size: tuple[int, int], *, can_act: bool = True) -> list[str]:
+    """Return the footer's lines on the page called `name`."""
+    keys = global_footer_keys(can_act=can_act), active_keys(page_class(name)(), can_act=can_act)
+    return [line.plain for line in footer_lines(tuple(PAGES.items()), name, *keys, size)]
+
+
+@pytest.mark.parametrize("size", [(60, 24), (80, 15), (80, 24), (120, 35), (200, 60)], ids=str)
+def test_global_keys_stay_in_place_on_every_page(size: tuple[int, int]) -> None:
+    footers = [footer(name, size) for name in PAGES.values()]
+    [global_keys] = {lines[-1].partition(" │ ")[0] for lines in footers}
+    assert global_keys.startswith("? help  q quit")
+    assert max(len(line) for lines in footers for line in lines) <= size[0]
+
+
+def test_a_read_only_footer_omits_keys_that_change_the_cluster() -> None:
+    for hint in ("K kill", "t keep"):
+        assert hint in footer("conflicts", (80, 24))[-1]
+        assert hint not in "".join(footer("conflicts", (200, 60), can_act=False))
+
+
+def test_help_explains_every_key_in_a_sentence() -> None:
+    for name in PAGES.values():
+        page = page_class(name)()
+        text = help_text(page).plain
+        for key in {key.name: key for key in (*GLOBAL_KEYS, *page.KEYS)}.values():
+            assert key.about.endswith(".") and f"{key.name:<10} {key.about}" in text, key
+    assert [key.name for key in LabPage.KEYS if not key.about] == []
+
+
+def test_f_repairs_on_every_page_and_r_still_repairs_on_the_merkle_page() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.play(("down F", ("begin_repair", "n2"), "kvctl repair n2"))
+        await dashboard.play(("5 F", ("begin_repair", "n1"), "kvctl repair n1"))
+        assert "F repair" in dashboard.lines[-1] and "R " not in dashboard.lines[-1]
+        await dashboard.play(("1 R", ("restart", "n2"), "restarted n2"))
+        await dashboard.play(("5 R", ("begin_repair", "n1"), "kvctl repair n1"))
+
+    run_dashboard(scenario, *busy_cluster(), size=(80, 24))
