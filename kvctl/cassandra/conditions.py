@@ -34,6 +34,7 @@ def wait_for(inspector: Inspector, text: str, *, timeout_s: float) -> float:
     condition = _parse(text)
     started_s = time.monotonic()
     met_since_s: float | None = None
+    delay_s: float | None = None
     while True:
         try:
             missing = condition(inspector.snapshot(activity=False))
@@ -45,9 +46,9 @@ def wait_for(inspector: Inspector, text: str, *, timeout_s: float) -> float:
         now_s = time.monotonic()
         met_since_s = None if missing else met_since_s or now_s
         if met_since_s is not None and condition is check_no_hints:
-            flush_s = inspector.hint_flush_s()
-            if now_s - met_since_s < flush_s:
-                missing = f"nodes can buffer new hints for {flush_s:g}s before listing them"
+            delay_s = delay_s or inspector.hint_delay_s()
+            if now_s - met_since_s < delay_s:
+                missing = f"nodes can take {delay_s:g}s to list a new hint"
         if not missing:
             return now_s - started_s
         if now_s - started_s >= timeout_s:
@@ -98,6 +99,8 @@ def check_no_hints(snapshot: ClusterSnapshot) -> str:
         if node.hints is None:
             return f"{name} does not report its hints"
         for hints in node.hints:
+            if hints.files is None:
+                return f"{name} cannot reach {hints.target} and may have hints for it"
             return f"{name} has {pluralize(hints.files, 'hint file')} for {hints.target}"
     return ""
 

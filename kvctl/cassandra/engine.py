@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
     from kvctl.cassandra.client import CassandraClient
     from kvctl.cassandra.connection import Connection
+    from kvctl.cassandra.hint_files import HintsDirectory
     from kvctl.cassandra.inspection import Inspector
     from kvctl.cassandra.snapshot import ClusterSnapshot
     from kvctl.cassandra.token_ring import TokenRing
@@ -139,7 +140,11 @@ class CassandraEngine(Engine):
         connection = self.connection
         from kvctl.cassandra.inspection import Inspector
 
-        return Inspector(connection, self.name)
+        return Inspector(connection, self.name, self.hints_directory())
+
+    def hints_directory(self) -> HintsDirectory | None:
+        """Return a function that locates a node's hint files, if they are on this host."""
+        return None
 
     def snapshot(self, timeout_s: float = 0.0) -> ClusterSnapshot:
         """Return a snapshot without repairs and request counts. Nodes get at least two seconds."""

@@ -20,6 +20,12 @@ from cassandra.pool import Host
 from cassandra.query import SimpleStatement
 
 from kvctl.cassandra.connection import Connection, join_address
+from kvctl.cassandra.hint_files import (
+    CLOSE_INTERVAL_S,
+    HintsDirectory,
+    read_hint_files,
+    with_unlisted_hints,
+)
 from kvctl.cassandra.liveness import Link, probe_links
 from kvctl.cassandra.snapshot import (
     ClusterSnapshot,
@@ -64,7 +70,11 @@ Tables = dict[str, list[Row]]
 class Inspector:
     """A source of snapshots of one cluster. Use it from one thread at a time."""
 
-    def __init__(self, connection: Connection, name: str) -> None:
+    def __init__(
+        self, connection: Connection, name: str, hints_directory: HintsDirectory | None = None
+    ) -> None:
+        """Create an inspector. `hints_directory` is for nodes that run on this host."""
+        self._hints_directory = hints_directory
         self._connection = connection
         self._name = name
 
@@ -109,17 +119,28 @@ class Inspector:
             if peer in views:
                 views[peer] = views[peer]._replace(liveness=verdicts.get(link, "suspect"))
                 nodes[observer] = nodes[observer]._replace(gossip=views)
+        for name in tables:
+            nodes[name] = nodes[name]._replace(hints=self._all_hints(nodes[name], names))
         return snapshot
 
-    def hint_flush_s(self) -> float:
-        """Return the longest time for which a node buffers a new hint without listing it."""
+    def _all_hints(
+        self, node: NodeReport, names: Mapping[str, str]
+    ) -> tuple[PendingHints, ...] | None:
+        """Account for the open hint files, which CQL does not list."""
+        if self._hints_directory is not None:
+            return read_hint_files(self._hints_directory(node.name), names)
+        return with_unlisted_hints(node)
+
+    def hint_delay_s(self) -> float:
+        """Return the longest time until a snapshot shows a new hint for a reachable target."""
         query = "SELECT value FROM system_views.settings WHERE name = 'hints_flush_period'"
         tables, _ = self._query(self._connection.hosts(), {"period": query}, TIMEOUT_S)
         periods = (row["value"] for rows in tables.values() for row in rows.get("period", ()))
-        return max(
+        flush_s = max(
             (parse_duration(period, option="hints_flush_period") for period in periods),
             default=DEFAULT_HINT_FLUSH_S,
         )
+        return flush_s if self._hints_directory else flush_s + CLOSE_INTERVAL_S
 
     def _query(
         self, hosts: Mapping[str, Host], queries: Mapping[str, str], timeout_s: float

@@ -27,11 +27,15 @@ class PeerView(NamedTuple):
 
 
 class PendingHints(NamedTuple):
-    """The hints that a node stores for one target. Cassandra counts their files, not the hints."""
+    """The hints that a node stores for one target. Cassandra counts their files, not the hints.
+
+    CQL lists only closed files, and a node keeps the file for an unreachable target open. Such a
+    target therefore has an entry even if no file is listed, with None for both numbers.
+    """
 
     target: str
-    files: int
-    oldest_ms: int
+    files: int | None
+    oldest_ms: int | None
     """The age of the oldest file."""
 
 

@@ -32,17 +32,18 @@ class HintFilesRow(Document, kw_only=True):
     """The node that the hints are for."""
     count: None = None
     """Always null, because Cassandra counts hint files rather than hints."""
-    files: int
-    """Number of hint files. A file holds any number of hints."""
-    oldest_ms: int
-    """Age of the oldest file in milliseconds."""
+    files: int | None
+    """Number of hint files, each of which holds any number of hints. Null if the target is
+    unreachable and the node does not report whether it has hints for it."""
+    oldest_ms: int | None
+    """Age of the oldest file in milliseconds. Null whenever `files` is null."""
 
 
 class HintFilesDocument(Document, kw_only=True):
     """The output of `kvctl hints` on Cassandra."""
 
     total: int | None
-    """0 if no hints are pending, and otherwise null, because their number is unknown."""
+    """0 if `queues` is empty, and otherwise null, because the number of hints is unknown."""
     queues: tuple[HintFilesRow, ...]
     """Pending hints, with one entry per pair of storing node and target."""
     dropped: None = None

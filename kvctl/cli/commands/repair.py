@@ -50,7 +50,7 @@ _HINT_FILE_COLUMNS: Columns = {
     "TARGET": "target",
     ">HINTS": "count",
     ">FILES": "files",
-    ">OLDEST": _HINT_COLUMNS[">OLDEST"],
+    ">OLDEST": lambda queue: queue.files and format_duration(queue.oldest_ms / 1000),
 }
 
 # ------------------------------------------------------------------ hints
@@ -84,6 +84,10 @@ def hints(
     if action is not None:
         paused_note = "paused hint delivery; run `kvctl hints release` to resume it"
         run.out.note_if_table(paused_note if action == "hold" else "resumed hint delivery")
+    if isinstance(document, HintFilesDocument) and not all(row.files for row in document.queues):
+        run.out.note_if_table(
+            "Cassandra does not list the newest hints for an unreachable node until it is back"
+        )
     if explain and isinstance(document, HintsDocument):
         run.out.explain(explain_hints(document))
     if document.silent:

@@ -31,7 +31,7 @@ class FakeSession:
         self._rows_max = rows_max
         self._error = error or OperationTimedOut()
 
-    def execute_async(self, statement: Any, timeout: float, paging_state: int | None) -> Mock:
+    def execute_async(self, statement: Any, paging_state: int | None, **options: object) -> Mock:
         self.requested.append(statement.fetch_size)
         if statement.fetch_size > self._rows_max:
             return Mock(result=Mock(side_effect=self._error))

@@ -1,0 +1,52 @@
+"""Commands on a Cassandra URL that fail without a server."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator
+
+import pytest
+
+from kvctl.errors import ExitCode
+from tests.cli.cli_run import Command
+
+
+@pytest.fixture
+def url() -> Iterator[str]:
+    """The URL of a port that this test owns, and that refuses connections."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield f"cassandra://127.0.0.1:{reserved.getsockname()[1]}/shop"
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        *("up", "down --purge", "stop n1", "restart n1", "kill n1", "pause n1", "wipe n1"),
+        *("node add", "node rm n1", "isolate n1", "partition n1 n2", "heal", "repair"),
+    ],
+)
+def test_destructive_commands_are_refused(kvctl: Command, url: str, line: str) -> None:
+    result = kvctl("-c", url, *line.split())
+    assert result.code == ExitCode.USAGE
+    assert "kvctl did not start this cluster" in result.stderr
+
+
+@pytest.mark.parametrize("line", ["why k", "put k v --blind", "hints hold", "wait converged"])
+def test_a_missing_feature_is_named(kvctl: Command, url: str, line: str) -> None:
+    result = kvctl("-c", url, *line.split())
+    assert result.code == ExitCode.USAGE
+    assert "Cassandra does not support" in result.stderr
+
+
+@pytest.mark.parametrize("line", ["get k", "put k v", "status", "ring"])
+def test_a_refused_connection_is_unreachable(kvctl: Command, url: str, line: str) -> None:
+    pytest.importorskip("cassandra")
+    assert kvctl("-c", url, *line.split()).code == ExitCode.UNREACHABLE
+
+
+def test_a_password_in_the_url_is_rejected_and_not_printed(kvctl: Command, url: str) -> None:
+    result = kvctl("-c", url.replace("//", "//user:secret@"), "status")
+    assert result.code == ExitCode.USAGE
+    assert "password" in result.stderr
+    assert "secret" not in result.stderr

@@ -1,0 +1,106 @@
+"""The ring, reports and wait conditions that are derived from a Cassandra snapshot."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from kvctl.cassandra.conditions import check_no_hints, check_noticed, check_ready, check_seen
+from kvctl.cassandra.hint_files import read_hint_files, with_unlisted_hints
+from kvctl.cassandra.reports import cluster_status, gossip_views, pending_hints
+from kvctl.cassandra.snapshot import ClusterSnapshot, Liveness, NodeReport, PeerView, PendingHints
+from kvctl.cassandra.token_ring import TokenRange, TokenRing
+from kvctl.engine.capabilities import UnsupportedError
+from kvctl.errors import ClusterUnreachableError
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+
+RING = TokenRing(
+    ClusterConfig(tuple(map(NodeSpec, "abc")), QuorumConfig(2, 2, 2, "strict")),
+    (
+        TokenRange(10, 0.5, "a", ("a", "b")),
+        TokenRange(20, 0.25, "b", ("b", "c")),
+        TokenRange(30, 0.25, "c", ("c", "a")),
+    ),
+    int,
+)
+
+
+def silent(name: str) -> NodeReport:
+    return NodeReport(name, f"{name}:9042", "dc1", "rack1", "5.0", "cannot connect over CQL")
+
+
+def responding(name: str, c: Liveness = "up", status: str = "NORMAL") -> NodeReport:
+    """Return a node that sees a and b as up, and c with the given liveness and gossip status."""
+    up = PeerView("up", 1, 100, "NORMAL", None)
+    gossip = {"a": up, "b": up, "c": up._replace(liveness=c, status=status)}
+    return silent(name)._replace(problem=None, gossip=gossip, hints=())
+
+
+def snapshot(*nodes: NodeReport) -> ClusterSnapshot:
+    return ClusterSnapshot(0.0, {node.name: node for node in nodes}, RING)
+
+
+@pytest.mark.parametrize(("token", "index"), [(-5, 0), (10, 0), (11, 1), (30, 2), (31, 0)])
+def test_a_range_includes_its_end_and_the_ring_wraps_around(token: int, index: int) -> None:
+    place = RING.locate(b"%d" % token)
+    assert (place.partition, tuple(place.primaries)) == (index, RING.ranges[index].replicas)
+
+
+def test_shares_depend_on_the_width_of_the_ranges() -> None:
+    assert [owner.share for owner in RING.ownership().owners] == [0.375, 0.375, 0.25]
+
+
+@pytest.mark.parametrize(
+    ("status", "state"), [("NORMAL", "unresponsive"), ("shutdown", "stopped"), ("BOOT", "joining")]
+)
+def test_gossip_explains_why_a_node_does_not_respond(status: str, state: str) -> None:
+    nodes = responding("a", "down", status), responding("b", "down", status), silent("c")
+    c = cluster_status(snapshot(*nodes)).node("c")
+    assert (c.state, c.hints, c.keys) == (state, None, None)
+
+
+def test_hint_files_are_not_counted_as_hints() -> None:
+    holder = responding("a")._replace(hints=(PendingHints("c", 2, 5000),))
+    cluster = snapshot(holder, responding("b"), responding("c"))
+    document = pending_hints(cluster)
+    assert (document.total, document.queues[0].count, document.queues[0].files) == (None, None, 2)
+    assert [node.hints for node in cluster_status(cluster).nodes] == [None, 0, 0]
+    assert check_no_hints(cluster) == "a has 2 hint files for c"
+
+
+def test_hints_for_an_unreachable_node_are_unknown_rather_than_zero() -> None:
+    holder = responding("a", "down")
+    holder = holder._replace(hints=with_unlisted_hints(holder))
+    cluster = snapshot(holder, responding("b"), responding("c"))
+    document = pending_hints(cluster)
+    assert document.total is None
+    assert [(queue.target, queue.files) for queue in document.queues] == [("c", None)]
+    assert check_no_hints(cluster) == "a cannot reach c and may have hints for it"
+
+
+def test_hint_files_on_disk_are_grouped_by_target(tmp_path: Path) -> None:
+    host_id = "0f3a8a5e-5a41-4d0b-9c55-0a4c1b6e7d21"
+    for name in ("1000-2.hints", "1000-2.crc32", "2000-2.hints"):
+        (tmp_path / f"{host_id}-{name}").touch()
+    [hints] = read_hint_files(tmp_path, {host_id: "c"})
+    assert (hints.target, hints.files) == ("c", 2)
+
+
+def test_a_missing_virtual_table_is_not_an_empty_one() -> None:
+    old = snapshot(*(silent(name)._replace(problem=None) for name in "abc"))
+    assert cluster_status(old).healthy
+    for report in (gossip_views, pending_hints, check_no_hints):
+        with pytest.raises(UnsupportedError, match="system_views"):
+            report(old)
+    with pytest.raises(ClusterUnreachableError):
+        pending_hints(snapshot(*map(silent, "abc")))
+
+
+def test_a_suspect_node_is_neither_ready_nor_down() -> None:
+    early = snapshot(responding("a", "down"), responding("b", "suspect"), responding("c"))
+    assert check_ready(early) == "a cannot reach c"
+    assert check_seen("seen c=down", early) == "b sees c as suspect"
+    assert check_noticed(early) == "b has not marked c down yet"
+    late = snapshot(responding("a", "down"), responding("b", "down"), silent("c"))
+    assert check_seen("seen c=down", late) == check_noticed(late) == ""
