@@ -7,6 +7,8 @@
 Public API:
 
 * `client`: `connect` and `Client`, which sends one request at a time and raises on failure.
+* `async_client`: `connect_async` and `AsyncClient`, the same interface for asyncio. Import them
+  from `kvctl`. `async_loop` and `async_scans` connect the shared code to the event loop.
 * `batch`: `Batch`, which pipelines many requests for bulk loads and benchmarks.
 * `scans`: paged scans of the ring, and `ScanGaps` for partial scans.
 * `results`: `GetResult`, `PutResult` and `Version`, which are decoded lazily.
@@ -22,8 +24,8 @@ Internal modules, in the order in which a request passes through them:
 
 `clock` supplies timestamps, and `fork_safety` handles forks and use from a second thread.
 
-To keep short commands fast, this package imports no process, terminal or registry code, and no
-asyncio.
+To keep short commands fast, importing this package loads no process, terminal or registry code, and
+no asyncio.
 """
 
 from __future__ import annotations

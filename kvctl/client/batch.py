@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, TypeVar
 from kvctl.client.request import Pending, PendingGet, PendingPage, PendingPut, ScanCursor
 from kvctl.client.request_builder import RequestBuilder, wrong_type_error
 from kvctl.client.request_loop import RequestLoop
+from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
@@ -82,6 +83,8 @@ class Batch:
             raise InvalidRequestError(
                 f"`in_flight` must be between 1 and {IN_FLIGHT_MAX}, not {in_flight}"
             )
+        if on_done is not None and not callable(on_done):
+            raise wrong_type_error(on_done, "`on_done` must be callable")
         self.failed = 0
         """Number of requests that have failed so far."""
         self.outstanding = 0
@@ -100,7 +103,7 @@ class Batch:
         key: str | bytes,
         value: bytes | str,
         *,
-        w: int | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         context: str | None = None,
         blind: bool = False,
@@ -133,7 +136,8 @@ class Batch:
 
         Raises:
             `InvalidRequestError`: An argument is invalid or the client is closed. All other
-                failures are stored in the returned request.
+                failures are stored in the returned request, except for the following.
+            `UnavailableError`: An expiry was given, but the cluster has not enabled expiry.
         """
         options = self._builder.put_options(w, mode, context, blind, timeout_s=timeout_s)
         if ttl_s is None and expires_ms is None:
@@ -145,7 +149,7 @@ class Batch:
         self,
         pairs: Iterable[tuple[str | bytes, bytes | str]],
         *,
-        w: int | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         blind: bool = False,
         on_done: Callable[[Pending], None] | None = None,
@@ -176,7 +180,16 @@ class Batch:
             put = partial(
                 self._builder.expiring_put, expiry=self._builder.expiry(ttl_s, expires_ms)
             )
-        for key, value in pairs:
+        if not isinstance(pairs, Iterable):
+            raise wrong_type_error(pairs, "`pairs` must be an iterable of (key, value) pairs")
+        for pair in pairs:
+            try:
+                key, value = pair
+            except (TypeError, ValueError):
+                raise InvalidRequestError(
+                    f"each item of `pairs` must be a (key, value) pair, not {pair!r:.80}",
+                    hint="to write a dict, pass its `items()`",
+                ) from None
             self._submit(put(key, value, options), on_done)
 
     def delete(
@@ -185,7 +198,7 @@ class Batch:
         *,
         context: str | None = None,
         blind: bool = False,
-        w: int | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         joins: bool = False,
         timeout_s: float | None = None,
@@ -242,7 +255,7 @@ class Batch:
         self,
         key: str | bytes,
         *,
-        r: int | None = None,
+        r: Quorum | None = None,
         mode: str | None = None,
         repair: str = "async",
         lists: bool = False,
@@ -302,7 +315,7 @@ class Batch:
         self,
         keys: Iterable[str | bytes],
         *,
-        r: int | None = None,
+        r: Quorum | None = None,
         mode: str | None = None,
         repair: str = "async",
         on_done: Callable[[Pending], None] | None = None,
@@ -323,6 +336,8 @@ class Batch:
                 earlier keys have already been submitted.
         """
         get, options = self._builder.get, self._builder.get_options(r, mode, repair)
+        if not isinstance(keys, Iterable):
+            raise wrong_type_error(keys, "`keys` must be an iterable of keys")
         for key in keys:
             self._submit(get(key, options), on_done)
 
@@ -429,6 +444,8 @@ class Batch:
         joins: bool = False,
     ) -> PendingT:
         """Queue a request for the next turn, first waiting for a free slot. HOT PATH."""
+        if on_done is not None and not callable(on_done):
+            raise wrong_type_error(on_done, "`on_done` must be callable")
         size = pending.content_bytes
         if (
             not 0 < self.outstanding < self._in_flight

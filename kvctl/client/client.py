@@ -29,6 +29,7 @@ from kvctl.client.sockets import NodeSockets
 from kvctl.client.topology import ClusterMap, decode_topology
 from kvctl.paths import open_cluster
 from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import ConfigError, InvalidRequestError
 from kvctl_node.protocol.client_messages import (
     ClientDescribe,
@@ -275,7 +276,7 @@ class Client(BaseClient):
         self,
         key: str | bytes,
         *,
-        r: int | None = None,
+        r: Quorum | None = None,
         mode: str | None = None,
         repair: str = "async",
         via: str | None = None,
@@ -287,9 +288,9 @@ class Client(BaseClient):
 
         Args:
             key: The key, as text or UTF-8 bytes.
-            r: Read quorum: the number of replicas that must respond, from 1 to N. Defaults to
-                the client's consistency level if it has one, and otherwise to the cluster's
-                setting.
+            r: Read quorum: the number of replicas that must respond, from 1 to N, or `"one"`,
+                `"quorum"` or `"all"`. Defaults to the client's consistency level if it has one,
+                and otherwise to the cluster's setting.
             mode: `"sloppy"` counts fallback nodes toward the quorum, and `"strict"` counts only
                 primary replicas. Defaults to the cluster's setting.
             repair: When read repair updates stale replicas. `"async"` repairs them after the
@@ -317,7 +318,7 @@ class Client(BaseClient):
         key: str | bytes,
         value: bytes | str,
         *,
-        w: int | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         context: str | None = None,
         blind: bool = False,
@@ -335,9 +336,9 @@ class Client(BaseClient):
         Args:
             key: The key, as text or UTF-8 bytes.
             value: The value. Text is encoded as UTF-8.
-            w: Write quorum: the number of replicas that must acknowledge, from 1 to N. Defaults
-                to the client's consistency level if it has one, and otherwise to the cluster's
-                setting.
+            w: Write quorum: the number of replicas that must acknowledge, from 1 to N, or
+                `"one"`, `"quorum"` or `"all"`. Defaults to the client's consistency level if it
+                has one, and otherwise to the cluster's setting.
             mode: `"sloppy"` counts fallback nodes toward the quorum, and `"strict"` counts only
                 primary replicas. Defaults to the cluster's setting.
             context: Causal context from an earlier `get` or `put` of this key. The write
@@ -377,7 +378,7 @@ class Client(BaseClient):
         *,
         context: str | None = None,
         blind: bool = False,
-        w: int | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         via: str | None = None,
         timeout_s: float | None = None,
@@ -422,7 +423,7 @@ class Client(BaseClient):
         keys_only: bool = False,
         conflicts_only: bool = False,
         limit: int | None = None,
-        r: int | None = None,
+        r: Quorum | None = None,
         via: str | None = None,
         gaps: ScanGaps | None = None,
     ) -> Iterator[GetResult]:
@@ -457,7 +458,9 @@ class Client(BaseClient):
         )
         self.check_replicas(r=r)  # Fail now rather than on the first iteration.
 
-        def read_page(place: ScanCursor, *, r: int | None, via: str | None, partial: bool) -> Page:
+        def read_page(
+            place: ScanCursor, *, r: Quorum | None, via: str | None, partial: bool
+        ) -> Page:
             return self._send(build, place, r=r, via=via, partial=partial).result()
 
         scan = Scan(read_page, self._config, r=r, via=via, gaps=gaps)
@@ -504,7 +507,7 @@ class Client(BaseClient):
             on_done=on_done,
         )
 
-    def check_replicas(self, *, r: int | None = None, w: int | None = None) -> None:
+    def check_replicas(self, *, r: Quorum | None = None, w: Quorum | None = None) -> None:
         """Validate a read or write quorum without reading or writing a key.
 
         Args:

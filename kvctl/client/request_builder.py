@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from numbers import Real
 from random import SystemRandom
-from typing import TYPE_CHECKING, SupportsIndex, TypeVar
+from typing import TYPE_CHECKING, Any, SupportsIndex, TypeVar
 
 import msgspec
 
@@ -32,8 +32,8 @@ from kvctl.client.request_loop import RequestLoop
 from kvctl_node.causality.context_token import decode_token, token_from_text
 from kvctl_node.causality.restore import encode_backup_object
 from kvctl_node.config import ClusterConfig, QuorumMode
-from kvctl_node.config.data_centers import ConsistencyLevel
-from kvctl_node.errors import ConfigError, InvalidRequestError, TooLargeError
+from kvctl_node.config.data_centers import QUORUM_NAMES, ConsistencyLevel, Quorum, quorum_size
+from kvctl_node.errors import ConfigError, InvalidRequestError, TooLargeError, UnavailableError
 from kvctl_node.protocol.client_messages import (
     ClientExpiringPut,
     ClientGet,
@@ -52,6 +52,7 @@ _OVERWRITE, _CONTEXT, _BLIND, _RESTORE = (int(kind) for kind in PutKind)
 _REPAIR_MODES = {"async": int(RepairMode.ASYNC), "blocking": int(RepairMode.BLOCKING)}
 
 
+QUORUM_NAMES_HINT = 'pass a number of replicas, or "one", "quorum" or "all"'
 SIBLING_OVERHEAD_BYTES = 256
 """Upper bound on the size of a sibling, excluding its value."""
 
@@ -101,7 +102,7 @@ class RequestBuilder:
 
     def put_options(
         self,
-        w: int | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         context: str | None = None,
         blind: bool = False,
@@ -130,9 +131,39 @@ class RequestBuilder:
         """Build a put."""
         return self._write(key, self.value_bytes(value), options)
 
+    def put_with(
+        self,
+        key: str | bytes,
+        value: bytes | str,
+        *,
+        ttl_s: float | None = None,
+        expires_ms: int | None = None,
+        **options: Any,
+    ) -> PendingPut:
+        """Build a put from the keyword arguments of `Client.put`."""
+        encoded = self.put_options(**options)
+        if ttl_s is None and expires_ms is None:
+            return self.put(key, value, encoded)
+        return self.expiring_put(key, value, encoded, self.expiry(ttl_s, expires_ms))
+
     def expiry(self, ttl_s: float | None, expires_ms: int | None) -> Expiry:
-        """Validate the expiry of a put. Exactly one of the arguments must be given."""
-        return parse_expiry(ttl_s, expires_ms)
+        """Validate the expiry of a put. Exactly one of the arguments must be given.
+
+        Raises `UnavailableError` if the cluster has not enabled expiry. An older node would drop
+        the put without a response, along with the other requests in its frame.
+        """
+        expiry = parse_expiry(ttl_s, expires_ms)
+        refresher = self._loop.refresher
+        if not refresher.accepts_expiry:
+            self._loop.catch_up()
+            self._loop.refresh_topology()
+        if refresher.accepts_expiry is False:
+            raise UnavailableError(
+                "expiry is not enabled until every node has run kvctl 0.4.0 or later; nothing "
+                "was stored",
+                hint="run `kvctl restart --all --rolling` to upgrade the nodes",
+            )
+        return expiry
 
     def expiring_put(
         self, key: str | bytes, value: bytes | str, options: PutOptions, expiry: Expiry
@@ -206,7 +237,7 @@ class RequestBuilder:
 
     def get_options(
         self,
-        r: int | None = None,
+        r: Quorum | None = None,
         mode: str | None = None,
         repair: str = "async",
         via: str | None = None,
@@ -216,6 +247,8 @@ class RequestBuilder:
         lists: bool = False,
     ) -> GetOptions:
         """Validate and encode the options of `Client.get` or `Batch.get`, for reuse across gets."""
+        if via is not None and not isinstance(via, str):
+            raise wrong_type_error(via, "`via` must be a node name")
         if not isinstance(repair, str) or repair not in _REPAIR_MODES:
             raise InvalidRequestError(f"`repair` must be async or blocking, not {repair!r}")
         return (
@@ -254,7 +287,7 @@ class RequestBuilder:
         prefix: bytes,
         *,
         limit: int,
-        r: int | None = None,
+        r: Quorum | None = None,
         keys_only: bool = True,
         conflicts_only: bool = False,
         partial: bool = False,
@@ -333,7 +366,9 @@ class RequestBuilder:
                 f"(the limit is {limits.record_bytes_max})"
             )
 
-    def encode_quorum(self, option_name: str, count: int | None, level: str | None = None) -> int:
+    def encode_quorum(
+        self, option_name: str, count: Quorum | None, level: str | None = None
+    ) -> int:
         """Return the wire value for R or W: a count, a consistency level, or 0 for the default.
 
         In a single-data-center cluster, every level maps to the default. Raises
@@ -347,9 +382,14 @@ class RequestBuilder:
             return encoded if self._is_multi_dc else 0
         if count is None:
             return self._default_quorum
+        if count in QUORUM_NAMES:
+            topology = self._loop.router.topology
+            return quorum_size(count, self._n if topology is None else topology.quorum.n)
         if count not in range(1, self._n + 1):
             if not isinstance(count, Real):
-                raise wrong_type_error(count, f"`{option_name}` must be an integer")
+                raise wrong_type_error(
+                    count, f"`{option_name}` must be an integer", QUORUM_NAMES_HINT
+                )
             self._loop.refresh_topology()  # N may have grown with the cluster.
             topology = self._loop.router.topology
             self._n = self._n if topology is None else topology.quorum.n

@@ -68,11 +68,14 @@ class _ExpiringVersion(Version):
     _expires_ms: int
 
 
-def _make_version(sibling: Sibling, clock: list[tuple[str, int]], dot: tuple[str, int]) -> Version:
-    if sibling.expires_ms is None:
-        return Version(sibling.value, sibling.value is None, clock, dot)
-    version = _ExpiringVersion(sibling.value, False, clock, dot)
-    version._expires_ms = sibling.expires_ms
+def make_version(
+    value: bytes | None, clock: list[tuple[str, int]], dot: tuple[str, int], expires_ms: int | None
+) -> Version:
+    """Return a version with an optional expiry. A value of None is a tombstone."""
+    if expires_ms is None:
+        return Version(value, value is None, clock, dot)
+    version = _ExpiringVersion(value, False, clock, dot)
+    version._expires_ms = expires_ms
     return version
 
 
@@ -149,7 +152,8 @@ class GetResult:
         context = self._decoded_object().context
         clock = fold_version(context)
         return tuple(
-            _make_version(sibling, clock, fold_dot(sibling.dot, context)) for sibling in live
+            make_version(sibling.value, clock, fold_dot(sibling.dot, context), sibling.expires_ms)
+            for sibling in live
         )
 
     @property

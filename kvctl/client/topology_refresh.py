@@ -40,6 +40,8 @@ class TopologyRefresher:
 
     def __init__(self, loop: RefreshLoop) -> None:
         self._loop = loop
+        self.accepts_expiry: bool | None = None
+        """Whether the cluster has enabled expiry, or None until a node has described it."""
         self._refresh_due_at = 0.0
         self._last_request: Pending | None = None
         """The latest topology request, or None if the refresher has not been started."""
@@ -48,6 +50,11 @@ class TopologyRefresher:
         """Start tracking the topology, without blocking. Idempotent."""
         if self._last_request is None:
             self._request_topology(monotonic())
+
+    @property
+    def last_request(self) -> Pending | None:
+        """The latest topology request, or None if the refresher has not been started."""
+        return self._last_request
 
     def wait_for_topology(self) -> None:
         """Block until the latest topology request has succeeded or failed."""
@@ -86,15 +93,16 @@ class TopologyRefresher:
         ends = now + PROBE_INTERVAL_S
         request = ClientDescribe(self._loop.next_id())
         pending = Pending(self._loop, request, b"", now, ends, attempt_ends=ends, via=via)
-        pending.on_done = self._on_description
+        pending.on_done = self.apply_description
         self._loop.submit(pending)
         return pending
 
-    def _on_description(self, pending: Pending) -> None:
+    def apply_description(self, pending: Pending) -> None:
         """Apply the topology in the response, if the request succeeded."""
         reply = pending.reply
         if not isinstance(reply, Description):
             return
+        self.accepts_expiry = self.accepts_expiry or reply.expiry
         try:
             topology = decode_topology(reply)
         except ProtocolError:

@@ -126,6 +126,7 @@ def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[.
     with ExitStack() as running:
 
         def start(*args: Any, **options: Any) -> Cluster:
+            options = factories.configured_engine(request.config) | options
             started.append(running.enter_context(kvctl.Cluster(*args, **options)))
             return started[-1]
 

@@ -12,6 +12,7 @@ ini file (`kvctl_nodes = 5`), then the defaults of `kvctl.Cluster`.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -22,8 +23,10 @@ import kvctl
 if TYPE_CHECKING:
     from kvctl.api import Cluster
     from kvctl.client import Client
+    from kvctl.client.async_client import AsyncClient
 
 OPTIONS: dict[str, tuple[type[int] | type[str], str]] = {
+    "engine": (str, "Engine of all test clusters: builtin (default) or cassandra."),
     "nodes": (int, "Number of nodes in the shared cluster."),
     "replicas": (int, "Replication factor (N) of the shared cluster."),
     "r": (int, "Read quorum (R) of the shared cluster."),
@@ -146,18 +149,55 @@ def kvctl_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[Client
 
         The client is closed after the test.
         """
-        cluster: Cluster = request.getfixturevalue(proc)
-        request.config.stash[SHARED].renew(cluster)
-        # Register the cluster under this fixture's name too, because pytest does not know that this
-        # fixture depends on `proc`.
-        running = request.config.stash[RUNNING]
-        running[request.fixturename or proc] = [cluster]
-        with cluster.client() as client:
+        with _fresh_cluster(request, proc) as cluster, cluster.client() as client:
             yield client
-        del running[request.fixturename or proc]
 
     CLUSTER_FIXTURES[fresh_client] = proc
     return pytest.fixture(fresh_client)
+
+
+def kvctl_async_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[AsyncClient]]:
+    """Create a function-scoped fixture for an asyncio client of a shared cluster.
+
+    The fixture resets the cluster as `kvctl_client` does. It is an ordinary fixture, so it works
+    with pytest-asyncio, with AnyIO's asyncio backend, and with `asyncio.run`.
+
+    Args:
+        proc: The name of a cluster fixture that `kvctl_proc` created.
+
+    Returns:
+        A fixture that provides an `AsyncClient`, and closes it after the test.
+    """
+
+    def fresh_async_client(request: pytest.FixtureRequest) -> Iterator[AsyncClient]:
+        """Return a `kvctl.AsyncClient` for the shared cluster, which is reset first.
+
+        The client is closed after the test.
+        """
+        with _fresh_cluster(request, proc) as cluster, closing(cluster.async_client()) as client:
+            yield client
+
+    CLUSTER_FIXTURES[fresh_async_client] = proc
+    return pytest.fixture(fresh_async_client)
+
+
+@contextmanager
+def _fresh_cluster(request: pytest.FixtureRequest, proc: str) -> Iterator[Cluster]:
+    """Reset the cluster of fixture `proc`, and provide it to a client fixture."""
+    cluster: Cluster = request.getfixturevalue(proc)
+    request.config.stash[SHARED].renew(cluster)
+    # Register the cluster under the client fixture's name too, because pytest does not know that
+    # this fixture depends on `proc`.
+    running = request.config.stash[RUNNING]
+    running[request.fixturename or proc] = [cluster]
+    yield cluster
+    del running[request.fixturename or proc]
+
+
+def configured_engine(config: pytest.Config) -> dict[str, str]:
+    """Return the `engine` argument for `kvctl.Cluster`, if the command line or ini file sets it."""
+    engine = config.getoption("kvctl_engine") or config.getini("kvctl_engine")
+    return {"engine": engine} if engine else {}
 
 
 def _configured_options(config: pytest.Config) -> dict[str, int | str]:

@@ -1,0 +1,233 @@
+"""The asyncio client, which shares validation, routing and retries with the blocking client.
+
+`get`, `put` and `delete` take their signatures and docstrings from `Client` (`_mirrors`), and pass
+their options to `RequestBuilder` by name. A new option therefore needs no change here, provided
+that it has the same name in `Client` and in `RequestBuilder`.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Sequence
+from functools import wraps
+from pathlib import Path
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar
+
+from kvctl.client.async_loop import AsyncRequestLoop
+from kvctl.client.async_scans import AsyncScan
+from kvctl.client.client import DEFAULT_TIMEOUT_S, BaseClient, Client
+from kvctl.client.request import Page, Pending, PendingGet
+from kvctl.client.results import GetResult, PutResult
+from kvctl.client.scans import PageQuery, ScanGaps
+from kvctl.client.topology import ClusterMap, decode_topology
+from kvctl.paths import open_cluster
+from kvctl_node.config.data_centers import Quorum
+from kvctl_node.protocol.client_messages import ClientStatus, Description, StatusDone
+from kvctl_node.protocol.status import NodeSnapshot
+
+Options = ParamSpec("Options")
+PendingT = TypeVar("PendingT", bound=Pending)
+T = TypeVar("T")
+
+
+def connect_async(
+    cluster: str | None = None,
+    *,
+    home: Path | None = None,
+    timeout_s: float = DEFAULT_TIMEOUT_S,
+    dc: str | None = None,
+    level: str | None = None,
+    remember: int = 0,
+) -> AsyncClient:
+    """Create an asyncio client for a cluster on this host.
+
+    No connection is made until the first request, so you can call this function without a running
+    event loop. Awaiting its result is optional.
+
+    Args:
+        cluster: The cluster's name, as in `connect`.
+        home: The directory that holds the clusters, as in `connect`.
+        timeout_s: Default timeout of a request in seconds, including retries.
+        dc: The client's data center, as in `connect`.
+        level: Default consistency level, as in `connect`.
+        remember: Number of recent requests to keep in `AsyncClient.remembered`.
+
+    Returns:
+        An `AsyncClient`. Close it, or use it in an `async with` block. Raises the same errors as
+        `connect`.
+    """
+    directory, config = open_cluster(cluster, home)
+    client = AsyncClient(config, directory.keys, timeout_s=timeout_s, dc=dc, level=level)
+    client.remember(remember)
+    return client
+
+
+def _mirrors(
+    blocking: Callable[Concatenate[Client, Options], T],
+) -> Callable[
+    [Callable[..., Coroutine[Any, Any, T]]],
+    Callable[Concatenate[AsyncClient, Options], Coroutine[Any, Any, T]],
+]:
+    """Give a coroutine method the signature and the docstring of a `Client` method."""
+    signature = inspect.signature(blocking)
+    names = frozenset(signature.parameters)
+
+    def decorate(method: Callable[..., Coroutine[Any, Any, T]]) -> Any:
+        @wraps(method)
+        async def mirrored(*arguments: Any, **options: Any) -> T:
+            if not names.issuperset(options):
+                unknown = min(options.keys() - names)
+                raise TypeError(
+                    f"{method.__qualname__}() got an unexpected keyword argument {unknown!r}"
+                )
+            return await method(*arguments, **options)
+
+        vars(mirrored)["__signature__"] = signature
+        mirrored.__annotations__ = blocking.__annotations__
+        mirrored.__doc__ = blocking.__doc__
+        return mirrored
+
+    return decorate
+
+
+class AsyncClient(BaseClient):
+    """An asyncio client for one cluster. Create one with `connect_async`.
+
+        async with kvctl.connect_async("shop") as client:
+            carts = await asyncio.gather(client.get("cart:17"), client.get("cart:18"))
+            await client.put("cart:17", b"...", context=carts[0].context)
+
+    The methods have the same arguments, results and exceptions as those of `Client`. There is no
+    `batch`, because concurrent calls are pipelined automatically. Up to `usual_in_flight` requests
+    are in flight. Further calls wait for a free slot, and their timeout starts when they get one.
+
+    You can cancel a call at any time, for example with `asyncio.timeout`. The client then stops
+    sending and retrying the request, and other calls are unaffected. Treat a canceled write like an
+    `IndeterminateError`: it may have been applied, or may be applied later.
+
+    Any number of tasks can share a client, but only one event loop can use it at a time. Sending a
+    request raises `InvalidRequestError` if the client is closed or another event loop is using it.
+    """
+
+    _loop_class = AsyncRequestLoop
+    _loop: AsyncRequestLoop
+    _slots: tuple[asyncio.AbstractEventLoop, asyncio.Semaphore] | None = None
+    """The limit on requests in flight, with the event loop that the semaphore belongs to."""
+
+    @_mirrors(Client.get)
+    async def get(self, key: str | bytes, **options: Any) -> GetResult:
+        return (await self._get(key, **options)).result()
+
+    @_mirrors(Client.put)
+    async def put(self, key: str | bytes, value: bytes | str, **options: Any) -> PutResult:
+        expires = options.get("ttl_s") is not None or options.get("expires_ms") is not None
+        if expires and not self._loop.refresher.accepts_expiry:
+            self._loop.attach()
+            self._loop.refresh_topology()
+            await self._loop.wait_for_topology()
+        pending = await self._call(lambda: self._builder.put_with(key, value, **options))
+        return pending.result()
+
+    @_mirrors(Client.delete)
+    async def delete(self, key: str | bytes, **options: Any) -> PutResult:
+        builder = self._builder
+        pending = await self._call(lambda: builder.delete(key, builder.put_options(**options)))
+        return pending.result()
+
+    def scan(
+        self,
+        prefix: str | bytes = "",
+        *,
+        keys_only: bool = False,
+        conflicts_only: bool = False,
+        limit: int | None = None,
+        r: Quorum | None = None,
+        via: str | None = None,
+        gaps: ScanGaps | None = None,
+    ) -> AsyncIterator[GetResult]:
+        """Iterate with `async for` over the keys that start with `prefix`, in ring order.
+
+        The arguments and errors are those of `Client.scan`, except that an invalid `r` is reported
+        on the first iteration.
+
+        Returns:
+            An asynchronous iterator with one `GetResult` per key.
+        """
+        build = self._page_builder(
+            prefix, limit, keys_only=keys_only, conflicts_only=conflicts_only
+        )
+
+        async def read_page(query: PageQuery) -> Page:
+            pending = await self._call(
+                lambda: build(query.cursor, r=query.r, via=query.via, partial=query.partial)
+            )
+            return pending.result()
+
+        async def reread(key: bytes, coordinator: str | None) -> PendingGet:
+            return await self._get(key, r=r, via=coordinator, lists=True)
+
+        scan = AsyncScan(read_page, self._config, r=r, via=via, gaps=gaps)
+        return scan.results(limit, keys_only=keys_only, reread=reread if conflicts_only else None)
+
+    @_mirrors(Client.check_replicas)
+    async def check_replicas(self, *, r: Quorum | None = None, w: Quorum | None = None) -> None:
+        encode = self._builder.encode_quorum
+        await self._loop.with_topology(lambda: (encode("r", r), encode("w", w)))
+
+    @_mirrors(Client.status)
+    async def status(self, node: str, *, timeout_s: float | None = None) -> NodeSnapshot:
+        build = self._builder.generic_request
+        pending = await self._call(lambda: build(Pending, ClientStatus(0), node, timeout_s))
+        reply = pending.wait_for_reply()
+        assert isinstance(reply, StatusDone)
+        return reply.snapshot
+
+    @_mirrors(Client.describe)
+    async def describe(self, *, via: str | None = None) -> ClusterMap:
+        reply = (await self._call(lambda: self._describe_request(via))).wait_for_reply()
+        assert isinstance(reply, Description)
+        return decode_topology(reply)
+
+    @_mirrors(Client.set_quorum)
+    async def set_quorum(
+        self, *, r: int, w: int, mode: str, nodes: Sequence[str] = ()
+    ) -> tuple[str, ...]:
+        described = await self._call(self._describe_request)
+        request, names = self._plan_set_quorum(described, r, w, mode, nodes)
+
+        async def update(name: str) -> bool:
+            pending = await self._call(
+                lambda: self._builder.generic_request(Pending, request, name)
+            )
+            return pending.error is None
+
+        confirmed = await asyncio.gather(*map(update, names))
+        return tuple(name for name, ok in zip(names, confirmed, strict=True) if ok)
+
+    async def aclose(self) -> None:
+        """Close the client. This is the awaitable form of `close`, which never waits for nodes."""
+        self.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        self.close()
+
+    def __await__(self) -> Generator[Any, None, Self]:
+        return self.__aenter__().__await__()
+
+    async def _get(self, key: str | bytes, **options: Any) -> PendingGet:
+        builder = self._builder
+        return await self._call(lambda: builder.get(key, builder.get_options(**options)))
+
+    async def _call(self, build: Callable[[], PendingT]) -> PendingT:
+        """Wait for a free slot, then build and send a request, and return it when it is done."""
+        event_loop = self._loop.attach()
+        if self._slots is None or self._slots[0] is not event_loop:
+            self._slots = event_loop, asyncio.Semaphore(self.usual_in_flight)
+        async with self._slots[1]:
+            pending = await self._loop.with_topology(lambda: self._send(build))
+            await self._loop.wait_until_done(pending)
+        return pending
