@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from kvctl.engine.registry import EngineOptions
     from kvctl.schemas.cluster import DownDocument
     from kvctl.schemas.replication import HintsDocument
+    from kvctl.schemas.storage import StorageDocument
     from kvctl_node.config import ClusterConfig
     from kvctl_node.protocol.admin_messages import ComparisonRow
     from kvctl_node.protocol.link_fault import LinkFault
@@ -175,6 +176,12 @@ class BuiltinEngine(Engine):
 
     def deliver_hints(self, *nodes: str, timeout_s: float) -> HintsDocument:
         return self.manager().replicas.push_hints(*nodes, timeout_s=timeout_s)
+
+    def flush(self, *nodes: str, timeout_s: float) -> StorageDocument:
+        return self.manager().flush(*nodes, timeout_s=timeout_s)
+
+    def compact(self, *nodes: str, timeout_s: float) -> StorageDocument:
+        return self.manager().compact(*nodes, timeout_s=timeout_s)
 
     def compare(
         self, one: str, other: str, partition: int | None, *, timeout_s: float

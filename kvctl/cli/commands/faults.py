@@ -154,12 +154,8 @@ class EffectOptions(Struct, frozen=True):
 
     def to_fault_options(self, for_s: float | None) -> FaultOptions:
         """Return the fault's effect, or raise `InvalidRequestError` if there is none."""
-        options = FaultOptions(**msgspec.structs.asdict(self), for_s=for_s)
-        is_partial = any((self.delay_ms, self.jitter_ms, self.loss, self.duplicate))
-        if (self.messages or self.first) and not is_partial:
-            # Use 100% loss for the selected messages, because a cut would drop all messages.
-            return options._replace(drop=False, loss=1.0)
-        if not (is_partial or self.drop):
+        options = FaultOptions(**msgspec.structs.asdict(self), for_s=for_s).normalized()
+        if not any((options.drop, options.loss, self.delay_ms, self.jitter_ms, self.duplicate)):
             raise InvalidRequestError(
                 "no effect specified for the link", hint="add --delay, --loss, --dup or --drop"
             )

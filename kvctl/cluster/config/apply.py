@@ -19,28 +19,43 @@ from typing import Any
 
 from msgspec.structs import asdict
 
-from kvctl.cluster.config.diff import APPLIED_AT_START, setting_values, with_setting
+from kvctl.cluster.config.diff import (
+    APPLIED_AT_START,
+    CAPACITY_HINT,
+    CHANGEABLE,
+    IMMUTABLE_HINT,
+    setting_values,
+    with_setting,
+)
 from kvctl.cluster.config.explain import update_quorum
 from kvctl.cluster.lifecycle.sidecars import reconcile_autoscaler
 from kvctl.cluster.monitoring.admin_connections import AdminConnections
 from kvctl.cluster.processes.discovery import running_nodes
 from kvctl.cluster.state.locked_state import LockedState
+from kvctl.errors import ContradictionError
 from kvctl.schemas.settings import QuorumChange
-from kvctl_node.config import QuorumConfig
+from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.config.suggestions import did_you_mean
+from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.client_messages import ClientSetQuorum, QuorumSet
 
 _REQUEST_TIMEOUT_S = 2.0
+_SETTABLE = frozenset({*CHANGEABLE.values(), "quorum.n"})
+"""`quorum.n` cannot change either, but `update_quorum` reports that with a more specific hint."""
 
 
 def change_settings(state: LockedState, changes: Mapping[str, Any]) -> QuorumChange:
     """Save settings atomically, and send the quorum settings to the running nodes.
 
-    A value of None leaves a setting unchanged. Raises `InvalidRequestError` for a value of the
-    wrong type, `ContradictionError` if N would change, and `ConfigError` if the result is invalid.
+    A value of None leaves a setting unchanged. Raises `InvalidRequestError` for an unknown name or
+    a value of the wrong type, `ContradictionError` for a setting that cannot change, such as N, and
+    `ConfigError` if the result is invalid.
     """
     before = config = state.config
     for name, value in changes.items():
-        if value is not None:
+        if name not in _SETTABLE:
+            _reject_change(before, name, value)
+        elif value is not None:
             config = with_setting(config, name, value)
     quorum = update_quorum(config.name, before.quorum, asdict(config.quorum))
     if config != before:
@@ -57,6 +72,21 @@ def change_settings(state: LockedState, changes: Mapping[str, Any]) -> QuorumCha
         old, new = setting_values(before), setting_values(config)
         change.at_start = {name: new[name] for name in at_start if new[name] != old[name]}
     return change
+
+
+def _reject_change(config: ClusterConfig, name: str, value: object) -> None:
+    """Raise an error for an unknown setting, or for a new value of one that cannot change."""
+    current = setting_values(config)
+    if name not in current:
+        hint = did_you_mean(name, _SETTABLE) or "see `kvctl help settings`"
+        if name in CHANGEABLE:
+            hint = f"use the full name, `{CHANGEABLE[name]}`"
+        raise InvalidRequestError(f"unknown setting {name!r}", hint=hint)
+    if value is not None and str(value) != str(current[name]):
+        raise ContradictionError(
+            f"cannot change {name} from {current[name]!r} to {value!r} in cluster {config.name!r}",
+            hint=CAPACITY_HINT if name.endswith(".capacity") else IMMUTABLE_HINT,
+        )
 
 
 def _broadcast_quorum(

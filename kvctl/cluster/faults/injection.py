@@ -16,8 +16,8 @@ nodes that join data center b later, and they receive the fault before they star
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -30,7 +30,7 @@ from kvctl.cluster.node_selectors import nodes_by_dc
 from kvctl.cluster.processes.discovery import running_nodes
 from kvctl.cluster.state.lock import Caller
 from kvctl.cluster.state.registry import ClusterRun, Registry
-from kvctl.errors import HomeError
+from kvctl.errors import ClusterNotFoundError, HomeError
 from kvctl.paths import ClusterDirectory, make_private_directory, write_private_file
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import FAULTS_FILE, NODES_FOLDER
@@ -65,20 +65,59 @@ class FaultOptions(NamedTuple):
     first: int = 0
     for_s: float | None = None
 
+    def normalized(self) -> FaultOptions:
+        """Make a fault that selects messages, but has no partial effect, drop those messages."""
+        is_partial = any((self.delay_ms, self.jitter_ms, self.loss, self.duplicate))
+        if (self.messages or self.first) and not is_partial:
+            # Use 100% loss for the selected messages, because a cut would drop all messages.
+            return self._replace(drop=False, loss=1.0)
+        return self
+
 
 class Injected(str):
-    """The ID of a new fault, which `heal` accepts, with details of where it was applied."""
+    """The ID of a new network fault, which `Cluster.heal` accepts, with where it was applied.
+
+    The fault is already in effect. As a context manager, the object heals this fault on exit, even
+    if the block raises an exception, and leaves other faults in place:
+
+        with cluster.partition("n1", "n2,n3"):
+            client.put("k", b"v", via="n2")
+
+    It is not an error if the fault has expired or has been healed by then.
+    """
 
     fault: LinkFault
+    """The fault's links and effect."""
     told: tuple[str, ...]
     """The nodes on which the fault is already active."""
     later: tuple[str, ...]
     """The nodes that did not respond. They load the fault from disk when they start or resume."""
 
-    def __new__(cls, fault: LinkFault, told: tuple[str, ...], later: tuple[str, ...]) -> Injected:
+    _heal: Callable[[str], object] | None
+
+    def __new__(
+        cls,
+        fault: LinkFault,
+        told: tuple[str, ...],
+        later: tuple[str, ...],
+        heal: Callable[[str], object] | None = None,
+    ) -> Injected:
         instance = super().__new__(cls, fault.id)
         instance.fault, instance.told, instance.later = fault, told, later
+        instance._heal = heal
         return instance
+
+    def __enter__(self) -> Injected:
+        if self._heal is None:
+            raise InvalidRequestError(
+                f"fault {self.fault.id} cannot be used as a context manager",
+                hint="call `heal` with its ID instead",
+            )
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        assert self._heal is not None
+        self._heal(self.fault.id)
 
 
 class Healed(tuple[LinkFault, ...]):
@@ -183,6 +222,10 @@ class Network:
                 self._check_known(config, fault_id)
             return self._heal(config, str(fault_id))  # convert an `Injected` to a plain ID
 
+    def _heal_if_active(self, fault_id: str) -> None:
+        with suppress(ClusterNotFoundError), self._lock() as config:
+            self._heal(config, fault_id)
+
     @contextmanager
     def _lock(self) -> Iterator[ClusterConfig]:
         self._directory.load()  # fail first, so that a missing cluster gets no lock file
@@ -238,7 +281,8 @@ class Network:
             others = [existing for existing in stored if existing.id != fault.id]
             hits = sum(existing.hits for existing in stored if existing.id == fault.id)
             _write_faults(path, [*others, replace(arguments[name], hits=hits)])
-        return Injected(fault, tuple(name for name in arguments if name in responses), unresponsive)
+        applied = tuple(name for name in arguments if name in responses)
+        return Injected(fault, applied, unresponsive, self._heal_if_active)
 
     def _active_faults(self, config: ClusterConfig) -> tuple[LinkFault, ...]:
         responses = self._query(config, FAULTS, dict.fromkeys(config.names, NoArguments()))

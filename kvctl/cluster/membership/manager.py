@@ -141,7 +141,7 @@ class Members:
         if wanted.gives_up:
             cost = self.cost(wanted)
             for message in filter(None, (cost.running_warning("lost=True"), *cost.warnings())):
-                warnings.warn(message, stacklevel=3)
+                warnings.warn(message, stacklevel=4)
         plan = self.begin(wanted, timeout_s=timeout_s)
         for _ in self.follow(wanted, plan, timeout_s=REBALANCE_TIMEOUT_S):
             pass

@@ -2,16 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from msgspec import UNSET
 
+from kvctl.client import Client
+from kvctl.errors import ClusterUnreachableError
 from kvctl.schemas.cluster import OwnerDocument, PlaceDocument, RingDocument, SlotDocument
 from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import UnavailableError
 from kvctl_node.ring.ownership import ownership
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.preference_list import assign_slots
 from kvctl_node.topology.initial import configured_members
+
+
+def fetch_ring(config: ClusterConfig, connect: Callable[[], Client]) -> PartitionMap | None:
+    """Return the ring that a node reports, or None if no node responds.
+
+    After a membership change, the ring cannot be computed from the configuration, so this raises
+    `ClusterUnreachableError` or `UnavailableError` instead of returning None.
+    """
+    try:
+        with connect() as client:
+            return client.describe().ring
+    except (ClusterUnreachableError, UnavailableError):
+        if config.members_changed:
+            raise
+        return None
 
 
 def ring_document(config: ClusterConfig, ring: PartitionMap) -> RingDocument:

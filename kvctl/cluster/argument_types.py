@@ -1,0 +1,143 @@
+"""Run-time checks of the arguments of the public cluster classes against their annotations.
+
+Without them, `cluster.kill("n1", for_s="10s")` would kill the node and then fail with a `TypeError`
+from deep inside kvctl. The checks are as lenient as Python itself: any value is a valid flag, an
+integer is a valid float, any collection is a valid sequence, and a string is a valid path.
+"""
+
+from __future__ import annotations
+
+import inspect
+import os
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from functools import cache, wraps
+from numbers import Integral, Real
+from pathlib import Path
+from types import NoneType, SimpleNamespace, UnionType
+from typing import Any, TypeVar, Union, get_args, get_origin, get_type_hints
+
+from kvctl_node.errors import InvalidRequestError
+
+ClassT = TypeVar("ClassT", bound=type)
+
+_SIMPLE_TYPES: dict[object, tuple[tuple[type, ...], str]] = {
+    int: ((Integral,), "an integer"),
+    float: ((Real,), "a number"),
+    str: ((str,), "a string"),
+    bytes: ((bytes, bytearray, memoryview), "bytes"),
+    Path: ((str, os.PathLike), "a path"),
+}
+"""The accepted classes and the description of each annotation."""
+
+
+def check_argument_types(*, except_in: Collection[str] = ()) -> Callable[[ClassT], ClassT]:
+    """Make a class's constructor and public methods raise `InvalidRequestError` for wrong types.
+
+    `except_in` names the methods that convert and validate their arguments themselves.
+    """
+
+    def decorate(cls: ClassT) -> ClassT:
+        for name, member in list(vars(cls).items()):
+            is_public = name == "__init__" or not name.startswith("_")
+            if is_public and inspect.isfunction(member) and name not in except_in:
+                setattr(cls, name, _checked(member))
+        return cls
+
+    return decorate
+
+
+@cache  # An alias of a method remains the same object as the method.
+def _checked(method: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(method)
+    def checked(*arguments: Any, **options: Any) -> Any:
+        signature = _signature(method)
+        try:
+            bound = signature.bind(*arguments, **options)
+        except TypeError as error:
+            raise TypeError(f"{method.__qualname__}() {error}") from None
+        for name, value in bound.arguments.items():
+            bound.arguments[name] = _check_parameter(signature.parameters[name], value)
+        return method(*bound.args, **bound.kwargs)
+
+    return checked
+
+
+@cache
+def _signature(method: Callable[..., Any]) -> inspect.Signature:
+    """Return a method's signature with evaluated annotations."""
+    signature = inspect.signature(method)
+    parameters = []
+    for name, parameter in signature.parameters.items():
+        annotated = SimpleNamespace(__annotations__={name: method.__annotations__.get(name, Any)})
+        try:
+            annotation = get_type_hints(annotated, method.__globals__)[name]
+        except NameError:  # The type is imported only for type checkers.
+            annotation = Any
+        parameters.append(parameter.replace(annotation=annotation))
+    return signature.replace(parameters=parameters)
+
+
+def _check_parameter(parameter: inspect.Parameter, value: Any) -> Any:
+    """Return the value to pass for a parameter, or raise `InvalidRequestError`."""
+    name, annotation = parameter.name, parameter.annotation
+    if parameter.kind is parameter.VAR_POSITIONAL:
+        for item in value:
+            hint = "unpack the list with `*`" if isinstance(item, list | tuple | set) else ""
+            check_type(item, annotation, f"each of `{name}`", hint)
+    elif parameter.kind is parameter.VAR_KEYWORD:
+        for option, item in value.items():
+            check_type(item, annotation, f"`{option}`")
+    elif value is None and parameter.default == "":
+        return ""
+    else:
+        check_type(value, annotation, f"`{name}`")
+        if isinstance(value, str | os.PathLike) and Path in _alternatives(annotation):
+            return Path(value)
+    return value
+
+
+def check_type(value: object, annotation: object, subject: str, hint: str = "") -> None:
+    """Raise `InvalidRequestError`, naming `subject`, unless `value` fits `annotation`."""
+    if not _fits(value, annotation):
+        raise InvalidRequestError(
+            f"{subject} must be {_describe(annotation)}, not {value!r:.80}", hint=hint
+        )
+
+
+def _alternatives(annotation: object) -> tuple[object, ...]:
+    return get_args(annotation) if get_origin(annotation) in (Union, UnionType) else (annotation,)
+
+
+def _fits(value: object, annotation: object) -> bool:
+    return any(_fits_exactly(value, alternative) for alternative in _alternatives(annotation))
+
+
+def _fits_exactly(value: object, kind: object) -> bool:
+    origin, parameters = get_origin(kind), get_args(kind)
+    if kind in _SIMPLE_TYPES:
+        return isinstance(value, _SIMPLE_TYPES[kind][0])
+    if origin is Mapping:
+        return isinstance(value, Mapping) and all(
+            _fits(key, parameters[0]) and _fits(item, parameters[1]) for key, item in value.items()
+        )
+    if origin is Sequence:
+        if isinstance(value, Collection):
+            return all(_fits(item, parameters[0]) for item in value)
+        return isinstance(value, Iterable)  # Checking the items would consume an iterator.
+    if kind in (Any, bool) or not isinstance(kind, type):
+        return True
+    return isinstance(value, kind)
+
+
+def _describe(annotation: object) -> str:
+    descriptions = []
+    for kind in _alternatives(annotation):
+        origin, parameters = get_origin(kind), get_args(kind)
+        if kind in _SIMPLE_TYPES:
+            descriptions.append(_SIMPLE_TYPES[kind][1])
+        elif origin in (Mapping, Sequence):
+            names = ", ".join(getattr(parameter, "__name__", "...") for parameter in parameters)
+            descriptions.append(f"a {'dict' if origin is Mapping else 'list'}[{names}]")
+        elif kind is not NoneType:
+            descriptions.append(f"an instance of {getattr(kind, '__name__', kind)}")
+    return " or ".join(descriptions)
