@@ -7,7 +7,8 @@ from typing import Final
 from kvctl.client.clock import monotonic
 from kvctl.gateway.connection_commands import CONNECTION_COMMANDS, NO_AUTH_COMMANDS
 from kvctl.gateway.context import GatewayContext, RedisCommand
-from kvctl.gateway.key_commands import KEY_COMMANDS, NO_ATOMIC_UPDATE, NO_EXPIRY, SIBLING_COMMANDS
+from kvctl.gateway.expiry_commands import EXPIRY_COMMANDS, NO_ATOMIC_UPDATE
+from kvctl.gateway.key_commands import KEY_COMMANDS, SIBLING_COMMANDS
 from kvctl.gateway.resp_encoder import failure
 from kvctl.gateway.scan_commands import SCAN_COMMANDS
 from kvctl.gateway.session import RedisSession, RejectedMulti, ReplySlot
@@ -16,16 +17,14 @@ from kvctl_node.errors import StoreError
 COMMANDS: Final[dict[bytes, RedisCommand]] = {
     **CONNECTION_COMMANDS,
     **KEY_COMMANDS,
+    **EXPIRY_COMMANDS,
     **SCAN_COMMANDS,
     **SIBLING_COMMANDS,
 }
 
 _READ_MODIFY_WRITE = """
     INCR INCRBY INCRBYFLOAT DECR DECRBY APPEND SETRANGE SETNX MSETNX GETSET GETDEL RENAME RENAMENX
-    COPY SETBIT BITFIELD
-"""
-_EXPIRY = """
-    EXPIRE EXPIREAT PEXPIRE PEXPIREAT PERSIST SETEX PSETEX GETEX
+    COPY SETBIT BITFIELD GETEX
 """
 _TRANSACTIONS = """
     MULTI EXEC DISCARD WATCH UNWATCH EVAL EVALSHA EVAL_RO EVALSHA_RO SCRIPT FCALL FUNCTION
@@ -44,7 +43,6 @@ _NO_CLUSTER = "This instance has cluster support disabled"
 
 REASONS: Final = (
     (_READ_MODIFY_WRITE, NO_ATOMIC_UPDATE),
-    (_EXPIRY, NO_EXPIRY),
     (
         _TRANSACTIONS,
         "a leaderless store cannot order writes across keys; use a pipeline without a transaction",

@@ -1,4 +1,4 @@
-"""Commands that read and write keys, such as GET, SET, MGET, MSET, DEL, EXISTS and TTL."""
+"""Commands that read and write keys, such as GET, SET, MGET, MSET, DEL and EXISTS."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from functools import partial
 
 from kvctl.client.results import GetResult
 from kvctl.gateway.context import GatewayContext, RedisCommand
+from kvctl.gateway.expiry_commands import parse_set_options
 from kvctl.gateway.key_scheduler import Outcome, OutcomeCallback
 from kvctl.gateway.resp_encoder import OK, Value
 from kvctl.gateway.resp_parser import parse_uint
@@ -72,19 +73,6 @@ SIBLING_COMMANDS = {
 }
 
 
-NO_ATOMIC_UPDATE = "a leaderless store cannot read and write a key atomically"
-NO_EXPIRY = "keys never expire because a replica that was down could resurrect an expired key"
-_SET_OPTIONS = {
-    b"NX": f"SET NX is not supported: {NO_ATOMIC_UPDATE}",
-    b"XX": f"SET XX is not supported: {NO_ATOMIC_UPDATE}",
-    b"GET": f"SET GET is not supported: {NO_ATOMIC_UPDATE}",
-    **dict.fromkeys(
-        (b"EX", b"PX", b"EXAT", b"PXAT", b"KEEPTTL"),
-        f"SET with a TTL is not supported: {NO_EXPIRY}",
-    ),
-}
-
-
 def _read(
     gateway: GatewayContext,
     reply: ReplySlot,
@@ -133,13 +121,10 @@ def _get(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> N
 
 
 def _set(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
-    if len(arguments) > 3:
-        option = arguments[3].upper()
-        reply.set_error(
-            _SET_OPTIONS.get(option, "SET options are not supported; use SET key value")
-        )
-        return
-    gateway.scheduler.put(arguments[1], arguments[2], reply.session.w, reply.complete_put)
+    expires_ms = parse_set_options(arguments[3:]) if len(arguments) > 3 else None
+    gateway.scheduler.put(
+        arguments[1], arguments[2], reply.session.w, reply.complete_put, expires_ms=expires_ms
+    )
 
 
 def _mget(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
@@ -235,11 +220,6 @@ def _getrange(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes])
     _read(gateway, reply, arguments[1], slice_value, allow_siblings=False)
 
 
-def _ttl(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
-    """Handle TTL. Keys never expire, so the reply is -1 if the key exists and -2 otherwise."""
-    _read(gateway, reply, arguments[1], lambda result: -1 if result.found else -2)
-
-
 def _type(gateway: GatewayContext, reply: ReplySlot, arguments: list[bytes]) -> None:
     def on_outcome(outcome: Outcome) -> None:
         if isinstance(outcome, GetResult):
@@ -261,7 +241,4 @@ KEY_COMMANDS = {
     b"STRLEN": RedisCommand(_strlen, 2, (1, 1, 1)),
     b"GETRANGE": RedisCommand(_getrange, 4, (1, 1, 1)),
     b"TYPE": RedisCommand(_type, 2, (1, 1, 1)),
-    **dict.fromkeys(
-        (b"TTL", b"PTTL", b"EXPIRETIME", b"PEXPIRETIME"), RedisCommand(_ttl, 2, (1, 1, 1))
-    ),
 }

@@ -6,7 +6,8 @@
 Redis clients rely on ordering: after a write, a client reads that value or a later one. Each key
 therefore has at most one request in flight. Adjacent operations of the same kind share a request,
 because only the last of several puts could ever be read, and queued gets may all return the same
-value. Different keys do not block each other.
+value. Different keys do not block each other. An update is a read followed by a write, and no other
+operation on the key runs between the two.
 
 The outcome of an operation is a `GetResult`, None for a successful put, or an error. Puts that
 share a request also share its error.
@@ -21,7 +22,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -37,11 +38,27 @@ OutcomeCallback = Callable[[Outcome], None]
 GET: Final = 0
 PUT: Final = 1
 WITH_CONTEXT: Final = 2
+UPDATE: Final = 3
 
 OPERATION_TIMEOUT_S: Final = 2.6
 """The timeout of an operation. By default, go-redis and Redisson wait 3 s and redis-py 5 s."""
 QUEUE_GRACE_S: Final = 0.1
 """An operation that was queued for less than this still gets the full timeout."""
+
+
+class Rewrite(NamedTuple):
+    """The write that completes an update."""
+
+    value: bytes | None
+    """The value to write, or None to delete the key."""
+    expires_ms: int | None
+
+
+class _Update(NamedTuple):
+    """The second half of an update."""
+
+    decide: Callable[[GetResult], Rewrite | None]
+    w: int | None
 
 
 class _KeyRequest(msgspec.Struct, gc=False):
@@ -58,6 +75,8 @@ class _KeyRequest(msgspec.Struct, gc=False):
     context: str | None = None
     chained: bool = False
     """If True, the request fails without being sent when the previous request fails."""
+    expires_ms: int | None = None
+    update: _Update | None = None
 
 
 class KeyScheduler:
@@ -86,6 +105,7 @@ class KeyScheduler:
         callback: OutcomeCallback,
         *,
         chained: bool = False,
+        expires_ms: int | None = None,
     ) -> None:
         """Queue an overwrite, or a delete if `value` is None.
 
@@ -93,7 +113,25 @@ class KeyScheduler:
         Raise `InvalidRequestError` if the key or value is invalid.
         """
         self._batch.check(key, value)
-        self._add(key, PUT, w, callback, value, chained)
+        self._add(key, PUT, w, callback, value, chained, expires_ms)
+
+    def update(
+        self,
+        key: bytes,
+        r: int | None,
+        w: int | None,
+        decide: Callable[[GetResult], Rewrite | None],
+        callback: OutcomeCallback,
+    ) -> None:
+        """Queue a read, followed by the write that `decide` returns, with the read's context.
+
+        If `decide` returns None, nothing is written and the outcome is the result of the read.
+        Raise `InvalidRequestError` if the key is invalid.
+        """
+        self._batch.check(key, None)
+        self._activate_or_queue(
+            key, _KeyRequest(UPDATE, r, [callback], self._now, update=_Update(decide, w))
+        )
 
     def put_with_context(
         self,
@@ -142,19 +180,23 @@ class KeyScheduler:
         if not self._batch.room:
             return False
         timeout_s = None if left_s > OPERATION_TIMEOUT_S - QUEUE_GRACE_S else left_s
-        if request.kind == GET:
-            self._batch.get(key, r=request.replicas, timeout_s=timeout_s, on_done=self._on_get)
+        if request.kind in (GET, UPDATE):
+            on_done = self._on_get if request.kind == GET else self._on_update_read
+            self._batch.get(key, r=request.replicas, timeout_s=timeout_s, on_done=on_done)
             return True
         put = self._batch.delete
         if request.value is not None:
-            put = partial(self._batch.put, value=request.value)
-        put(
-            key,
-            context=request.context,
-            w=request.replicas,
-            timeout_s=timeout_s,
-            on_done=self._on_put,
-        )
+            put = partial(self._batch.put, value=request.value, expires_ms=request.expires_ms)
+        try:
+            put(
+                key,
+                context=request.context,
+                w=request.replicas,
+                timeout_s=timeout_s,
+                on_done=self._on_put,
+            )
+        except StoreError as error:  # For example, the cluster does not support expiry yet.
+            self._complete(key, error)
         return True
 
     def _add(
@@ -165,16 +207,18 @@ class KeyScheduler:
         callback: OutcomeCallback,
         value: bytes | None,
         chained: bool = False,
+        expires_ms: int | None = None,
     ) -> None:
         """Merge an operation into the key's last queued request, or queue a new one. HOT PATH."""
         if waiting := self._waiting.get(key):
             last = waiting[-1]
             if last.kind == kind and last.replicas == replicas and last.chained == chained:
                 last.callbacks.append(callback)
-                last.value = value
+                last.value, last.expires_ms = value, expires_ms
                 return
         self._activate_or_queue(
-            key, _KeyRequest(kind, replicas, [callback], self._now, value, None, chained)
+            key,
+            _KeyRequest(kind, replicas, [callback], self._now, value, None, chained, expires_ms),
         )
 
     def _activate_or_queue(self, key: bytes, request: _KeyRequest) -> None:
@@ -191,6 +235,24 @@ class KeyScheduler:
     def _on_get(self, pending: Pending) -> None:
         error = pending.error
         self._complete(pending.key, pending.result() if error is None else error)
+
+    def _on_update_read(self, pending: Pending) -> None:
+        """Replace an update's read with its write, ahead of the key's waiting requests."""
+        read = self._active[pending.key]
+        assert read.update is not None
+        if pending.error is not None or (write := read.update.decide(pending.result())) is None:
+            self._on_get(pending)
+            return
+        request = _KeyRequest(
+            WITH_CONTEXT,
+            read.update.w,
+            read.callbacks,
+            read.since,
+            write.value,
+            pending.result().context,
+            expires_ms=write.expires_ms,
+        )
+        self._activate(pending.key, request)
 
     def _on_put(self, pending: Pending) -> None:
         self._complete(pending.key, pending.error)

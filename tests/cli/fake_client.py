@@ -23,11 +23,15 @@ EMPTY_CONTEXT = CausalContext()
 OnDone = Callable[[Any], None]
 
 
-def stored_object(*values: bytes | None, actor: str = "n1#1") -> StoredObject:
+def stored_object(
+    *values: bytes | None, actor: str = "n1#1", expires_ms: Sequence[int | None] = ()
+) -> StoredObject:
     """Return an object with one sibling per value, as if each had been written blindly."""
     result = EMPTY_OBJECT
-    for value in values:
-        result = put_version(result, value, actor=actor, seen=EMPTY_CONTEXT, stamp_ms=1)[0]
+    for value, expiry in zip(values, expires_ms or [None] * len(values), strict=True):
+        result = put_version(
+            result, value, actor=actor, seen=EMPTY_CONTEXT, stamp_ms=1, expires_ms=expiry
+        )[0]
     return result
 
 

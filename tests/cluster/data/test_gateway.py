@@ -62,6 +62,17 @@ def test_redis_client_works_unmodified(client: redis.Redis) -> None:
     assert client.get("large") == large
 
 
+def test_keys_expire_through_the_gateway(client: redis.Redis) -> None:
+    assert client.set("session", "a", exat=4_000_000_000)
+    assert client.expiretime("session") == 4_000_000_000
+    assert client.pexpireat("session", 4_000_000_000_123)
+    assert (client.get("session"), client.pexpiretime("session")) == (b"a", 4_000_000_000_123)
+    assert client.persist("session")
+    assert client.ttl("session") == -1
+    assert client.set("session", "b", pxat=1)
+    assert (client.get("session"), client.expire("session", 10)) == (None, False)
+
+
 def test_get_fails_on_siblings_until_they_are_resolved(
     two_nodes: Cluster, client: redis.Redis
 ) -> None:

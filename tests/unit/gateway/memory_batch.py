@@ -36,6 +36,8 @@ class MemoryBatch:
         self.gets = 0
         self.contexts: list[str | None] = []
         self.timeouts: list[float | None] = []
+        self._expires_ms: dict[bytes, int | None] = {}
+        """The expiry of each key's latest put."""
 
     @property
     def room(self) -> int:
@@ -58,8 +60,10 @@ class MemoryBatch:
         context: str | None,
         timeout_s: float | None,
         on_done: OnDone,
+        expires_ms: int | None = None,
         **_: object,
     ) -> None:
+        self._expires_ms[key] = expires_ms
         self.contexts.append(context)
         self.timeouts.append(timeout_s)
         self.in_flight.append(("put", key, value, on_done))
@@ -89,7 +93,7 @@ class MemoryBatch:
         if kind == "put":
             self.puts += 1
             if error is None:
-                self.objects[key] = stored_object(value)
+                self.objects[key] = stored_object(value, expires_ms=[self._expires_ms[key]])
         else:
             self.gets += 1
         content = encode_object(self.objects.get(key, EMPTY_OBJECT))

@@ -240,7 +240,8 @@ def test_unsupported_commands_are_rejected_with_a_reason(
     ("line", "answer"),
     [
         ("SET k v NX", b"-ERR SET NX is not supported: a leaderless store cannot"),
-        ("SET k v EX 5", b"-ERR SET with a TTL is not supported: keys never expire"),
+        ("SET k v EX 5 NX", b"-ERR SET NX is not supported: a leaderless store cannot"),
+        ("SET k v KEEPTTL", b"-ERR SET KEEPTTL is not supported: a leaderless store cannot"),
         ("set k", b"-ERR wrong number of arguments for 'set' command"),
         ("MSET a 1 b", b"-ERR wrong number of arguments"),
         ("NOSUCH", b"-ERR unknown command 'NOSUCH'"),
