@@ -6,7 +6,13 @@ from collections.abc import Callable, Iterable, Sequence
 from queue import SimpleQueue
 from typing import Any, Self
 
-from kvctl.cassandra.records import RecordTable, key_bytes, reject_options, value_bytes
+from kvctl.cassandra.records import (
+    RecordTable,
+    absolute_expiry,
+    key_bytes,
+    reject_options,
+    value_bytes,
+)
 from kvctl.client.batch import IN_FLIGHT_BYTES_MAX
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -49,10 +55,13 @@ class CassandraBatch:
         blind: bool = False,
         joins: bool = False,
         on_done: OnDone | None = None,
+        ttl_s: float | None = None,
+        expires_ms: int | None = None,
     ) -> PendingWrite:
         """Submit a write, blocking while the batch is full."""
+        expires_ms = absolute_expiry(ttl_s, expires_ms)
         reject_options(mode=None, blind=blind or joins)
-        return self._submit(key_bytes(key), value_bytes(value), w, on_done)
+        return self._submit(key_bytes(key), value_bytes(value), w, on_done, expires_ms)
 
     def delete(
         self,
@@ -68,10 +77,15 @@ class CassandraBatch:
         return self._submit(key_bytes(key), None, w, on_done)
 
     def put_all(
-        self, pairs: Iterable[tuple[str | bytes, str | bytes]], *, w: Quorum | None = None
+        self,
+        pairs: Iterable[tuple[str | bytes, str | bytes]],
+        *,
+        w: Quorum | None = None,
+        ttl_s: float | None = None,
+        expires_ms: int | None = None,
     ) -> None:
         for key, value in pairs:
-            self.put(key, value, w=w)
+            self.put(key, value, w=w, ttl_s=ttl_s, expires_ms=expires_ms)
 
     def check(self, key: str | bytes, value: str | bytes | None) -> None:
         """Validate a write without submitting it."""
@@ -100,7 +114,12 @@ class CassandraBatch:
             self.wait()
 
     def _submit(
-        self, key: bytes, value: bytes | None, w: Quorum | None, on_done: OnDone | None
+        self,
+        key: bytes,
+        value: bytes | None,
+        w: Quorum | None,
+        on_done: OnDone | None,
+        expires_ms: int | None = None,
     ) -> PendingWrite:
         pending = PendingWrite(key, len(key) + len(value or b""), on_done or self._on_done)
         while self.outstanding >= self._in_flight or (
@@ -108,7 +127,7 @@ class CassandraBatch:
         ):
             self._finish_one()
         table = self._table
-        future, _ = table.write(key, value, table.consistency("w", w))
+        future, _ = table.write(key, value, table.consistency("w", w), expires_ms=expires_ms)
         self.outstanding += 1
         self._outstanding_bytes += pending.size
         future.add_callbacks(

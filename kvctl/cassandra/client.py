@@ -10,7 +10,13 @@ from typing import Any, Self
 from kvctl.cassandra.batch import CassandraBatch
 from kvctl.cassandra.connection import Connection
 from kvctl.cassandra.query_trace import read_trace
-from kvctl.cassandra.records import RecordTable, key_bytes, reject_options, value_bytes
+from kvctl.cassandra.records import (
+    RecordTable,
+    absolute_expiry,
+    key_bytes,
+    reject_options,
+    value_bytes,
+)
 from kvctl.cassandra.results import CassandraGetResult, CassandraPutResult, Cell, unsupported
 from kvctl.client import Pending, ScanGaps
 from kvctl.client.batch import default_in_flight
@@ -63,7 +69,7 @@ class CassandraClient:
             return CassandraGetResult(key, None, found=False)
         future = table.read(key, consistency, via=via, timeout_s=timeout_s, trace=explain)
         rows = table.wait(future, writes=False)
-        cell = next((Cell(*row) for row in rows if row[0] is not None), None)
+        cell = next((Cell.from_row(*row) for row in rows if row[0] is not None), None)
         return CassandraGetResult(
             key,
             cell,
@@ -84,10 +90,16 @@ class CassandraClient:
         via: str | None = None,
         timeout_s: float | None = None,
         level: str | None = None,
+        ttl_s: float | None = None,
+        expires_ms: int | None = None,
     ) -> CassandraPutResult:
-        """Write a value, which replaces any value that has a lower timestamp."""
+        """Write a value, which replaces any value that has a lower timestamp.
+
+        An expiry is rounded up to a second.
+        """
+        expires_ms = absolute_expiry(ttl_s, expires_ms)
         reject_options(mode=mode, context=context, blind=blind)
-        return self._write(key_bytes(key), value_bytes(value), w, level, via, timeout_s)
+        return self._write(key_bytes(key), value_bytes(value), w, level, via, timeout_s, expires_ms)
 
     def delete(
         self,
@@ -113,10 +125,11 @@ class CassandraClient:
         level: str | None,
         via: str | None,
         timeout_s: float | None,
+        expires_ms: int | None = None,
     ) -> CassandraPutResult:
         consistency = self._table.consistency("w", w, level)
         future, timestamp_us = self._table.write(
-            key, value, consistency, via=via, timeout_s=timeout_s
+            key, value, consistency, via=via, timeout_s=timeout_s, expires_ms=expires_ms
         )
         self._table.wait(future, writes=True)
         coordinator = self._connection.name_of(future.coordinator_host)
@@ -146,7 +159,7 @@ class CassandraClient:
         if not self._table.exists():
             return iter(())
         results = (
-            CassandraGetResult(key, Cell(*cell) if cell else None, found=True)
+            CassandraGetResult(key, Cell.from_row(*cell) if cell else None, found=True)
             for key, *cell in self._table.rows(consistency, keys_only=keys_only, via=via)
             if key.startswith(start) and (keys_only or cell[0] is not None)
         )

@@ -54,6 +54,7 @@ class CassandraEngine(Engine):
     capabilities = frozenset(
         {
             Capability.KEY_VALUE,
+            Capability.EXPIRY,
             Capability.LOAD,
             Capability.STATUS,
             Capability.RING,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -14,6 +15,7 @@ from cassandra.timestamps import MonotonicTimestampGenerator
 
 from kvctl.cassandra.connection import LIMITS, Connection
 from kvctl.cassandra.results import unsupported
+from kvctl.client.expiry import parse_expiry
 from kvctl.client.request_builder import (
     QUORUM_NAMES_HINT,
     as_bytes,
@@ -26,9 +28,12 @@ from kvctl.errors import ClusterUnreachableError
 from kvctl.stores.cassandra import paging, schema
 from kvctl.stores.cassandra.connection import DRIVER_ERRORS, apply_schema, translate_error
 from kvctl.stores.cassandra.target import CONSISTENCY_LEVELS, level_for_quorum
+from kvctl.stores.cassandra.ttl import TTL_COLUMNS, ttl_until
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum, quorum_size
 from kvctl_node.errors import InvalidRequestError, StoreError, TooLargeError
 
+_CELL_COLUMNS = f"value, writetime(value), {TTL_COLUMNS}"
+"""The selectors for the arguments of `Cell.from_row`."""
 _next_timestamp_us = MonotonicTimestampGenerator(warn_on_drift=False)
 """The clock of all clients in this process, so that a later write always wins."""
 
@@ -46,6 +51,14 @@ def value_bytes(value: str | bytes) -> bytes:
     value = as_bytes(value, "value")
     _check_size("value", value, LIMITS.value_bytes_max)
     return value
+
+
+def absolute_expiry(ttl_s: float | None, expires_ms: int | None) -> int | None:
+    """Validate the expiry of a put and return it as a Unix time. Raises `InvalidRequestError`."""
+    if ttl_s is None and expires_ms is None:
+        return None
+    expiry = parse_expiry(ttl_s, expires_ms)
+    return expiry.ms + (int(time.time() * 1000) if expiry.is_relative else 0)
 
 
 def _check_size(what: str, content: bytes, limit: int) -> None:
@@ -142,7 +155,7 @@ class RecordTable:
     ) -> Any:
         """Start reading a key's value and timestamp."""
         host = self._host(via)
-        query = f"SELECT value, writetime(value) FROM {self._name} WHERE key = ?"
+        query = f"SELECT {_CELL_COLUMNS} FROM {self._name} WHERE key = ?"
         return self._send(self._prepare(query, consistency), (key,), host, timeout_s, trace=trace)
 
     def write(
@@ -153,6 +166,7 @@ class RecordTable:
         *,
         via: str | None = None,
         timeout_s: float | None = None,
+        expires_ms: int | None = None,
     ) -> tuple[Any, int]:
         """Start writing a value, or a tombstone for None. Return the future and the timestamp."""
         host = self._host(via)
@@ -160,14 +174,17 @@ class RecordTable:
         timestamp_us: int = _next_timestamp_us()
         values: tuple[object, ...] = (key, value, timestamp_us)
         query = f"INSERT INTO {self._name} (key, value) VALUES (?, ?) USING TIMESTAMP ?"
-        if value is None:
+        ttl_s = None if expires_ms is None else ttl_until(expires_ms)
+        if ttl_s is not None:
+            values, query = (*values, ttl_s), f"{query} AND TTL ?"
+        elif value is None or expires_ms is not None:  # An expiry in the past deletes the key.
             values = (timestamp_us, key)
             query = f"DELETE FROM {self._name} USING TIMESTAMP ? WHERE key = ?"
         return self._send(self._prepare(query, consistency), values, host, timeout_s), timestamp_us
 
     def rows(self, consistency: str, *, keys_only: bool, via: str | None) -> Iterator[paging.Row]:
         """Iterate over all keys, with each one's value and timestamp unless `keys_only` is true."""
-        columns, host = "key" if keys_only else "key, value, writetime(value)", self._host(via)
+        columns, host = "key" if keys_only else f"key, {_CELL_COLUMNS}", self._host(via)
         statement = self._prepare(f"SELECT {columns} FROM {self._name}", consistency)
         return paging.scan(self._connection.session, statement, host=host)
 

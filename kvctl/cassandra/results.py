@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from kvctl.client.results import GetResult, PutResult, encode_value
 from kvctl.engine.capabilities import Capability, UnsupportedError
+from kvctl.stores.cassandra.ttl import expiry_from_ttl
 
 
 def unsupported(capability: Capability) -> UnsupportedError:
@@ -23,6 +24,11 @@ class Cell(NamedTuple):
     value: bytes
     timestamp_us: int
     deleted: bool = False
+    expires_ms: int | None = None
+
+    @classmethod
+    def from_row(cls, value: bytes, timestamp_us: int, ttl_s: int | None, read_at_ms: int) -> Cell:
+        return cls(value, timestamp_us, expires_ms=expiry_from_ttl(ttl_s, read_at_ms))
 
     def to_json(self) -> dict[str, Any]:
         text, encoding = encode_value(self.value)
@@ -32,6 +38,7 @@ class Cell(NamedTuple):
             "version": None,
             "dot": None,
             "deleted": False,
+            **({} if self.expires_ms is None else {"expires_ms": self.expires_ms}),
             "timestamp_us": self.timestamp_us,
         }
 

@@ -29,6 +29,8 @@ class CellDocument(Document, kw_only=True):
     """Always false, because Cassandra does not return tombstones."""
     timestamp_us: int
     """The write's timestamp, normally in microseconds since the Unix epoch."""
+    expires_ms: int | UnsetType = UNSET
+    """Time at which the TTL ends, in milliseconds since the Unix epoch. Omitted without a TTL."""
 
 
 class TraceEventDocument(Document, kw_only=True):
