@@ -13,8 +13,8 @@ The path of a Redis `SET` command:
 4. When the response arrives, `resp_encoder` encodes the reply, which is sent after all earlier
    replies.
 
-`scan_commands` lists keys, and `connection_commands` handles connection and server commands. All
-commands share the state in `context`.
+`expiry_commands` sets and reports expiry, `scan_commands` lists keys, and `connection_commands`
+handles connection and server commands. All commands share the state in `context`.
 
 `server` also contains the process's main loop, and `settings` holds its configuration.
 """

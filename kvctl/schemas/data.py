@@ -28,6 +28,9 @@ class VersionDocument(Document, kw_only=True):
     `kvctl resolve --pick` as `NODE:COUNTER`."""
     deleted: bool
     """Whether this version is a tombstone."""
+    expires_ms: int | UnsetType = UNSET
+    """Time at which this version expires, in milliseconds since the Unix epoch. Absent if it never
+    expires."""
 
 
 class ReadAnswerDocument(Document, kw_only=True):
@@ -129,6 +132,9 @@ class RecordContent(Document, kw_only=True):
     """The value, encoded as specified by `enc`. Omitted if the key has siblings."""
     enc: Literal["utf-8", "base64"] | UnsetType = UNSET
     """Encoding of `value`: `utf-8` for text, or `base64` for binary data."""
+    expires_ms: int | UnsetType = UNSET
+    """Time at which `value` expires, in milliseconds since the Unix epoch. Omitted if it never
+    does."""
     siblings: list[VersionDocument] | UnsetType = UNSET
     """The key's concurrent versions. Present instead of `value` and `enc` if there is more than
     one."""
@@ -156,6 +162,8 @@ class LoadDocument(Document):
     """Number of records rejected."""
     indeterminate: int
     """Number of records that may or may not have been stored."""
+    expired: int
+    """Number of records that were skipped because they had expired."""
     seconds: float
     """Elapsed time in seconds."""
     differing: int | UnsetType = UNSET

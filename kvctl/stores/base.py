@@ -14,8 +14,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
-from kvctl.client.results import Version
-from kvctl_node.errors import StoreError
+from kvctl.client.results import Version, make_version
+from kvctl_node.errors import InvalidRequestError, StoreError
 
 
 def decode_key(key: bytes) -> str:
@@ -48,6 +48,8 @@ class StoreRequest(NamedTuple):
     value: bytes | None = None
     """The value to write, or None to delete the key."""
     is_read: bool = False
+    expires_ms: int | None = None
+    """The Unix time in milliseconds at which the written value expires, if it does."""
 
 
 class StoreRecord(NamedTuple):
@@ -56,8 +58,8 @@ class StoreRecord(NamedTuple):
     key: bytes
     values: tuple[bytes | None, ...] | None
     """The values as in `ReadResult`, or None if the key has another type, such as a Redis list."""
-    expires: bool = False
-    """Whether the key has a TTL or lease."""
+    expires_ms: int | None = None
+    """The Unix time in milliseconds at which the key's TTL or lease ends, if it has one."""
 
     @property
     def text(self) -> str:
@@ -70,7 +72,9 @@ class StoreRecord(NamedTuple):
     @property
     def siblings(self) -> tuple[Version, ...]:
         """The values as versions with empty vector clocks, which external stores lack."""
-        return tuple(Version(value, value is None, [], ("", 0)) for value in self.values or ())
+        return tuple(
+            make_version(value, [], ("", 0), self.expires_ms) for value in self.values or ()
+        )
 
 
 class ChangedError(StoreError):
@@ -93,6 +97,13 @@ class Store(ABC):
     def write(self, key: str, value: bytes | None, *, over: ReadResult | None = None) -> None:
         """Write a value, or delete the key if it is None. The module docstring explains `over`."""
 
+    def write_expiring(self, key: str, value: bytes, expires_ms: int) -> None:
+        """Replace a key's value with one that expires at `expires_ms`, and never earlier.
+
+        The default implementation raises `InvalidRequestError`, so an expiry is never dropped.
+        """
+        raise InvalidRequestError("the target store does not support expiry")
+
     def submit(
         self, request: StoreRequest, on_response: Callable[[ReadResult | StoreError], None]
     ) -> None:
@@ -106,6 +117,8 @@ class Store(ABC):
         try:
             if request.is_read:
                 response = self.read(request.key)
+            elif request.value is not None and request.expires_ms is not None:
+                self.write_expiring(request.key, request.value, request.expires_ms)
             else:
                 self.write(request.key, request.value)
         except StoreError as error:

@@ -28,8 +28,7 @@ if TYPE_CHECKING:
     from kvctl.client import Client
 
 NO_VALUE = "{} of a non-string type, such as a list or hash"
-EXPIRY = "the expiry time of {}"
-"""Message templates for data that the record format cannot represent."""
+"""The message template for keys that the record format cannot represent."""
 
 THREADS_MAX = 64
 """The maximum number of threads per batch. More would only add contention."""
@@ -96,8 +95,9 @@ class StoreBatch:
             thread.start()
 
     def put(self, key: str | bytes, value: bytes, **options: Any) -> StorePending:
-        """Submit a write, blocking while the batch is full. Only the `on_done` option is used."""
-        return self._submit(StoreRequest(_text(key), value), options.get("on_done"))
+        """Submit a write, blocking while the batch is full. Uses `on_done` and `expires_ms`."""
+        request = StoreRequest(_text(key), value, expires_ms=options.get("expires_ms"))
+        return self._submit(request, options.get("on_done"))
 
     def delete(self, key: str | bytes, **options: Any) -> StorePending:
         return self._submit(StoreRequest(_text(key)), options.get("on_done"))
@@ -159,7 +159,7 @@ class StoreClient:
         self.target = target
         self._idle: list[Store] = []
         self.skipped: Counter[str] = Counter()
-        """The number of keys whose value (`NO_VALUE`) or TTL (`EXPIRY`) the last `scan` skipped."""
+        """The number of keys that the last `scan` skipped, by message template."""
 
     def __enter__(self) -> StoreClient:
         return self
@@ -210,8 +210,6 @@ class StoreClient:
                 if record.values is None:
                     self.skipped[NO_VALUE] += 1
                     continue
-                if record.expires:
-                    self.skipped[EXPIRY] += 1
                 yield record
 
     def describe(self) -> Target:

@@ -11,7 +11,9 @@ rejected it before proposing it to Raft. After any other failure, the outcome is
 from __future__ import annotations
 
 import base64
+import math
 import select
+import time
 from collections.abc import Iterator
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
@@ -133,11 +135,25 @@ class EtcdStore(Store):
         if not response.get("succeeded"):
             raise ChangedError(f"key {key} has changed since it was read")
 
+    def write_expiring(self, key: str, value: bytes, expires_ms: int) -> None:
+        """Attach the key to a new lease, whose TTL is rounded up to a second."""
+        ttl_s = max(1, math.ceil(expires_ms / 1000 - time.time()))
+        lease = self.request("lease/grant", {"TTL": str(ttl_s)})["ID"]
+        body = {"key": _to_base64(encode_key(key)), "value": _to_base64(value), "lease": lease}
+        self.request("kv/put", body, writes=True)
+
     def records(self, prefix: str) -> Iterator[StoreRecord]:
         for key in self.keys(prefix):
             response = self.request("kv/range", {"key": _to_base64(key)})
-            expires = any(int(entry.get("lease", 0)) for entry in response.get("kvs", ()))
-            yield StoreRecord(key, _to_read_result(response).values, expires)
+            values = _to_read_result(response).values
+            lease = int(response["kvs"][0].get("lease", 0)) if values else 0
+            if not lease:
+                yield StoreRecord(key, values)
+                continue
+            # etcd rounds the TTL down, omits a TTL of 0, and reports -1 for an expired lease.
+            ttl_s = int(self.request("lease/timetolive", {"ID": str(lease)}).get("TTL", 0))
+            if ttl_s >= 0:
+                yield StoreRecord(key, values, int((time.time() + ttl_s + 1) * 1000))
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         start = encode_key(prefix)

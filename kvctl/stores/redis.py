@@ -7,6 +7,7 @@ could arrive after another client's write, and the history would not show that i
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Iterator
 from typing import Any
 
@@ -32,6 +33,8 @@ from kvctl.stores.url import LOGIN_HINT, StoreUrl, split_server
 from kvctl_node.errors import IndeterminateError, StoreError, UnavailableError
 
 REQUEST_TIMEOUT_S = 1.0
+NO_TTL, NO_KEY = -1, -2
+"""The special replies to PTTL and PEXPIRETIME."""
 DRIVER_ERRORS = (RedisError, RedisClusterException, OSError)
 """The exceptions that redis-py raises. Its cluster client has a separate exception hierarchy."""
 WRITE_IF_UNCHANGED = """
@@ -107,6 +110,7 @@ class RedisStore(Store):
         self._url = url
         self._is_cluster = is_cluster
         self._client: Any = None
+        self._has_pexpiretime = True
 
     def read(self, key: str, *, node: str | None = None) -> ReadResult:
         value = self._execute("GET", encode_key(key), writes=False)
@@ -123,6 +127,9 @@ class RedisStore(Store):
         else:
             self._execute("SET", name, value, writes=True)
 
+    def write_expiring(self, key: str, value: bytes, expires_ms: int) -> None:
+        self._execute("SET", encode_key(key), value, "PXAT", expires_ms, writes=True)
+
     def records(self, prefix: str) -> Iterator[StoreRecord]:
         for key in self.keys(prefix):
             try:
@@ -130,7 +137,21 @@ class RedisStore(Store):
             except NoValueError:
                 yield StoreRecord(key, None)
             else:
-                yield StoreRecord(key, values, int(self._execute("PTTL", key, writes=False)) >= 0)
+                expires_ms = self._expire_time(key)
+                if expires_ms != NO_KEY:  # Otherwise, the key expired after its value was read.
+                    yield StoreRecord(key, values, None if expires_ms == NO_TTL else expires_ms)
+
+    def _expire_time(self, key: bytes) -> int:
+        """Return the reply to PEXPIRETIME, which is derived from PTTL before Redis 7."""
+        if self._has_pexpiretime:
+            try:
+                return int(self._execute("PEXPIRETIME", key, writes=False))
+            except UnavailableError as error:
+                if "pexpiretime" not in error.message.lower():  # The command itself was rejected.
+                    raise
+                self._has_pexpiretime = False
+        left_ms = int(self._execute("PTTL", key, writes=False))
+        return left_ms if left_ms < 0 else int(time.time() * 1000) + left_ms
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         pattern = encode_key(re.sub(r"([\\*?\[\]])", r"\\\1", prefix)) + b"*"

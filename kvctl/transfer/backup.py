@@ -8,7 +8,8 @@ A backup without `backup.json` is incomplete and is rejected. The records can al
 
 Siblings are restored as siblings with their vector clocks, so that dumps of both clusters are equal
 (`kvctl_node.causality.restore` explains the actor names). Each key is read before it is restored,
-and is not written if it already matches the backup.
+and is not written if it already matches the backup. Versions keep their expiry times, and a key
+whose values have all expired is treated as absent from the backup.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ import msgspec
 from kvctl.client import Batch, Client, Pending
 from kvctl.schemas.data import BackupDocument
 from kvctl.text.json_stream import Fragment
-from kvctl.transfer.entries import InputEntry, LoadedRecord
+from kvctl.transfer.entries import InputEntry, LoadedRecord, pack_expiry
 from kvctl.transfer.jsonl import line_too_long, parse_backup_line, read_lines, to_backup_object
 from kvctl.transfer.loader import Loader, OnRejection, RecordProgress, delete_scanned
 from kvctl.transfer.ring_order import bounded_groups
@@ -40,7 +41,9 @@ from kvctl_node.errors import InvalidRequestError, StoreError
 
 RECORDS_FILE = "records.jsonl.gz"
 MANIFEST_FILE = "backup.json"
-FORMAT = 1
+FORMAT = 2
+"""The format of a backup with expiry times. Older releases, which would ignore them, reject it."""
+FORMAT_WITHOUT_EXPIRY = 1
 _COMPRESSION = 4
 """The gzip level. It is twice as fast as the default of 9, and the output is barely larger."""
 _DIGEST_BYTES = 12
@@ -55,7 +58,7 @@ PREFETCH_KEYS = 1024
 class BackupManifest(msgspec.Struct, kw_only=True):
     """The content of `backup.json`."""
 
-    format: int = FORMAT
+    format: int = FORMAT_WITHOUT_EXPIRY
     cluster: str
     made_at_s: int
     keys: int
@@ -97,9 +100,10 @@ def write_backup(
     directory.mkdir(parents=True, exist_ok=True)
     draft = directory / f"{RECORDS_FILE}.{secrets.token_hex(4)}"  # Backups may run concurrently.
     try:
-        keys, siblings = _write_records(draft, client, r, on_key)
+        keys, siblings, has_expiry = _write_records(draft, client, r, on_key)
         require_no_backup(directory)
         manifest = BackupManifest(
+            format=FORMAT if has_expiry else FORMAT_WITHOUT_EXPIRY,
             cluster=cluster,
             made_at_s=int(time.time()),
             keys=keys,
@@ -123,9 +127,13 @@ def write_backup(
 
 def _write_records(
     path: Path, client: Client, r: int | None, on_key: Callable[[], None]
-) -> tuple[int, int]:
-    """Write all records to `path`. Return the number of keys, and of keys with siblings."""
+) -> tuple[int, int, bool]:
+    """Write all records to `path`.
+
+    Return the number of keys, the number of keys with siblings, and whether any version expires.
+    """
     keys = siblings = 0
+    has_expiry = False
     with path.open("wb") as file:
         with gzip.GzipFile(RECORDS_FILE, "wb", _COMPRESSION, file, mtime=0) as compressed:
             for result in client.scan(r=r):
@@ -134,10 +142,11 @@ def _write_records(
                     record = {"key": result.text, "siblings": versions}
                     compressed.write(msgspec.json.encode(record) + b"\n")
                     siblings += len(versions) > 1
+                    has_expiry |= any("expires_ms" in version for version in versions)
                     keys += 1
                     on_key()
         _sync(file)
-    return keys, siblings
+    return keys, siblings, has_expiry
 
 
 def _sync(file: IO[bytes]) -> None:
@@ -175,13 +184,26 @@ def _digest(key: bytes) -> bytes:
     return hashlib.blake2b(key, digest_size=_DIGEST_BYTES).digest()
 
 
+def _without_expired(record: LoadedRecord, saved: BackupObject) -> BackupObject | None:
+    """Drop expired siblings, which the clock still covers. Return None if no value remains."""
+    if not saved.expires_ms:
+        return saved
+    if not (kept := record._replace(expires_ms=saved.expires_ms).unexpired()):
+        return None
+    return BackupObject(
+        saved.version,
+        tuple(saved.siblings[index] for index in kept),
+        pack_expiry(saved.expires_ms[index] for index in kept),
+    )
+
+
 class Restorer(Loader):
     """A loader that replaces each key in the cluster with its versions from a backup."""
 
     def __init__(self, client: Client, on_rejection: OnRejection) -> None:
         super().__init__(on_rejection, in_flight=client.usual_in_flight)
         self._keys: set[bytes] = set()
-        """The digests of the backup's keys."""
+        """The digests of the backup's unexpired keys."""
         self._client = client
         self._prefetched: deque[tuple[BackupObject, Pending]] = deque()
         """For each upcoming record, its versions in the backup and its read from the cluster."""
@@ -191,9 +213,9 @@ class Restorer(Loader):
     ) -> int:
         """Restore a backup that `read_manifest` has verified. Return the number of deleted keys.
 
-        With `replace`, keys that are not in the backup are deleted, but only if every record was
-        stored. Without it, raise `InvalidRequestError` if the cluster is not empty. Errors from
-        `load` propagate.
+        With `replace`, keys that are absent from the backup or have expired in it are deleted, but
+        only if every other record was stored. Without it, raise `InvalidRequestError` if the
+        cluster is not empty. Errors from `load` propagate.
         """
         client = self._client
         if not replace and next(client.scan(keys_only=True, limit=1), None) is not None:
@@ -218,14 +240,18 @@ class Restorer(Loader):
                         entries.append(InputEntry(number, 0, line_too_long()))
                         continue
                     key, saved = parse_backup_line(line)
-                    self._keys.add(_digest(key.encode()))
                     self._prefetched.append((saved, batch.get(key)))
                     values = tuple(value for _, _, value in saved.siblings)
                     entries.append(InputEntry(number, len(line), LoadedRecord(key, values)))
             yield from entries
 
     def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
-        key, (saved, pending) = record.key, self._prefetched.popleft()
+        key, (in_backup, pending) = record.key, self._prefetched.popleft()
+        saved = _without_expired(record, in_backup)
+        if saved is None:
+            self.expired += 1
+            return
+        self._keys.add(_digest(key.encode()))
         try:
             current = pending.result()
             if to_backup_object(current) == saved:

@@ -7,8 +7,8 @@
     cart:7,"{""key"":""cart:7"",""siblings"":[...]}",record
 
 A cell that a spreadsheet would run as a formula gets a leading apostrophe. So does a cell that
-already looks escaped, which makes the escaping reversible. A key with siblings, or one that is not
-UTF-8, does not fit into two cells, so its value cell holds the JSON record.
+already looks escaped, which makes the escaping reversible. A key that has siblings or an expiry, or
+that is not UTF-8, does not fit into two cells, so its value cell holds the JSON record.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def header_row() -> bytes:
 
 def dump_row(document: dict[str, Any]) -> bytes:
     """Return the CSV row for a `record_document`."""
-    if "key" in document and "value" in document:
+    if document.keys() == set(COLUMNS):
         cells = [document[column] for column in COLUMNS]
     else:
         key = document.get("key") or document["key_base64"]

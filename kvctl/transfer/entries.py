@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import re
+import time
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from itertools import repeat
 from typing import NamedTuple
 
 from kvctl_node.errors import InvalidRequestError
@@ -20,6 +23,40 @@ class LoadedRecord(NamedTuple):
     """Bytes that are not UTF-8 are represented by surrogate escapes."""
     versions: tuple[bytes | None, ...]
     """The values, of which there is at least one. None is a tombstone."""
+    expires_ms: tuple[int | None, ...] = ()
+    """The expiry of each version as a Unix time in milliseconds, or () if none expires."""
+
+    def with_expiry(self) -> Iterator[tuple[bytes | None, int | None]]:
+        """Pair each version with its expiry."""
+        return zip(self.versions, self.expires_ms or repeat(None), strict=False)
+
+    def unexpired(self) -> list[int]:
+        """Return the indexes of the unexpired versions, or [] if every value has expired."""
+        now_ms = time.time() * 1000
+        kept = [
+            index
+            for index, (_, expires_ms) in enumerate(self.with_expiry())
+            if expires_ms is None or expires_ms > now_ms
+        ]
+        return kept if any(self.versions[index] is not None for index in kept) else []
+
+    def without_expired(self) -> LoadedRecord | None:
+        """Return the record without its expired versions, or None if every value has expired."""
+        if not self.expires_ms:
+            return self
+        if not (kept := self.unexpired()):
+            return None
+        return LoadedRecord(
+            self.key,
+            tuple(self.versions[index] for index in kept),
+            pack_expiry(self.expires_ms[index] for index in kept),
+        )
+
+
+def pack_expiry(times: Iterable[int | None]) -> tuple[int | None, ...]:
+    """Return the expiry times of a key's versions as a tuple, which is empty if none expires."""
+    packed = tuple(times)
+    return packed if any(packed) else ()
 
 
 class RefusedRecordError(InvalidRequestError):

@@ -51,7 +51,7 @@ def read_json(
             f"reading JSON objects: key is field {quote_text(key)}, value is {value}"
         )
         yield from _entries(
-            chain(start, texts), lambda text: [parse_object(text, key, options.value)]
+            chain(start, texts), lambda text: [parse_object(text, key, options.value, report)]
         )
         return
     if report.format == "json" and fields is not None and not fields.keys() & {"key", "key_base64"}:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from kvctl.transfer.entries import (
+    InputReport,
     LoadedRecord,
     RefusedRecordError,
     normalize_name,
@@ -15,7 +16,9 @@ from kvctl.transfer.jsonl import Fields, key_text, parse_fields, value_text
 from kvctl_node.errors import InvalidRequestError
 
 
-def parse_object(text: bytes, key_field: str, value_field: str | None) -> LoadedRecord:
+def parse_object(
+    text: bytes, key_field: str, value_field: str | None, report: InputReport
+) -> LoadedRecord:
     """Return the record for one object. Without `value_field`, the value is the object itself.
 
     Raise `InvalidRequestError` if the object is invalid or lacks one of the fields.
@@ -25,6 +28,10 @@ def parse_object(text: bytes, key_field: str, value_field: str | None) -> Loaded
     value = value_text(_field(fields, value_field, "--value") if value_field else text.strip())
     if value is None:
         raise RefusedRecordError(key, "the record has no value")
+    if "expires_ms" in fields:
+        report.warnings["records with an `expires_ms` field were stored without an expiry"] = (
+            "omit --key and --value to load a kvctl dump with its expiry times"
+        )
     return LoadedRecord(key, (value.encode(),))
 
 

@@ -1,6 +1,7 @@
 """The JSON Lines format of `load` and `dump`, which preserves every byte of a value.
 
     {"key":"user:1","value":"alice","enc":"utf-8"}
+    {"key":"session:9","value":"x","enc":"utf-8","expires_ms":1798761600000}
     {"key":"photo","value":"/9j/4AAQ...","enc":"base64"}
     {"key":"cart:7","siblings":[{"value":"a","enc":"utf-8","deleted":false,...},{...}]}
     {"key_base64":"/wA=","value":"a","enc":"utf-8"}
@@ -19,16 +20,22 @@ never parsed, so they keep every digit.
 from __future__ import annotations
 
 import base64
-from collections.abc import Iterator
-from operator import itemgetter
+from collections.abc import Iterator, Sequence
 from typing import IO, TYPE_CHECKING, Any, Literal, TypeVar
 
 import msgspec
 
 from kvctl.text.escaping import shell_join
 from kvctl.text.json_stream import UNCLOSED, Fragment, split_json_stream
-from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, normalize_name, quote_names
+from kvctl.transfer.entries import (
+    LoadedRecord,
+    RefusedRecordError,
+    normalize_name,
+    pack_expiry,
+    quote_names,
+)
 from kvctl.transfer.input_stream import ENCODING_HINT
+from kvctl_node.causality.expiry import EXPIRES_MS_MAX
 from kvctl_node.causality.restore import BackupObject
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error
 from kvctl_node.errors import InvalidRequestError
@@ -53,6 +60,7 @@ T = TypeVar("T")
 class _Content(msgspec.Struct):
     value: msgspec.Raw = _NULL
     enc: Literal["utf-8", "base64"] = "utf-8"
+    expires_ms: int | None = None
 
 
 class _VersionLine(_Content):
@@ -89,12 +97,18 @@ def parse_record(line: bytes, ignored: set[str] | None = None) -> LoadedRecord:
         if record.value == _NULL:
             hint = "" if "value" in parse_fields(line) else _NO_VALUE_HINT
             raise RefusedRecordError(key, "the record has no value", hint)
-        return LoadedRecord(key, (_value_bytes(key, record),))
+        expiry = () if record.expires_ms is None else _expiry_times(key, [record])
+        return LoadedRecord(key, (_value_bytes(key, record),), expiry)
     if not record.siblings:
         raise RefusedRecordError(key, "the record has an empty list of siblings")
     if record.value != _NULL:
         raise RefusedRecordError(key, "a record cannot have both a value and siblings")
-    return LoadedRecord(key, tuple(_sibling_value(key, sibling) for sibling in record.siblings))
+    if record.expires_ms is not None:
+        raise RefusedRecordError(
+            key, "a record with siblings cannot have an expiry", "set `expires_ms` on each sibling"
+        )
+    values = tuple(_sibling_value(key, sibling) for sibling in record.siblings)
+    return LoadedRecord(key, values, _expiry_times(key, record.siblings))
 
 
 def parse_backup_line(line: bytes) -> tuple[str, BackupObject]:
@@ -107,11 +121,10 @@ def parse_backup_line(line: bytes) -> tuple[str, BackupObject]:
     dots = [sibling.dot for sibling in siblings if sibling.dot is not None]
     if not siblings or len(dots) < len(siblings):
         raise RefusedRecordError(key, "invalid backup record: version information is missing")
-    dotted = zip(dots, siblings, strict=True)
-    versions = tuple(
-        (*dot, _sibling_value(key, sibling)) for dot, sibling in sorted(dotted, key=itemgetter(0))
-    )
-    return key, BackupObject(dict(siblings[0].version), versions)
+    dotted = sorted(zip(dots, siblings, strict=True), key=lambda pair: pair[0])
+    versions = tuple((*dot, _sibling_value(key, sibling)) for dot, sibling in dotted)
+    expiry = _expiry_times(key, [sibling for _, sibling in dotted])
+    return key, BackupObject(dict(siblings[0].version), versions, expiry)
 
 
 def to_backup_object(result: GetResult) -> BackupObject | None:
@@ -120,7 +133,9 @@ def to_backup_object(result: GetResult) -> BackupObject | None:
     if not siblings:
         return None
     return BackupObject(
-        dict(siblings[0].version), tuple((*sibling.dot, sibling.value) for sibling in siblings)
+        dict(siblings[0].version),
+        tuple((*sibling.dot, sibling.value) for sibling in siblings),
+        pack_expiry(sibling.expires_ms for sibling in siblings),
     )
 
 
@@ -210,8 +225,21 @@ def _key_hint(line: bytes) -> str:
     )
 
 
+def _expiry_times(key: str, versions: Sequence[_Content]) -> tuple[int | None, ...]:
+    for version in versions:
+        if version.expires_ms is not None and not 0 < version.expires_ms <= EXPIRES_MS_MAX:
+            raise RefusedRecordError(
+                key,
+                f"`expires_ms` must be between 1 and {EXPIRES_MS_MAX}, not {version.expires_ms}",
+                "use a Unix time in milliseconds, or omit the field to store the value permanently",
+            )
+    return pack_expiry(version.expires_ms for version in versions)
+
+
 def _sibling_value(key: str, sibling: _VersionLine) -> bytes | None:
     if sibling.deleted:
+        if sibling.expires_ms is not None:
+            raise RefusedRecordError(key, "a deleted sibling cannot have an expiry")
         return None
     if sibling.value == _NULL:
         raise RefusedRecordError(key, "a sibling has no value and is not marked as deleted")
@@ -243,7 +271,9 @@ def record_document(result: GetResult) -> dict[str, Any]:
     except UnicodeDecodeError:
         key = {"key_base64": base64.b64encode(result.key).decode("ascii")}
     if len(siblings) == 1:
-        return {**key, "value": siblings[0]["value"], "enc": siblings[0]["enc"]}
+        [only] = siblings
+        expiry = {"expires_ms": only["expires_ms"]} if "expires_ms" in only else {}
+        return {**key, "value": only["value"], "enc": only["enc"], **expiry}
     return {**key, "siblings": siblings}
 
 

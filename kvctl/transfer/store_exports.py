@@ -44,6 +44,7 @@ class _ConsulPair(msgspec.Struct):
 _etcd_decoder = msgspec.json.Decoder(_EtcdResponse)
 _consul_decoder = msgspec.json.Decoder(_ConsulPair)
 _optional_string_decoder: msgspec.json.Decoder[str | None] = msgspec.json.Decoder(str | None)
+_LEASE_HINT = "an etcd export lacks the TTLs; use `kvctl dump --target etcd://...` to keep them"
 _CONSUL_ENTERPRISE_FIELDS = frozenset({"namespace", "partition"})
 
 
@@ -109,7 +110,7 @@ def parse_etcd(text: bytes, report: InputReport) -> Iterator[LoadedRecord | Inva
         report.warnings["the etcd export is incomplete"] = "export without --limit to get every key"
     for pair in response.kvs or ([] if response.header is not None else [response]):
         if pair.lease:
-            report.ignored_fields.add("lease")
+            report.warnings["keys with a lease were stored without an expiry"] = _LEASE_HINT
         try:
             if pair.key is None:
                 raise InvalidRequestError("invalid record: missing field `key`")

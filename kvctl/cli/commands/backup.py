@@ -83,6 +83,9 @@ def restore(
     original and the restored cluster. The exception is a key that was previously written in the
     target cluster: its restored vector clock builds on the clock that the key already had there.
 
+    Values keep their expiry times. A record that has expired since the backup is skipped and
+    counted, and --replace deletes its key.
+
     Examples:
       kvctl restore monday
       kvctl -c copy restore monday --replace
@@ -101,7 +104,8 @@ def restore(
     if code := load_exit_code(restorer):
         return code
     if replace:
-        run.out.note(f"deleted {pluralize(deleted, 'key')} not present in the backup")
+        absent = "expired or not present" if restorer.expired else "not present"
+        run.out.note(f"deleted {pluralize(deleted, 'key')} {absent} in the backup")
     made_at = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(summary.made_at_s))
     run.out.note(f"restored the backup of cluster {summary.cluster!r} taken at {made_at}")
     return ExitCode.DONE

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import hashlib
 import sqlite3
+import time
 from typing import TYPE_CHECKING
 
 from kvctl.transfer.loader import FAILURE_MARGIN
@@ -31,15 +32,19 @@ class LoadVerifier:
         self.mismatched_keys: list[str] = []
         """The first few keys whose value is different or missing."""
         self.mismatched = 0
+        self.expired = 0
+        """The number of keys that were missing because they had expired since the write."""
         self.unreadable = 0
         """The number of keys that could not be read."""
         self._db = sqlite3.connect("")
-        self._db.execute("CREATE TABLE sent (key BLOB PRIMARY KEY, hash BLOB) WITHOUT ROWID")
-        self._buffer: dict[bytes, bytes] = {}
+        self._db.execute(
+            "CREATE TABLE sent (key BLOB PRIMARY KEY, hash BLOB, expires_ms INTEGER) WITHOUT ROWID"
+        )
+        self._buffer: dict[bytes, tuple[bytes, bytes, int | None]] = {}
 
-    def record(self, key: bytes, value: bytes | None) -> None:
+    def record(self, key: bytes, value: bytes | None, expires_ms: int | None = None) -> None:
         """Record the value sent for a key. None means that the key was deleted."""
-        self._buffer[key] = _hash_value(value)
+        self._buffer[key] = (key, _hash_value(value), expires_ms)
         if len(self._buffer) >= INSERT_BATCH_SIZE:
             self._flush()
 
@@ -63,8 +68,14 @@ class LoadVerifier:
                 return
             result = pending.result()
             [value] = result.values or (None,)
-            if _hash_value(value) == self._expected_hash(result.key):
+            expected_hash, expires_ms = self._db.execute(
+                "SELECT hash, expires_ms FROM sent WHERE key = ?", (result.key,)
+            ).fetchone()
+            if _hash_value(value) == expected_hash:
                 self.matched += 1
+                return
+            if value is None and expires_ms is not None and expires_ms <= time.time() * 1000:
+                self.expired += 1
                 return
             self.mismatched += 1
             if self.mismatched <= LISTED_KEYS_MAX:
@@ -78,11 +89,8 @@ class LoadVerifier:
                 if failures > in_flight + FAILURE_MARGIN:
                     self.unreadable += sum(1 for _ in keys)
 
-    def _expected_hash(self, key: bytes) -> object:
-        return self._db.execute("SELECT hash FROM sent WHERE key = ?", (key,)).fetchone()[0]
-
     def _flush(self) -> None:
-        self._db.executemany("REPLACE INTO sent VALUES (?, ?)", self._buffer.items())
+        self._db.executemany("REPLACE INTO sent VALUES (?, ?, ?)", self._buffer.values())
         self._buffer.clear()
 
 

@@ -23,7 +23,8 @@ from cassandra.timestamps import MonotonicTimestampGenerator
 from kvctl.stores.base import ReadResult, Store, StoreRecord, StoreRequest, encode_key
 from kvctl.stores.cassandra.connection import DRIVER_ERRORS, translate_error, wait_for_result
 from kvctl.stores.cassandra.paging import scan
-from kvctl_node.errors import StoreError
+from kvctl.stores.cassandra.ttl import TTL_COLUMNS, expiry_from_ttl, ttl_until
+from kvctl_node.errors import InvalidRequestError, StoreError
 
 
 class Statements(NamedTuple):
@@ -31,6 +32,7 @@ class Statements(NamedTuple):
 
     read: PreparedStatement
     write: PreparedStatement
+    write_expiring: PreparedStatement
     delete: PreparedStatement
     records: PreparedStatement
     keys: PreparedStatement
@@ -48,11 +50,13 @@ def prepare_statements(session: Session, table: str, read: str, write: str) -> S
         statement.consistency_level = ConsistencyLevel.name_to_value[level]
         return statement
 
+    insert = f"INSERT INTO {table} (key, value) VALUES (?, ?) USING TIMESTAMP ?"
     return Statements(
         read=prepare(f"SELECT value FROM {table} WHERE key = ?", read),
-        write=prepare(f"INSERT INTO {table} (key, value) VALUES (?, ?) USING TIMESTAMP ?", write),
+        write=prepare(insert, write),
+        write_expiring=prepare(f"{insert} AND TTL ?", write),
         delete=prepare(f"DELETE FROM {table} USING TIMESTAMP ? WHERE key = ?", write),
-        records=prepare(f"SELECT key, value, ttl(value) FROM {table}", read),
+        records=prepare(f"SELECT key, value, {TTL_COLUMNS} FROM {table}", read),
         keys=prepare(f"SELECT key FROM {table}", read),
     )
 
@@ -94,10 +98,17 @@ class CassandraStore(Store):
     def write(self, key: str, value: bytes | None, *, over: ReadResult | None = None) -> None:
         self._execute(StoreRequest(key, value))
 
+    def write_expiring(self, key: str, value: bytes, expires_ms: int) -> None:
+        self._execute(StoreRequest(key, value, expires_ms=expires_ms))
+
     def submit(
         self, request: StoreRequest, on_response: Callable[[ReadResult | StoreError], None]
     ) -> None:
-        future = self._send(request)
+        try:
+            future = self._send(request)
+        except InvalidRequestError as error:
+            on_response(error)
+            return
         responded = Lock()
 
         def respond_once(response: ReadResult | StoreError) -> None:
@@ -111,8 +122,8 @@ class CassandraStore(Store):
         )
 
     def records(self, prefix: str) -> Iterator[StoreRecord]:
-        for key, value, ttl_s in self._rows(self._statements.records, prefix):
-            yield StoreRecord(key, () if value is None else (value,), ttl_s is not None)
+        for key, value, *ttl in self._rows(self._statements.records, prefix):
+            yield StoreRecord(key, () if value is None else (value,), expiry_from_ttl(*ttl))
 
     def keys(self, prefix: str) -> Iterator[bytes]:
         return (row[0] for row in self._rows(self._statements.keys, prefix))
@@ -133,9 +144,13 @@ class CassandraStore(Store):
             host = node and self._hosts[node]
             return self._session.execute_async(self._statements.read, (key,), host=host)
         time_us = self._clock.now_us()
-        if request.value is None:
+        ttl_s = None if request.expires_ms is None else ttl_until(request.expires_ms)
+        if request.value is None or (request.expires_ms is not None and ttl_s is None):
             return self._session.execute_async(self._statements.delete, (time_us, key))
         parameters = (key, request.value, time_us)
+        if ttl_s is not None:
+            statement = self._statements.write_expiring
+            return self._session.execute_async(statement, (*parameters, ttl_s))
         return self._session.execute_async(self._statements.write, parameters)
 
     def _rows(self, statement: PreparedStatement, prefix: str) -> Iterator[tuple[Any, ...]]:

@@ -42,7 +42,7 @@ def test_a_dumped_line_parses_to_the_same_key_and_versions(
 ) -> None:
     result = GetResult(key.encode(), encode_object(stored_object(*versions)), cluster_id="c")
     line = msgspec.json.encode(record_document(result))
-    assert parse_record(line) == (key, tuple(versions))
+    assert parse_record(line) == (key, tuple(versions), ())
 
 
 def test_dump_has_the_documented_fields_and_round_trips_siblings(

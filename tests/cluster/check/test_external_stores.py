@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -156,11 +158,37 @@ def test_redis_dump_reports_omitted_data(monkeypatch: pytest.MonkeyPatch, tmp_pa
         dumped = Command(monkeypatch)("dump", "--sort", "--target", url)
     keys = [next(iter(line.values())) for line in dumped.lines]
     assert (dumped.code, keys) == (1, ["a", "brief", "/w=="])
-    for message in (
-        "the expiry time of 1 key",
-        "1 key of a non-string type",
-    ):
-        assert message in dumped.stderr
+    assert ["expires_ms" in line for line in dumped.lines] == [False, True, False]
+    assert "1 key of a non-string type" in dumped.stderr
+
+
+@pytest.mark.parametrize(
+    ("start", "late_ms"),
+    [
+        pytest.param(partial(redis_server, options=""), 0, marks=REDIS, id="redis"),
+        pytest.param(partial(etcd_cluster, members=1), 60_000, marks=ETCD, id="etcd"),
+    ],
+)
+def test_load_and_dump_preserve_expiry(
+    start: Callable[[Path], AbstractContextManager[str]],
+    late_ms: int,
+    monkeypatch: pytest.MonkeyPatch,
+    tmp_path: Path,
+) -> None:
+    later_ms = 4_000_000_000_123
+    records = (
+        b'{"key":"a","value":"1","expires_ms":%d}\n{"key":"b","value":"2"}\n'
+        b'{"key":"old","value":"3","expires_ms":1}\n'
+        b'{"key":"c","siblings":[{"value":"4","expires_ms":%d},{"value":"5","expires_ms":%d}]}\n'
+    ) % (later_ms, later_ms - 1_000_000, later_ms)
+    command = Command(monkeypatch)
+    with start(tmp_path / "store") as url:
+        loaded = command("load", "--target", url, "--merge", "wc -l", "-o", "json", stdin=records)
+        assert loaded.document.items() >= {"loaded": 3, "expired": 1, "differing": 0}.items()
+        expiring, permanent, merged = command("dump", "--sort", "--target", url).lines
+    assert "expires_ms" not in permanent
+    for record in (expiring, merged):
+        assert later_ms <= record["expires_ms"] <= later_ms + late_ms
 
 
 @REDIS
