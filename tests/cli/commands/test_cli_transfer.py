@@ -67,7 +67,7 @@ def test_dump_has_the_documented_fields_and_round_trips_siblings(
 
 def test_json_output_of_get_can_be_loaded(kvctl: Command, store: FakeClient) -> None:
     store.objects["k"] = stored_object(b"v")
-    assert parse_record(kvctl("get", "k", "-o", "json").stdout) == ("k", (b"v",))
+    assert parse_record(kvctl("get", "k", "-o", "json").stdout) == ("k", (b"v",), ())
 
 
 def test_load_pipelines_writes_and_preserves_per_key_order(

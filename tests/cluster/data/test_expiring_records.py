@@ -62,7 +62,7 @@ def advance_to_soon(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_load_preserves_the_expiry_in_a_dump(
     client: Client, command: Command, monkeypatch: pytest.MonkeyPatch, format: str
 ) -> None:
-    dump = command("dump", "--format", format).stdout.encode()
+    dump = command("dump", "--format", format).stdout
     clear(client)
     assert command("load", stdin=dump).code == 0
     assert contents(client) == ORIGINAL

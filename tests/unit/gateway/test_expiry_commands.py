@@ -24,9 +24,9 @@ def pipeline(gateway: MemoryGateway, commands: str) -> str:
     """Send all commands before any of them completes, and return the replies on one line."""
     session = gateway.session()
     for command in commands.encode().split(b";"):
-        gateway.say(session, *command.split())
-    gateway.settle_all()
-    return " ".join(gateway.answers(session).decode().split())
+        gateway.send(session, *command.split())
+    gateway.complete_all()
+    return " ".join(gateway.read_responses(session).decode().split())
 
 
 @pytest.mark.parametrize(
