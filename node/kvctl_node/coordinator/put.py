@@ -143,6 +143,8 @@ class PutCoordinator(RequestCoordinator):
     """The locally stored version. Set at the start of each replication round."""
     _older_dots: frozenset[Dot]
     """The older versions that must be superseded before success. Set on entering SUPERSEDING."""
+    _has_report = False
+    """Whether any replica reported a different previous record, even after the response."""
 
     def __init__(
         self,
@@ -215,6 +217,7 @@ class PutCoordinator(RequestCoordinator):
                 self._check_acks(now)
         elif isinstance(message, ReplicaPutReport):
             # An ack from a replica whose previous record differed from the local one.
+            self._has_report = True
             if self._state is not _READING and self._quorum.is_waiting_for(sender):
                 if self._state is _OVERWRITING:
                     reports = self._ensure_reports()
@@ -403,7 +406,7 @@ class PutCoordinator(RequestCoordinator):
         if (
             self.done
             and self._state is _CONFIRMING
-            and (self._reports is None or not self._reports.has_mismatch)
+            and not self._has_report
             and self._plan.read_subplan is None
             and not self._plan.degraded
             and self._minted.may_shrink
