@@ -416,6 +416,15 @@ def choose_cluster(requested: str | None = None, home: Path | None = None) -> st
     )
 
 
+def check_selection(cluster: object, home: object) -> Path | None:
+    """Check the types of the arguments that select a cluster, and return `home` as a `Path`."""
+    if not isinstance(cluster, str | None):
+        raise InvalidRequestError(f"`cluster` must be a cluster name, not {cluster!r}")
+    if not isinstance(home, str | os.PathLike | None):
+        raise InvalidRequestError(f"`home` must be a path, not {home!r}")
+    return Path(home) if home else None
+
+
 def open_cluster(
     requested: str | None = None, home: Path | None = None
 ) -> tuple[ClusterDirectory, ClusterConfig]:
@@ -423,11 +432,7 @@ def open_cluster(
 
     Raises the same errors as `choose_cluster`, `cluster_directory` and `ClusterDirectory.load`.
     """
-    if not isinstance(requested, str | None):
-        raise InvalidRequestError(f"`cluster` must be a cluster name, not {requested!r}")
-    if not isinstance(home, str | os.PathLike | None):
-        raise InvalidRequestError(f"`home` must be a path, not {home!r}")
-    home = Path(home) if home else None
+    home = check_selection(requested, home)
     name = choose_cluster(requested, home)
     directory = cluster_directory(name, home)
     if not requested and not directory.exists() and not cluster_names(home):

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 from kvctl.cluster.state.lock import Caller
 from kvctl.engine.base import Engine
-from kvctl.paths import DEFAULT_ENGINE, choose_cluster, cluster_directory
+from kvctl.paths import DEFAULT_ENGINE, check_selection, choose_cluster, cluster_directory
 from kvctl_node.errors import ConfigError, StoreError
 
 if TYPE_CHECKING:
@@ -104,6 +104,7 @@ def connect(
         `OpenFilesError`: The limit on open files is too low to connect to every node.
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
+    home = check_selection(cluster, home)
     if _selected_url(cluster) or recorded_engine(cluster, home) != DEFAULT_ENGINE:
         engine = open_engine(EngineOptions(cluster, home=home))
         return cast("Client", engine.connect(timeout_s=timeout_s, dc=dc, level=level))
