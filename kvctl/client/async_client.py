@@ -121,11 +121,7 @@ class AsyncClient(BaseClient):
 
     @_mirrors(Client.put)
     async def put(self, key: str | bytes, value: bytes | str, **options: Any) -> PutResult:
-        expires = options.get("ttl_s") is not None or options.get("expires_ms") is not None
-        if expires and not self._loop.refresher.accepts_expiry:
-            self._loop.attach()
-            self._loop.refresh_topology()
-            await self._loop.wait_for_topology()
+
         pending = await self._call(lambda: self._builder.put_with(key, value, **options))
         return pending.result()
 

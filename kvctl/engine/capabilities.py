@@ -65,6 +65,8 @@ class Capability(Enum):
 
     HINTS = "hint inspection"
     """`hints`."""
+    STORAGE = "on-demand flushes and compactions"
+    """`flush` and `compact`."""
     HINT_CONTROL = "controlling hint delivery"
     """`hold_hints` and `deliver_hints`."""
     REPAIR = "anti-entropy repair"

@@ -11,7 +11,8 @@ import subprocess
 import sys
 from collections.abc import Iterable, Mapping
 from contextlib import closing
-from typing import Annotated
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, cast
 
 import msgspec
 
@@ -27,12 +28,15 @@ from kvctl.cli.render.versions import (
     show_put,
     show_siblings,
 )
-from kvctl.client import GetResult
+from kvctl.client import GetResult, Version
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode, KvctlError
 from kvctl.terminal.output import Output, OutputFormat, Table, escape_line
 from kvctl.terminal.streams import print_error_lines
 from kvctl_node.errors import InvalidRequestError
+
+if TYPE_CHECKING:
+    from kvctl.engine.protocols import ExpiringClient
 
 TABLE_ROWS_MAX = 1000
 """Rows to buffer before printing a table, so that a long listing streams in bounded memory."""
@@ -141,7 +145,8 @@ def resolve(
     The command prints the versions that it replaces. The write uses their causal context, so any
     version that is written concurrently survives as a sibling. Without --pick, --value or --merge,
     the command only lists the versions and exits with code 6. The --merge command receives the
-    versions as JSON Lines on standard input.
+    versions as JSON Lines on standard input. --pick keeps the version's expiry, whereas a value
+    from --value or --merge never expires.
 
     Examples:
       kvctl resolve cart:7                    show the versions
@@ -159,8 +164,12 @@ def resolve(
                 run.out.json_line(current.to_json())
             run.out.note(f"key '{current.text}' has only one version; nothing to resolve")
             return ExitCode.DONE
+        write = client.put
         if pick is not None:
-            value = _picked_value(current, pick)
+            picked = _picked_version(current, pick)
+            value = picked.value
+            if picked.expires_ms is not None:
+                write = partial(cast("ExpiringClient", client).put, expires_ms=picked.expires_ms)
         elif merge is not None:
             value = run_merge_command(
                 current.text, (sibling.to_json() for sibling in current.siblings), merge
@@ -175,17 +184,17 @@ def resolve(
         if value is None:
             result = client.delete(current.key, context=current.context, via=via)
         else:
-            result = client.put(current.key, value, context=current.context, via=via)
+            result = write(current.key, value, context=current.context, via=via)
     show_put(run, result, "deleted" if value is None else "resolved")
     return ExitCode.DONE
 
 
-def _picked_value(result: GetResult, pick: str) -> bytes | None:
-    """Return the value of the version named `pick`, or None if it is a tombstone.
+def _picked_version(result: GetResult, pick: str) -> Version:
+    """Return the version named `pick`.
 
     Raises `InvalidRequestError` if the key has no such version.
     """
-    versions = {format_dot(version.dot): version.value for version in result.siblings}
+    versions = {format_dot(version.dot): version for version in result.siblings}
     if pick not in versions:
         known = ", ".join(versions)
         raise InvalidRequestError(

@@ -7,6 +7,7 @@ user saw, the key is read again, checked, and written with the causal context of
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from itertools import zip_longest
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kvctl.errors import KvctlError
@@ -28,6 +29,8 @@ class Resolution(NamedTuple):
     result: PutResult
     replaced: tuple[bytes | None, ...]
     """The values of the former siblings, with None for a tombstone."""
+    expires_ms: tuple[int | None, ...] = ()
+    """The expiry of each former sibling. Missing entries never expire."""
 
 
 class ChangedMeanwhileError(KvctlError):
@@ -36,17 +39,26 @@ class ChangedMeanwhileError(KvctlError):
     kind = "changed"
 
 
-def write(client: Client, key: str, value: bytes | None, **options: Any) -> PutResult:
+def write(
+    client: Client, key: str, value: bytes | None, expires_ms: int | None = None, **options: Any
+) -> PutResult:
     """Write `value` to `key`, or delete the key if `value` is None."""
+    if expires_ms is not None:
+        options["expires_ms"] = expires_ms
     return client.delete(key, **options) if value is None else client.put(key, value, **options)
 
 
 def resolve_siblings(
-    cluster: Cluster, key: str, expected: Sequence[Dot], merge: MergeFunction
+    cluster: Cluster,
+    key: str,
+    expected: Sequence[Dot],
+    merge: MergeFunction,
+    picked: Dot | None = None,
 ) -> Resolution:
     """Read the key again and replace its siblings with the result of `merge`.
 
-    Raise `ChangedMeanwhileError` without writing if the siblings' dots differ from `expected`.
+    The result inherits the expiry of the sibling `picked`, if any. Raise `ChangedMeanwhileError`
+    without writing if the siblings' dots differ from `expected`.
     """
     with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
         current = client.get(key)
@@ -56,8 +68,10 @@ def resolve_siblings(
                 hint="review the current siblings and try again",
             )
         values = {version.dot: version.value for version in current.siblings}
-        result = write(client, key, merge(values), context=current.context)
-    return Resolution(result, tuple(values.values()))
+        expiries = {version.dot: version.expires_ms for version in current.siblings}
+        expires_ms = None if picked is None else expiries[picked]
+        result = write(client, key, merge(values), expires_ms, context=current.context)
+    return Resolution(result, tuple(values.values()), tuple(expiries.values()))
 
 
 def restore_siblings(cluster: Cluster, key: str, resolution: Resolution) -> None:
@@ -66,12 +80,12 @@ def restore_siblings(cluster: Cluster, key: str, resolution: Resolution) -> None
     Only the last write replaces the resolved value, so the key always has a value. Raise
     `ChangedMeanwhileError` without writing if the key has been modified since it was resolved.
     """
-    *others, last = resolution.replaced
+    *others, last = zip_longest(resolution.replaced, resolution.expires_ms)
     with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
         if client.get(key).context != resolution.result.context:
             raise ChangedMeanwhileError(
                 f"key {key!r} has changed since it was resolved; nothing was undone"
             )
-        for value in others:
-            write(client, key, value, blind=True)
-        write(client, key, last, context=resolution.result.context)
+        for value, expires_ms in others:
+            write(client, key, value, expires_ms, blind=True)
+        write(client, key, *last, context=resolution.result.context)

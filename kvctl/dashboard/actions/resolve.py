@@ -37,7 +37,7 @@ def keep_sibling(conflict: KeyConflict, dot: Dot) -> Action:
     """Build an action that keeps one sibling. Keeping a tombstone deletes the key."""
     words = _resolve_command(conflict, "--pick", f"{dot[0]}:{dot[1]}")
     preview = [_preview_line(version, kept=version.dot == dot) for version in conflict.versions]
-    return _resolution_action(conflict, words, lambda values: values[dot], preview)
+    return _resolution_action(conflict, words, lambda values: values[dot], preview, picked=dot)
 
 
 def _preview_line(version: SiblingVersion, *, kept: bool) -> str:
@@ -141,12 +141,13 @@ def _resolution_action(
     words: tuple[str, ...],
     choose: MergeFunction,
     preview: Sequence[str] = (),
+    picked: Dot | None = None,
 ) -> Action:
     dots = [version.dot for version in conflict.versions]
     key = abbreviate(conflict.key)
 
     def perform(cluster: Cluster) -> ActionResult:
-        resolution = resolve_siblings(cluster, conflict.key, dots, choose)
+        resolution = resolve_siblings(cluster, conflict.key, dots, choose, picked)
 
         def undo(cluster: Cluster) -> ActionResult:
             restore_siblings(cluster, conflict.key, resolution)

@@ -63,6 +63,7 @@ class LabEngine(Engine):
         {
             Capability.KEY_VALUE,
             Capability.SIBLINGS,
+            Capability.EXPIRY,
             Capability.QUORUM_MODES,
             Capability.READ_REPAIR_MODES,
             Capability.LOAD,

@@ -58,7 +58,11 @@ _WRITE = f"{_REQUEST} [-w N] [--mode MODE] [--blind] [--context] [--after CLIENT
 STEPS: Final[dict[str, StepKind]] = {
     kind.usage.split()[0]: kind
     for kind in (
-        StepKind(f"put KEY VALUE {_WRITE}", "Send a write request from a client.", handlers.write),
+        StepKind(
+            f"put KEY VALUE {_WRITE} [--ttl TIME]",
+            "Send a write request from a client.",
+            handlers.write,
+        ),
         StepKind(f"get KEY {_READ}", "Send a read request from a client.", handlers.get),
         StepKind(f"del KEY {_WRITE}", "Send a delete request from a client.", handlers.write),
         StepKind(

@@ -165,6 +165,8 @@ def version_texts(content: bytes) -> list[str]:
     if not content:
         return []
     stored = decode_object(content)
+    if not stored.siblings:  # The coordinator has hidden all of them.
+        return ["expired"]
     return [format_bytes(version.value) for version in stored.versions] or ["deleted"]
 
 

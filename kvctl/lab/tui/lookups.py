@@ -12,6 +12,7 @@ from kvctl.client.results import GetResult
 from kvctl.dashboard.lookups import LogLine, Lookups, to_key_conflict
 from kvctl.lab.steps.admin_client import LabAdminClient
 from kvctl.lab.steps.session import Run
+from kvctl_node.causality.expiry import hide_expired
 from kvctl_node.protocol.events import NodeEvent
 
 
@@ -31,8 +32,10 @@ class LabLookups(Lookups):
             for key in sorted(host.storage.conflicted):
                 record = host.storage.committed(cluster.ring.partition_of(key), key)
                 if record is not None:
-                    result = GetResult(key, record.content, cluster_id=cluster.config.cluster_id)
-                    by_key.setdefault(result.text, to_key_conflict(result))
+                    content = hide_expired(record.content, cluster.wall_ms)
+                    result = GetResult(key, content, cluster_id=cluster.config.cluster_id)
+                    if len(result.values) > 1:
+                        by_key.setdefault(result.text, to_key_conflict(result))
         return ConflictScan(cluster.wall_ms, tuple(by_key[key] for key in sorted(by_key)))
 
     def merkle_level(self, position: TreePosition) -> LevelDiff:

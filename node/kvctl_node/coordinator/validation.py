@@ -88,7 +88,7 @@ class RequestValidator:
             FailureKind.UNAVAILABLE,
             "expiry is not enabled yet: no report of support from "
             f"{', '.join(self._expiry.waiting_for)}; nothing was stored",
-            "run `kvctl restart --all` to start every node with kvctl 0.4.0 or later",
+            "run `kvctl status` to find the nodes that are down or run an earlier release",
         )
 
 

@@ -92,6 +92,7 @@ class SharedStore:
         self.ring = first_ring([RingNode(name) for name in NAMES], partitions=PARTITIONS, n=3)
         self.endpoints: dict[str, str] = {}
         self.dcs: dict[str, str] = {}
+        self.accepts_expiry = True
 
     def respond(self, node: str, request: ClientRequest) -> ClientReply:
         """Return the response of a healthy cluster."""
@@ -105,7 +106,7 @@ class SharedStore:
             return self.page(request)
         if isinstance(request, ClientDescribe):
             ring, quorum = self.ring.to_document(), (3, 2, 2, "sloppy")
-            members = dict(self.endpoints), self.dcs
+            members = dict(self.endpoints), self.dcs, self.accepts_expiry
             return Description(request.id, CLUSTER_ID, "test", ring, quorum, *members)
         if isinstance(request, ClientStatus):
             return StatusDone(request.id, NodeSnapshot(name=node))

@@ -1,0 +1,75 @@
+"""Tests that tombstone GC reaps expired keys, but never early and never with a resurrection."""
+
+import pytest
+
+from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.config import RepairConfig, TimingConfig
+from kvctl_node.protocol.client_messages import PutKind
+from tests.scenarios.repair.helpers import events, records_on_all_nodes
+from tests.scenarios.responses import values
+
+GRACE_S = 12
+DAY_MS = 86_400_000
+
+
+@pytest.fixture
+def cluster():
+    return SimulatedCluster(
+        3,
+        timing=TimingConfig(hint_ttl_ms=2_000, retry_window_ms=5_000),
+        repair=RepairConfig(reap_grace_ms=GRACE_S * 1000, reap_interval_ms=1_000),
+    )
+
+
+def is_reaped(cluster, key="k"):
+    return not any(records_on_all_nodes(cluster, key))
+
+
+@pytest.mark.parametrize("ttl_s", [15, -3600])
+def test_the_grace_period_runs_from_the_later_of_the_write_and_the_expiry(cluster, ttl_s):
+    cluster.put("n1", "k", "v", expires_ms=cluster.wall_ms + ttl_s * 1000, w=3)
+    cluster.put("n2", "k", None, kind=PutKind.BLIND, w=3)
+    cluster.put("n1", "kept", "v", expires_ms=1, w=3)
+    cluster.put("n2", "kept", "permanent", kind=PutKind.BLIND, w=3)
+    cluster.run_for(max(0, ttl_s) + GRACE_S - 0.5)
+    assert all(records_on_all_nodes(cluster, "k"))
+    assert cluster.run_until(lambda: is_reaped(cluster), 30)
+    assert values(cluster.get("n3", "kept")) == ["permanent"]
+
+
+@pytest.mark.parametrize("ttl_ms", [2_000, -DAY_MS])
+def test_a_stale_disk_does_not_resurrect_what_an_expired_value_replaced(cluster, ttl_ms):
+    """The old value's own expiry is far in the future, so the check must use its write time."""
+    cluster.put("n1", "k", "old", expires_ms=cluster.wall_ms + DAY_MS, w=3)
+    backup = cluster.snapshot_disk("n3")
+    cluster.put("n1", "k", "brief", expires_ms=cluster.wall_ms + ttl_ms, w=3)
+    assert cluster.run_until(lambda: is_reaped(cluster), 60)
+    cluster.kill("n3")
+    cluster.restore("n3", backup)
+    cluster.start("n3")
+    assert cluster.run_until(lambda: events(cluster, "screening_finished"))
+    assert is_reaped(cluster)
+
+
+@pytest.mark.parametrize("position", [0, 2], ids=["initiator", "other primary"])
+def test_one_primary_whose_own_clock_disagrees_prevents_the_reap(cluster, position):
+    cluster.put("n1", "k", "v", expires_ms=cluster.wall_ms + 60_000, w=3)
+    correct = cluster.ring.owners_of(cluster.ring.partition_of(b"k"))[position]
+    for name in cluster.hosts.keys() - {correct}:
+        cluster.hosts[name].wall_ahead_ms = DAY_MS
+    cluster.run_for(25)
+    clock = cluster.node(correct).parts.membership.clock
+    assert clock.correction_ms > DAY_MS / 2, "the cluster clock follows the majority"
+    assert not events(cluster, "tombstone_reaped")
+    for host in cluster.hosts.values():
+        host.wall_ahead_ms = 0
+    cluster.run_for(15)
+    assert values(cluster.get(correct, "k")) == ["v"]
+
+
+def test_one_clock_that_is_ahead_neither_hides_nor_reaps_a_value(cluster):
+    cluster.put("n1", "k", "v", expires_ms=cluster.wall_ms + 60_000, w=3)
+    initiator = cluster.ring.owners_of(cluster.ring.partition_of(b"k"))[0]
+    cluster.hosts[initiator].wall_ahead_ms = DAY_MS
+    cluster.run_for(20)
+    assert values(cluster.get(initiator, "k", r=3)) == ["v"]
