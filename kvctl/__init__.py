@@ -83,6 +83,7 @@ if TYPE_CHECKING:
     from kvctl.schemas.data import BackupDocument
     from kvctl.schemas.replication import HintsDocument
     from kvctl.schemas.settings import QuorumChange
+    from kvctl.schemas.storage import NodeStorage, StorageDocument
     from kvctl_node import __version__
     from kvctl_node.causality.restore import BackupObject
     from kvctl_node.config.cluster import ClusterConfig, NodeSpec
@@ -191,6 +192,7 @@ _EXPORTS = {
     ),
     "kvctl.schemas.data": ("BackupDocument",),
     "kvctl.schemas.replication": ("HintsDocument",),
+    "kvctl.schemas.storage": ("NodeStorage", "StorageDocument"),
     "kvctl.schemas.settings": ("QuorumChange",),
     "kvctl_node": ("__version__",),
     "kvctl_node.causality.restore": ("BackupObject",),
@@ -307,6 +309,7 @@ __all__ = [
     "NodeSpec",
     "NodeStartError",
     "NodeStatus",
+    "NodeStorage",
     "OpenFilesError",
     "Operation",
     "Outcome",
@@ -332,6 +335,7 @@ __all__ = [
     "ShareChange",
     "SlotDocument",
     "StorageConfig",
+    "StorageDocument",
     "StorageStats",
     "StoreError",
     "TimingConfig",

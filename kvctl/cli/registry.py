@@ -40,6 +40,8 @@ Nodes
     pause       lifecycle    Suspend nodes so that they stop responding (SIGSTOP).
     resume      lifecycle    Resume paused nodes (SIGCONT).
     wipe        lifecycle    Erase all data on the selected nodes and restart them.
+    flush       storage      Write each node's memtable to a new SSTable.
+    compact     storage      Merge each node's SSTables into one.
     autoscale   autoscale/   Scale the cluster automatically with load.
     node        node/        Add, remove, replace and resize nodes.
     nodetool    nodetool     Run nodetool on a node of a local Cassandra cluster.

@@ -26,6 +26,7 @@ from kvctl.cluster.lifecycle import nodes as single_nodes
 from kvctl.cluster.lifecycle import scheduled_actions, sidecars
 from kvctl.cluster.lifecycle.up_down import bring_up, take_down
 from kvctl.cluster.membership.change_request import (
+    MembershipChange,
     bootstrap_request,
     decommission_request,
     replacement_request,
@@ -37,6 +38,7 @@ from kvctl.cluster.monitoring.ownership import fetch_ring, placement_document
 from kvctl.cluster.monitoring.status import run_health_check
 from kvctl.cluster.monitoring.wait import wait_for
 from kvctl.cluster.node_selectors import select_nodes
+from kvctl.cluster.other_engines import inventory_of
 from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.cluster.processes.temporary_home import TemporaryHome
 from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
@@ -45,6 +47,7 @@ from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.cluster.state.lock import Caller
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl.cluster.state.registry import STOPPED
+from kvctl.cluster.storage import run_storage_command
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.kinds import HTTP
@@ -53,9 +56,11 @@ from kvctl.paths import ClusterDirectory, cluster_directories, cluster_directory
 from kvctl.schemas.cluster import DownDocument, GatewayDocument, PlaceDocument
 from kvctl.schemas.data import BackupDocument
 from kvctl.schemas.settings import QuorumChange
+from kvctl.schemas.storage import StorageDocument
 from kvctl.transfer import backup as backups
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.protocol.admin_messages import COMPACT, FLUSH
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.topology.initial import initial_topology
 
@@ -86,6 +91,7 @@ class ClusterManager:
         *,
         name: str = "",
         home: Path | None = None,
+        engine: str | None = None,
         replicas: int | None = None,
         r: int | None = None,
         w: int | None = None,
@@ -110,6 +116,9 @@ class ClusterManager:
                 deleted at the end of the `with` block.
             home: The home directory of a named cluster. The default is `$KVCTL_HOME` or the
                 platform's user state directory.
+            engine: `"builtin"` for kvctl's own store, or `"cassandra"` for Apache Cassandra (see
+                `kvctl help cassandra`). The default is the engine of an existing cluster, and
+                otherwise `"builtin"`.
             replicas: The replication factor (N), per data center if `dc` is given. The default is
                 3, or the number of nodes if that is lower.
             r: The read quorum. The default is a majority of N.
@@ -155,6 +164,7 @@ class ClusterManager:
         """The cluster's name within its home directory."""
         self._is_persistent = bool(name)
         self._home = (home or home_directory()).absolute() if name else None
+        self._engine = engine
         self._temporary: TemporaryHome | None = None
         self.timeout_s = timeout_s
         """Seconds to wait for nodes to become ready or to agree on a change."""
@@ -248,7 +258,10 @@ class ClusterManager:
                 *(other for other in others if other.name != self.name),
             ):
                 with suppress(ClusterNotFoundError):  # never created, or already removed
-                    take_down(directory, self._caller, purge=True, grace_s=GRACE_S)
+                    if inventory := inventory_of(directory):
+                        inventory.purge(directory.path, self._caller)
+                    else:
+                        take_down(directory, self._caller, purge=True, grace_s=GRACE_S)
         finally:
             if temporary is not None:
                 temporary.remove()
@@ -539,7 +552,7 @@ class ClusterManager:
         """
         names = () if name is None else (name,)
         change = bootstrap_request(self.config, names, capacity=capacity, zone=zone, dc=dc)
-        self.members.execute(change, timeout_s=self.timeout_s)
+        self._change_members(change)
         return change.joining[0].name
 
     def remove_node(self, *nodes: str, lost: bool = False) -> None:
@@ -561,7 +574,7 @@ class ClusterManager:
             `KvctlError`: The change was rolled back.
         """
         change = decommission_request(self.config, nodes, gives_up=lost)
-        self.members.execute(change, timeout_s=self.timeout_s)
+        self._change_members(change)
 
     def replace_node(self, node: str, *, lost: bool = False) -> str:
         """Replace a node with a new one that has the same capacity, zone and data center.
@@ -574,7 +587,7 @@ class ClusterManager:
             The name of the new node. Raises the same errors as `add_node` and `remove_node`.
         """
         change = replacement_request(self.config, node, gives_up=lost)
-        self.members.execute(change, timeout_s=self.timeout_s)
+        self._change_members(change)
         return change.joining[0].name
 
     # ------------------------------------------------------------------ network faults
@@ -689,6 +702,42 @@ class ClusterManager:
         unreachable = select_nodes(config, selectors) if selectors else ()
         ring = fetch_ring(config, self.client) or initial_topology(config).ring
         return placement_document(ring, key, config.centers, unreachable)
+
+    def flush(self, *nodes: str, timeout_s: float = 30.0) -> StorageDocument:
+        """Write each node's memtable to a new SSTable, as `kvctl flush` does.
+
+        Args:
+            *nodes: The nodes to flush. Defaults to all nodes.
+            timeout_s: Maximum time to wait, in seconds.
+
+        Returns:
+            Each node's storage before and after. `silent` lists the nodes that did not respond.
+
+        Raises:
+            `ConfigError`: A node is unknown.
+            `ClusterUnreachableError`: None of the nodes responded.
+            `UnavailableError`: The operation failed on a node, for example on a full disk.
+            `WaitTimeoutError`: A node did not finish in time.
+        """
+        names = select_nodes(self.config, nodes)
+        with self.admin_client() as admin:
+            return run_storage_command(admin, FLUSH, names, timeout_s=timeout_s)
+
+    def compact(self, *nodes: str, timeout_s: float = 30.0) -> StorageDocument:
+        """Merge each node's SSTables into one, as `kvctl compact` does.
+
+        The errors are those of `flush`. Call `flush` first to include recent writes.
+
+        Args:
+            *nodes: The nodes to compact. Defaults to all nodes.
+            timeout_s: Maximum time to wait, in seconds.
+
+        Returns:
+            Each node's storage before and after. `silent` lists the nodes that did not respond.
+        """
+        names = select_nodes(self.config, nodes)
+        with self.admin_client() as admin:
+            return run_storage_command(admin, COMPACT, names, timeout_s=timeout_s)
 
     def backup(self, directory: Path | str) -> BackupDocument:
         """Back up all records, including every write that was acknowledged before this call.
@@ -889,6 +938,9 @@ class ClusterManager:
             has_expired = scheduled_actions.run_action(state, action_id)
         if has_expired:
             self.down()
+
+    def _change_members(self, change: MembershipChange) -> None:
+        self.members.execute(change, timeout_s=self.timeout_s)
 
     def _lock(self) -> AbstractContextManager[LockedState]:
         return lock_cluster(self.directory, self._caller)

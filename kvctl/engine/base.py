@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from kvctl.engine.protocols import KeyValueClient, Membership, NodeLogs, Ring
     from kvctl.schemas.cluster import BeliefDocument, DownDocument
     from kvctl.schemas.replication import HintFilesDocument, HintsDocument
+    from kvctl.schemas.storage import StorageDocument
     from kvctl_node.config import ClusterConfig
     from kvctl_node.protocol.admin_messages import ComparisonRow
     from kvctl_node.protocol.link_fault import LinkFault
@@ -215,6 +216,14 @@ class Engine(ABC):
     def deliver_hints(self, *nodes: str, timeout_s: float) -> HintsDocument:
         """Deliver the hints that `nodes` hold, and return those that remain."""
         raise self._missing(Capability.HINT_CONTROL)
+
+    def flush(self, *nodes: str, timeout_s: float) -> StorageDocument:
+        """Write the nodes' memtables to SSTables."""
+        raise self._missing(Capability.STORAGE)
+
+    def compact(self, *nodes: str, timeout_s: float) -> StorageDocument:
+        """Merge each node's SSTables into one."""
+        raise self._missing(Capability.STORAGE)
 
     def compare(
         self, one: str, other: str, partition: int | None, *, timeout_s: float

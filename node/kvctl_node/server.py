@@ -76,6 +76,7 @@ from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.engine import SqliteStorageEngine
+from kvctl_node.storage.on_demand import StorageCommands
 from kvctl_node.topology.initial import founding_uuid
 
 EXIT_RESERVE_BYTES = 4096
@@ -151,6 +152,7 @@ def _serve(options: argparse.Namespace) -> None:
         fault_control.load()
         fault_control.register(node.admin)
         host_faults.register(node.admin)
+        StorageCommands(storage).register(node.admin)
         resources.callback(fault_control.close)
         links = transport.links
         links.use_addresses(node.parts.addresses)

@@ -24,7 +24,7 @@ put              put k v
 get              get k
 get              get k --explain
 get              get never
-put              put torn a
+put              put torn a --ttl 1h
 put              put torn b --blind
 get              get torn
 conflicts        conflicts
@@ -45,6 +45,8 @@ autoscale        autoscale status
 gateway          gateway status
 hints            hints
 hints            handoff
+storage          flush
+storage          compact
 merkle           merkle n1 n2
 repair           repair
 link             link n1>n2 --delay 1ms

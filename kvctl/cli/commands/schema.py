@@ -18,6 +18,7 @@ from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.schemas import cassandra, cluster, data, faults, lab, replication, reports, settings
 from kvctl.schemas.base import Document, documented_fields
 from kvctl.schemas.demos import Result as DemoResult
+from kvctl.schemas.storage import StorageDocument
 from kvctl.terminal.output import Table
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
@@ -108,6 +109,7 @@ SCHEMAS: dict[str, tuple[type, ...]] = {
     "node-changes": (cluster.ChangesDocument,),
     "node-plan": (cluster.PlanDocument,),
     "node-set": (cluster.PlanDocument,),
+    "storage": (StorageDocument,),
     "nodes-acted-on": (cluster.ActedOnDocument,),
     "put": (data.PutDocument, cassandra.CassandraPutDocument),
     "repair": (replication.RepairDocument,),

@@ -17,7 +17,7 @@ import msgspec
 
 from kvctl_node.errors import ProtocolError
 from kvctl_node.protocol.link_fault import LinkFault
-from kvctl_node.protocol.status import MemberBelief
+from kvctl_node.protocol.status import MemberBelief, StorageStats
 
 Arguments = TypeVar("Arguments")
 Answer = TypeVar("Answer")
@@ -41,6 +41,25 @@ class AdminCommand(NamedTuple, Generic[Arguments, Answer]):
 
 class NoArguments(msgspec.Struct, frozen=True):
     """The argument type of commands that take no arguments."""
+
+
+# ------------------------------------------------------------------ storage
+
+
+class StorageRequest(msgspec.Struct, frozen=True):
+    """Arguments for starting a flush or compaction, or for polling it."""
+
+    through_segment: Count | None = None
+    """The value from the first response, or None in the first request."""
+
+
+class StorageProgress(msgspec.Struct, frozen=True):
+    """The state of a flush or compaction."""
+
+    through_segment: int
+    """The last commit log segment that the operation covers."""
+    done: bool
+    storage: StorageStats
 
 
 # ------------------------------------------------------------------ hints
@@ -420,6 +439,8 @@ HINTS = AdminCommand("hints", NoArguments, HintsAnswer)
 HINTS_HOLD = AdminCommand("hints_hold", HoldHints, HintsAnswer)
 HANDOFF = AdminCommand("handoff", NoArguments, HintsAnswer)
 """Start delivering hints now instead of at the next interval."""
+FLUSH = AdminCommand("flush", StorageRequest, StorageProgress)
+COMPACT = AdminCommand("compact", StorageRequest, StorageProgress)
 REPAIR = AdminCommand("repair", RepairRequest, RepairStarted)
 MERKLE = AdminCommand("merkle", CompareRequest, CompareStarted)
 REPAIR_STATUS = AdminCommand("repair_status", SessionsRequest, ComparisonsAnswer)

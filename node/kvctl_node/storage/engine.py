@@ -76,6 +76,8 @@ class SqliteStorageEngine:
         metadata, conflicts = Metadata(database), ConflictedKeys(database)
         self.metadata, self.set_metadata = metadata.get, metadata.set
         self.conflicted, self.note_conflict = conflicts.keys, conflicts.update
+        self._flush_through = 0
+        """The last commit log segment that an operator has asked to flush."""
         self._needs_sync = False
         """Whether this turn's commit must survive a power failure."""
         self.hints = SqliteHintQueues(database)
@@ -317,7 +319,19 @@ class SqliteStorageEngine:
         work is retried.
         """
         self._has_space = self._check_space()
+        # Wait for earlier flushes, so that a requested flush never causes backpressure.
+        if self._flush_through >= self._active.segment and not self._frozen:
+            self.freeze_memtable()
         return self.maintenance.run_slice()
+
+    @property
+    def last_written_segment(self) -> int:
+        """The newest commit log segment that contains a write, or 0 if none does."""
+        return self._active.segment - (not self._active.entries)
+
+    def request_flush(self, through_segment: int) -> None:
+        """Flush the memtables up to this commit log segment, starting after the current turn."""
+        self._flush_through = max(self._flush_through, through_segment)
 
     def _check_space(self) -> bool:
         """Return whether both the disk and the commit log have space for more writes."""

@@ -88,6 +88,8 @@ class Maintenance:
         self._free_bytes = free_bytes
         self._on_step = on_step
         self._quiet_at_s = float("-inf")
+        self._compact_through = 0
+        """The last segment of a requested compaction that has not started, or 0."""
         self._obsolete_files: list[Path] = []
         """SSTable files that are not in the manifest and are waiting to be deleted."""
 
@@ -189,6 +191,22 @@ class Maintenance:
             backlog_factor=backlog_factor,
         )
 
+    def request_compaction(self, through_segment: int) -> bool:
+        """Merge all SSTables up to this segment into one. Return False if they already are.
+
+        The request applies to the next slice only, so the caller repeats it while it returns True.
+        """
+        self._compact_through = through_segment
+        return bool(self._requested_run())
+
+    def _requested_run(self) -> Sequence[SSTable]:
+        run = [
+            table
+            for table in self._tables.newest_first
+            if table.description.first_segment <= self._compact_through
+        ]
+        return run if len(run) > 1 and not any(table.corruption for table in run) else []
+
     def _start_merge(self, *, eager: bool) -> None:
         """Start a salvage or a compaction, unless either is already running.
 
@@ -203,7 +221,8 @@ class Maintenance:
             salvage = partial(self._merge, [corrupt], older_tables)
             self.jobs.submit("salvage", salvage, self._on_salvaged)
         is_quiet = eager or time.monotonic() >= self._quiet_at_s
-        run = self._due_run(1 if is_quiet else COMPACTION_BACKLOG_FACTOR)
+        run = self._requested_run() or self._due_run(1 if is_quiet else COMPACTION_BACKLOG_FACTOR)
+        self._compact_through = 0
         if run and not self._is_merging:
             self.jobs.submit("compaction", partial(self._merge, run, []), self._on_merged)
 

@@ -1,0 +1,73 @@
+"""`kvctl flush` and `compact`: run a step of the storage engine on demand."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from kvctl.cli.context import Invocation, command
+from kvctl.cli.options import known_nodes
+from kvctl.cli.parameters import Names
+from kvctl.engine.capabilities import Capability
+from kvctl.errors import ExitCode
+from kvctl.schemas.storage import StorageDocument
+from kvctl.terminal.output import Columns, Table
+
+_FLUSH_COLUMNS: Columns = {
+    "NODE": "node",
+    ">KEYS FLUSHED": "memtable_keys_before",
+    ">SSTABLES": "sstables",
+    ">BYTES": "sstable_bytes",
+}
+_COMPACT_COLUMNS: Columns = {
+    "NODE": "node",
+    ">SSTABLES BEFORE": "sstables_before",
+    ">SSTABLES": "sstables",
+    ">BYTES BEFORE": "sstable_bytes_before",
+    ">BYTES": "sstable_bytes",
+}
+
+
+@command("flush", needs=Capability.STORAGE, ignore_broken_pipe=True)
+def flush(
+    run: Invocation,
+    nodes: Annotated[Names, "NODE", "Nodes to flush (default: all).", known_nodes] = (),
+) -> ExitCode:
+    """Write each node's memtable to a new SSTable.
+
+    Nodes flush automatically when a memtable is full, and writes are durable in the commit log
+    before that. The command waits until the flush is complete. If a node does not respond, the
+    command skips it and exits with code 1.
+
+    Examples:
+      kvctl flush
+      kvctl flush n1
+    """
+    return _show(run, run.engine.flush(*nodes, timeout_s=run.wait_timeout_s), _FLUSH_COLUMNS)
+
+
+@command("compact", needs=Capability.STORAGE, ignore_broken_pipe=True)
+def compact(
+    run: Invocation,
+    nodes: Annotated[Names, "NODE", "Nodes to compact (default: all).", known_nodes] = (),
+) -> ExitCode:
+    """Merge each node's SSTables into one.
+
+    Compaction discards overwritten records. Tombstones and expired values remain until tombstone
+    GC removes them. To include recent writes, run `kvctl flush` first. If a node does not respond,
+    the command skips it and exits with code 1.
+
+    Examples:
+      kvctl compact
+      kvctl compact n1
+    """
+    return _show(run, run.engine.compact(*nodes, timeout_s=run.wait_timeout_s), _COMPACT_COLUMNS)
+
+
+def _show(run: Invocation, document: StorageDocument, columns: Columns) -> ExitCode:
+    run.out.action_result(document, Table.from_items(document.nodes, columns), document.nodes)
+    if not document.silent:
+        return ExitCode.DONE
+    run.out.warn(
+        f"skipped {', '.join(document.silent)}: no response", hint="run `kvctl status` to see why"
+    )
+    return ExitCode.NO

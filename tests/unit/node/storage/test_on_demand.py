@@ -1,0 +1,61 @@
+"""Tests of the admin commands that flush and compact on demand."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from kvctl_node.errors import UnavailableError
+from kvctl_node.ports import Instant
+from kvctl_node.protocol.admin_messages import StorageProgress, StorageRequest
+from kvctl_node.storage.engine import SqliteStorageEngine
+from kvctl_node.storage.on_demand import StorageCommands
+from tests.unit.node.storage.stores import fill, has_records, open_engine, write_tables
+
+NOW = Instant(0.0, 0)
+
+
+def run(
+    engine: SqliteStorageEngine,
+    handler: Callable[[StorageRequest, Instant], StorageProgress],
+    meanwhile: range = range(0),
+) -> StorageProgress:
+    """Start a command, write more keys while it runs, and poll it once its work is done."""
+    through = handler(StorageRequest(), NOW).through_segment
+    engine.maintain()
+    fill(engine, meanwhile)
+    assert engine.wait_until_idle(30)
+    return handler(StorageRequest(through), NOW)
+
+
+def test_a_flush_covers_only_the_writes_before_it(tmp_path: Path) -> None:
+    with closing(open_engine(tmp_path)) as engine:
+        commands = StorageCommands(engine)
+        assert commands.on_flush(StorageRequest(), NOW).done, "an empty memtable needs no flush"
+        fill(engine, range(10))
+        progress = run(engine, commands.on_flush, meanwhile=range(10, 13))
+        engine.maintain()
+        stats = engine.stats()
+        assert progress.done
+        assert (stats.sstable_keys, stats.memtable_keys, stats.frozen_memtables) == (10, 3, 0)
+
+
+def test_a_compaction_merges_all_sstables_and_drops_overwritten_records(tmp_path: Path) -> None:
+    write_tables(tmp_path, range(10), range(5, 15))
+    with closing(open_engine(tmp_path)) as engine:
+        progress = run(engine, StorageCommands(engine).on_compact)
+        assert progress.done
+        assert (progress.storage.sstables, progress.storage.sstable_keys) == (1, 15)
+        assert has_records(engine, range(15))
+        engine.check_invariants()
+
+
+def test_a_compaction_without_disk_space_is_reported(tmp_path: Path) -> None:
+    write_tables(tmp_path, range(10), range(5, 15))
+    with closing(open_engine(tmp_path, free_bytes=lambda: 0)) as engine:
+        with pytest.raises(UnavailableError, match="not enough disk space"):
+            run(engine, StorageCommands(engine).on_compact)
+        assert has_records(engine, range(15))
