@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Self, cast
 
 from kvctl._compat.supervisor import Supervisor
+from kvctl.cluster.argument_types import check_argument_types
 from kvctl.cluster.manager import ClusterManager
+from kvctl.engine.engine_manager import EngineManager
+from kvctl.engine.registry import recorded_engine
+from kvctl.paths import DEFAULT_ENGINE
 
 if TYPE_CHECKING:
     from kvctl.check.verdict import Verdict
 
 
+@check_argument_types()
 class Cluster(ClusterManager):
     """A local cluster of node processes, either temporary or persistent.
 
@@ -31,10 +37,23 @@ class Cluster(ClusterManager):
     center b. `start`, `stop`, `restart`, `kill`, `pause`, `resume` and `wipe` act on all nodes if
     you pass none, and raise `ConfigError` for an unknown node.
 
+    Faults also work as context managers. `with cluster.partition("n1", "n2,n3"):` heals the network
+    partition on exit, and `with cluster.kill("n1"):` starts the node again.
+
+    An argument of the wrong type raises `InvalidRequestError` before the method has any effect.
     Methods that need an existing cluster raise `ClusterNotFoundError` if there is none. Methods
     that modify the cluster raise `LockedError` if they time out waiting for another command's lock.
     Every kvctl error is a subclass of `StoreError`.
     """
+
+    def __new__(cls, *arguments: Any, **options: Any) -> Self:
+        """Return an instance of the class that implements the cluster's engine."""
+        engine, name, home = (options.get(key) for key in ("engine", "name", "home"))
+        if engine is None and name and isinstance(name, str):
+            is_path = isinstance(home, str | os.PathLike)  # `__init__` rejects any other type
+            engine = recorded_engine(name, Path(home) if home and is_path else None)
+        is_builtin = engine in (None, DEFAULT_ENGINE) or cls is not Cluster
+        return cast("Self", super().__new__(cls if is_builtin else _EngineCluster))
 
     def check(
         self,
@@ -77,3 +96,7 @@ class Cluster(ClusterManager):
     def supervisor(self) -> Supervisor:
         """The interface of releases before 0.3.0, kept for compatibility."""
         return Supervisor(self.home, lambda name: Cluster(name=name, home=self.home))
+
+
+class _EngineCluster(EngineManager, Cluster):
+    """A `Cluster` of an engine other than the built-in one."""

@@ -1,4 +1,4 @@
-"""How `kvctl ls` and `kvctl doctor` reach the clusters of engines other than the built-in one.
+"""How operations on an entire home reach the clusters of engines other than the built-in one.
 
 Those engines are built on this package, so they are listed by import path.
 """
@@ -12,6 +12,7 @@ from typing import Protocol, cast
 
 from kvctl.cluster.monitoring.models import ClusterSummary
 from kvctl.cluster.permissions import Diagnosis
+from kvctl.cluster.state.lock import Caller
 from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.protocol.link_fault import LinkFault
@@ -27,6 +28,9 @@ class Inventory(Protocol):
 
     def active_faults(self, path: Path) -> tuple[LinkFault, ...]:
         """Return a cluster's network faults without contacting its nodes."""
+
+    def purge(self, path: Path, caller: Caller) -> None:
+        """Kill a cluster's processes and delete its directory."""
 
     def diagnose(self, path: Path) -> Iterator[Diagnosis]:
         """Yield a cluster's problems. The caller holds the cluster's lock."""

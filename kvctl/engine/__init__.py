@@ -9,6 +9,7 @@ and add the class to `registry`.
 * `protocols`: the client, ring, membership and log objects that an engine returns.
 * `registry`: `open_engine`, which selects an engine by cluster name or URL.
 * `builtin`: the engine for kvctl's own node processes.
+* `engine_manager`: the methods of `kvctl.Cluster` on any other engine.
 * `partitioned_ring`: the `Ring` of kvctl's own nodes, whether real or simulated.
 
 `kvctl get` imports `capabilities`, `base`, `registry` and `builtin`, so keep their imports light.

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import kvctl
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
-from kvctl.paths import choose_cluster, open_cluster
+from kvctl.paths import DEFAULT_ENGINE, choose_cluster, open_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping
@@ -58,7 +58,12 @@ class BuiltinEngine(Engine):
         options = self._options
         if not may_be_new:
             open_cluster(options.cluster)
-        return kvctl.Cluster(name=self.name, timeout_s=options.timeout_s, caller=options.caller)
+        return kvctl.Cluster(
+            name=self.name,
+            engine=DEFAULT_ENGINE,
+            timeout_s=options.timeout_s,
+            caller=options.caller,
+        )
 
     # ------------------------------------------------------------------ data
 

@@ -16,6 +16,7 @@ import pytest
 
 from kvctl.api import Cluster
 from kvctl.cluster.environment import cluster_environment
+from kvctl.engine.engine_manager import EngineManager
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.kinds import HTTP, HTTP_VARIABLES, REDIS, GatewayKind, SettingsT
 from kvctl.gateway.settings import HOST
@@ -27,13 +28,16 @@ def export(cluster: Cluster, session: pytest.Session) -> Iterator[dict[str, str]
 
     A gateway that is started here runs until the end of `session`, so that later tests reuse it.
     """
-    _ensure_running(cluster, REDIS, cluster.set_gateway, session)
-    if HTTP.is_installed():
-        _ensure_running(cluster, HTTP, cluster.set_http_gateway, session)
-    variables = cluster_environment(cluster.directory)
+    if isinstance(cluster, EngineManager):
+        variables = cluster.environment()  # only the built-in engine has gateways
+    else:
+        _ensure_running(cluster, REDIS, cluster.set_gateway, session)
+        if HTTP.is_installed():
+            _ensure_running(cluster, HTTP, cluster.set_http_gateway, session)
+        variables = cluster_environment(cluster.directory)
     # Use a separate instance, so that a test's `monkeypatch.undo()` does not revert the variables.
     with pytest.MonkeyPatch.context() as patch:
-        for name in HTTP_VARIABLES:
+        for name in (*HTTP_VARIABLES, "REDIS_URL"):
             patch.delenv(name, raising=False)
         for name, value in variables.items():
             patch.setenv(name, value)

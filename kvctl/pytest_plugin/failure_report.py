@@ -32,7 +32,9 @@ def report_sections(name: str, cluster: Cluster, *, since_ms: int) -> list[tuple
     """
     sections = {
         "last requests": (
-            format_request(pending) for client in cluster.clients for pending in client.remembered
+            format_request(pending)
+            for client in cluster.clients
+            for pending in getattr(client, "remembered", ())  # only the built-in engine has these
         ),
         "faults": _faults(cluster),
         "events": _events(cluster, since_ms),

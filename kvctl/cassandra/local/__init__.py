@@ -15,5 +15,6 @@ address and advertise another, where a proxy forwards their traffic and applies 
 * `proxy`, `network`: the fault proxy, and the commands' side of it.
 * `nodetool`, `repair`, `keyspace`: operations on running nodes.
 * `tasks`: the background process for `--for`, `--ttl` and membership changes.
+* `status`: adds the state of the processes to a health check.
 * `inventory`: what `kvctl ls` and `kvctl doctor` report.
 """

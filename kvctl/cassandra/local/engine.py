@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING
 
+from kvctl.cassandra.engine import CassandraEngine
+from kvctl.cassandra.hint_files import HintsDirectory
 from kvctl.cassandra.local import nodes as lifecycle
-from kvctl.cassandra.local.keyspace import KEYSPACE, cluster_url, truncate_tables
+from kvctl.cassandra.local.keyspace import KEYSPACE, cluster_url, serving_nodes, truncate_tables
 from kvctl.cassandra.local.membership import CassandraMembers
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.nodetool import nodetool_command
 from kvctl.cassandra.local.processes import node_processes
-from kvctl.cassandra.local.repair import compare_nodes, repair_nodes
+from kvctl.cassandra.local.readiness import wait_for_any_node, wait_until_serving
+from kvctl.cassandra.local.repair import compare_nodes, repair_nodes, wait_until_equal
 from kvctl.cassandra.local.state import (
     DEFAULT_DC,
     HOST,
@@ -19,26 +24,32 @@ from kvctl.cassandra.local.state import (
     LocalCluster,
     lock_cluster,
 )
+from kvctl.cassandra.local.status import local_status
 from kvctl.cassandra.local.up_down import bring_up, take_down
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
 from kvctl.cluster.faults.links import LinkSelector
 from kvctl.cluster.lifecycle.scheduled_actions import RESUME, START
 from kvctl.cluster.monitoring.logs import NodeLogTails
-from kvctl.cluster.monitoring.models import UpReport
+from kvctl.cluster.monitoring.models import ClusterStatus, UpReport
+from kvctl.cluster.monitoring.wait import parse_condition
 from kvctl.cluster.node_selectors import select_nodes
 from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.cluster.repair_sessions import Rows
-from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.protocols import Membership, NodeLogs
 from kvctl.engine.registry import EngineOptions
+from kvctl.errors import ClusterUnreachableError
 from kvctl.paths import choose_cluster, cluster_directory
 from kvctl.schemas.cluster import DownDocument
+from kvctl.stores.url import StoreUrl, parse_url
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import LOG_FILE
 from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.link_fault import LinkFault
+
+if TYPE_CHECKING:
+    from kvctl.cassandra.client import CassandraClient
 
 PROCESS_CAPABILITIES = frozenset(
     {
@@ -58,15 +69,16 @@ PROCESS_CAPABILITIES = frozenset(
 """The capabilities that come from running the nodes, rather than from CQL."""
 
 
-class LocalCassandraEngine(Engine):
+class LocalCassandraEngine(CassandraEngine):
     """A named cluster of Cassandra nodes on this host."""
 
-    label = "the Cassandra engine"
-    capabilities = PROCESS_CAPABILITIES
+    capabilities = CassandraEngine.capabilities | PROCESS_CAPABILITIES
 
     def __init__(self, options: EngineOptions) -> None:
-        self._options = options
+        super().__init__(options)
         self._caller = options.caller
+        self._names: dict[int, str] = {}
+        """Node names by CQL port."""
 
     @property
     def name(self) -> str:
@@ -81,6 +93,29 @@ class LocalCassandraEngine(Engine):
     def config(self) -> ClusterConfig:
         return self.directory.load()
 
+    @property
+    def url(self) -> StoreUrl:
+        """The nodes that accept clients, because a paused contact point would delay connecting."""
+        cluster = self._load()
+        return parse_url(cluster_url(cluster, serving_nodes(cluster)))
+
+    def node_name(self, address: str, port: int) -> str | None:
+        if port not in self._names:
+            self._names |= {spec.client_port: spec.name for spec in self.config.nodes}
+        return self._names.get(port)
+
+    def connect(
+        self, *, timeout_s: float, dc: str | None = None, level: str | None = None
+    ) -> CassandraClient:
+        config = self.config
+        if level is None and config.replicas and config.level != "quorum":
+            level = config.level
+        return super().connect(timeout_s=timeout_s, dc=dc, level=level)
+
+    def hints_directory(self) -> HintsDirectory:
+        directory = self.directory
+        return lambda node: directory.node(node) / "hints"
+
     def _load(self) -> LocalCluster:
         return LocalCluster(self.directory, self._caller)
 
@@ -88,6 +123,33 @@ class LocalCassandraEngine(Engine):
         return lock_cluster(self.directory, self._caller)
 
     # ------------------------------------------------------------------ inspection
+
+    def status(self, *, timeout_s: float) -> ClusterStatus:
+        cluster = self._load()
+        try:
+            over_cql = super().status(timeout_s=timeout_s)
+        except ClusterUnreachableError:
+            over_cql = None  # each node's row gives the reason
+        return local_status(cluster, over_cql)
+
+    def wait(self, condition: str, *, timeout_s: float) -> float:
+        """Wait for a condition, even if no node accepts clients yet."""
+        started_s = time.monotonic()
+        parse_condition(condition, self.config.names)
+
+        def left_s() -> float:
+            return max(round(started_s + timeout_s - time.monotonic(), 1), 0.1)
+
+        wait_for_any_node(self._load(), timeout_s)
+        if condition.strip() == "converged":
+            for step in ("ready", "hints=0"):
+                super().wait(step, timeout_s=left_s())
+            wait_until_equal(self._load(), left_s)
+        else:
+            super().wait(condition, timeout_s=left_s())
+        if condition.strip() == "ready":  # CQL lists only the nodes that have joined the ring
+            wait_until_serving(self._load(), left_s())
+        return time.monotonic() - started_s
 
     def logs(self, *nodes: str) -> NodeLogs:
         return NodeLogTails(self.directory, LOG_FILE, nodes)

@@ -19,7 +19,7 @@ from kvctl.cluster.node_selectors import nodes_by_dc
 from kvctl.cluster.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.cluster.processes.ports import check_port
 from kvctl.engine.capabilities import UnsupportedError
-from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.errors import ClusterNotFoundError, NodeStartError, WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import FAULTS_MAX, LinkFault
 
@@ -78,7 +78,12 @@ class ProxiedNetwork:
             fault.validate()
             plan.faults.append(fault)
             plan.selectors[fault.id] = selector
-        return Injected(fault, tuple(filter(fault.touches, config.names)), ())
+        return Injected(fault, tuple(filter(fault.touches, config.names)), (), self._undo)
+
+    def _undo(self, fault_id: str) -> None:
+        """Heal a fault unless it has been healed, or its cluster deleted, in the meantime."""
+        with suppress(ClusterNotFoundError, InvalidRequestError):
+            self.heal(fault_id)
 
     def faults(self) -> tuple[LinkFault, ...]:
         """Return the active faults, oldest first. Hits count TCP reads rather than messages."""

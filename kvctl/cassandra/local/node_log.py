@@ -44,7 +44,7 @@ def last_lines(path: Path, count: int) -> list[str]:
     return _printable(current_run(path).splitlines())[-count:]
 
 
-def failure_lines(path: Path, count: int = 4) -> list[str]:
+def failure_lines(path: Path, count: int = 2) -> list[str]:
     """Return the last errors of the current run, or its last lines if it logged no errors."""
     errors = [line for line in current_run(path).splitlines() if _PROBLEM.match(line)]
     return _printable(errors)[-count:] or last_lines(path, count)

@@ -16,6 +16,7 @@ from kvctl.cassandra.local.keyspace import create_keyspace
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_config import prepare_node
 from kvctl.cassandra.local.node_log import is_serving, mark_start
+from kvctl.cassandra.local.nodetool import require_running
 from kvctl.cassandra.local.processes import (
     TIMER,
     Launch,
@@ -40,6 +41,7 @@ from kvctl.cluster.processes.discovery import (
 )
 from kvctl.cluster.processes.ports import check_port
 from kvctl.cluster.state.registry import ScheduledAction
+from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ContradictionError, HomeError
 
 Names = tuple[str, ...]
@@ -145,26 +147,29 @@ def set_paused(cluster: LocalCluster, names: Sequence[str] | None, *, paused: bo
 def wipe_nodes(cluster: LocalCluster, names: Sequence[str], *, timeout_s: float) -> Names:
     """Delete the data of nodes, and restart those that were not stopped.
 
-    A single wiped node streams its data back before it serves. Cassandra cannot do that for several
-    nodes, because they may hold all replicas of a range, so they come back empty.
+    A wiped node streams its data back before it serves. Cassandra cannot do that for several nodes
+    at a time, and they would serve reads without their data, so that raises `UnsupportedError`
+    unless all nodes are wiped.
     """
-    state = cluster.state
+    state, everyone = cluster.state, cluster.config.names
+    settle_joins(cluster)
+    wiped = {*names, *(name for name in everyone if state.nodes[name].join is JoinMode.REPLACE)}
+    is_total = len(wiped) == len(everyone)
+    if len(wiped) > 1 and not is_total:
+        raise UnsupportedError(
+            f"Cassandra cannot rebuild {' and '.join(sorted(wiped))} at the same time",
+            hint="wipe and start one node at a time, or use --all to erase the cluster",
+        )
     restart = [name for name in names if not state.nodes[name].stopped]
+    if restart and not is_total:  # the other replicas are the source of the data
+        require_running(cluster, *(name for name in everyone if name not in wiped))
     kill_nodes(cluster, names)
-    wiped = {*names, *(name for name, node in state.nodes.items() if node.join is JoinMode.REPLACE)}
-    is_total = wiped >= set(cluster.config.names)
-    can_stream = len(wiped) == 1 and not is_total
     for name in wiped:
-        state.nodes[name].join = JoinMode.REPLACE if can_stream else JoinMode.MEMBER
+        state.nodes[name].join = JoinMode.MEMBER if is_total else JoinMode.REPLACE
     state.has_schema = state.has_schema and not is_total
     cluster.save()
     for name in names:
         delete_data(cluster, name)
-    if not can_stream and not is_total:
-        cluster.caller.warn(
-            f"{', '.join(sorted(wiped))} will serve reads without any data until you run "
-            "`kvctl repair`"
-        )
     start_nodes(cluster, restart, timeout_s=timeout_s)
     return tuple(names)
 

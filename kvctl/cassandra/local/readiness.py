@@ -10,6 +10,7 @@ from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_log import current_run, failure_lines, is_serving, peer_verdicts
 from kvctl.cassandra.local.processes import node_processes
 from kvctl.cassandra.local.state import HOST, LocalCluster
+from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.processes.discovery import (
     ProcessIdentity,
     ProcessState,
@@ -21,6 +22,7 @@ from kvctl.errors import NodeStartError, WaitTimeoutError
 _POLL_INTERVAL_S = 0.25
 _EXTENSIONS_MAX = 10
 """How many times longer than the timeout a startup may take while it keeps making progress."""
+_STATUS_HINT = "increase --timeout, or check `kvctl status` for the cause"
 _STREAMING_FAILED = "Not starting client transports"
 
 
@@ -55,6 +57,27 @@ def wait_until_ready(
         time.sleep(_POLL_INTERVAL_S)
 
 
+def wait_for_any_node(cluster: LocalCluster, timeout_s: float) -> None:
+    """Wait until at least one node accepts clients. Raises `WaitTimeoutError`."""
+    for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
+        running = running_nodes(node_processes(cluster.directory))
+        if any(is_serving(cluster, name) for name in running):
+            return
+    raise WaitTimeoutError(
+        f"timed out after {timeout_s:g}s: no node is accepting clients", hint=_STATUS_HINT
+    )
+
+
+def wait_until_serving(cluster: LocalCluster, timeout_s: float) -> None:
+    """Wait until every configured node is ready. Raises `WaitTimeoutError`."""
+    obstacle = None
+    for _ in poll(timeout_s, every_s=_POLL_INTERVAL_S):
+        obstacle = unready_reason(cluster, cluster.config.names)
+        if obstacle is None:
+            return
+    raise WaitTimeoutError(f"timed out waiting for 'ready': {obstacle}", hint=_STATUS_HINT)
+
+
 def unready_reason(cluster: LocalCluster, names: Collection[str]) -> str | None:
     """Return why the nodes are not ready, or None. Links that a fault cuts are ignored."""
     for name in names:
@@ -75,13 +98,13 @@ def startup_error(cluster: LocalCluster, name: str, problem: str) -> NodeStartEr
     """Return an error that quotes the relevant lines of a node's log."""
     path = cluster.directory.log_path(name)
     lines = failure_lines(path)
-    quoted = "".join(f"\n  {line}" for line in lines)
+    quoted = " | ".join(lines)
     hint = f"run `kvctl logs {name}` to see the full log"
     if not lines:
         hint = "check whether the system killed it for lack of memory"
     elif "OutOfMemoryError" in quoted or "heap" in quoted:
         hint = "set KVCTL_CASSANDRA_HEAP_MB to a larger heap size, such as 512"
-    return NodeStartError(f"{name} {problem}{':' if lines else ''}{quoted}", hint=hint)
+    return NodeStartError(f"{name} {problem}: {quoted or 'its log is empty'}", hint=hint)
 
 
 def _accepts(port: int) -> bool:

@@ -7,6 +7,7 @@ log of the node that coordinates the repair. Cassandra compares token ranges and
 from __future__ import annotations
 
 import re
+import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 from itertools import combinations
@@ -24,6 +25,7 @@ from kvctl_node.protocol.admin_messages import ComparisonRow
 
 Pair = tuple[str, str]
 _OUT_OF_SYNC = re.compile(r"Endpoints \S*:(\d+) and \S*:(\d+) have (\d+) range\(s\) out of sync")
+_RECHECK_INTERVAL_S = 2.0
 _PROGRESS = re.compile(r"\(progress: (\d+%)\)")
 
 
@@ -37,7 +39,7 @@ class RangeComparison(ComparisonRow, frozen=True, kw_only=True):
 
 
 def compare_nodes(
-    cluster: LocalCluster, one: str, other: str, *, timeout_s: float
+    cluster: LocalCluster, one: str, other: str, *, timeout_s: float | None
 ) -> ComparisonRow | None:
     """Compare two nodes with a preview repair. Return None if they share no ranges."""
     if one == other:
@@ -56,6 +58,18 @@ def compare_nodes(
     return RangeComparison(
         a=one, b=other, trigger="command", partitions=shared, leaves_differing=count, state=state
     )
+
+
+def wait_until_equal(cluster: LocalCluster, left_s: Callable[[], float]) -> None:
+    """Compare each pair of nodes until it is equal. Raises `WaitTimeoutError` if time runs out."""
+    for one, other in sorted(_shared_ranges(cluster)):
+        while (row := compare_nodes(cluster, one, other, timeout_s=None)) and row.leaves_differing:
+            if left_s() <= _RECHECK_INTERVAL_S:
+                raise WaitTimeoutError(
+                    f"timed out waiting for 'converged': {one} and {other} have different data",
+                    hint="run `kvctl repair`; Cassandra does not repair in the background",
+                )
+            time.sleep(_RECHECK_INTERVAL_S)
 
 
 def repair_nodes(

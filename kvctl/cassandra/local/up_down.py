@@ -111,6 +111,7 @@ def _reject_unsupported(options: UpOptions) -> None:
     given = {
         "--mode sloppy": options.mode == "sloppy",
         "--durability os": options.durability == "os",
+        "default quorums (-r and -w)": options.r is not None or options.w is not None,
         "--partitions": options.partitions is not None,
         "--capacity": bool(options.capacity),
         "--config": options.config is not None,
@@ -118,7 +119,7 @@ def _reject_unsupported(options: UpOptions) -> None:
     for option, is_given in given.items():
         if is_given:
             raise UnsupportedError(
-                f"the Cassandra engine does not support {option}", hint=f"omit {option}"
+                f"the Cassandra engine does not support {option}", hint="see `kvctl help cassandra`"
             )
 
 

@@ -1,0 +1,183 @@
+"""Starting local Cassandra clusters, with a script in place of Java so that no JVM is needed."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+import kvctl
+from kvctl.cassandra.local.processes import find_processes, node_processes
+from kvctl.cassandra.local.state import CassandraDirectory
+from kvctl.cluster.processes.discovery import kill_processes
+from kvctl.errors import ExitCode, NewerFormatError
+from kvctl.paths import ClusterDirectory
+from tests.cli.cli_run import Command
+
+Eventually = Callable[[Callable[[], object]], None]
+UP = ("up", "--engine", "cassandra", "-n", "2")
+HANG = f'exec {shlex.quote(sys.executable)} "-X${{1#-D}}" "-X${{2#-D}}" -c "import time; time.sleep(300)" "$1"'  # noqa: E501
+"""A node that never serves. It keeps the tags by which kvctl finds its processes."""
+CRASH = "echo 'Exception (ConfigurationException) encountered during startup: boom'; exit 3"
+
+
+def install_java(root: Path, server: str, version: str = "17.0.1") -> None:
+    java = root / "jdk" / "bin" / "java"
+    java.parent.mkdir(parents=True, exist_ok=True)
+    banner = f"""[ "$1" = -version ] && echo 'openjdk version "{version}"' >&2 && exit"""
+    java.write_text(f"#!/bin/sh\n{banner}\n{server}\n")
+    java.chmod(0o755)
+
+
+@pytest.fixture
+def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[CassandraDirectory]:
+    (tmp_path / "server" / "lib").mkdir(parents=True)
+    for jar in ("apache-cassandra-5.0.4.jar", "jamm-0.4.0.jar"):
+        (tmp_path / "server" / "lib" / jar).touch()
+    for variable, folder in (("CASSANDRA", "server"), ("JAVA", "jdk"), ("KVCTL", "home")):
+        monkeypatch.setenv(f"{variable}_HOME", str(tmp_path / folder))
+    monkeypatch.delenv("KVCTL_CLUSTER", raising=False)
+    install_java(tmp_path, CRASH)
+    directory = CassandraDirectory(tmp_path / "home" / "clusters" / "default")
+    yield directory
+    kill_processes([found.identity for found in find_processes(directory)])
+
+
+@pytest.fixture
+def run(directory: CassandraDirectory, monkeypatch: pytest.MonkeyPatch) -> Command:
+    return Command(monkeypatch)
+
+
+@pytest.mark.parametrize(
+    ("variable", "value", "expected"),
+    [
+        ("JAVA_HOME", "/nonexistent", "needs Java"),
+        ("CASSANDRA_HOME", "/nonexistent", "has no Cassandra server"),
+        ("KVCTL_CASSANDRA_HEAP_MB", "9999999", "not enough memory"),
+        ("KVCTL_CASSANDRA_HEAP_MB", "lots", "invalid KVCTL_CASSANDRA_HEAP_MB"),
+    ],
+)
+def test_a_missing_requirement_is_reported_before_anything_is_created(
+    run: Command,
+    directory: CassandraDirectory,
+    monkeypatch: pytest.MonkeyPatch,
+    variable: str,
+    value: str,
+    expected: str,
+) -> None:
+    monkeypatch.setenv(variable, value)
+    assert expected in run(*UP, "-o", "json").error["message"]
+    assert not directory.path.exists()
+
+
+@pytest.mark.parametrize(("version", "major"), [("1.8.0_402", 8), ("21.0.2", 21)])
+def test_an_unsupported_java_is_named(
+    run: Command, tmp_path: Path, version: str, major: int
+) -> None:
+    install_java(tmp_path, CRASH, version)
+    result = run(*UP)
+    assert (result.code, f"is Java {major}" in result.stderr) == (ExitCode.UNREACHABLE, True)
+
+
+def test_options_of_the_built_in_engine_are_rejected(
+    run: Command, directory: CassandraDirectory
+) -> None:
+    for options in (("--mode", "sloppy"), ("--partitions", "64"), ("-w", "1"), ("--redis",)):
+        assert run(*UP, *options).code == ExitCode.USAGE
+    assert not directory.path.exists()
+
+
+def test_a_node_that_exits_is_reported_with_its_log_and_the_others_are_stopped(
+    run: Command, directory: CassandraDirectory, tmp_path: Path
+) -> None:
+    install_java(tmp_path, f'case "$2" in *=n2) {CRASH};; esac\n{HANG}')
+    result = run(*UP)
+    assert result.code == ExitCode.UNREACHABLE
+    assert "n2 exited during startup" in result.stderr
+    assert "boom" in result.stderr
+    assert find_processes(directory) == []
+    assert "boom" in run("logs", "n2").text
+
+
+def test_a_silent_node_times_out(
+    run: Command, directory: CassandraDirectory, tmp_path: Path
+) -> None:
+    install_java(tmp_path, HANG)
+    assert run(*UP, "--timeout", "100ms").code == ExitCode.TIMED_OUT
+    assert find_processes(directory) == []
+
+
+def test_killing_up_leaves_no_process(
+    directory: CassandraDirectory, tmp_path: Path, eventually: Eventually
+) -> None:
+    install_java(tmp_path, HANG)
+    with subprocess.Popen([sys.executable, "-m", "kvctl", *UP, "--timeout", "5m"]) as up:
+        try:
+            eventually(lambda: len(node_processes(directory)) == 2)
+        finally:
+            up.kill()
+    eventually(lambda: not find_processes(directory))
+
+
+def test_a_stopped_cluster_is_listed_and_belongs_to_its_engine(
+    run: Command, directory: CassandraDirectory, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run("up", "--engine", "cassandra", "--dc", "a=1,b=1")
+    [listed] = run("ls", "-o", "json").document["clusters"]
+    assert (listed["nodes"], listed["running"], listed["problem"]) == (2, 0, "")
+    assert run("doctor").code == ExitCode.DONE
+    assert [node.state for node in kvctl.Cluster(name="default").status().nodes] == ["stopped"] * 2
+    assert (directory.node("n2") / "rackdc.properties").read_text().startswith("dc=b\n")
+    assert run("get", "k").code == ExitCode.UNREACHABLE
+    assert run("up", "--engine", "builtin").code == ExitCode.USAGE
+
+    with kvctl.Cluster(name="default").partition("@a"):
+        [fault] = run("faults", "-o", "json").document["faults"]
+        assert fault["links"] == [["n1", "n2"], ["n2", "n1"]]
+    assert run("faults", "-o", "json").document["faults"] == []
+    assert run("heal", "f9").code == ExitCode.USAGE
+
+    # Earlier releases know nothing of engines, and check only the format version.
+    monkeypatch.setattr(ClusterDirectory, "recorded_engine", lambda self: None)
+    with pytest.raises(NewerFormatError):
+        ClusterDirectory(directory.path).load()
+
+
+def test_a_cluster_with_corrupt_files_can_be_purged(
+    run: Command, directory: CassandraDirectory
+) -> None:
+    run(*UP)
+    directory.state_path.write_text("{")
+    [finding] = run("doctor", "-o", "json").document["findings"]
+    assert finding["kind"] == "unreadable_config"
+    assert run("down", "--purge").code == ExitCode.DONE
+    assert not directory.path.exists()
+
+
+def test_doctor_stops_the_nodes_of_a_deleted_cluster(
+    run: Command, directory: CassandraDirectory, tmp_path: Path, eventually: Eventually
+) -> None:
+    run(*UP)
+    install_java(tmp_path, HANG)
+    directory.state_path.write_text(
+        directory.state_path.read_text().replace('"has_schema":false', '"has_schema":true')
+    )
+    assert run("start", "n1", "--no-wait").code == ExitCode.DONE
+    eventually(lambda: node_processes(directory))
+    shutil.rmtree(directory.path)
+    findings = run("doctor", "--fix", "-o", "json").document["findings"]
+    assert any("Cassandra node n1" in finding["message"] for finding in findings)
+    assert find_processes(directory) == []
+
+
+def test_a_temporary_cluster_that_fails_to_start_is_removed(directory: CassandraDirectory) -> None:
+    cluster = kvctl.Cluster(nodes=1, engine="cassandra")
+    with pytest.raises(kvctl.NodeStartError, match="boom"), cluster:
+        pass
+    with pytest.raises(kvctl.ClusterNotFoundError):
+        _ = cluster.home

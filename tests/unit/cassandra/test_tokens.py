@@ -1,0 +1,58 @@
+"""Token assignment and replica placement of local Cassandra clusters."""
+
+from __future__ import annotations
+
+import pytest
+from cassandra.metadata import Murmur3Token, NetworkTopologyStrategy
+from cassandra.policies import SimpleConvictionPolicy
+from cassandra.pool import Host
+from msgspec.structs import replace
+
+from kvctl.cassandra.local.tokens import initial_tokens, replica_sets, shares, tokens_for_new_node
+from kvctl.cluster.config.up_options import UpOptions, new_config
+from kvctl_node.config import NodeSpec
+
+SHAPES = [
+    UpOptions(nodes=1),
+    UpOptions(nodes=5),
+    UpOptions(dc={"a": 4, "b": 2}, dc_replicas={"a": 2, "b": 1}),
+    UpOptions(nodes=5, zone={"n1": "x", "n2": "x", "n3": "x", "n4": "y", "n5": "y"}),
+]
+
+
+def test_a_new_cluster_is_balanced() -> None:
+    config, _ = new_config("c", UpOptions(dc={"a": 4, "b": 4}))
+    owned = shares(config, initial_tokens(config.nodes))
+    assert owned == pytest.approx(dict.fromkeys(config.names, 1 / 8))
+
+
+@pytest.mark.parametrize("options", SHAPES)
+def test_replicas_match_the_driver_after_nodes_are_added(options: UpOptions) -> None:
+    config, _ = new_config("c", options)
+    tokens, first = initial_tokens(config.nodes), config.nodes[0]
+    for name in ("new1", "new2"):
+        config = replace(
+            config, nodes=(*config.nodes, NodeSpec(name, dc=first.dc, zone=first.zone))
+        )
+        tokens[name] = tokens_for_new_node(config, tokens, first.dc)
+    owners = {}
+    for spec in config.nodes:
+        host = Host(spec.name, SimpleConvictionPolicy, spec.dc or "dc", spec.zone or "rack")
+        owners |= {Murmur3Token(token): host for token in tokens[spec.name]}
+    assert len(owners) == sum(map(len, tokens.values()))
+    assert all(-(2**63) < token.value < 2**63 for token in owners)
+
+    ring = sorted(owners)
+    strategy = NetworkTopologyStrategy(config.replicas or {"dc": config.quorum.n})
+    expected = strategy.make_token_replica_map(owners, ring)
+    assert [replicas for _, replicas in replica_sets(config, tokens)] == [
+        {host.address for host in expected[token]} for token in ring
+    ]
+
+
+def test_a_new_node_takes_a_fair_share() -> None:
+    config, _ = new_config("c", UpOptions(nodes=3))
+    tokens = initial_tokens(config.nodes)
+    config = replace(config, nodes=(*config.nodes, NodeSpec("n4")))
+    tokens["n4"] = tokens_for_new_node(config, tokens, "")
+    assert shares(config, tokens) == pytest.approx(dict.fromkeys(config.names, 0.25), abs=0.06)
