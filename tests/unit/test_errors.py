@@ -36,7 +36,7 @@ ContradictionError      contradiction   2
 TakenBackError          taken_back      1
 NameTakenError          name_taken      2
 AlreadyRunningError     already_running 2
-WrongEngineError     wrong_engine 2
+WrongEngineError        wrong_engine    2
 ConflictError           conflict        6
 UndecidedError          undecided       7
 RefutedError            refuted         1
