@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
-from enum import IntEnum
+from enum import Enum, IntEnum
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -65,6 +65,17 @@ class RangeHealth(IntEnum):
     FULL = 2
 
 
+class RangeState(Enum):
+    """A summary of a range's availability. Every range is in exactly one state."""
+
+    OK = "ok"
+    DEGRADED = "degraded"
+    NO_READ_QUORUM = "no read quorum"
+    NO_WRITE_QUORUM = "no write quorum"
+    UNAVAILABLE = "unavailable"
+    """The range has neither a read quorum nor a write quorum."""
+
+
 class RangeAvailability(NamedTuple):
     """The write and read availability of a range."""
 
@@ -75,6 +86,24 @@ class RangeAvailability(NamedTuple):
     def health(self) -> RangeHealth:
         """The overall health, which is `BROKEN` unless every key is readable."""
         return self.writes if self.reads is ReadAvailability.ALL else RangeHealth.BROKEN
+
+    @property
+    def state(self) -> RangeState:
+        """The one state under which the range is counted."""
+        can_read = self.reads is ReadAvailability.ALL
+        if self.writes is RangeHealth.BROKEN:
+            return RangeState.NO_WRITE_QUORUM if can_read else RangeState.UNAVAILABLE
+        if not can_read:
+            return RangeState.NO_READ_QUORUM
+        return RangeState.OK if self.writes is RangeHealth.FULL else RangeState.DEGRADED
+
+
+def count_range_states(ranges: Iterable[RangeAvailability]) -> Counter[RangeState]:
+    """Count the ranges in each state. The counts add up to the number of ranges."""
+    counts = Counter[RangeState]()
+    for availability, count in Counter(ranges).items():
+        counts[availability.state] += count
+    return counts
 
 
 def range_availability(

@@ -6,7 +6,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property
 
-from kvctl.analysis.availability import RangeHealth, predict_availability, ring_availability
+from kvctl.analysis.availability import (
+    RangeAvailability,
+    RangeHealth,
+    ReadAvailability,
+    predict_availability,
+    ring_availability,
+)
 from kvctl.analysis.feeds.base import FeedKind, is_stale
 from kvctl.analysis.model.connectivity import median_phis, node_conditions, rebuilding_ranges
 from kvctl.analysis.model.state import ClusterView, Condition
@@ -64,19 +70,24 @@ class RenderContext:
         return {name: index for index, name in enumerate(self.view.nodes)}
 
     @cached_property
-    def health(self) -> tuple[RangeHealth, ...]:
-        """The health of each range, or an empty tuple until the ring is known.
+    def availability(self) -> tuple[RangeAvailability, ...]:
+        """The availability of each range, or an empty tuple until the ring is known.
 
-        All ranges count as healthy until every node has been polled.
+        All ranges count as available until every node has been polled.
         """
         view, outlook = self.view, self.outlook
         if view.ring is None:
             return ()
         if outlook is None:
-            return (RangeHealth.FULL,) * view.ring.partitions
+            available = RangeAvailability(RangeHealth.FULL, ReadAvailability.ALL)
+            return (available,) * view.ring.partitions
         sides = tuple(frozenset(side.nodes) for side in outlook.sides)
-        ranges = ring_availability(view.ring, view.quorum, sides, rebuilding_ranges(view))
-        return tuple(availability.health for availability in ranges)
+        return ring_availability(view.ring, view.quorum, sides, rebuilding_ranges(view))
+
+    @cached_property
+    def health(self) -> tuple[RangeHealth, ...]:
+        """The health of each range in `availability`."""
+        return tuple(availability.health for availability in self.availability)
 
     def matches(self, *texts: str) -> bool:
         """Return True if the filter is empty or occurs in any of `texts`, ignoring case."""

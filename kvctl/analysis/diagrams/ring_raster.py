@@ -26,32 +26,46 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
+from kvctl.analysis.diagrams.line_chart import BRAILLE_BLANK, BRAILLE_DOTS
 from kvctl.text.node_names import natural_order
 from kvctl_node.ring.partition_map import PartitionMap
 
 THICKNESS = 0.34
-"""Thickness of the ring, as a fraction of its radius."""
+"""Thickness of the ring including its rim, as a fraction of its radius."""
 
 LINE_DEPTH_MAX = 0.5
 """How far a line may curve toward the text at the center, as a fraction of the inner radius."""
-_DOTS = ((0x01, 0x08), (0x02, 0x10), (0x04, 0x20), (0x40, 0x80))
-"""The dots of a braille character, row by row, as offsets from U+2800."""
+RIM_PIXELS, RIM_GAP_PIXELS = 1.3, 0.7
+"""The thickness of the rim around the ring, and of the gap between the two."""
 
-Raster = tuple[tuple[tuple[float | None, float | None], ...], ...]
-"""Rows of cells, each holding the ring positions of its upper and lower pixel."""
+Pixels = tuple[float | None, float | None]
+"""The ring positions of a cell's upper and lower pixel."""
+Raster = tuple[tuple[Pixels, ...], ...]
+"""Rows of cells."""
 
 
 @lru_cache(maxsize=16)
 def ring_raster(width: int, height: int) -> Raster:
-    """Rasterize the largest centered ring that fits in `width` by `height` cells."""
-    pixels = min(width, 2 * height)
-    radius = pixels / 2
+    """Rasterize the largest centered ring that fits in `width` by `height` cells with its rim."""
+    radius = min(width, 2 * height) / 2
+    inner = radius * (1 - THICKNESS)
+    return _band(width, height, inner, max(inner + 1, radius - RIM_PIXELS - RIM_GAP_PIXELS))
+
+
+@lru_cache(maxsize=16)
+def rim_raster(width: int, height: int) -> Raster:
+    """Rasterize the thin rim that surrounds the ring of `ring_raster`."""
+    radius = min(width, 2 * height) / 2
+    return _band(width, height, radius - RIM_PIXELS, radius)
+
+
+def _band(width: int, height: int, inner: float, outer: float) -> Raster:
+    """Rasterize the pixels whose distance from the center is between `inner` and `outer`."""
     center_x, center_y = width / 2, float(height)
 
     def position(x: int, y: int) -> float | None:
         dx, dy = x + 0.5 - center_x, y + 0.5 - center_y
-        distance = math.hypot(dx, dy)
-        if not radius * (1 - THICKNESS) <= distance <= radius:
+        if not inner <= math.hypot(dx, dy) <= outer:
             return None
         return math.atan2(dx, -dy) / math.tau % 1.0
 
@@ -88,8 +102,8 @@ def inner_line(
         x, y = _inner_point(
             start + sweep * progress, depth * math.sin(math.pi * progress), width, height
         )
-        dots[int(x), int(y / 2)] |= _DOTS[int(2 * y) % 4][int(2 * x) % 2]
-    return tuple((cell, chr(0x2800 + code)) for cell, code in dots.items())
+        dots[int(x), int(y / 2)] |= BRAILLE_DOTS[int(2 * y) % 4][int(2 * x) % 2]
+    return tuple((cell, chr(BRAILLE_BLANK + code)) for cell, code in dots.items())
 
 
 def inner_label_origin(position: float, length: int, width: int, height: int) -> tuple[int, int]:

@@ -8,6 +8,7 @@ only messages between nodes. There are therefore two separate questions: whether
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from typing import NamedTuple
 
 from kvctl.analysis.model.observation import ProcessStatus
 from kvctl.analysis.model.state import ClusterView, Condition, NodeView
@@ -20,12 +21,12 @@ def node_conditions(view: ClusterView) -> dict[str, Condition]:
     reach = reachability(serving, cut_links(view))
     isolated = {name for name in serving if len(serving) > 1 and reach[name] == {name}}
     return {
-        name: _condition(node, is_cut=name in isolated, is_suspected=_is_suspected(view, name))
+        name: _condition(node, peer_verdict(view, name).condition, is_cut=name in isolated)
         for name, node in view.nodes.items()
     }
 
 
-def _condition(node: NodeView, *, is_cut: bool, is_suspected: bool) -> Condition:
+def _condition(node: NodeView, reported: Condition, *, is_cut: bool) -> Condition:
     if node.process is None:
         return Condition.UNKNOWN
     if node.process is ProcessStatus.PAUSED:
@@ -34,7 +35,7 @@ def _condition(node: NodeView, *, is_cut: bool, is_suspected: bool) -> Condition
         return Condition.DOWN
     if is_cut:
         return Condition.CUT
-    return Condition.SUSPECT if is_suspected or not node.answers else Condition.UP
+    return Condition.SUSPECT if reported is Condition.UP and not node.answers else reported
 
 
 def liveness_reports(view: ClusterView, member: str) -> dict[str, MemberBelief]:
@@ -46,14 +47,27 @@ def liveness_reports(view: ClusterView, member: str) -> dict[str, MemberBelief]:
     }
 
 
-def _is_suspected(view: ClusterView, member: str) -> bool:
-    """Return True if a majority of the responding peers consider `member` suspect or down.
+class PeerVerdict(NamedTuple):
+    """The state that a majority of a node's responding peers report for it."""
+
+    condition: Condition
+    votes: int
+    """The number of peers that report this state or a worse one."""
+    peers: int
+
+
+def peer_verdict(view: ClusterView, member: str) -> PeerVerdict:
+    """Return the worst state of `member` that a majority of the responding peers support.
 
     A single report is not enough, because an isolated node suspects all of its healthy peers.
     """
-    reports = liveness_reports(view, member).values()
-    suspicions = sum(report.state in ("suspect", "down") for report in reports)
-    return 2 * suspicions > len(reports)
+    states = [report.state for report in liveness_reports(view, member).values()]
+    down = states.count("down")
+    suspect = down + states.count("suspect")
+    for condition, votes in ((Condition.DOWN, down), (Condition.SUSPECT, suspect)):
+        if 2 * votes > len(states):
+            return PeerVerdict(condition, votes, len(states))
+    return PeerVerdict(Condition.UP, len(states), len(states))
 
 
 def serving_nodes(view: ClusterView) -> tuple[str, ...]:

@@ -44,8 +44,9 @@ class Condition(Enum):
 
     UP = "up"
     SUSPECT = "suspect"
-    """The node is not responding, or most responding peers consider it suspect or down."""
+    """The node is not responding, or most responding peers have lost contact with it."""
     DOWN = "down"
+    """The node's process has exited, or most responding peers have marked the node down."""
     PAUSED = "paused"
     CUT = "cut"
     """The node is responding, but faults cut it off from every other responding node."""

@@ -170,7 +170,7 @@ class OverviewPage(Page):
         layout: horizontal; max-height: 75%;
     }
     .-wide OverviewPage #ring, .-vast OverviewPage #ring {
-        width: 40; height: 20; max-height: 100%;
+        width: 40; height: 22; max-height: 100%;
     }
     .-wide OverviewPage #overview-tables, .-vast OverviewPage #overview-tables {
         width: 1fr; max-height: 100%;
@@ -178,7 +178,7 @@ class OverviewPage(Page):
     .-told OverviewPage #operations { display: none; }
     .-told OverviewPage #overview-top { max-height: 100%; }
     .-vast OverviewPage #overview-tables { width: 78; }
-    .-vast OverviewPage #overview-detail { display: block; width: 1fr; height: 20; }
+    .-vast OverviewPage #overview-detail { display: block; width: 1fr; height: 22; }
     .-vast.-tall OverviewPage #ring { width: 64; max-width: 28%; height: 32; }
     .-vast.-tall OverviewPage #overview-detail { height: 32; }
     """
@@ -190,7 +190,7 @@ class OverviewPage(Page):
 
     def compose(self) -> ComposeResult:
         with Container(id="overview-top"):
-            yield panel("ring", RingPane(id="ring"))
+            yield panel("ring ownership", RingPane(id="ring"))
             with Container(id="overview-tables"):
                 yield panel("nodes", SortedTable(id="nodes"))
                 yield panel("gossip state", FixedTable(id="gossip"))
@@ -284,7 +284,6 @@ class OverviewPage(Page):
             context.use_symbols,
             context.health,
             moving,
-            selected,
             marked,
             overlay,
             route,
@@ -304,7 +303,7 @@ def _labels(
         style = node_color(context.node_indexes.get(name, 0)) if mark is None else mark.style
         text = clip(full_name(context.view, name), NAME_WIDTH)
         text += "" if mark is None else mark.symbol
-        labels.append(Label(arcs[name], text, f"bold {style}"))
+        labels.append(Label(arcs[name], text, f"bold {'underline ' * (name == selected)}{style}"))
     return tuple(labels)
 
 

@@ -16,12 +16,12 @@ NODE_COLORS = (
     "#b388ff",
     "#00c2d1",
     "#ff8ac4",
-    "#d2a679",
-    "#8fa8c8",
+    "#9fb1c7",
     "#6f7dff",
     "#7fe0d0",
     "#c9a0dc",
     "#b5b08a",
+    "#d2a679",
 )
 """Node colors by configuration index, repeating after the last.
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 from rich.text import Text
 
+from kvctl.analysis.availability import RangeState, count_range_states
 from kvctl.analysis.feeds.base import FeedKind
 from kvctl.analysis.model.state import Condition
 from kvctl.analysis.rebalance_progress import RebalanceProgress
@@ -25,6 +26,14 @@ from kvctl.text.plural import pluralize
 from kvctl.text.width import cell_width, stabilize_width, truncate_middle
 
 BREADCRUMB_WIDTH_MIN = 8
+_RANGE_STATES = {
+    RangeState.OK: ("ok", OK),
+    RangeState.DEGRADED: ("degr", WARN),
+    RangeState.NO_READ_QUORUM: ("no-R", f"bold {BAD}"),
+    RangeState.NO_WRITE_QUORUM: ("no-W", f"bold {BAD}"),
+    RangeState.UNAVAILABLE: ("no-RW", f"bold {BAD}"),
+}
+"""Each range state's abbreviation and style."""
 
 
 def header_text(context: RenderContext, width: int, breadcrumb: Sequence[str] = ()) -> Text:
@@ -32,7 +41,16 @@ def header_text(context: RenderContext, width: int, breadcrumb: Sequence[str] = 
 
     `breadcrumb` is the path from the cluster to the selected item, and gets the remaining space.
     """
-    wide = width >= 110
+    line = _header_line(context, width, breadcrumb, wide=width >= 110)
+    if line.cell_len > width:
+        line = _header_line(context, width, breadcrumb, wide=False)
+    line.truncate(width, overflow="ellipsis")
+    return line
+
+
+def _header_line(
+    context: RenderContext, width: int, breadcrumb: Sequence[str], *, wide: bool
+) -> Text:
     view, quorum = context.view, context.view.quorum
     numbers = (("N", quorum.n), ("R", quorum.r), ("W", quorum.w))
     equals = "=" if wide else ""
@@ -55,16 +73,15 @@ def header_text(context: RenderContext, width: int, breadcrumb: Sequence[str] = 
         parts.append(Text("REC", f"bold {BAD}"))
     if context.filter:
         parts.append(Text(f"/{stabilize_width(context.filter)}", "bold"))
-    separator = f" {SEPARATOR} " if wide else "  "
-    room = width - len(separator) * (len(parts) - 1) - sum(part.cell_len for part in parts)
+    room = width - sum(part.cell_len for part in parts)
+    separator = f" {SEPARATOR} " if wide and room >= 3 * (len(parts) - 1) else "  "
+    room -= len(separator) * (len(parts) - 1)
     crumbs = [f" {BREADCRUMB_SEPARATOR} {stabilize_width(name)}" for name in breadcrumb if name]
     if sum(map(cell_width, crumbs)) > room:
         crumbs = crumbs[-1:]
     if room >= BREADCRUMB_WIDTH_MIN:
         cluster.append(truncate_middle("".join(crumbs), room, ELLIPSIS))
-    line = Text(separator, style=DIM if wide else "").join(parts)
-    line.truncate(width, overflow="ellipsis")
-    return line
+    return Text(separator, style=DIM if wide else "").join(parts)
 
 
 def _freshness_text(context: RenderContext) -> Text:
@@ -88,18 +105,13 @@ def _freshness_text(context: RenderContext) -> Text:
 def _ranges_text(context: RenderContext, wide: bool) -> Text:
     if context.outlook is None:
         return Text("no ring yet" if context.view.ring is None else "polling nodes", DIM)
-    outlook = context.outlook
-    labels = ("ok", "degraded", "no write quorum") if wide else ("ok", "degr", "no-W")
-    gap = ", " if wide else " "
-    line = Text("ranges " if wide else "")
-    line.append(f"{outlook.full} {labels[0]}", OK if outlook.full else DIM)
-    if outlook.degraded:
-        line.append(f"{gap}{outlook.degraded} {labels[1]}", WARN)
-    if outlook.no_write:
-        line.append(f"{gap}{outlook.no_write} {labels[2]}", f"bold {BAD}")
-    if outlook.no_read:
-        line.append(f"{gap}{outlook.no_read} {'no read quorum' if wide else 'no-R'}", f"bold {BAD}")
-    return line
+    counts = count_range_states(context.availability)
+    parts = (
+        Text(f"{counts[state]} {state.value if wide else short}", style if counts[state] else DIM)
+        for state, (short, style) in _RANGE_STATES.items()
+        if counts[state] or state is RangeState.OK
+    )
+    return Text("ranges " if wide else "") + Text(", " if wide else " ").join(parts)
 
 
 def _rebalance_text(rebalance: RebalanceProgress, wide: bool) -> Text:

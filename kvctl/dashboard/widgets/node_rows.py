@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvctl.analysis.diagrams.sparkline import sparkline
+from kvctl.analysis.model.connectivity import peer_verdict
 from kvctl.analysis.model.state import ClusterView, Condition
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import SCROLLBAR_WIDTH, Cell, Column, Row
@@ -18,6 +19,7 @@ from kvctl.dashboard.widgets.glyphs import (
     node_symbol,
 )
 
+STATE_WIDTH = 13
 HEARTBEAT_WIDTH = 12
 HEARTBEAT_TOP_MS = 4000
 """The heartbeat age at the top of the sparkline, which is roughly where suspicion starts."""
@@ -28,7 +30,7 @@ PHI_BAD = 8.0
 NODE_COLUMNS = (
     Column("", 1),
     Column("NODE", 7),
-    Column("STATE", 13),
+    Column("STATE", STATE_WIDTH),
     Column("OWNS", 6, right=True),
     Column("PHI", 4, right=True),
     Column("HEARTBEAT", HEARTBEAT_WIDTH),
@@ -73,7 +75,7 @@ def _node_cells(context: RenderContext, name: str, index: int) -> tuple[Cell, ..
     faded = "" if node.answers else DIM
     return (
         Cell(node_symbol(index), node_color(index)),
-        Cell(full_name(context.view, name), "bold"),
+        Cell(full_name(context.view, name), f"bold {node_color(index)}"),
         _state_cell(context, name),
         Cell(f"{node.share:.1%}"),
         _phi_cell(phi),
@@ -98,7 +100,7 @@ def _state_cell(context: RenderContext, name: str) -> Cell:
     """Return the cell that shows a node's condition.
 
     For a running node, a problem that the node reports takes precedence, followed by a version
-    mismatch.
+    mismatch. If only its peers consider it suspect or down, the cell says how many of them do.
     """
     condition, node = context.conditions[name], context.view.nodes[name]
     symbol = condition_symbol(condition)
@@ -106,7 +108,12 @@ def _state_cell(context: RenderContext, name: str) -> Cell:
         return Cell(f"{symbol} {node.snapshot.state}", WARN)
     if node.version and condition in (Condition.UP, Condition.SUSPECT):
         return Cell(f"{symbol} v{node.version}", WARN)
-    return Cell(f"{symbol} {condition.value}", condition_style(condition))
+    text = f"{symbol} {condition.value}"
+    if node.answers and condition in (Condition.SUSPECT, Condition.DOWN):
+        verdict = peer_verdict(context.view, name)
+        with_votes = f"{text} {verdict.votes}/{verdict.peers}"
+        text = with_votes if len(with_votes) <= STATE_WIDTH else text
+    return Cell(text, condition_style(condition))
 
 
 def _phi_cell(phi: float | None) -> Cell:

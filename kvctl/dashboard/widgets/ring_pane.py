@@ -1,9 +1,9 @@
-"""The token ring, colored by health: dim if healthy, amber if degraded, red if requests fail.
+"""The token ring, with one arc per node in the node's color, and a rim that shows range health.
 
-The selected node's ranges are bright, and use the node's color if they are healthy. Ranges that are
-being streamed form a band at the end of each arc, which shrinks as streaming progresses. Each
-character cell has two pixels. Without colors, a cell shows its node's symbol, `~` if a replica is
-missing, `!` if requests fail, or `>` if the range is moving.
+The length of an arc is the share of the ring that the node owns. The rim is dim next to healthy
+ranges, amber next to degraded ones, red where requests fail, and pale where ranges are being
+streamed. Each character cell has two pixels. Without colors, an arc shows its node's symbol, and
+the rim shows the symbols of `Rim`.
 
 The center names the located key or the latest request. The key's range is white, and lines lead
 from that range or from the coordinator to the nodes involved.
@@ -17,6 +17,7 @@ from typing import NamedTuple
 
 from rich.segment import Segment
 from rich.style import Style
+from rich.text import Text
 from textual.geometry import Size
 from textual.reactive import reactive
 from textual.strip import Strip
@@ -25,13 +26,16 @@ from textual.widget import Widget
 from kvctl.analysis.availability import RangeHealth
 from kvctl.analysis.diagrams.ring_raster import (
     Arcs,
+    Pixels,
     inner_label_origin,
     inner_line,
     partition_at,
+    rim_raster,
     ring_raster,
     ring_strip,
 )
-from kvctl.dashboard.widgets.glyphs import MARK, node_color, node_symbol
+from kvctl.dashboard.widgets.glyphs import DIM, FULL, MARK, node_color, node_symbol
+from kvctl.dashboard.widgets.ring_legend import RIM_BLOCK, Rim, owner_legend, rim_legend
 from kvctl.text.width import cell_width, stabilize_width, truncate, truncate_middle
 
 STRIP_HEIGHT_MAX = 3
@@ -40,15 +44,10 @@ _INK = "#000000"
 MARK_HALF_WIDTH = 0.006
 """How far the highlight extends to each side of its range, as a fraction of the ring."""
 
-HEALTHY_COLORS = ("#2c3a49", "#394a5c")
-"""Alternating colors for healthy ranges, which distinguish adjacent nodes' arcs."""
-_UNHEALTHY_COLORS = {
-    RangeHealth.DEGRADED: ("#8f6a14", "#f5b82e"),
-    RangeHealth.BROKEN: ("#b3261e", "#ff5449"),
-}
-"""The colors of unhealthy ranges, for unselected nodes and for the selected node."""
-_UNHEALTHY_SYMBOLS = {RangeHealth.DEGRADED: "~", RangeHealth.BROKEN: "!"}
-_MOVING, _MOVING_SYMBOL = "#a3b2c4", ">"
+LEGEND_HEIGHT = 2
+LEGEND_PANE_HEIGHT_MIN = 14
+"""The height below which the entire pane is used for the ring."""
+_UNHEALTHY = {RangeHealth.DEGRADED: Rim.DEGRADED, RangeHealth.BROKEN: Rim.NO_QUORUM}
 
 
 class Label(NamedTuple):
@@ -89,8 +88,7 @@ class RingPicture(NamedTuple):
     """The health of each range."""
     moving: frozenset[int] = frozenset()
     """The ranges that are still being streamed to new replicas."""
-    selected: str = ""
-    """The node whose ranges are bright."""
+
     marked: int | None = None
     """The range of the displayed key or request."""
     overlay: RingOverlay = RingOverlay()
@@ -112,51 +110,89 @@ class RingPane(Widget):
         (width, height), base = self._frame_size, self.visual_style.rich_style
         if self.picture.arcs is None:
             return Strip.blank(width, base)
-        if height >= STRIP_HEIGHT_MAX:
-            overlay = draw_overlay(self.picture.overlay, width, height)
-            segments = [
-                overlay[x, y] if (x, y) in overlay else self._cell(upper, lower)
-                for x, (upper, lower) in enumerate(ring_raster(width, height)[y])
-            ]
-        else:
+        ring_height = height - LEGEND_HEIGHT * (height >= LEGEND_PANE_HEIGHT_MIN)
+        if height < STRIP_HEIGHT_MAX:
             segments = self._strip_line(width) if y == 0 else self._caption_row(width)
+        elif y >= ring_height:
+            segments = self._segments(self._legend(width)[y - ring_height])
+        else:
+            overlay = draw_overlay(self.picture.overlay, width, ring_height)
+            rows = ring_raster(width, ring_height)[y], rim_raster(width, ring_height)[y]
+            segments = [
+                overlay[x, y] if (x, y) in overlay else self._cell(arc, rim)
+                for x, (arc, rim) in enumerate(zip(*rows, strict=True))
+            ]
         return Strip(segments).adjust_cell_length(width, base).apply_style(base)
 
+    def _segments(self, text: Text) -> list[Segment]:
+        return list(Text.assemble(text).render(self.app.console))
+
+    def _legend(self, width: int) -> tuple[Text, Text]:
+        picture = self._frame_picture
+        states = {Rim.MOVING if picture.moving else Rim.OK, Rim.DEGRADED, Rim.NO_QUORUM}
+        return (
+            owner_legend(picture.node_indexes, width, use_symbols=picture.use_symbols),
+            rim_legend(states, use_symbols=picture.use_symbols, title="rim"),
+        )
+
     def _caption_row(self, width: int) -> list[Segment]:
-        """Return as much of the caption as fits in one row."""
+        """Return as much of the caption as fits in one row, then the legend if there is room."""
+        picture = self._frame_picture
         segments, remaining = [], width
-        name, *others = self.picture.overlay.caption or (("", ""),)
-        for text, style in (name, (self.picture.route, ""), *others):
+        name, *others = picture.overlay.caption or (("ring ownership by node", DIM),)
+        for text, style in (name, (picture.route, ""), *others):
             visible = truncate(stabilize_width(text), remaining)
             segments.append(Segment(f"{visible}  ", Style.parse(style)))
             remaining -= cell_width(visible) + 2
             if remaining <= 0:
                 break
+        states = {self._rim(position) for position in ring_strip(width)} - {Rim.OK}
+        legend = rim_legend(states, use_symbols=picture.use_symbols)
+        if legend.cell_len <= remaining:
+            segments += [Segment(" " * (remaining - legend.cell_len)), *self._segments(legend)]
         return segments
 
-    def _cell(self, upper: float | None, lower: float | None) -> Segment:
-        position = lower if upper is None else upper
-        if position is None:
-            return Segment(" ")
+    def _cell(self, arc: Pixels, rim: Pixels) -> Segment:
+        """Draw a cell from the ring positions of its two pixels on the arcs and on the rim."""
         if self._frame_picture.use_symbols:
-            return self._symbol_cell(position)
-        color = self._appearance(position)[0]
-        if upper is None or lower is None:
-            return _block("▄" if upper is None else "▀", color)
-        return _block("▀", color, self._appearance(lower)[0])
+            for position in arc:
+                if position is not None:
+                    return self._owner_symbol(position)
+            states = (self._rim(position) for position in rim if position is not None)
+            state = next(states, Rim.OK)
+            return _block(state.symbol, state.color)
+        upper, lower = map(self._pixel_color, arc, rim)
+        if upper is None:
+            return Segment(" ") if lower is None else _block("▄", lower)
+        return _block("▀", upper, lower)
 
-    def _symbol_cell(self, position: float) -> Segment:
-        """Return the symbol at `position`, in reverse video if it is highlighted."""
-        color, symbol = self._appearance(position)
-        return Segment(symbol, Style(color=color, reverse=self._is_marked(position)))
+    def _pixel_color(self, arc: float | None, rim: float | None) -> str | None:
+        if arc is not None:
+            return self._arc_color(arc)
+        return None if rim is None else self._rim(rim).color
+
+    def _owner_symbol(self, position: float) -> Segment:
+        """Return the owner's symbol at `position`, in reverse video if it is highlighted."""
+        index = self._owner_index(position)
+        style = Style(color=node_color(index), reverse=self._is_marked(position))
+        return Segment(node_symbol(index), style)
 
     def _strip_line(self, width: int) -> list[Segment]:
+        """Draw the ring as one row, with the rim along its lower edge."""
+        positions = ring_strip(width)
+        states = [self._rim(position) for position in positions]
         if self._frame_picture.use_symbols:
-            return [self._symbol_cell(position) for position in ring_strip(width)]
-        # Each cell shows two positions, as its left and right half.
-        colors = [self._appearance(position)[0] for position in ring_strip(2 * width)]
+            # Unhealthy stretches alternate between the owner's symbol and the rim's.
+            return [
+                _block(state.symbol, state.color)
+                if x % 2 and state is not Rim.OK
+                else self._owner_symbol(position)
+                for x, (position, state) in enumerate(zip(positions, states, strict=True))
+            ]
+        colors = [self._arc_color(position) for position in positions]
         cells = [
-            _block("▌", left, right) for left, right in zip(colors[::2], colors[1::2], strict=True)
+            _block(FULL, color, color) if state is Rim.OK else _block(RIM_BLOCK, state.color, color)
+            for color, state in zip(colors, states, strict=True)
         ]
         occupied = set[int]()
         for position, label, _ in self.picture.overlay.labels:
@@ -167,8 +203,12 @@ class RingPane(Widget):
             if first < 0 or occupied.intersection(range(first - 1, first + length + 1)):
                 continue
             occupied.update(range(first, first + length))
-            background = colors[2 * first]
-            style = Style(color=_INK if background == MARK else MARK, bgcolor=background, bold=True)
+            style = Style(
+                color=_INK,
+                bgcolor=node_color(self._owner_index(position)),
+                bold=True,
+                underline=any(state is not Rim.OK for state in states[first : first + length]),
+            )
             cells[first : first + length] = [Segment(text, style), *[Segment("")] * (length - 1)]
         return cells
 
@@ -184,24 +224,30 @@ class RingPane(Widget):
         )
         return min(distance, 1 - distance) <= reach
 
-    def _appearance(self, position: float) -> tuple[str, str]:
-        """Return the color and symbol of a pixel's least healthy range, so no problem is hidden."""
+    def _owner_index(self, position: float) -> int:
         picture, arcs = self._frame_picture, self._frame_picture.arcs
         assert arcs is not None
-        count = len(arcs.order)
-        # A strip has two pixels per column, and a ring's circumference has about pi.
-        span = max(1, count // max(2 * self._frame_size.width, 1))
-        first = min(partition_at(position, count), count - span)
-        partition = min(arcs.order[first : first + span], key=picture.health.__getitem__)
-        owner, health = arcs.owners[partition], picture.health[partition]
-        index, is_selected = picture.node_indexes.get(owner, 0), owner == picture.selected
-        color = node_color(index) if is_selected else HEALTHY_COLORS[index % 2]
-        symbol = node_symbol(index)
+        owner = arcs.owners[arcs.order[partition_at(position, len(arcs.order))]]
+        return picture.node_indexes.get(owner, 0)
+
+    def _arc_color(self, position: float) -> str:
+        return MARK if self._is_marked(position) else node_color(self._owner_index(position))
+
+    def _rim(self, position: float) -> Rim:
+        """Return the state of a pixel's least healthy range, so that no problem is hidden."""
+        picture, arcs = self._frame_picture, self._frame_picture.arcs
+        assert arcs is not None
+        count, (width, height) = len(arcs.order), self._frame_size
+        # A strip has one pixel per column, and a ring's circumference has about pi.
+        pixels = max(1, width if height < STRIP_HEIGHT_MAX else 2 * width)
+        first, last = (
+            partition_at(max(0.0, position + side / pixels), count) for side in (-0.5, 0.5)
+        )
+        covered = arcs.order[first : max(first + 1, last + (last == count - 1))]
+        health = min(picture.health[partition] for partition in covered)
         if health is not RangeHealth.FULL:
-            color, symbol = _UNHEALTHY_COLORS[health][is_selected], _UNHEALTHY_SYMBOLS[health]
-        elif partition in picture.moving:
-            color, symbol = _MOVING, _MOVING_SYMBOL
-        return MARK if self._is_marked(position) else color, symbol
+            return _UNHEALTHY[health]
+        return Rim.OK if picture.moving.isdisjoint(covered) else Rim.MOVING
 
 
 @lru_cache(maxsize=512)

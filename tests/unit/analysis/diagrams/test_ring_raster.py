@@ -12,6 +12,7 @@ from kvctl.analysis.diagrams.ring_raster import (
     inner_line,
     layout_arcs,
     partition_at,
+    rim_raster,
     ring_raster,
     ring_strip,
 )
@@ -30,8 +31,8 @@ def test_raster_contains_the_full_circle(size: tuple[int, int]) -> None:
 
 
 def test_circle_starts_at_the_top_and_runs_clockwise() -> None:
-    raster = ring_raster(40, 20)
-    samples = (raster[0][21][1], raster[10][39][0], raster[19][20][1] or raster[19][20][0])
+    raster = rim_raster(40, 20)
+    samples = (raster[0][21][0], raster[10][39][0], raster[19][20][1] or raster[19][20][0])
     assert [position and round(4 * position) for position in samples] == [0, 1, 2]
 
 

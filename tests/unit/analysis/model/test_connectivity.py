@@ -42,15 +42,16 @@ def test_unresponsive_node_condition_follows_its_process_status(
     assert (conditions["n2"], conditions["n1"]) == (condition, Condition.UP)
 
 
-def test_node_is_suspect_if_most_live_peers_mark_it_down() -> None:
+@pytest.mark.parametrize("state", ["suspect", "down"])
+def test_node_is_suspect_if_most_live_peers_mark_it_down(state: str) -> None:
     observers = ("n1", "n2", "n4")
     responses = [
-        node_response(name, LATER_MS, members=liveness_view(n3="down")) for name in observers
+        node_response(name, LATER_MS, members=liveness_view(n3=state)) for name in observers
     ]
     dead = [no_response(name, LATER_MS + 1000) for name in observers]
     for observations, condition in (
         (responses[:2], Condition.UP),
-        (responses, Condition.SUSPECT),
+        (responses, Condition(state)),
         ([*responses, *dead], Condition.UP),  # dead nodes' liveness views are ignored
     ):
         assert node_conditions(view_after(*all_up(), *observations))["n3"] is condition
@@ -66,7 +67,7 @@ def test_isolated_node_is_flagged_and_the_others_stay_up(is_injected: bool) -> N
         node_response(name, LATER_MS, members=liveness[name], faults=faults) for name in NAMES
     ]
     view = view_after(*all_up(), *responses)
-    expected = Condition.CUT if is_injected else Condition.SUSPECT
+    expected = Condition.CUT if is_injected else Condition.DOWN
     assert node_conditions(view) == {**dict.fromkeys(NAMES, Condition.UP), "n2": expected}
     assert median_phis(view) == {**dict.fromkeys(NAMES, 0.2), "n2": 9.0}
 

@@ -1,0 +1,50 @@
+"""The colors and symbols of the ring's rim, and the legend that explains the ring."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from enum import Enum
+
+from rich.text import Text
+
+from kvctl.dashboard.widgets.glyphs import DIM, FULL, node_color, node_symbol
+from kvctl.text.width import cell_width, stabilize_width
+
+RIM_BLOCK = "▂"
+"""The block that shows the rim's color below a strip, and in the legend."""
+_TITLE_WIDTH = 6
+
+
+class Rim(Enum):
+    """The state that the rim shows next to a range, from most to least urgent."""
+
+    NO_QUORUM = ("no quorum", "#ff5449", "!")
+    DEGRADED = ("degraded", "#f5b82e", "~")
+    MOVING = ("moving", "#dfe7f1", ">")
+    OK = ("ok", "#2c3a49", " ")
+
+    def __init__(self, label: str, color: str, symbol: str) -> None:
+        self.label, self.color, self.symbol = label, color, symbol
+
+
+def owner_legend(node_indexes: Mapping[str, int], width: int, *, use_symbols: bool) -> Text:
+    """List each node's color or symbol, or refer to the node table if they do not all fit."""
+    line = Text("owner".ljust(_TITLE_WIDTH - 1), DIM)
+    for name, index in node_indexes.items():
+        swatch = f"{node_symbol(index)}=" if use_symbols else f"{FULL} "
+        line.append(f" {swatch}{stabilize_width(name)}", node_color(index))
+    if cell_width(line.plain) <= width:
+        return line
+    return Text(f"owner {'symbols' if use_symbols else 'colors'} as in the node table", DIM)
+
+
+def rim_legend(states: Collection[Rim], *, use_symbols: bool, title: str = "") -> Text:
+    """Explain the given states of the rim."""
+    entries = (
+        Text.assemble(
+            (state.symbol if use_symbols else RIM_BLOCK, state.color), (f" {state.label}", DIM)
+        )
+        for state in reversed(Rim)
+        if state in states and not (use_symbols and state is Rim.OK)
+    )
+    return Text(title and title.ljust(_TITLE_WIDTH), DIM) + Text(" ").join(entries)

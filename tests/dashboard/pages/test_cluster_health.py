@@ -1,0 +1,96 @@
+"""Tests for how the overview shows ownership, range health and node states."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+
+import pytest
+from msgspec.structs import replace
+
+from kvctl.analysis.feeds.base import FeedKind
+from kvctl.analysis.model.observation import Observation
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.glyphs import node_color
+from kvctl.dashboard.widgets.header import header_text
+from kvctl.dashboard.widgets.node_rows import node_rows
+from kvctl.dashboard.widgets.ring_legend import Rim
+from kvctl.dashboard.widgets.ring_pane import RingPane
+from kvctl_node.ring.node_spec import RingNode
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, run_dashboard
+from tests.placing import first_ring
+from tests.unit.analysis.model.scripted_cluster import (
+    NAMES,
+    all_up,
+    cluster_observation,
+    cut_fault,
+    liveness_view,
+    no_response,
+    node_response,
+    view_after,
+)
+
+
+def context_after(*observations: Observation) -> RenderContext:
+    return RenderContext(view_after(*observations), NOW_MS, FeedKind.LIVE)
+
+
+def pixel_colors(pane: RingPane) -> Counter[str]:
+    """Count the colors of the ring's pixels, without its legend or caption."""
+    colors = Counter[str]()
+    for y in range(max(1, pane.size.height - 2)):
+        for text, style, _ in pane.render_line(y):
+            if style is not None and (text in "▀▄█▂" or pane.size.height == 2):
+                for color in filter(None, (style.color, style.bgcolor)):
+                    colors[color.get_truecolor().hex] += len(text)
+    return colors
+
+
+@pytest.mark.parametrize("size", [(120, 35), (80, 24)], ids=str)
+def test_ring_shows_ownership_in_node_colors_even_when_degraded(size: tuple[int, int]) -> None:
+    nodes = [RingNode(name, capacity=2 if name == "n1" else 1) for name in NAMES]
+    ring = first_ring(nodes, partitions=256, n=3).to_document()
+
+    async def scenario(dashboard: Dashboard) -> None:
+        pane = dashboard.app.query_one(RingPane)
+        for down, rim in (((), set()), (("n2",), {Rim.DEGRADED}), (("n3",), {Rim.NO_QUORUM})):
+            await dashboard.observe(*(no_response(name, NOW_MS) for name in down))
+            colors = pixel_colors(pane)
+            first, *others = (colors[node_color(index)] for index in range(len(NAMES)))
+            assert min(others) > 0
+            assert all(colors[state.color] and state.label in dashboard.text for state in rim)
+            if not down:
+                assert first / (sum(others) / len(others)) == pytest.approx(2, rel=0.15)
+                assert not colors[Rim.DEGRADED.color] and not colors[Rim.NO_QUORUM.color]
+        if size[0] == 120:
+            assert "owner █ n1 █ n2 █ n3 █ n4 █ n5" in dashboard.text
+
+    run_dashboard(scenario, replace(cluster_observation(), ring=ring), *all_up()[1:], size=size)
+
+
+@pytest.mark.parametrize("width", [80, 120])
+@pytest.mark.parametrize(("mode", "w"), [("sloppy", 2), ("strict", 2), ("strict", 3)])
+def test_range_counts_add_up_to_the_size_of_the_ring(mode: str, w: int, width: int) -> None:
+    quorum = {"n": 3, "r": 2, "w": w, "mode": mode}
+    up = [node_response(name, NOW_MS, quorum=quorum) for name in NAMES]
+    for count in range(len(NAMES)):
+        down = (no_response(name, NOW_MS + 1) for name in NAMES[:count])
+        context = context_after(cluster_observation(w=w, mode=mode), *up, *down)
+        header = header_text(context, width).plain
+        counts = re.findall(r"(\d+) (?:ok|degr|no[ -]|unavailable)", header)
+        assert sum(map(int, counts)) == 64, header
+        assert header.endswith("hints 0"), "the header must not be truncated"
+
+
+def test_node_state_agrees_with_the_majority_of_peers_in_a_partition() -> None:
+    minority, majority = NAMES[:2], NAMES[2:]
+    fault = cut_fault(*((first, second) for first in minority for second in majority))
+    responses = [
+        node_response(
+            name, NOW_MS, members=liveness_view(**dict.fromkeys(other, "down")), faults=[fault]
+        )
+        for side, other in ((minority, majority), (majority, minority))
+        for name in side
+    ]
+    states = [row.cells[2].text for row in node_rows(context_after(*all_up(), *responses))]
+    assert states == ["○ down 3/4"] * 2 + ["● up"] * 3
