@@ -378,7 +378,6 @@ NAMES: dict[str, dict[str, str]] = {
         "subject_of": "event_subject",
         "with_column": "column_nodes",
     },
-    "kvctl.analysis.diagrams.sparkline": {"columns": "bar_chart"},
     "kvctl.analysis.event_format": {
         "ABSENCE": "OUTAGE_KINDS",
         "RETURN": "RECOVERY_KINDS",
@@ -917,7 +916,10 @@ NAMES: dict[str, dict[str, str]] = {
         "IN_GROUPS": "GROUP_COLUMN",
     },
     "kvctl.dashboard.export": {"without_outside_fonts": "strip_web_fonts"},
-    "kvctl.dashboard.keymap": {"keys_for": "active_keys", "keys_lines": "footer_lines"},
+    "kvctl.dashboard.keymap": {
+        "keys_for": "active_keys",
+        "keys_lines": "kvctl.dashboard.widgets.footer:footer_lines",
+    },
     "kvctl.dashboard.lookups": {"conflict_of": "to_key_conflict"},
     "kvctl.dashboard.pages.base": {"Host": "PageHost"},
     "kvctl.dashboard.pages.conflicts": {"AGAIN_AFTER_MS": "RESCAN_INTERVAL_MS"},
@@ -981,7 +983,6 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl.dashboard.widgets.ring_pane": {
         "Inside": "RingOverlay",
         "MARK_REACH": "MARK_HALF_WIDTH",
-        "SERVED": "HEALTHY_COLORS",
         "drawn_inside": "draw_overlay",
     },
     "kvctl.dashboard.widgets.sibling_panes": {

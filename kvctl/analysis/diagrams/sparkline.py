@@ -1,4 +1,4 @@
-"""Sparklines and multi-line bar charts drawn with block characters."""
+"""Sparklines drawn with block characters."""
 
 from __future__ import annotations
 
@@ -31,20 +31,3 @@ def sparkline(
         for sample in visible
     )
     return line.rjust(max(width, 0))
-
-
-def bar_chart(samples: Sequence[float | None], height: int) -> list[str]:
-    """Draw the samples as vertical bars and return `height` lines, top line first.
-
-    The largest sample gets the full height, every positive sample is visible, and None is a gap.
-    """
-    top = max((value for value in samples if value is not None), default=0.0) or 1.0
-    heights = [0.0 if value is None else max(0.0, value) / top * height for value in samples]
-    steps = len(BLOCKS) - 1
-    return [
-        "".join(
-            BLOCKS[min(steps, int((value - row) * steps))] if value > row else " "
-            for value in heights
-        )
-        for row in reversed(range(height))
-    ]

@@ -17,6 +17,8 @@ from kvctl.dashboard.actions.menu import Menu, MenuItem, key_menu_items
 from kvctl.dashboard.dialogs.edit import EditDialog
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.activity_pane import ActivityPane
+from kvctl.dashboard.widgets.conflict_guide import introduction_lines, resolution_lines
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, COUNTED, DIM, OK, WARN
 from kvctl.dashboard.widgets.key_names import Key, cluster_key
@@ -32,6 +34,7 @@ RESCAN_INTERVAL_MS = 15_000
 """The interval between scans while no node reports a change in its conflict count."""
 RETRY_AFTER_MS = 2000
 """The interval between scans after a failed or partial scan."""
+EVENTS_HEIGHT = 6
 
 COLUMNS = (
     Column("", 1),
@@ -63,10 +66,12 @@ class ConflictsPage(Page):
         cluster_key("V", "mark all", "mark_all", "Mark or unmark all the listed keys."),
         Key("l", "rescan", "look", about="Scan for keys with siblings again."),
     )
-    DEFAULT_CSS = """
-    ConflictsPage #conflict-keys { height: auto; max-height: 50%; }
-    ConflictsPage #scan-problem { display: none; height: auto; max-height: 4; }
-    ConflictsPage #siblings { height: 1fr; }
+
+    DEFAULT_CSS = f"""
+    ConflictsPage #conflict-keys {{ height: auto; max-height: 50%; }}
+    ConflictsPage #scan-problem {{ display: none; height: auto; max-height: 4; }}
+    ConflictsPage #siblings {{ height: 1fr; }}
+    ConflictsPage #conflict-events {{ display: none; height: {EVENTS_HEIGHT}; }}
     """
 
     def __init__(self) -> None:
@@ -88,6 +93,8 @@ class ConflictsPage(Page):
         yield WrappedText(id="scan-problem")
         yield panel("keys with siblings", SortedTable(id="conflict-keys"))
         yield panel("siblings", TextPane(id="siblings"))
+        events = ActivityPane(("sibling_created", "siblings_settled"), id="conflict-events")
+        yield panel("recent sibling events", events)
 
     # ------------------------------------------------------------ scanning and display
 
@@ -164,7 +171,23 @@ class ConflictsPage(Page):
                     status, "the recording has no sibling data up to this point"
                 )
             self.table.show(COLUMNS, rows, empty_message)
-        self.query_one("#siblings", TextPane).show(*self._sibling_lines(context, scan))
+        self._paint_details(context, scan)
+
+    def _paint_details(self, context: RenderContext, scan: ConflictScan | None) -> None:
+        """Show the selected key's siblings. Advice and events get only the space that is left."""
+        pane, events = self.query_one("#siblings", TextPane), self.query_one(ActivityPane)
+        height = pane.size.height + EVENTS_HEIGHT * events.display
+        conflict, can_act = self.conflict, not context.read_only
+        if conflict is None or scan is None:
+            lines = introduction_lines(list(context.view.nodes), can_act=can_act)
+        else:
+            lines = self._sibling_lines(context, scan, conflict, height)
+            advice = resolution_lines(conflict, self._selected_index(conflict))
+            if can_act and not self._marked and len(lines) + len(advice) <= height:
+                lines += advice
+        pane.show(*lines)
+        events.display = len(lines) + EVENTS_HEIGHT <= height
+        events.paint(context)
 
     def _paint_problem(self, scan: ConflictScan | None) -> None:
         """Show a banner above the list if it may be incomplete or out of date."""
@@ -177,11 +200,10 @@ class ConflictsPage(Page):
         banner.display = bool(problem)
         banner.show(problem)
 
-    def _sibling_lines(self, context: RenderContext, scan: ConflictScan | None) -> list[Text]:
-        conflict = self.conflict
-        if conflict is None or scan is None:
-            return []
-        width, height = self.query_one("#siblings").size
+    def _sibling_lines(
+        self, context: RenderContext, scan: ConflictScan, conflict: KeyConflict, height: int
+    ) -> list[Text]:
+        width = self.query_one("#siblings").size.width
         lines = sibling_lines(
             conflict, self._selected_index(conflict), max(20, width), max(3, height - 1), scan.at_ms
         )

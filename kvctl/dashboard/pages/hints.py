@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
+from rich.text import Text
 from textual.app import ComposeResult
+from textual.containers import Container
 
-from kvctl.analysis.diagrams.sparkline import sparkline
+from kvctl.analysis.model.connectivity import serving_nodes
 from kvctl.analysis.model.state import HISTORY_MAX, Condition, HintQueueView
 from kvctl.dashboard.actions.menu import Menu, MenuItem, node_menu_items
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.activity_pane import ActivityPane
 from kvctl.dashboard.widgets.fixed_table import Cell, Column, Row, column_widths
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN, condition_label, condition_style
 from kvctl.dashboard.widgets.key_names import cluster_key
+from kvctl.dashboard.widgets.load_chart import SCALE_WIDTH, titled_chart, trend
 from kvctl.dashboard.widgets.node_rows import format_age, format_compact_bytes, format_count
 from kvctl.dashboard.widgets.sorted_table import SortedTable
+from kvctl.dashboard.widgets.wrapped_text import TextPane
 from kvctl.text.node_names import natural_order
 from kvctl.text.plural import pluralize
 
@@ -30,6 +35,19 @@ COLUMNS = (
 )
 _HOLD = MenuItem("h", "pause all hint delivery", ("hints", "hold"))
 _RELEASE = MenuItem("r", "resume all hint delivery", ("hints", "release"))
+_EVENT_KINDS = ("hint_stored", "hint_delivered", "hint_dropped")
+_INTRODUCTION = (
+    "When a replica is unreachable, another node stores a hint",
+    "for each write that the replica misses, and delivers the",
+    "hints when the replica is back.",
+)
+_EXERCISE = (
+    "",
+    "To see hinted handoff:",
+    "  1. Select a node on page 1, and press K to kill it.",
+    "  2. Write a few keys, as in `:put cart apples`.",
+    "  3. Press R to start the node, and watch the queues drain.",
+)
 
 
 class HintsPage(Page):
@@ -40,7 +58,14 @@ class HintsPage(Page):
     KEYS = (
         cluster_key("f", "deliver now", "push", "Deliver the selected holder's hints immediately."),
     )
-    DEFAULT_CSS = "HintsPage #hint-queues { height: 1fr; }"
+    SCOPED_CSS = False
+    DEFAULT_CSS = """
+    HintsPage #hint-queues { height: auto; min-height: 3; max-height: 50%; }
+    HintsPage #hint-details { height: 1fr; }
+    HintsPage #hint-queue { height: 2fr; }
+    .-low HintsPage #hint-details { display: none; }
+    .-low HintsPage #hint-queues { max-height: 100%; }
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -48,6 +73,9 @@ class HintsPage(Page):
 
     def compose(self) -> ComposeResult:
         yield panel("hinted handoff queues", SortedTable(id="hint-queues"))
+        with Container(id="hint-details"):
+            yield panel("selected queue", TextPane(id="hint-queue"))
+            yield panel("recent hint events", ActivityPane(_EVENT_KINDS, id="hint-events"))
 
     @property
     def queue(self) -> HintQueueView | None:
@@ -60,13 +88,24 @@ class HintsPage(Page):
         return "" if self.queue is None else self.queue.latest.target
 
     def paint(self, context: RenderContext) -> None:
-        queues = sorted(context.view.hints.items(), key=lambda item: [*map(natural_order, item[0])])
+        # Drained queues come last, so that they do not push pending ones out of a short table.
+        queues = sorted(
+            context.view.hints.items(),
+            key=lambda item: (not item[1].latest.count, [*map(natural_order, item[0])]),
+        )
         self._queues = {
             " ".join(names): queue for names, queue in queues if context.matches(*names)
         }
         trend_width = column_widths(COLUMNS, self.table.size.width)[-1]
         rows = [_row(context, key, queue, trend_width) for key, queue in self._queues.items()]
         self.table.show(COLUMNS, rows, context.empty_message("no pending hints"))
+        pane, queue = self.query_one("#hint-queue", TextPane), self.queue
+        pane.border_title = "hinted handoff" if queue is None else "selected queue"
+        if queue is None:
+            pane.show(*_INTRODUCTION, *(() if context.read_only else _EXERCISE))
+        else:
+            pane.show(*_queue_lines(context, queue, *pane.size))
+        self.query_one(ActivityPane).paint(context)
 
     def action_push(self) -> None:
         """Deliver the hints of the holder under the cursor."""
@@ -127,9 +166,41 @@ def _row(context: RenderContext, key: str, queue: HintQueueView, trend_width: in
             Cell(format_age(latest.oldest_ms + since_ms)),  # hints keep aging between polls
             Cell(f"{drained:.1f}" if drained else "-", OK if drained else DIM),
             Cell("-" if eta_s is None else format_age(round(eta_s * 1000))),
-            Cell(sparkline(counts, trend_width), WARN),
+            Cell(trend(counts, trend_width), WARN),
         ),
     )
+
+
+def _queue_lines(
+    context: RenderContext, queue: HintQueueView, width: int, height: int
+) -> list[Text]:
+    """Say what a queue is waiting for, and chart its length if there is room."""
+    lines = [Text(_describe_queue(context, queue))]
+    plot_height = height - 3
+    if plot_height < 2 or width <= SCALE_WIDTH:
+        return lines
+    counts = [row.count for _, row in queue.told]
+    lines += titled_chart(
+        "pending hints", counts, lambda n: format_count(round(n)), WARN, (width, plot_height)
+    )
+    first, last = (
+        f"{format_age(max(0, context.now_ms - at_ms))} ago"
+        for at_ms in (queue.told[0][0], queue.at_ms)
+    )
+    times = " " * SCALE_WIDTH + first + last.rjust(width - SCALE_WIDTH - len(first))
+    return [*lines, Text(times, DIM)]
+
+
+def _describe_queue(context: RenderContext, queue: HintQueueView) -> str:
+    holder, latest = queue.holder, queue.latest
+    if not latest.count:
+        return f"{holder} has no more hints for {latest.target}."
+    summary = f"{holder} has {pluralize(latest.count, 'hint')} for {latest.target}"
+    if latest.held:
+        return f"{summary}, but hint delivery is paused."
+    if holder not in serving_nodes(context.view):
+        return f"{summary}, but {holder} is not responding."
+    return f"{summary}, and delivers hints whenever it can reach {latest.target}."
 
 
 def _target_condition(context: RenderContext, target: str) -> Condition:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from textual.app import ComposeResult
 
-from kvctl.analysis.diagrams.sparkline import sparkline
 from kvctl.analysis.load_history import LoadBucket, bucket_load, summarize_recent_load
 from kvctl.analysis.model.state import LoadSample
 from kvctl.dashboard.pages.base import Page, panel
@@ -13,15 +12,14 @@ from kvctl.dashboard.widgets.fixed_table import Cell, Column, FixedTable, Row, c
 from kvctl.dashboard.widgets.glyphs import (
     BAD,
     DIM,
-    EMPTY,
-    FULL,
     OK,
     PLAIN,
+    THICK_LINE,
     WARN,
     node_color,
     node_symbol,
 )
-from kvctl.dashboard.widgets.load_chart import chart_lines, format_span
+from kvctl.dashboard.widgets.load_chart import LATENCY_COLOR, chart_lines, format_span, trend
 from kvctl.dashboard.widgets.node_rows import format_latency
 from kvctl.dashboard.widgets.wrapped_text import TextPane
 
@@ -55,11 +53,9 @@ def load_rows(context: RenderContext, trend_width: int) -> list[Row]:
 
 def _fault_row(buckets: list[LoadBucket]) -> Row:
     """Return a row that marks the buckets in which a fault was active or a node was down."""
-    marks = "".join(
-        FULL if bucket.is_disturbed else " " if bucket.rate is None else EMPTY for bucket in buckets
-    )
+    marks = "".join(THICK_LINE if bucket.is_disturbed else " " for bucket in buckets)
     blank = Cell("")
-    band = Cell(marks, WARN if any(bucket.is_disturbed for bucket in buckets) else DIM)
+    band = Cell(marks, WARN)
     return Row(FAULTS, (blank, Cell(FAULTS, DIM), blank, band, blank, blank, blank, band))
 
 
@@ -78,11 +74,13 @@ def _row(
             symbol,
             Cell(name, "bold"),
             Cell(f"{summary.operations_per_s:.0f}"),
-            Cell(sparkline([bucket.rate for bucket in buckets], width), OK),
+            Cell(trend([bucket.rate for bucket in buckets], width), symbol.style or OK),
             Cell(_format_latency(summary.p50_ms)),
             Cell(_format_latency(summary.p99_ms)),
             Cell(str(summary.failed), BAD if summary.failed else PLAIN),
-            Cell(sparkline([bucket.slowest_ms for bucket in buckets], width), node_color(0)),
+            Cell(
+                trend([item.slowest_ms for item in buckets], width), symbol.style or LATENCY_COLOR
+            ),
         ),
     )
 
@@ -103,7 +101,7 @@ class LoadPage(Page):
 
     def compose(self) -> ComposeResult:
         yield panel("load", FixedTable(id="load"))
-        yield panel("cluster throughput and max latency", TextPane(id="load-chart"))
+        yield panel("entire cluster", TextPane(id="load-chart"))
 
     @property
     def selected_node(self) -> str:

@@ -10,11 +10,12 @@ Building blocks:
 
 Page content:
 
-* `ring_pane`: the token ring.
+* `ring_pane`: the token ring. `ring_legend` has its legend.
+* `activity_pane`: the latest events about one topic.
 * `node_rows`: rows for the node table and the gossip matrix.
 * `node_detail`: the details of one node.
 * `load_chart`: throughput and latency over time.
-* `sibling_panes`: a key's siblings side by side.
+* `sibling_panes`: a key's siblings side by side. `conflict_guide` previews their resolution.
 
 Above and below the page:
 

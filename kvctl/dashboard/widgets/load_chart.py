@@ -1,13 +1,14 @@
-"""Bar charts of throughput and maximum latency over time."""
+"""Line charts of throughput, maximum latency and other values over time."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from itertools import groupby
 
 from rich.text import Text
 
-from kvctl.analysis.diagrams.sparkline import bar_chart as drawn_columns
+from kvctl.analysis.diagrams.line_chart import axis_top, line_chart
+from kvctl.analysis.diagrams.sparkline import sparkline
 from kvctl.analysis.load_history import BUCKET_MS, LoadBucket, bucket_load
 from kvctl.analysis.model.state import LoadSample
 from kvctl.dashboard.render_context import RenderContext
@@ -15,46 +16,74 @@ from kvctl.dashboard.widgets.glyphs import DIM, LINE, OK, SEPARATOR, THICK_LINE,
 from kvctl.dashboard.widgets.node_rows import format_latency
 
 SCALE_WIDTH = 9
+LATENCY_COLOR = "#4e9bff"
+BUCKETS_MIN = 30
+"""The shortest time span of a chart, in buckets. The span grows with the history."""
+TREND_HEADROOM = 1.4
+"""The top of a trend's scale relative to its peak, which leaves a gap to the row above."""
+_MIDDLE_TICK_HEIGHT = 5
 
 
 def chart_lines(
     context: RenderContext, history: Sequence[Sequence[LoadSample]], width: int, height: int
 ) -> list[Text]:
-    """Chart the combined throughput and latency of some nodes, in amber during faults.
+    """Chart the combined throughput and latency of some nodes, and mark faults on the time axis.
 
     Return an empty list if there is not enough space.
     """
-    chart_height = (height - 3) // 2
-    if chart_height < 2:
+    plot_height, plot_width = (height - 4) // 2, width - SCALE_WIDTH
+    if plot_height < 2 or plot_width < 1:
         return []
-    buckets = bucket_load(history, context.now_ms, width - SCALE_WIDTH)
+    buckets = bucket_load(history, context.now_ms, plot_width)
+    unused = next((i for i, item in enumerate(buckets) if item.rate is not None), len(buckets))
+    buckets = buckets[-BUCKETS_MIN * max(1, -((unused - len(buckets)) // BUCKETS_MIN)) :]
     rates, slowest = [item.rate for item in buckets], [item.slowest_ms for item in buckets]
-    highest = max((item or 0.0 for item in rates), default=0.0)
-    longest = max((item or 0.0 for item in slowest), default=0.0)
-    lines = _chart(buckets, rates, chart_height, f"{highest:.{int(0 < highest < 10)}f}/s")
-    lines += [Text(), *_chart(buckets, slowest, chart_height, format_latency(longest))]
-    return [*lines, *_time_axis(buckets)]
+    size = (width, plot_height)
+    return [
+        *titled_chart("throughput", rates, _format_rate, OK, size),
+        *titled_chart("max latency", slowest, format_latency, LATENCY_COLOR, size),
+        *_time_axis(buckets, plot_width),
+    ]
 
 
-def _chart(
-    buckets: list[LoadBucket], values: list[float | None], height: int, top: str
+def titled_chart(
+    title: str,
+    values: Sequence[float | None],
+    format_value: Callable[[float], str],
+    color: str,
+    size: tuple[int, int],
 ) -> list[Text]:
-    lines = []
-    for row, bars in enumerate(drawn_columns(values, height)):
-        scale = top if row == 0 else "0" if row == height - 1 else ""
-        line = Text(f"{scale:>{SCALE_WIDTH - 2}} {SEPARATOR}", DIM)
-        for is_disturbed, segment in groupby(
-            zip(buckets, bars, strict=True), lambda pair: pair[0].is_disturbed
-        ):
-            line.append("".join(block for _, block in segment), WARN if is_disturbed else OK)
-        lines.append(line)
+    """Return a line with the title and the latest and peak values, then a plot of `size`."""
+    width, height = size
+    peak = max((value or 0.0 for value in values), default=0.0)
+    latest = "-" if not values or values[-1] is None else format_value(values[-1])
+    figures = f"  latest {latest}  peak {format_value(peak)}"
+    lines = [Text.assemble(" " * SCALE_WIDTH, (title, f"bold {color}"), (figures, DIM))]
+    top = axis_top(peak)
+    ticks = {0: format_value(top), height - 1: "0"}
+    if height >= _MIDDLE_TICK_HEIGHT and height % 2 and top % 2 == 0:
+        ticks[height // 2] = format_value(top / 2)
+    for row, dots in enumerate(line_chart(values, width - SCALE_WIDTH, height, top)):
+        scale = f"{ticks.get(row, ''):>{SCALE_WIDTH - 2}} {SEPARATOR}"
+        lines.append(Text.assemble((scale, DIM), (dots, color)))
     return lines
 
 
-def _time_axis(buckets: list[LoadBucket]) -> list[Text]:
+def trend(values: Sequence[float | None], width: int) -> str:
+    """Draw a sparkline for a table row, low enough that it does not touch the row above."""
+    peak = max((value or 0.0 for value in values[-width:]), default=0.0)
+    return sparkline(values, width, top=peak * TREND_HEADROOM)
+
+
+def _format_rate(rate: float) -> str:
+    return f"{rate:.{int(0 < rate < 10)}f}/s" if rate < 100_000 else f"{rate / 1000:.0f}k/s"
+
+
+def _time_axis(buckets: list[LoadBucket], width: int) -> list[Text]:
     """Return a time axis with labeled ends, emphasized during faults and outages."""
     axis = Text(" " * SCALE_WIDTH)
-    for is_disturbed, segment in groupby(bucket.is_disturbed for bucket in buckets):
+    columns = (buckets[x * len(buckets) // width].is_disturbed for x in range(width))
+    for is_disturbed, segment in groupby(columns):
         glyph = THICK_LINE if is_disturbed else LINE
         axis.append(glyph * len(list(segment)), WARN if is_disturbed else DIM)
     start, now = f"{format_span(len(buckets))} ago", "now"
@@ -62,7 +91,7 @@ def _time_axis(buckets: list[LoadBucket]) -> list[Text]:
     if any(bucket.is_disturbed for bucket in buckets):
         legend = f"{THICK_LINE} fault active or node down"
     times = Text(" " * SCALE_WIDTH + start, DIM)
-    times.append(f"{legend:^{max(0, len(buckets) - len(start) - len(now))}}", WARN)
+    times.append(f"{legend:^{max(0, width - len(start) - len(now))}}", WARN)
     times.append(now)
     return [axis, times]
 

@@ -157,9 +157,9 @@ class NodeDetail(TextPane):
     def paint(self, context: RenderContext, name: str) -> None:
         """Show the node's details, with a load chart below them if there is space."""
         lines = node_detail_lines(context, name)
-        remaining = self.size.height - len(lines) - 2
+        remaining = self.size.height - len(lines) - 1
         if name in context.view.nodes and remaining >= CHART_HEIGHT_MIN:
             history = [context.view.nodes[name].load]
             chart = chart_lines(context, history, self.size.width, min(remaining, CHART_HEIGHT_MAX))
-            lines += [Text(), Text("throughput and max latency", DIM), *chart]
+            lines += [Text(), *chart]
         self.show(*lines)

@@ -1,0 +1,49 @@
+"""Guidance for the conflicts page: how siblings arise, and what each resolution would write."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from rich.text import Text
+
+from kvctl.analysis.model.observation import KeyConflict
+from kvctl.dashboard.actions.resolve import merged_text
+from kvctl.dashboard.widgets.glyphs import DIM
+from kvctl.dashboard.widgets.sibling_panes import summarize_value
+
+PREVIEW_LENGTH_MAX = 300
+"""The length at which a merged value is cut off, which is more than a screen line can show."""
+_LABEL_WIDTH = 16
+
+
+def introduction_lines(nodes: Sequence[str], *, can_act: bool) -> list[Text]:
+    """Explain siblings, and how to create some if the user can change the cluster."""
+    lines = [
+        "If two clients write a key without seeing each other's value, the",
+        "cluster keeps both values as siblings until you resolve them.",
+    ]
+    if can_act and nodes:
+        lines += [
+            "",
+            "To create a conflict, type these commands:",
+            f"  :put cart apples --blind --via {nodes[0]}",
+            f"  :put cart bread --blind --via {nodes[-1]}",
+        ]
+    return [Text(line) for line in lines]
+
+
+def resolution_lines(conflict: KeyConflict, selected: int) -> list[Text]:
+    """Preview the result of each key that can resolve `conflict`."""
+    version = conflict.versions[selected]
+    choices = [("t", f"keep {version.dot[0]}:{version.dot[1]}", summarize_value(version))]
+    if all(sibling.is_complete_text for sibling in conflict.versions):
+        merged = merged_text(conflict)[:PREVIEW_LENGTH_MAX]
+        choices += [("m", "merge lines", merged), ("e", "edit", "a value that you type")]
+    return [
+        Text(),
+        Text("No sibling has seen the others' writes. To resolve the conflict, press:", DIM),
+        *(
+            Text.assemble((f"  {key} ", "bold"), (f"{label:<{_LABEL_WIDTH}} ", DIM), result)
+            for key, label, result in choices
+        ),
+    ]
