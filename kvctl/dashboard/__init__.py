@@ -14,8 +14,9 @@ Suggested reading order:
 * `render_context`: the input to a page, which is the view plus values derived from it.
 * `pages`: one class per page, built from `widgets`.
 * `command_line`: parsing and completion of the commands typed after a colon. `interpreter` runs
-  them.
-* `dialogs`: menus, confirmation, help, the partition planner and the value editor.
+  them, and `pasted_commands` runs several in order.
+* `dialogs`: menus, confirmation, help, the partition and link dialogs, and the value editor.
+* `browser` and `traffic`: the key browser and the background traffic, which use the engine.
 * `lookups`: on-demand queries for data that only one page needs. `lookup_runner` schedules them.
 * `web`, `export` and `asciicast`: the browser version, exported files and asciinema output.
 

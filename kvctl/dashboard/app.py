@@ -30,6 +30,7 @@ from kvctl.dashboard import keymap
 from kvctl.dashboard.actions.action import Action
 from kvctl.dashboard.actions.controller import ActionRunner, ClusterActionRunner
 from kvctl.dashboard.actions.shortcuts import Shortcuts
+from kvctl.dashboard.browser.launch import open_browser
 from kvctl.dashboard.export import save_screenshot
 from kvctl.dashboard.interpreter import CommandInterpreter, DashboardInterpreter
 from kvctl.dashboard.lookup_runner import LookupRunner, ThreadedLookupRunner, look_up_forever
@@ -40,8 +41,10 @@ from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.painter import PAINTS_PER_S, Painter
+from kvctl.dashboard.pasted_commands import run_pasted_commands
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, is_typing
 from kvctl.dashboard.status import StatusReporter
+from kvctl.dashboard.traffic.control import TrafficControl
 from kvctl.dashboard.web.launch import exit_with_server
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration, NarrationPane
@@ -54,6 +57,7 @@ from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 if TYPE_CHECKING:
     from kvctl.api import Cluster
     from kvctl.dashboard.lookups import Lookups
+    from kvctl.engine.base import Engine
 
 
 class KvctlApp(App[None]):
@@ -91,6 +95,7 @@ class KvctlApp(App[None]):
         *,
         clock: Clock,
         open_cluster: Callable[[], Cluster] | None = None,
+        open_engine: Callable[[], Engine] | None = None,
         read_only: bool = False,
         usage_marker: Path | None = None,
         open_lookups: Callable[[], Lookups] | None = None,
@@ -103,6 +108,7 @@ class KvctlApp(App[None]):
         """Create the application.
 
         * `open_cluster`, `read_only` and `usage_marker`: see `ClusterActionRunner`.
+        * `open_engine`: a factory for the engine of the key browser and the background traffic.
         * `open_lookups`: a factory for on-demand queries. If None, only the feed's data is shown.
         * `paints_per_s`: the paint rate. Tests pass 0, then call `paint` and `look_up` themselves.
         * `cluster_option`: the cluster name to show in commands, or "" for the default cluster.
@@ -131,6 +137,10 @@ class KvctlApp(App[None]):
         self.shortcuts = Shortcuts(self, self.monitor, self.navigator, self.status, self.actions)
         self.interpreter = self.create_interpreter()
         read_only = self.actions.is_read_only
+        self._open_engine = open_engine
+        self.traffic = TrafficControl(
+            self, self.monitor, self.status, None if read_only else open_engine
+        )
         self.menus = Menus(
             self, self.navigator, self.status, self.interpreter, self.shortcuts, read_only=read_only
         )
@@ -205,6 +215,12 @@ class KvctlApp(App[None]):
         self.monitor.warn_if_truncated()
         self.call_after_refresh(self.paint)
 
+    async def on_unmount(self) -> None:
+        await self.traffic.close()
+
+    def on_prompt_line_commands_pasted(self, event: PromptLine.CommandsPasted) -> None:
+        self.run_worker(run_pasted_commands(self, self.interpreter, self.status, event.lines))
+
     def on_resize(self) -> None:
         """Repaint with the columns and key hints that fit the new size."""
         self.call_after_refresh(self.paint)
@@ -237,7 +253,7 @@ class KvctlApp(App[None]):
         pasted right after the key that opens the prompt therefore goes to the prompt, not to a
         table or dialog.
         """
-        if action in ("command", "filter", "walk", "quorum", "seek", "tell_of_k"):
+        if action in ("command", "filter", "walk", "quorum", "seek", "tell_of_k", "browse", "link"):
             if is_typing(self) or (action == "seek" and self.monitor.replay is None):
                 return False
             screen = self.screen
@@ -318,6 +334,16 @@ class KvctlApp(App[None]):
 
     def action_partition(self) -> None:
         self.shortcuts.plan_partition()
+
+    async def action_link(self) -> None:
+        await self.shortcuts.plan_link_fault()
+
+    def action_traffic(self) -> None:
+        self.traffic.toggle()
+
+    async def action_browse(self) -> None:
+        read_only = self.actions.is_read_only
+        await open_browser(self, self.monitor, self.status, self._open_engine, read_only=read_only)
 
     def action_undo(self) -> None:
         self.actions.undo()

@@ -29,6 +29,7 @@ from kvctl.dashboard.asciicast import write_cast
 from kvctl.dashboard.lookups import Lookups
 from kvctl.dashboard.web.launch import DEFAULT_PORT, dashboard_command, serve
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.registry import EngineOptions, open_engine
 from kvctl.errors import ExitCode
 from kvctl.paths import home_directory
 from kvctl.terminal.tty import check_terminal
@@ -125,6 +126,13 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
             read_only=options.read_only,
         )
         application.run()
+    if (prefix := application.traffic.leftover_prefix) is not None:
+        kvctl_on_cluster = f"kvctl -c {name}"
+        run.out.warn(
+            f"some background traffic keys with prefix '{prefix}' may not have been deleted",
+            hint=f"when all nodes are up, run `{kvctl_on_cluster} scan {prefix} --keys-only | "
+            f"xargs -rn1 {kvctl_on_cluster} del`",
+        )
     return ExitCode(application.return_code or 0)
 
 
@@ -151,6 +159,7 @@ def create_live_app(name: str, **options: Any) -> KvctlApp:
         LiveFeed(name, clock=wall_clock_ms, look_up=partial(_inspect_process, name)),
         clock=wall_clock_ms,
         open_cluster=open_cluster,
+        open_engine=partial(open_engine, EngineOptions(name)),
         open_lookups=lambda: Lookups(open_cluster()),
         usage_marker=home_directory() / "dashboard-used",
         **options,

@@ -45,7 +45,7 @@ def parse_command(text: str, view: ClusterView, pages: Sequence[str]) -> Resolve
     if name not in COMMANDS:
         raise InvalidRequestError(
             f"unknown command {name!r}",
-            hint=did_you_mean(name, [*COMMANDS, *pages]) or _SEE_HELP,
+            hint=did_you_mean(name, [*dict.fromkeys([*COMMANDS, *pages])]) or _SEE_HELP,
         )
     return resolve_typed(view, name, arguments)
 

@@ -7,6 +7,7 @@ from typing import Protocol
 
 from textual.app import App
 
+from kvctl.dashboard.actions.action import OnDone, ignore_outcome
 from kvctl.dashboard.actions.commands import USAGES
 from kvctl.dashboard.actions.controller import ActionRunner
 from kvctl.dashboard.command_line import complete_line, parse_command
@@ -26,8 +27,8 @@ class CommandInterpreter(Protocol):
     def complete(self, text: str) -> str:
         """Return `text` with its last word completed, or "" if there is no completion."""
 
-    def run(self, text: str) -> None:
-        """Run a typed command."""
+    def run(self, text: str, on_done: OnDone = ignore_outcome) -> None:
+        """Run a typed command, and call `on_done` when it has finished."""
 
 
 class DashboardInterpreter:
@@ -55,21 +56,24 @@ class DashboardInterpreter:
         """Return `text` with its last word completed, or "" if there is no completion."""
         return complete_line(text, self._monitor.view, tuple(self._navigator.pages.values()))
 
-    def run(self, text: str) -> None:
-        """Run a typed command."""
+    def run(self, text: str, on_done: OnDone = ignore_outcome) -> None:
+        """Run a typed command, and call `on_done` when it has finished."""
         if not text:
+            on_done(True)
             return
         pages = tuple(self._navigator.pages.values())
         try:
             resolved = parse_command(text, self._monitor.view, pages)
         except StoreError as error:
             self._status.show_error(error)
+            on_done(False)
             return
         if isinstance(resolved, str):
             self._app.call_next(self._app.run_action, resolved)
-        elif resolved is not None:
+            self._app.call_next(on_done, True)
+        else:
             self._app.query_one(OverviewPage).locate("")  # let the ring show the new operation
-            self._actions.submit(resolved)
+            self._actions.submit(resolved._replace(on_done=on_done))
             if resolved.words[0] == "merkle":
                 self._navigator.show_page("merkle")
                 self._navigator.page.show_pair(*resolved.words[1:])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterable
 from typing import ClassVar, TypeVar
 
@@ -11,6 +12,7 @@ from textual.binding import Binding, BindingType
 from textual.containers import VerticalScroll
 from textual.geometry import Size
 from textual.screen import ModalScreen, Screen
+from textual.widget import Widget
 
 WIDE_WIDTH, VAST_WIDTH = 100, 150
 """The minimum widths, in columns, for the CSS classes `-wide` and `-vast`."""
@@ -73,6 +75,14 @@ def is_typing(app: App[None]) -> bool:
     """Return whether a text field has the focus."""
     # `Input` and `TextArea` share this attribute, but have no text-specific base class.
     return hasattr(app.focused, "selected_text")
+
+
+async def finish_typing(*fields: Widget) -> None:
+    """Wait for the fields to process their queued keys, which a priority binding overtakes."""
+    for field in fields:
+        is_done = asyncio.Event()
+        if field.call_later(is_done.set):
+            await is_done.wait()
 
 
 def _size_class(length: int, classes: Iterable[tuple[int, str]]) -> str:

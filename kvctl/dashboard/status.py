@@ -36,6 +36,10 @@ class StatusReporter:
         line = command_line(command, self.cluster_option)
         self._app.query_one(StatusBar).show_message(message, style, hint, line, sticky=sticky)
 
+    def prefix(self, text: str) -> None:
+        """Put `text` in front of the current message."""
+        self._app.query_one(StatusBar).prefix_message(text)
+
     def show_error(self, error: StoreError) -> None:
         """Show an error with its hint."""
         self.show(error.message, BAD, error.hint)

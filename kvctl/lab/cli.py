@@ -226,9 +226,9 @@ def puzzles_command(
         return _check_solution(run.out, puzzle, solved)
     else:
         check_terminal()
-        from kvctl.lab.tui.puzzle_app import create_puzzle_app  # noqa: PLC0415 - slow to import
+        from kvctl.lab.tui.puzzle_app import play_puzzles  # noqa: PLC0415 - slow to import
 
-        create_puzzle_app(Attempt(puzzle), solved).run()
+        play_puzzles(puzzle, solved)
     return ExitCode.DONE
 
 

@@ -21,6 +21,12 @@ if TYPE_CHECKING:
     from kvctl.api import Cluster
 
 BRIEF_WIDTH = 40
+OnDone = Callable[[bool], None]
+"""A function that is called with True if a command succeeded, and otherwise with False."""
+
+
+def ignore_outcome(succeeded: bool) -> None:
+    """Do nothing. This is the default `OnDone`."""
 
 
 class ActionResult(NamedTuple):
@@ -54,6 +60,8 @@ class Action(NamedTuple):
     """The text that the user must type to confirm, or ""."""
     is_read_only: bool = False
     """Whether the action is allowed in a read-only dashboard."""
+    on_done: OnDone = ignore_outcome
+    """Called once, when the action and its follow-up have finished, failed or been canceled."""
 
 
 def abbreviate(text: str) -> str:

@@ -140,12 +140,14 @@ class ClusterActionRunner:
         """
         if self._open_cluster is None or (self.is_read_only and not action.is_read_only):
             notify_read_only(self._status, self._monitor, action)
+            action.on_done(False)
             return
         after = predict_quorum_loss(self._monitor.view, action)
 
         def on_confirmation(confirmed: bool | None) -> None:
             if not confirmed:
                 self._status.show("canceled", DIM, command=action.words)
+                action.on_done(False)
                 return
             if undoes:
                 self._undo_stack.pop()
@@ -182,6 +184,7 @@ class ClusterActionRunner:
             for page in self._app.query(Page):
                 page.on_refused(action)
             self._status.show_error(error)
+            action.on_done(False)
             return
         finally:
             self._in_flight -= 1
@@ -196,11 +199,12 @@ class ClusterActionRunner:
             self._monitor.observe(NodeSilent(self._monitor.now_ms, node, process))
         if result.follow_up is not None:
             self._status.show(result.message, DIM, command=action.words)
-            self.submit(result.follow_up)
+            self.submit(result.follow_up._replace(on_done=action.on_done))
         else:
             hint = "press U to undo" if result.undo is not None and not is_undo else ""
             self._status.show(result.message, OK, hint, action.words)
             self._repaint()
+            action.on_done(True)
 
     async def _perform_in_thread(self, action: Action) -> ActionResult:
         """Perform an action in a daemon thread, so that quitting does not have to wait for it."""

@@ -11,6 +11,7 @@ from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.syntax import CommandLine
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.plural import pluralize
+from kvctl_node.protocol.link_fault import LinkFault
 
 if TYPE_CHECKING:
     from kvctl.api import Cluster
@@ -57,6 +58,8 @@ def link(view: ClusterView, line: CommandLine) -> Action:
     options = {name: value for name, value in effect._asdict().items() if value}
     is_cut = effect.drop or (effect.loss == 1 and not (effect.messages or effect.first))
     selector = LinkSelector.parse("link", [links])
+    selected = selector.resolve(tuple(view.nodes), view.data_centers)
+    LinkFault(id="new", kind="link", links=selected, **options).validate()
     return _fault_action(view, line, selector, links, options, is_cut=is_cut)
 
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from textual.app import App
+from textual.widget import AwaitMount
 
 from kvctl.analysis.model.observation import ProcessStatus
 from kvctl.dashboard.actions.action import Action
 from kvctl.dashboard.actions.commands import resolve_command
 from kvctl.dashboard.actions.controller import ActionRunner, notify_read_only
+from kvctl.dashboard.dialogs.link import LinkDialog
 from kvctl.dashboard.dialogs.partition import PartitionDialog
 from kvctl.dashboard.monitor import FeedMonitor
 from kvctl.dashboard.navigator import Navigator
@@ -54,20 +56,30 @@ class Shortcuts:
 
     def plan_partition(self) -> None:
         """Open the partition planner. A read-only dashboard can still preview the effects."""
+        self._plan_fault(PartitionDialog)
+
+    async def plan_link_fault(self) -> None:
+        """Open the form that adds latency or loss, and wait until it can receive typed text."""
+        if self._actions.is_read_only:
+            notify_read_only(self._status, self._monitor)
+        elif (mounted := self._plan_fault(LinkDialog)) is not None:
+            await mounted
+
+    def _plan_fault(self, dialog_class: type[PartitionDialog | LinkDialog]) -> AwaitMount | None:
         if not self._monitor.view.nodes:
             self._status.show("no nodes discovered yet", DIM)
-            return
+            return None
 
         def on_command(words: Sequence[str] | None) -> None:
             if words:
                 self.submit_command(*words)
 
-        dialog = PartitionDialog(
+        dialog = dialog_class(
             lambda: self._monitor.view,
             self._navigator.page.selected_node,
             cluster=self._status.cluster_option,
         )
-        self._app.push_screen(dialog, on_command)
+        return self._app.push_screen(dialog, on_command)
 
     def add_node(self) -> None:
         """Plan the addition of a node in the selected node's data center."""

@@ -27,8 +27,10 @@ from textual.reactive import reactive
 from textual.widget import Widget
 
 from kvctl.analysis.availability import describe_side, predict_availability
+from kvctl.analysis.model.connectivity import cut_links
 from kvctl.analysis.model.state import ClusterView, Condition
 from kvctl.analysis.partition_plan import GROUPS_MAX, PRESETS, connected_plan
+from kvctl.dashboard.dialogs.active_faults import fault_lines
 from kvctl.dashboard.dialogs.common import COMMAND_WIDTH
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets import glyphs
@@ -41,7 +43,8 @@ from kvctl.text.width import fit_to_width, stabilize_width
 from kvctl.text.wrap import wrap_command
 
 SIDES_SHOWN_MAX = 8
-CUT = glyphs.condition_symbol(Condition.CUT)[0]
+CUT = glyphs.condition_symbol(Condition.CUT)
+ALREADY_CUT = "#"
 HEADER_HEIGHT = 2
 NAME_WIDTH, GROUP_WIDTH, LINK_WIDTH_MAX = 8, 3, 5
 GROUP_COLUMN = -1
@@ -63,6 +66,8 @@ class PlanPane(Widget, can_focus=True):
     ]
     plan = reactive(connected_plan(()), layout=True)
     row, column = reactive(0), reactive(GROUP_COLUMN)
+    active_cuts = reactive(frozenset[tuple[str, str]]())
+    """The links that are already cut by a fault."""
 
     @property
     def node(self) -> str:
@@ -106,8 +111,11 @@ class PlanPane(Widget, can_focus=True):
                 link = (sender, receiver)
                 is_cut = row != column and self.plan.cuts(link)
                 style = Style.parse(f"bold {BAD}" if is_cut else DIM)
+                mark = "-" if row == column else CUT if is_cut else "."
+                if link in self.active_cuts:
+                    mark, style = ALREADY_CUT, Style.parse(f"bold {WARN}")
                 style += Style(underline=link in self.plan.toggled, reverse=column == cursor)
-                text.append("-" if row == column else CUT if is_cut else ".", style)
+                text.append(mark, style)
                 text.append(" " * (width - 1))
         return text
 
@@ -224,7 +232,11 @@ class PartitionDialog(Dialog[Sequence[str]]):
 
     def update_content(self) -> None:
         """Recompute the preview from the plan and the cluster's current state."""
-        self.query_one("#preview", WrappedText).show(*self._preview_lines(self._view()))
+        view = self._view()
+        self.pane.active_cuts = cut_links(view)
+        cuts = (fault for fault in view.faults.values() if fault.cuts)
+        active = fault_lines(cuts, f"{ALREADY_CUT} active:")
+        self.query_one("#preview", WrappedText).show(*active, *self._preview_lines(view))
 
     def _preview_lines(self, view: ClusterView) -> list[Text]:
         outlook = predict_availability(view, cut=self.pane.plan.links())

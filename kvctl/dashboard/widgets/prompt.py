@@ -14,6 +14,8 @@ from textual.actions import SkipAction
 from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Horizontal
+from textual.events import Paste
+from textual.message import Message
 from textual.suggester import Suggester
 from textual.widget import Widget
 from textual.widgets import Input, Static
@@ -21,6 +23,7 @@ from textual.widgets import Input, Static
 from kvctl.text.width import MARKS_MAX, cell_width, stabilize_width
 
 PLACEHOLDER = "?"
+COMMAND_LABEL = ":"
 
 Completer = Callable[[str], str]
 """A function that returns its input with the last word completed, or "" if nothing matches."""
@@ -45,6 +48,25 @@ class TextField(Input):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self._complete: Completer = _no_completion
+        self.receive_lines: Callable[[list[str]], None] | None = None
+        """The receiver of a paste with several lines. If None, such a paste is rejected."""
+
+    def _on_paste(self, event: Paste) -> None:
+        """Handle line breaks, because `Input` would silently keep only the first line."""
+        pasted = [line for line in event.text.splitlines() if line.strip()]
+        if len(pasted) <= 1:
+            event.text = pasted[0] if pasted else event.text
+            return  # Textual calls the base class's handler next.
+        event.stop()
+        event.prevent_default()
+        if self.receive_lines is None:
+            self.notify(
+                f"cannot paste {len(pasted)} lines into a one-line field", severity="warning"
+            )
+            return
+        start, end = sorted(self.selection)
+        text = self.value[:start] + event.text + self.value[end:]
+        self.receive_lines([line.strip() for line in text.splitlines() if line.strip()])
 
     def set_completer(self, complete: Completer) -> None:
         """Use `complete` for inline suggestions and tab completion."""
@@ -120,6 +142,13 @@ class PromptLine(Horizontal):
         Binding("tab,shift+tab", "stay", "stay", show=False),
     ]
 
+    class CommandsPasted(Message):
+        """A message posted when several lines are pasted into the command prompt."""
+
+        def __init__(self, lines: list[str]) -> None:
+            super().__init__()
+            self.lines = lines
+
     def __init__(self) -> None:
         super().__init__(id="prompt")
         self._callback: Callable[[str], object] = str
@@ -159,6 +188,7 @@ class PromptLine(Horizontal):
         self.query_one("#prompt-label", Static).update(label)
         field = self.query_one(TextField)
         field.set_completer(complete)
+        field.receive_lines = self._submit_lines if label == COMMAND_LABEL else None
         self._set_text(value)
         self._set_open(True)
         self.screen.set_focus(field)
@@ -192,6 +222,10 @@ class PromptLine(Horizontal):
             self._history[self._label] = [*others, text][-HISTORY_LINES_MAX:]
         self._close()
         self._callback(text)
+
+    def _submit_lines(self, lines: list[str]) -> None:
+        self._close()
+        self.post_message(self.CommandsPasted(lines))
 
     def on_descendant_blur(self) -> None:
         """Cancel when the user clicks elsewhere, because typed keys no longer reach the prompt.

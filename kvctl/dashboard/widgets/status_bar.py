@@ -48,6 +48,11 @@ class StatusBar(WrappedText):
         self._current = (message, style, hint, command)
         self.on_resize()
 
+    def prefix_message(self, text: str) -> None:
+        """Put `text` in front of the current message, keeping its style, hint and command."""
+        message, style, hint, command = self._current
+        self.show_message(f"{text}; {message}" if message else text, style, hint, command)
+
     def _clear(self) -> None:
         self.show_message("", sticky=True)
 

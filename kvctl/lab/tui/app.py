@@ -16,6 +16,7 @@ from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.painter import PAINTS_PER_S
 from kvctl.dashboard.screens import is_typing
+from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.interpreter import LabInterpreter
@@ -98,6 +99,16 @@ class LabApp(KvctlApp):
     def action_type_step(self, prefix: str) -> None:
         """Open the command prompt with the beginning of a step filled in."""
         self.open_command_prompt(prefix)
+
+    async def action_link(self) -> None:
+        hint = "select a message on page 9, then press l to delay it or x to drop it"
+        self.status.show("the lab delays and drops individual messages", DIM, hint)
+
+    def action_traffic(self) -> None:
+        self.status.show("the lab has no background traffic", DIM, "type `:fill 50` or `:bench`")
+
+    async def action_browse(self) -> None:
+        self.status.show("the lab has no key browser", DIM, "page 9 shows each node's keys")
 
     def action_seek(self, steps: int) -> None:
         """Undo one step if `steps` is negative, otherwise redo one."""

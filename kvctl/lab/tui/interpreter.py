@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
+from kvctl.dashboard.actions.action import OnDone, ignore_outcome
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.widgets.glyphs import BAD, OK
 from kvctl.lab.steps.grammar import STEPS
@@ -36,8 +37,11 @@ class LabInterpreter:
         completion = next((choice for choice in choices if word and choice.startswith(word)), "")
         return f"{before} {completion}".lstrip() if completion else ""
 
-    def run(self, text: str) -> None:
+    def run(self, text: str, on_done: OnDone = ignore_outcome) -> None:
         """Handle a typed step, page name, mode command, `save FILE` or `quit`."""
+        on_done(self._run(text))
+
+    def _run(self, text: str) -> bool:
         first, _, rest = text.partition(" ")
         if text in self._mode.commands:
             _, handler = self._mode.commands[text]
@@ -45,20 +49,22 @@ class LabInterpreter:
         elif text in self._app.PAGES.values():
             self._app.navigator.show_page(text)
         elif first == "save":
-            self._save(rest)
+            return self._save(rest)
         elif text in ("quit", "q"):
             self._app.exit()
         elif text:
-            self._steps.try_take(text.removeprefix("config "))  # The `c` key types `config set`.
+            return self._steps.try_take(text.removeprefix("config "))  # `c` types `config set`.
+        return True
 
-    def _save(self, path: str) -> None:
+    def _save(self, path: str) -> bool:
         if not path:
             self._app.status.show("missing file name", BAD, "usage: save FILE")
-            return
+            return False
         try:
             with Path(path).open("x", encoding="utf-8") as file:
                 file.write(self._lab.text)
         except OSError as error:
             self._app.status.show(f"cannot write {path}: {error.strerror}", BAD)
-        else:
-            self._app.status.show(f"saved {path}", OK, f"run `kvctl lab {path}` to reopen it")
+            return False
+        self._app.status.show(f"saved {path}", OK, f"run `kvctl lab {path}` to reopen it")
+        return True

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from rich.text import Text
 
+from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.painter import PAINTS_PER_S
-from kvctl.dashboard.widgets.glyphs import OK
+from kvctl.dashboard.widgets.glyphs import DIM, OK
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import PuzzleProgress
+from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles
 from kvctl.lab.steps.session import StepResult
 from kvctl.lab.tui.app import LabApp
 
 HINT = ("hint", "Show the next hint.")
+AFTER_SOLVING = "Press n for the next puzzle, or q to quit."
+AFTER_LAST = "This is the last puzzle. Press q to quit."
 INSTRUCTIONS = (
     "Use the keys below, or type a step such as `:get cart --via n2`, `:wipe n1`, `:cut n1 n2` "
     "or `:settle 10s`."
@@ -21,10 +25,52 @@ INSTRUCTIONS = (
 
 def create_puzzle_app(
     attempt: Attempt, progress: PuzzleProgress, *, paints_per_s: int = PAINTS_PER_S
-) -> LabApp:
+) -> PuzzleLabApp:
     """Return a lab application for an attempt at a puzzle."""
-    mode = PuzzleMode(attempt, progress)
-    return LabApp(attempt.run, mode=mode, narration=mode.pane, paints_per_s=paints_per_s)
+    return PuzzleLabApp(attempt, PuzzleMode(attempt, progress), paints_per_s)
+
+
+def play_puzzles(first: Puzzle, progress: PuzzleProgress) -> None:
+    """Open `first`, and then each following puzzle that the user advances to."""
+    puzzle: Puzzle | None = first
+    while puzzle is not None:
+        app = create_puzzle_app(Attempt(puzzle), progress)
+        app.run()
+        puzzle = app.chosen_puzzle
+
+
+def following_puzzle(puzzle: Puzzle) -> Puzzle | None:
+    """Return the puzzle after `puzzle`, or None if it is the last one."""
+    return next((other for other in all_puzzles() if other.number > puzzle.number), None)
+
+
+class PuzzleLabApp(LabApp):
+    """A lab application in which `n` advances to the next puzzle."""
+
+    def __init__(self, attempt: Attempt, mode: PuzzleMode, paints_per_s: int) -> None:
+        super().__init__(attempt.run, mode=mode, narration=mode.pane, paints_per_s=paints_per_s)
+        self._attempt = attempt
+        self.chosen_puzzle: Puzzle | None = None
+        """The puzzle to open after the application has exited."""
+
+    def action_go_on(self) -> None:
+        """Exit to the next puzzle, asking first if that would discard an unfinished attempt."""
+        following = following_puzzle(self._attempt.puzzle)
+        if following is None:
+            hint = "run `kvctl lab puzzles` to list the puzzles"
+            self.status.show("this is the last puzzle", DIM, hint)
+            return
+
+        def advance(confirmed: bool | None) -> None:
+            if confirmed:
+                self.chosen_puzzle = following
+                self.exit()
+
+        if self.lab.history and not self._attempt.goal_result.holds:
+            question = "This puzzle is not solved yet. Discard your steps and open the next one?"
+            self.push_screen(ConfirmDialog((), [question]), advance)
+        else:
+            advance(True)
 
 
 class PuzzleMode:
@@ -37,6 +83,7 @@ class PuzzleMode:
         self.commands = {name: (summary, self._show_next_hint)}
         self._attempt, self._progress = attempt, progress
         self._hints: list[str] = []
+        self._is_last = following_puzzle(attempt.puzzle) is None
         self.on_run_changed()
 
     def take(self, line: str) -> StepResult | None:
@@ -47,6 +94,8 @@ class PuzzleMode:
         """Evaluate the goal, update the pane, and save the solution if the goal is reached."""
         puzzle, result = self._attempt.puzzle, self._attempt.goal_result
         self.pane.hint = "solved" if result.holds else "type `:hint` for a hint"
+        if not self._is_last:
+            self.pane.hint += "; n next puzzle"
         if result.holds:
             self._progress.record_solution(puzzle.name, self._attempt.run.lines)
             phenomenon, cause = puzzle.lesson
@@ -54,7 +103,7 @@ class PuzzleMode:
                 Text(f"Solved: {result.reason}.", OK),
                 Text(phenomenon, "bold"),
                 Text(cause),
-                Text("Press q to quit, then run `kvctl lab puzzles` to choose another puzzle."),
+                Text(AFTER_LAST if self._is_last else AFTER_SOLVING),
             )
             return
         banned = ", ".join(

@@ -37,12 +37,14 @@ class StepRunner:
         self._feed = feed
         self._lookups = lookups
 
-    def try_take(self, line: str) -> None:
-        """Execute a step and display its effects or its error."""
+    def try_take(self, line: str) -> bool:
+        """Execute a step and display its effects or its error. Return True if it succeeded."""
         try:
             self.take(line)
         except StoreError as error:
             self._app.status.show_error(error)
+            return False
+        return True
 
     def take(self, line: str) -> None:
         """Execute a step and display its effects. Raise `StoreError` if it is impossible."""

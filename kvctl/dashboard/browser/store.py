@@ -1,0 +1,165 @@
+"""The key browser's requests. Every method may block or raise `StoreError`.
+
+A listing keeps one lazy scan open and takes a page from it at a time, so the cost of a page does
+not depend on its position or on the number of keys. Visited pages are cached for paging back.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing
+from functools import cached_property
+from itertools import islice
+from typing import NamedTuple
+
+from kvctl.cli.commands.logs import mentions_key
+from kvctl.client import GetResult, PutResult, ScanGaps
+from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S
+from kvctl.engine.base import Engine
+from kvctl.engine.capabilities import Capability
+from kvctl.engine.protocols import KeyValueClient
+from kvctl.errors import KvctlError
+from kvctl.schemas.cluster import PlaceDocument
+from kvctl_node.errors import StoreError
+from kvctl_node.protocol.events import NodeEvent, read_event
+
+PAGE_KEYS = 100
+PREVIEW_BYTES = 200
+
+
+class KeyEntry(NamedTuple):
+    """One row of a listing."""
+
+    key: str
+    versions: int
+    """The number of siblings, or 0 if the key has been deleted since it was listed."""
+    size: int
+    """The total size of the siblings, in bytes."""
+    preview: str
+    """The beginning of the first value."""
+
+    @classmethod
+    def from_result(cls, result: GetResult) -> KeyEntry:
+        values = [value for value in result.values if value is not None]
+        preview = values[0][:PREVIEW_BYTES].decode("utf-8", "backslashreplace") if values else ""
+        return cls(result.text, len(result.values), sum(map(len, values)), preview)
+
+
+class KeyPage(NamedTuple):
+    """One page of a listing."""
+
+    number: int
+    """The page's position, starting at 0."""
+    entries: tuple[KeyEntry, ...]
+    is_last: bool
+    warning: str | None = None
+    """Why keys may be missing from the listing."""
+
+
+class KeyDetails(NamedTuple):
+    """Everything known about a key. A part is None if the engine cannot provide it."""
+
+    key: str
+    result: GetResult | StoreError
+    """The current versions, or the reason why they could not be read."""
+    has_clock: bool
+    place: PlaceDocument | None
+    events: list[NodeEvent] | None
+
+
+class KeyListing:
+    """The keys that start with one prefix, in token order."""
+
+    def __init__(self, prefix: str, results: Iterator[GetResult], gaps: ScanGaps | None) -> None:
+        self.prefix = prefix
+        self._entries = map(KeyEntry.from_result, results)
+        self._gaps = gaps
+        self._pages: list[dict[str, KeyEntry]] = []
+        self._next: list[KeyEntry] = []
+        """The first entry of the next page, which is read ahead to detect the last page."""
+        self._has_failed = False
+
+    def page(self, number: int) -> KeyPage:
+        """Return a visited page or the one after them. Past the end, return the last page."""
+        if number >= len(self._pages) and (self._next or not self._pages):
+            self._fetch_page()
+        number = min(max(number, 0), len(self._pages) - 1)
+        is_last = number == len(self._pages) - 1 and not self._next
+        warning = f"the list may be incomplete: {self._gaps}" if self._gaps else None
+        return KeyPage(number, tuple(self._pages[number].values()), is_last, warning)
+
+    def _fetch_page(self) -> None:
+        if self._has_failed:  # A failed iterator would look like the end of the keys.
+            raise KvctlError("the scan was interrupted", hint="press r to start it again")
+        self._has_failed = True
+        entries = [*self._next, *islice(self._entries, PAGE_KEYS + 1 - len(self._next))]
+        self._has_failed = False
+        self._pages.append({entry.key: entry for entry in entries[:PAGE_KEYS]})
+        self._next = entries[PAGE_KEYS:]
+
+    def update(self, entry: KeyEntry, number: int) -> None:
+        """Replace a key's cached row, or add a new key to the top of page `number`."""
+        pages = [page for page in self._pages if entry.key in page]
+        for page in pages:
+            page[entry.key] = entry
+        if not pages and self._pages and entry.versions and entry.key.startswith(self.prefix):
+            self._pages[number] = {entry.key: entry, **self._pages[number]}
+
+
+class KeyStore:
+    """A connection to the cluster, opened on first use. Use it from one thread only."""
+
+    def __init__(self, open_engine: Callable[[], Engine]) -> None:
+        self._open_engine = open_engine
+        self._resources = ExitStack()
+
+    @cached_property
+    def _engine(self) -> Engine:
+        return self._resources.enter_context(closing(self._open_engine()))
+
+    @cached_property
+    def _client(self) -> KeyValueClient:
+        return self._resources.enter_context(self._engine.connect(timeout_s=REQUEST_TIMEOUT_S))
+
+    def _supports(self, capability: Capability) -> bool:
+        return capability in self._engine.capabilities
+
+    def close(self) -> None:
+        self._resources.close()
+
+    def list_keys(self, prefix: str) -> KeyListing:
+        """Start a scan, which skips the ranges without a read quorum if the engine allows it."""
+        gaps = ScanGaps() if self._supports(Capability.PARTIAL_SCANS) else None
+        return KeyListing(prefix, self._client.scan(prefix.encode(), gaps=gaps), gaps)
+
+    def read(self, key: str) -> GetResult:
+        return self._client.get(key.encode())
+
+    def write(self, seen: GetResult, value: bytes | None) -> PutResult:
+        """Replace the versions in `seen` with `value`, or delete them if it is None.
+
+        A version that was written after `seen` was read remains as a sibling.
+        """
+        context = seen.context if self._supports(Capability.SIBLINGS) else None
+        if value is None:
+            return self._client.delete(seen.key, context=context)
+        return self._client.put(seen.key, value, context=context)
+
+    def details(self, key: str) -> KeyDetails:
+        """Describe a key. Its replicas and history are available even without a read quorum."""
+        result: GetResult | StoreError
+        try:
+            result = self.read(key)
+        except StoreError as error:
+            result = error
+        place = None
+        if self._supports(Capability.RING):
+            place = self._engine.ring(timeout_s=REQUEST_TIMEOUT_S).locate(key.encode())
+        events = self._events(key) if self._supports(Capability.KEY_HISTORY) else None
+        return KeyDetails(key, result, self._supports(Capability.SIBLINGS), place, events)
+
+    def _events(self, key: str) -> list[NodeEvent]:
+        with closing(self._engine.events()) as logs:
+            lines = (line for log in logs.by_name.values() for line in log.new_lines())
+            events = (read_event(line) for line in lines if b'"key' in line)
+            return [event for event in events if event is not None and mentions_key(event, key)]
