@@ -66,3 +66,7 @@ def test_the_import_path_and_constructor_of_0_2_0_work(monkeypatch, tmp_path):
     for supervisor in (old(tmp_path), old(), old(tmp_path, lock_wait_s=1.0, command="test")):
         assert [summary.name for summary in supervisor.list_clusters()] == ["shop"]
         assert supervisor.running_pids("shop") == {}
+
+
+def test_cluster_accepts_none_as_its_timeout():
+    assert Cluster(nodes=1, timeout_s=None).timeout_s is None
