@@ -9,71 +9,81 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from tests.simulation.data_centers import in_centers
-from tests.simulation.lab_export.export import open_failure
-from tests.simulation.seeds import RunSummary, Tamper, explain, run_seed
+from tests.simulation.data_centers import with_data_centers
+from tests.simulation.expiry import with_expiry, with_expiry_in_centers
+from tests.simulation.lab_export.export import export_failure
+from tests.simulation.seeds import OptionsOverride, RunSummary, format_report, run_seed
 
 
 def main() -> int:
     """Return 1 if any run violates an invariant, otherwise 0."""
-    options = _parse()
-    tamper = in_centers if options.dc else None
+    options = _parse_args()
+    tamper: OptionsOverride | None = with_data_centers if options.dc else None
+    if options.expiry:
+        tamper = with_expiry_in_centers if options.dc else with_expiry
     if options.seed is not None:
-        return _one(options.seed, options.lab, tamper)
+        return _run_single_seed(options.seed, options.lab, tamper)
     seeds = range(options.start, options.start + options.seeds)
     started_s = time.monotonic()
     failures: list[RunSummary] = []
     simulated_s = 0.0
     with ProcessPoolExecutor(options.jobs) as pool:
-        runs = pool.map(partial(run_seed, tamper=tamper), seeds, chunksize=4)
+        runs = pool.map(partial(run_seed, override=tamper), seeds, chunksize=4)
         for done, summary in enumerate(runs, start=1):
-            simulated_s += summary.virtual_s
+            simulated_s += summary.simulated_s
             if summary.violation is not None:
                 failures.append(summary)
-                seed, flag = summary.options.seed, " --dc" if options.dc else ""
+                seed, flag = (
+                    summary.options.seed,
+                    " --dc" * options.dc + " --expiry" * options.expiry,
+                )
                 print(f"seed {seed}: {summary.violation}")
                 print(f"replay: python -m tests.simulation --seed {seed}{flag}", flush=True)
             if done % 100 == 0:
-                print(_progress(done, started_s, failures), file=sys.stderr, flush=True)
-    print(_progress(len(seeds), started_s, failures), f"{simulated_s / 60:.0f} simulated minutes")
+                print(_format_progress(done, started_s, failures), file=sys.stderr, flush=True)
+    print(
+        _format_progress(len(seeds), started_s, failures),
+        f"{simulated_s / 60:.0f} simulated minutes",
+    )
     return 1 if failures else 0
 
 
-def _progress(done: int, began_s: float, broken: list[RunSummary]) -> str:
-    per_minute = done / (time.monotonic() - began_s) * 60
-    return f"{done} seeds, {per_minute:.0f} per minute, {len(broken)} violations;"
+def _format_progress(done: int, started_s: float, failures: list[RunSummary]) -> str:
+    per_minute = done / (time.monotonic() - started_s) * 60
+    return f"{done} seeds, {per_minute:.0f} per minute, {len(failures)} violations;"
 
 
-def _one(seed: int, lab: Path | None, tamper: Tamper | None) -> int:
+def _run_single_seed(seed: int, lab: Path | None, tamper: OptionsOverride | None) -> int:
     summary = run_seed(seed, tamper)
-    print(explain(summary))
+    print(format_report(summary))
     if summary.violation is None:
         print(
             f"puts: {dict(summary.puts)}, {summary.reads} reads, "
-            f"{summary.virtual_s:.1f} simulated seconds"
+            f"{summary.simulated_s:.1f} simulated seconds"
         )
         return 0
     if lab is not None:
-        _write_for_the_lab(summary, lab)
+        _write_lab_script(summary, lab)
     return 1
 
 
-def _write_for_the_lab(outcomes: RunSummary, place: Path) -> None:
-    text = open_failure(outcomes.options)
+def _write_lab_script(summary: RunSummary, path: Path) -> None:
+    text = export_failure(summary.options)
     if text is None:
         print("could not reproduce the violation in the lab")
     else:
-        place.write_text(text, encoding="utf-8")
-        print(f"run `kvctl lab {place}` and press the right arrow key to take the failing step")
+        path.write_text(text, encoding="utf-8")
+        print(f"run `kvctl lab {path}` and press the right arrow key to take the failing step")
 
 
-def _parse() -> argparse.Namespace:
+def _parse_args() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.simulation", description=__doc__)
     parser.add_argument("--seeds", type=int, default=100, help="Number of seeds to run.")
     parser.add_argument("--start", type=int, default=0, help="First seed to run.")
     parser.add_argument("--jobs", type=int, default=1, help="Number of worker processes.")
     parser.add_argument("--seed", type=int, help="Run only this seed, and print its steps.")
     parser.add_argument("--dc", action="store_true", help="Simulate multiple data centers.")
+    parser.add_argument("--expiry", action="store_true", help="Give some puts a TTL.")
     parser.add_argument("--lab", type=Path, help="Path of the lab script to write if --seed fails.")
     return parser.parse_args()
 

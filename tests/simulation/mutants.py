@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from kvctl.sim import hosts
-from kvctl.sim.hosts import CrashPoint, Host, SimulatedHosts
+from kvctl.sim.hosts import CrashMoment, Host, SimulatedHosts
 from kvctl_node.causality import dvvset, idempotency
 from kvctl_node.causality.causal_context import CausalContext, Dot
 from kvctl_node.causality.dvvset import (
@@ -25,8 +25,9 @@ from kvctl_node.causality.dvvset import (
     merge_objects,
     replace_version,
 )
+from kvctl_node.causality.expiry import last_expiry_ms
 from kvctl_node.causality.idempotency import IdempotencyLog, IdempotencyRecord
-from kvctl_node.coordinator import replica_plan
+from kvctl_node.coordinator import get_batch, replica_plan
 from kvctl_node.coordinator.batch import RequestBatch
 from kvctl_node.coordinator.get import GetCoordinator
 from kvctl_node.coordinator.put import PutCoordinator
@@ -41,6 +42,7 @@ from kvctl_node.membership.identity import NodeIdentity, open_identity
 from kvctl_node.ports import Record, StorageEngine
 from kvctl_node.protocol.client_messages import ClientPut, PutKind
 from kvctl_node.protocol.peer_messages import RelayedPut, ReplicaPut, ReplicaPutAck, ReplicaState
+from kvctl_node.replication import tombstone_gc
 from kvctl_node.replication.anti_entropy import exchange
 from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
@@ -51,7 +53,7 @@ from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.service import ReplicaService
 from kvctl_node.ring.preference_list import assign_slots
 
-Variant = Callable[[pytest.MonkeyPatch], None]
+Mutant = Callable[[pytest.MonkeyPatch], None]
 
 
 def actor_without_epoch(patch: pytest.MonkeyPatch) -> None:
@@ -60,7 +62,7 @@ def actor_without_epoch(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(NodeIdentity, "actor_for", lambda self, my_actor: my_actor or self.name)
 
 
-def copies_of_an_old_disk_keep_their_actor(patch: pytest.MonkeyPatch) -> None:
+def restored_records_keep_their_actor(patch: pytest.MonkeyPatch) -> None:
     """Let a record restored from a backup continue from the counter in the backup."""
     patch.setattr(NodeIdentity, "actor_for", lambda self, my_actor: my_actor or self.actor)
 
@@ -74,7 +76,7 @@ def clock_without_detached_dots(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(CausalContext, "with_dot", with_dot)
 
 
-def context_widened_around_an_existing_dot(patch: pytest.MonkeyPatch) -> None:
+def context_widened_without_new_dot(patch: pytest.MonkeyPatch) -> None:
     """Let an overwrite supersede versions that arrived meanwhile without creating a new dot."""
     success = PutCoordinator._success
 
@@ -98,7 +100,7 @@ def context_widened_around_an_existing_dot(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(PutCoordinator, "_success", widen)
 
 
-def delete_drops_the_row(patch: pytest.MonkeyPatch) -> None:
+def delete_skips_tombstone(patch: pytest.MonkeyPatch) -> None:
     """Remove the key instead of storing a tombstone."""
     store = Replica.store
 
@@ -134,17 +136,17 @@ def merge_keeps_one_sibling(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(replica, "merge_objects", merge_to_one)
 
 
-def answer_before_the_commit(patch: pytest.MonkeyPatch) -> None:
+def response_sent_before_commit(patch: pytest.MonkeyPatch) -> None:
     """Send a turn's messages before its writes are durable."""
 
-    def complete(self: SimulatedHosts, host: Host, node: Node, death: CrashPoint | None) -> None:
+    def complete(self: SimulatedHosts, host: Host, node: Node, death: CrashMoment | None) -> None:
         self.flush(host, node)
         host.storage.commit()
 
     patch.setattr(SimulatedHosts, "_complete", complete)
 
 
-def retry_mints_again(patch: pytest.MonkeyPatch) -> None:
+def retry_creates_new_version(patch: pytest.MonkeyPatch) -> None:
     """Treat a retried put as a new put."""
 
     def write_again(self: PutCoordinator, prior: PriorRead, now: Any) -> None:
@@ -153,12 +155,12 @@ def retry_mints_again(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(PutCoordinator, "_write_after_read", write_again)
 
 
-def one_dot_of_a_request_ends_alone(patch: pytest.MonkeyPatch) -> None:
+def other_attempts_not_superseded(patch: pytest.MonkeyPatch) -> None:
     """Supersede only the observed attempt of a retried write, and not its other dots."""
     patch.setattr(dvvset, "find_superseded_attempts", lambda *_: set())
 
 
-def requests_are_forgotten_at_once(patch: pytest.MonkeyPatch) -> None:
+def only_latest_request_id_kept(patch: pytest.MonkeyPatch) -> None:
     """Discard a request ID at the next put, even if a replica may hold another of its dots."""
 
     def with_request(self: IdempotencyLog, applied: IdempotencyRecord, **_: Any) -> IdempotencyLog:
@@ -167,7 +169,7 @@ def requests_are_forgotten_at_once(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(IdempotencyLog, "with_request", with_request)
 
 
-def cap_takes_the_oldest_requests(patch: pytest.MonkeyPatch) -> None:
+def cap_evicts_without_raising_floor(patch: pytest.MonkeyPatch) -> None:
     """Evict request IDs purely by age, even if a replica may hold another dot of the request."""
 
     def newest_half(
@@ -196,7 +198,7 @@ def cap_evicts_retried_requests(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(idempotency, "_apply_hard_cap", newest_half)
 
 
-def late_requests_are_served(patch: pytest.MonkeyPatch) -> None:
+def expired_requests_are_served(patch: pytest.MonkeyPatch) -> None:
     """Let a node that was paused apply requests whose deadlines have passed."""
     init = PutCoordinator.__init__
 
@@ -215,12 +217,12 @@ def late_requests_are_served(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(PutCoordinator, "__init__", init_with_new_deadline)
 
 
-def repeated_forward_is_served_again(patch: pytest.MonkeyPatch) -> None:
+def duplicate_forward_is_served_again(patch: pytest.MonkeyPatch) -> None:
     """Treat a forwarded request that the network duplicated as a second request."""
     patch.setattr(RequestRouter, "_is_duplicate_forward", lambda self, sender, forward_id: False)
 
 
-def damaged_copy_counts_as_absence(patch: pytest.MonkeyPatch) -> None:
+def corrupt_record_counts_as_absent(patch: pytest.MonkeyPatch) -> None:
     """Treat a primary replica's non-authoritative response as "not found"."""
 
     add = GetCoordinator._add_response
@@ -232,7 +234,7 @@ def damaged_copy_counts_as_absence(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(GetCoordinator, "_add_response", add_absent)
 
 
-def miss_of_a_stand_in_counts_as_absence(patch: pytest.MonkeyPatch) -> None:
+def fallback_miss_counts_as_absent(patch: pytest.MonkeyPatch) -> None:
     """Count a fallback node's miss as evidence that the key does not exist."""
     read_for_quorum = Replica.read_for_quorum
 
@@ -255,7 +257,7 @@ def hint_is_deleted_when_sent(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(HintedHandoff, "_send_batch", send_and_forget)
 
 
-def stand_in_keeps_no_hint(patch: pytest.MonkeyPatch) -> None:
+def fallback_stores_no_hint(patch: pytest.MonkeyPatch) -> None:
     """Let a fallback node acknowledge a write without storing a hint for the primary replica."""
     store_hints = HintedHandoff.store_hints
 
@@ -266,12 +268,12 @@ def stand_in_keeps_no_hint(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(HintedHandoff, "store_hints", skip_counted)
 
 
-def blocking_read_trusts_r_answers(patch: pytest.MonkeyPatch) -> None:
+def blocking_read_repairs_only_r_replicas(patch: pytest.MonkeyPatch) -> None:
     """Make a blocking read wait for only R replicas, like an ordinary read."""
     patch.setattr(GetCoordinator, "_blocking_quorum_size", lambda self: self._r)
 
 
-def replacement_without_a_mark(patch: pytest.MonkeyPatch) -> None:
+def replacement_dot_is_unmarked(patch: pytest.MonkeyPatch) -> None:
     """Leave a replacement dot unlinked, so that superseding the original does not supersede it."""
 
     def replace_unmarked(
@@ -287,7 +289,7 @@ def replacement_without_a_mark(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(overwrite_fixups, "replace_version", replace_unmarked)
 
 
-def replacement_supersedes_for_good(patch: pytest.MonkeyPatch) -> None:
+def replacement_supersedes_permanently(patch: pytest.MonkeyPatch) -> None:
     """Let two concurrent writers that both replace their dots supersede each other's writes."""
 
     def replace_permanently(
@@ -299,12 +301,12 @@ def replacement_supersedes_for_good(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(overwrite_fixups, "replace_version", replace_permanently)
 
 
-def overwrite_trusts_its_own_copy(patch: pytest.MonkeyPatch) -> None:
+def overwrite_ignores_other_replicas(patch: pytest.MonkeyPatch) -> None:
     """Make an overwrite supersede only the versions that its coordinator has."""
     patch.setattr(ReadResolver, "has_versions_beyond", lambda self, stored: False)
 
 
-def overwrite_gives_up_asking_too_early(patch: pytest.MonkeyPatch) -> None:
+def overwrite_stops_reading_too_early(patch: pytest.MonkeyPatch) -> None:
     """Stop waiting for an overwrite's read responses once R primary replicas are out of reach."""
 
     def suffices(self: ReadResolver, *, sloppy: bool) -> bool:
@@ -313,12 +315,12 @@ def overwrite_gives_up_asking_too_early(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ReadResolver, "has_enough_responses", suffices)
 
 
-def what_replaced_a_damaged_copy_counts(patch: pytest.MonkeyPatch) -> None:
+def repaired_record_is_trusted_immediately(patch: pytest.MonkeyPatch) -> None:
     """Trust a corrupt record as soon as it has been restored from a single replica."""
     patch.setattr(ReplicaAuthority, "mark_unverified", lambda self, key: None)
 
 
-def restored_backup_is_taken_for_a_crash(patch: pytest.MonkeyPatch) -> None:
+def restored_backup_treated_as_restart(patch: pytest.MonkeyPatch) -> None:
     """Use a restored data directory as if the node had only restarted."""
 
     def open_regardless(storage: StorageEngine, **options: Any) -> NodeIdentity:
@@ -327,17 +329,39 @@ def restored_backup_is_taken_for_a_crash(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(hosts, "open_identity", open_regardless)
 
 
-def old_disk_is_not_screened(patch: pytest.MonkeyPatch) -> None:
+def stale_disk_is_not_scrubbed(patch: pytest.MonkeyPatch) -> None:
     """Merge a backup's records even if the other replicas have since reaped their tombstones."""
     patch.setattr(StaleDiskScrub, "begin", StaleDiskScrub._finish)
 
 
-def new_owner_never_heard_of_forgotten_keys(patch: pytest.MonkeyPatch) -> None:
+def new_replica_lacks_reap_watermark(patch: pytest.MonkeyPatch) -> None:
     """Let a replica that gained a range after tombstone GC accept stale records in that range."""
     patch.setattr(exchange, "advance_reap_watermark", lambda storage, through_ms: None)
 
 
-def batch_is_all_of_one_kind(patch: pytest.MonkeyPatch) -> None:
+def grace_period_runs_from_the_expiry(patch: pytest.MonkeyPatch) -> None:
+    """Reap a value that was written with an expiry in the past without waiting."""
+    is_reapable = tombstone_gc.is_reapable
+
+    def ignore_write_time(stored: StoredObject, now: Any, grace_ms: int) -> bool:
+        if stored.deleted:
+            return is_reapable(stored, now, grace_ms)
+        return bool(now.wall_ms - last_expiry_ms(stored) > grace_ms)
+
+    patch.setattr(tombstone_gc, "is_reapable", ignore_write_time)
+
+
+def replacement_dot_loses_the_expiry(patch: pytest.MonkeyPatch) -> None:
+    """Make a value permanent when its overwrite receives a replacement dot."""
+    patch.setattr(dvvset, "make_tail", lambda basis, expires_ms: basis)
+
+
+def batched_get_shows_expired_values(patch: pytest.MonkeyPatch) -> None:
+    """Hide expired versions only from gets that are coordinated individually."""
+    patch.setattr(get_batch, "hide_expired", lambda content, now_ms: content)
+
+
+def batch_ack_ignores_exceptions(patch: pytest.MonkeyPatch) -> None:
     """Treat a replica's acknowledgment of a batch as covering every request in the batch."""
     on_ack = RequestBatch._on_ack
 
@@ -347,7 +371,7 @@ def batch_is_all_of_one_kind(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(RequestBatch, "_on_ack", ack_all)
 
 
-def stand_in_of_another_center(patch: pytest.MonkeyPatch) -> None:
+def fallback_from_another_dc(patch: pytest.MonkeyPatch) -> None:
     """Choose the next node on the ring as the fallback, regardless of its data center."""
     patch.setattr(
         replica_plan,
@@ -356,7 +380,7 @@ def stand_in_of_another_center(patch: pytest.MonkeyPatch) -> None:
     )
 
 
-def relay_answers_before_it_stores(patch: pytest.MonkeyPatch) -> None:
+def relay_acks_before_storing(patch: pytest.MonkeyPatch) -> None:
     """Acknowledge a put from another data center immediately, and store it with the next put."""
     pending: dict[int, Any] = {}
 
@@ -370,7 +394,7 @@ def relay_answers_before_it_stores(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(ReplicaService, "on_relayed_put", ack_first)
 
 
-def each_is_a_majority_of_all(patch: pytest.MonkeyPatch) -> None:
+def each_level_counts_global_majority(patch: pytest.MonkeyPatch) -> None:
     """Let acknowledgments from one data center make up for those missing from another."""
 
     quorum = ReplicaPlan.quorum

@@ -31,7 +31,7 @@ class Fault(Enum):
 
     CUT = "one direction of one link is cut"
     PARTITION = "the network is partitioned into two groups"
-    DARK = "a data center is partitioned from the others"
+    DC_OUTAGE = "a data center is partitioned from the others"
     BRIDGE = "two groups are connected only through one node"
     FLAPPING = "a network partition repeatedly forms and heals"
     KILL = "a process crashes at a random step of a turn"
@@ -51,8 +51,8 @@ class Fault(Enum):
     CANCEL = "a membership change is canceled"
 
 
-MEMBERS = frozenset({Fault.MOVE, Fault.JOIN, Fault.LEAVE, Fault.CANCEL})
-WITH_CENTERS = frozenset({Fault.DARK})
+MEMBERSHIP_FAULTS = frozenset({Fault.MOVE, Fault.JOIN, Fault.LEAVE, Fault.CANCEL})
+MULTI_DC_FAULTS = frozenset({Fault.DC_OUTAGE})
 DESTRUCTIVE = frozenset({Fault.BIT_FLIP, Fault.WIPE, Fault.RESTORE})
 
 
@@ -111,7 +111,7 @@ class Options:
     clock_entries: int
     gather_s: float
     """How long requests to a node are collected into one frame. Zero disables batching."""
-    doors: tuple[str, ...]
+    contact_points: tuple[str, ...]
     """The nodes that clients try first."""
     centers: str = ""
     """One data center letter per node, or empty for a single data center."""
@@ -119,6 +119,9 @@ class Options:
     """The replication factor of each data center."""
     requests_kept: int = 32
     """Evictable request IDs kept per key. The value is small so that runs reach the cap."""
+    ttl_share: float = 0.0
+    """The fraction of puts that have an expiry."""
+    siblings_max: int = LimitsConfig().siblings_max
 
     def config(self) -> ClusterConfig:
         """Build and validate the cluster configuration."""
@@ -136,7 +139,9 @@ class Options:
             partitions=16,
             cluster_id="simulation",
             limits=LimitsConfig(
-                clock_entries=self.clock_entries, recent_requests_max=self.requests_kept
+                clock_entries=self.clock_entries,
+                recent_requests_max=self.requests_kept,
+                siblings_max=self.siblings_max,
             ),
             timing=self.timing,
             repair=self.repair,
@@ -148,7 +153,7 @@ class Options:
     def names(self) -> list[str]:
         return [f"n{number}" for number in range(1, self.nodes + 1)]
 
-    def center_of(self, name: str) -> str:
+    def dc_of(self, name: str) -> str:
         """Return a node's data center, or "" if there is only one.
 
         Nodes that join later reuse the letters of `centers` in order.
@@ -198,7 +203,7 @@ def draw_options(seed: int) -> Options:
         ),
         clock_entries=2 * quorum.n + 4 if rng.random() < 0.2 else 100,
         gather_s=0.0,
-        doors=tuple(names),
+        contact_points=tuple(names),
     )
     if random.Random(f"{seed} requests").random() < 0.3:
         options = replace(options, requests_kept=2)
@@ -208,12 +213,12 @@ def draw_options(seed: int) -> Options:
         options.faults[Fault.MOVE] = 2
     if random.Random(f"{seed} members").random() < 0.3:
         options.faults.update({Fault.JOIN: 2, Fault.LEAVE: 2, Fault.CANCEL: 1})
-    if MEMBERS & options.faults.keys():
-        options = _spare_the_voters(options)
-    return _gather(rng, options) if rng.random() < 0.5 else options
+    if MEMBERSHIP_FAULTS & options.faults.keys():
+        options = _preserve_voter_majority(options)
+    return _with_batching(rng, options) if rng.random() < 0.5 else options
 
 
-def _spare_the_voters(options: Options) -> Options:
+def _preserve_voter_majority(options: Options) -> Options:
     """Limit disk faults to a minority of nodes, since losing half requires manual recovery."""
     expendable = options.expendable[: (options.nodes - 1) // 2]
     kept = {
@@ -224,7 +229,7 @@ def _spare_the_voters(options: Options) -> Options:
     return replace(options, expendable=expendable, faults=kept)
 
 
-def _gather(rng: random.Random, options: Options) -> Options:
+def _with_batching(rng: random.Random, options: Options) -> Options:
     """Return options in which many clients send batched requests to a few nodes."""
     contact_points = rng.sample(options.names, rng.choice([1, 1, 2]))
     return replace(
@@ -234,7 +239,7 @@ def _gather(rng: random.Random, options: Options) -> Options:
         actions_max=3 * options.actions_max,
         timeout_s=rng.choice([1.5, 4.0]),
         gather_s=rng.choice([0.01, 0.1]),
-        doors=tuple(contact_points),
+        contact_points=tuple(contact_points),
     )
 
 
@@ -252,7 +257,9 @@ def _draw_faults(rng: random.Random) -> dict[Fault, int]:
     return {
         fault: rng.choice([1, 3])
         for fault in Fault
-        if fault is not Fault.CLOCK and fault not in MEMBERS | WITH_CENTERS and rng.random() < share
+        if fault is not Fault.CLOCK
+        and fault not in MEMBERSHIP_FAULTS | MULTI_DC_FAULTS
+        and rng.random() < share
     }
 
 

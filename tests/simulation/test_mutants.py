@@ -19,17 +19,17 @@ import pytest
 from kvctl.sim.network import LinkQuality
 from kvctl_node.config import QuorumConfig, RepairConfig
 from tests.simulation import mutants
-from tests.simulation.mutants import Variant
+from tests.simulation.mutants import Mutant
 from tests.simulation.options import TIMING, Action, Fault, Options, draw_options
 from tests.simulation.seeds import run_seed
 from tests.simulation.simulation import Simulation
 from tests.simulation.world import clients
 
 SEEDS = 40
-Circumstances = Callable[[Options], Options]
+Profile = Callable[[Options], Options]
 
 
-def as_drawn(options: Options) -> Options:
+def default_profile(options: Options) -> Options:
     """Keep the options that the seed drew."""
     return options
 
@@ -53,15 +53,15 @@ def three_nodes(options: Options, **changes: object) -> Options:
         "gather_s": 0.0,
     }
     small = replace(options, **{**defaults, **changes})  # type: ignore[arg-type]
-    return replace(small, doors=tuple(small.names))
+    return replace(small, contact_points=tuple(small.names))
 
 
-def narrowed(**changes: object) -> partial[Options]:
+def make_profile(**changes: object) -> partial[Options]:
     """Return a profile that applies `changes` on top of `three_nodes`."""
     return partial(three_nodes, **changes)
 
 
-DAMAGE = narrowed(
+CORRUPTION = make_profile(
     expendable=("n1",),
     faults={Fault.BIT_FLIP: 3, Fault.PARTITION: 2, Fault.CUT: 1},
     fault_interval_s=0.1,
@@ -72,20 +72,20 @@ DAMAGE = narrowed(
     actions_max=200,
 )
 """A record on one disk is corrupted repeatedly while links are cut."""
-UNREAD_DAMAGE = narrowed(
+CORRUPTION_WITH_R_ONE = make_profile(
     quorum=QuorumConfig(3, 1, 2, "strict"),
     expendable=("n1",),
     faults={Fault.BIT_FLIP: 1},
     actions={Action.GET: 3, Action.OVERWRITE: 1},
 )
 """A record on one disk is corrupted repeatedly and read with R = 1. No links are cut."""
-BACKUPS = narrowed(
+BACKUPS = make_profile(
     expendable=("n1",),
     faults={Fault.RESTORE: 3, Fault.REBOOT: 1},
     actions={Action.BLIND: 1, Action.OVERWRITE: 1},
 )
 """One disk is restored from a backup, and its node then coordinates more writes."""
-FORGOTTEN = narrowed(
+RESTORE_AFTER_REAP = make_profile(
     nodes=4,
     expendable=("n2",),
     faults={Fault.RESTORE: 1, Fault.JOIN: 1, Fault.LEAVE: 1},
@@ -97,14 +97,14 @@ FORGOTTEN = narrowed(
     actions_max=10,
 )
 """Tombstones are reaped, a member leaves, and a disk is restored to before the deletes."""
-DEATHS = narrowed(faults={Fault.KILL: 1}, fault_interval_s=0.1)
+CRASHES = make_profile(faults={Fault.KILL: 1}, fault_interval_s=0.1)
 """Processes crash at every step of a turn."""
-DOUBLES = narrowed(
+DUPLICATES = make_profile(
     quorum=QuorumConfig(3, 2, 3, "strict"),
     links=LinkQuality(loss=0.1, duplicates=0.3, straggle_s=0.02),
 )
 """W = N, on links that duplicate and drop messages."""
-LATE_DOUBLES = narrowed(
+LATE_DUPLICATES = make_profile(
     nodes=5,
     links=LinkQuality(duplicates=0.3, straggle_s=1.9),
     latency_s=(0.0005, 0.002),
@@ -112,9 +112,9 @@ LATE_DOUBLES = narrowed(
     actions={Action.BLIND: 1, Action.GET: 1},
 )
 """Five nodes, so that requests are forwarded, on links that deliver duplicates late."""
-PAUSES = narrowed(faults={Fault.PAUSE: 1}, actions={Action.OVERWRITE: 1, Action.BLIND: 1})
+PAUSES = make_profile(faults={Fault.PAUSE: 1}, actions={Action.OVERWRITE: 1, Action.BLIND: 1})
 """Nodes are paused for longer than the client timeout."""
-LOST_COORDINATORS = narrowed(
+ISOLATED_COORDINATORS = make_profile(
     faults={Fault.PARTITION: 3, Fault.KILL: 1},
     actions={Action.OVERWRITE: 2, Action.BLIND: 2, Action.DELETE: 2},
     requests_kept=1,
@@ -122,14 +122,14 @@ LOST_COORDINATORS = narrowed(
 """Coordinators are partitioned from their peers but not from clients, which retry. Records keep few
 request IDs.
 """
-R_ONE = narrowed(
+R_ONE = make_profile(
     quorum=QuorumConfig(3, 1, 1, "strict"),
     latency_s=(0.0001, 0.1),
     think_s=0.005,
     actions={Action.BLOCKING_GET: 3, Action.OVERWRITE: 1},
 )
 """R = W = 1 and slow links: replicas differ most of the time."""
-FORWARDS = narrowed(
+FORWARDS = make_profile(
     nodes=4,
     quorum=QuorumConfig(3, 1, 1, "strict"),
     latency_s=(0.0005, 0.002),
@@ -138,22 +138,24 @@ FORWARDS = narrowed(
     actions={Action.OVERWRITE: 1},
 )
 """R = W = 1, and one node is not a replica of the key."""
-RACES = narrowed(
+RACES = make_profile(
     latency_s=(0.0001, 0.1),
     think_s=0.02,
     actions={Action.OVERWRITE: 3, Action.DELETE: 1, Action.READ_MODIFY_WRITE: 1},
 )
 """Overwrites and deletes of one key reach the replicas in every order."""
-STAND_INS = narrowed(
+FALLBACKS = make_profile(
     nodes=5,
     quorum=QuorumConfig(3, 2, 2, "sloppy"),
     expendable=("n1",),
     faults={Fault.KILL: 1, Fault.WIPE: 1, Fault.PARTITION: 2},
 )
 """Five nodes with sloppy quorums, network partitions, crashes and one wiped disk."""
-R_OUT_OF_REACH = narrowed(nodes=5, quorum=QuorumConfig(3, 3, 2, "sloppy"), keys=4, actions_max=10)
+R_OUT_OF_REACH = make_profile(
+    nodes=5, quorum=QuorumConfig(3, 3, 2, "sloppy"), keys=4, actions_max=10
+)
 """R = N, with no faults until the epilogue stops one of the five nodes."""
-FULL_FRAMES = narrowed(
+FULL_FRAMES = make_profile(
     gather_s=0.02,
     links=LinkQuality(loss=0.2),
     latency_s=(0.0001, 0.1),
@@ -165,15 +167,15 @@ FULL_FRAMES = narrowed(
     actions_max=200,
 )
 """Many clients send batched requests, and links drop messages."""
-DARK_CENTERS = narrowed(
+DC_OUTAGES = make_profile(
     nodes=6,
     centers="aaabbb",
     replicas={"a": 2, "b": 2},
     quorum=QuorumConfig(4, 3, 3, "sloppy"),
-    faults={Fault.DARK: 2, Fault.KILL: 2},
+    faults={Fault.DC_OUTAGE: 2, Fault.KILL: 2},
 )
 """Data center outages. Each data center has two replicas and one fallback node."""
-STRICT_CENTERS = narrowed(
+STRICT_DCS = make_profile(
     nodes=6,
     centers="aaabbb",
     replicas={"a": 3, "b": 3},
@@ -187,11 +189,11 @@ STRICT_CENTERS = narrowed(
 class Case:
     """A mutant, the conditions that expose it, and the invariants that it may violate."""
 
-    variant: Variant
-    breaks: set[int]
+    mutant: Mutant
+    invariants: set[int]
     start: int = 0
     """A seed that exposes the mutant."""
-    circumstances: Circumstances = as_drawn
+    profile: Profile = default_profile
 
     @property
     def seeds(self) -> range:
@@ -199,65 +201,73 @@ class Case:
         return range(self.start, self.start + SEEDS)
 
     def __str__(self) -> str:
-        return self.variant.__name__
+        return self.mutant.__name__
 
 
 CASES = [
     Case(mutants.actor_without_epoch, {2}, 2),
-    Case(mutants.copies_of_an_old_disk_keep_their_actor, {2}, 51, BACKUPS),
+    Case(mutants.restored_records_keep_their_actor, {2}, 51, BACKUPS),
     Case(mutants.clock_without_detached_dots, {4}),
-    Case(mutants.context_widened_around_an_existing_dot, {1}),
-    Case(mutants.delete_drops_the_row, {2, 8, 19}),
-    Case(mutants.write_quorum_counts_a_node_twice, {19}, 2, DOUBLES),
+    Case(mutants.context_widened_without_new_dot, {1}),
+    Case(mutants.delete_skips_tombstone, {2, 8, 19}),
+    Case(mutants.write_quorum_counts_a_node_twice, {19}, 2, DUPLICATES),
     Case(mutants.merge_keeps_one_sibling, {1}),
-    Case(mutants.answer_before_the_commit, {2, 19}, 17, DEATHS),
-    Case(mutants.retry_mints_again, {4, 20}, 23, PAUSES),
-    Case(mutants.one_dot_of_a_request_ends_alone, {8}, 2, LOST_COORDINATORS),
-    Case(mutants.requests_are_forgotten_at_once, {8}, 2, LOST_COORDINATORS),
-    Case(mutants.cap_takes_the_oldest_requests, {8}, 2, LOST_COORDINATORS),
-    Case(mutants.cap_evicts_retried_requests, {8}, 2, LOST_COORDINATORS),
-    Case(mutants.late_requests_are_served, {20}, 0, PAUSES),
-    Case(mutants.repeated_forward_is_served_again, {6, 20, 21}, 1, LATE_DOUBLES),
-    Case(mutants.damaged_copy_counts_as_absence, {10}, 2, UNREAD_DAMAGE),
-    Case(mutants.miss_of_a_stand_in_counts_as_absence, {10}, 31, STAND_INS),
+    Case(mutants.response_sent_before_commit, {2, 19}, 17, CRASHES),
+    Case(mutants.retry_creates_new_version, {4, 20}, 23, PAUSES),
+    Case(mutants.other_attempts_not_superseded, {8}, 2, ISOLATED_COORDINATORS),
+    Case(mutants.only_latest_request_id_kept, {8}, 2, ISOLATED_COORDINATORS),
+    Case(mutants.cap_evicts_without_raising_floor, {8}, 2, ISOLATED_COORDINATORS),
+    Case(mutants.cap_evicts_retried_requests, {8}, 2, ISOLATED_COORDINATORS),
+    Case(mutants.expired_requests_are_served, {20}, 0, PAUSES),
+    Case(mutants.duplicate_forward_is_served_again, {6, 20, 21}, 1, LATE_DUPLICATES),
+    Case(mutants.corrupt_record_counts_as_absent, {10}, 2, CORRUPTION_WITH_R_ONE),
+    Case(mutants.fallback_miss_counts_as_absent, {10}, 31, FALLBACKS),
     Case(mutants.hint_is_deleted_when_sent, {15}, 1),
-    Case(mutants.stand_in_keeps_no_hint, {1, 7, 19}, 34, STAND_INS),
-    Case(mutants.blocking_read_trusts_r_answers, {11}, 5, R_ONE),
-    Case(mutants.replacement_without_a_mark, {1, 4, 8}, 87, RACES),
-    Case(mutants.replacement_supersedes_for_good, {0, 1, 4}, 1, RACES),
-    Case(mutants.overwrite_trusts_its_own_copy, {6, 8}, 36, RACES),
-    Case(mutants.overwrite_gives_up_asking_too_early, {8}, 0, R_OUT_OF_REACH),
-    Case(mutants.what_replaced_a_damaged_copy_counts, {10}, 162, DAMAGE),
-    Case(mutants.restored_backup_is_taken_for_a_crash, {1, 2, 10, 23}, 4, BACKUPS),
-    Case(mutants.old_disk_is_not_screened, {8}, 1, FORGOTTEN),
-    Case(mutants.new_owner_never_heard_of_forgotten_keys, {8}, 0, FORGOTTEN),
-    Case(mutants.batch_is_all_of_one_kind, {6, 8, 10}, 4, FULL_FRAMES),
-    Case(mutants.stand_in_of_another_center, {19}, 0, DARK_CENTERS),
-    Case(mutants.relay_answers_before_it_stores, {7, 10, 19}, 0, STRICT_CENTERS),
-    Case(mutants.each_is_a_majority_of_all, {10, 19}, 0, STRICT_CENTERS),
+    Case(mutants.fallback_stores_no_hint, {1, 7, 19}, 34, FALLBACKS),
+    Case(mutants.blocking_read_repairs_only_r_replicas, {11}, 5, R_ONE),
+    Case(mutants.replacement_dot_is_unmarked, {1, 4, 8}, 87, RACES),
+    Case(mutants.replacement_supersedes_permanently, {0, 1, 4}, 1, RACES),
+    Case(mutants.overwrite_ignores_other_replicas, {6, 8}, 36, RACES),
+    Case(mutants.overwrite_stops_reading_too_early, {8}, 0, R_OUT_OF_REACH),
+    Case(mutants.repaired_record_is_trusted_immediately, {10}, 162, CORRUPTION),
+    Case(mutants.restored_backup_treated_as_restart, {1, 2, 10, 23}, 4, BACKUPS),
+    Case(mutants.stale_disk_is_not_scrubbed, {8}, 1, RESTORE_AFTER_REAP),
+    Case(mutants.new_replica_lacks_reap_watermark, {8}, 0, RESTORE_AFTER_REAP),
+    Case(mutants.batch_ack_ignores_exceptions, {6, 8, 10}, 4, FULL_FRAMES),
+    Case(
+        mutants.grace_period_runs_from_the_expiry,
+        {8},
+        1,
+        partial(RESTORE_AFTER_REAP, ttl_share=1.0),
+    ),
+    Case(mutants.replacement_dot_loses_the_expiry, {2}, 1, partial(RACES, ttl_share=1.0)),
+    Case(mutants.batched_get_shows_expired_values, {27}, 4, partial(FULL_FRAMES, ttl_share=1.0)),
+    Case(mutants.fallback_from_another_dc, {19}, 0, DC_OUTAGES),
+    Case(mutants.relay_acks_before_storing, {7, 10, 19}, 0, STRICT_DCS),
+    Case(mutants.each_level_counts_global_majority, {10, 19}, 0, STRICT_DCS),
 ]
 
 
 @pytest.mark.parametrize("case", CASES, ids=str)
-def test_the_checkers_catch_a_broken_variant(case: Case, monkeypatch: pytest.MonkeyPatch) -> None:
-    case.variant(monkeypatch)
+def test_checkers_catch_mutant(case: Case, monkeypatch: pytest.MonkeyPatch) -> None:
+    case.mutant(monkeypatch)
     for seed in case.seeds:
-        violation = run_seed(seed, tamper=case.circumstances).violation
+        violation = run_seed(seed, override=case.profile).violation
         if violation is not None:
-            assert violation.number in case.breaks, violation
+            assert violation.number in case.invariants, violation
             return
     raise AssertionError(f"mutant {case} survived {SEEDS} seeds")
 
 
 @pytest.mark.parametrize("waits", [True, False])
-def test_a_client_that_does_not_wait_for_a_dead_forwarder_loses_a_later_write(
+def test_client_must_wait_out_dead_forwarder_or_lose_a_later_write(
     waits: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The forwarded put arrives late, and no replica sees the retry. Seeds rarely reach this."""
     if not waits:
-        monkeypatch.setattr(clients, "outlives_its_node", lambda _: False)
+        monkeypatch.setattr(clients, "can_outlive_node", lambda _: False)
     run = Simulation(FORWARDS(draw_options(0)))
-    replicas = run.owners_of(b"k1")
+    replicas = run.replicas_of(b"k1")
     (forwarder,) = run.hosts.keys() - replicas
     run.set_cuts(set(permutations(replicas, 2)))
     run.network.quality.update(
@@ -268,16 +278,16 @@ def test_a_client_that_does_not_wait_for_a_dead_forwarder_loses_a_later_write(
     assert (run.violation and run.violation.number) == (None if waits else 22), run.violation
 
 
-def test_every_broken_variant_has_its_case() -> None:
+def test_every_mutant_has_a_case() -> None:
     functions = [function for _, function in getmembers(mutants, isfunction)]
     defined = {function for function in functions if function.__module__ == mutants.__name__}
-    assert {case.variant for case in CASES} == defined
+    assert {case.mutant for case in CASES} == defined
 
 
-CONTROLS = {case.circumstances: case for case in CASES if case.circumstances is not as_drawn}
+CONTROLS = {case.profile: case for case in CASES if case.profile is not default_profile}
 """The last case of each profile. `test_simulation_seeds.py` covers the default options."""
 
 
 @pytest.mark.parametrize("case", CONTROLS.values(), ids=str)
-def test_an_unbroken_cluster_breaks_no_promise_under_the_same_circumstances(case: Case) -> None:
-    assert run_seed(case.start, tamper=case.circumstances).violation is None
+def test_unmodified_code_passes_under_each_profile(case: Case) -> None:
+    assert run_seed(case.start, override=case.profile).violation is None

@@ -18,48 +18,48 @@ from kvctl_node.topology.active import ActiveRing
 from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
 from kvctl_node.topology.initial import initial_topology
 from tests.simulation.world.disk_oracle import DiskOracle
-from tests.simulation.world.oracle import Oracle, decoded
-from tests.simulation.world.topology_oracle import MapWatch
+from tests.simulation.world.oracle import Oracle, decode_cached
+from tests.simulation.world.topology_oracle import TopologyOracle
 
 
-class JudgedHosts(SimulatedHosts):
+class CheckedHosts(SimulatedHosts):
     """The hosts of a cluster. Any operation that violates an invariant raises `Violation`."""
 
     def __init__(self, config: ClusterConfig, *more: Any, **options: Any) -> None:
         """Pass the remaining arguments to the next class in the method resolution order."""
         self.oracle = Oracle(self, config)
-        self._watch = MapWatch(self.oracle)
-        self._owners: dict[tuple[bytes, bytes], tuple[str, ...]] = {}
+        self._topology_oracle = TopologyOracle(self.oracle)
+        self._replica_sets: dict[tuple[bytes, bytes], tuple[str, ...]] = {}
         """The replica set of each key, by topology hash and key."""
-        self._maps: dict[str, ClusterMap] = {}
-        self._founding = initial_topology(config)
-        self._centers = {spec.name: spec.dc for spec in config.nodes}
+        self._topologies: dict[str, ClusterMap] = {}
+        self._initial_topology = initial_topology(config)
+        self._dc_by_node = {spec.name: spec.dc for spec in config.nodes}
         super().__init__(config, *more, **options)
 
     # ------------------------------------------------------------ Placement
 
-    def center_of(self, name: str) -> str:
+    def dc_of(self, name: str) -> str:
         """Return the data center of a current or former node, or "" if there is only one."""
-        return self._centers.get(name, "")
+        return self._dc_by_node.get(name, "")
 
-    def owners_of(self, key: bytes) -> tuple[str, ...]:
+    def replicas_of(self, key: bytes) -> tuple[str, ...]:
         """Return the key's replica set as it will be when any change in progress completes."""
-        newest = self._newest_map()
-        replicas = self._owners.get((newest.hash, key))
+        newest = self._newest_topology()
+        replicas = self._replica_sets.get((newest.hash, key))
         if replicas is None:
             rows = newest.write_placements[-1].rows  # The last placement is the final one.
-            replicas = self._owners[newest.hash, key] = rows[self.partition_of(key)]
+            replicas = self._replica_sets[newest.hash, key] = rows[self.partition_of(key)]
         return replicas
 
-    def rows_of(self, key: bytes) -> set[tuple[str, ...]]:
+    def replica_sets_of(self, key: bytes) -> set[tuple[str, ...]]:
         """Return the key's replica set, or both the old and the new one during a rebalance."""
-        return {self._newest_map().old.rows[self.partition_of(key)], self.owners_of(key)}
+        return {self._newest_topology().old.rows[self.partition_of(key)], self.replicas_of(key)}
 
-    def ever_owned(self, key: bytes) -> set[str]:
+    def all_time_replicas(self, key: bytes) -> set[str]:
         """Return every node that is or was a replica of the key."""
         rows = [
-            self.owners_of(key),
-            *(row for (_, row_key), row in self._owners.items() if row_key == key),
+            self.replicas_of(key),
+            *(row for (_, row_key), row in self._replica_sets.items() if row_key == key),
         ]
         return set().union(*rows)
 
@@ -73,23 +73,25 @@ class JudgedHosts(SimulatedHosts):
 
     def members(self) -> list[str]:
         """Return the members of the newest topology."""
-        newest = self._newest_map()
+        newest = self._newest_topology()
         return [name for name in self.hosts if name in newest.by_name]
 
-    def _newest_map(self) -> ClusterMap:
-        return max((self._map_at(name) for name in self.hosts), key=lambda topology: topology.epoch)
+    def _newest_topology(self) -> ClusterMap:
+        return max(
+            (self._topology_at(name) for name in self.hosts), key=lambda topology: topology.epoch
+        )
 
     def _can_decide(self) -> bool:
         """Return True if enough voters have their disks to decide without manual recovery."""
         disks = {host.node.identity.storage_uuid for host in self.hosts.values() if host.node}
-        return is_quorum(self._newest_map(), disks)
+        return is_quorum(self._newest_topology(), disks)
 
-    def _map_at(self, name: str) -> ClusterMap:
+    def _topology_at(self, name: str) -> ClusterMap:
         """Return the newest topology that a node knows, whether or not it is running."""
         node = self.hosts[name].node
         if node is not None and not node.parts.consensus.topology_log.is_provisional:
-            self._maps[name] = node.parts.consensus.topology_log.newest
-        return self._maps.get(name) or self._founding
+            self._topologies[name] = node.parts.consensus.topology_log.newest
+        return self._topologies.get(name) or self._initial_topology
 
     def all_keys(self) -> list[bytes]:
         """Return the keys that clients may use."""
@@ -97,7 +99,7 @@ class JudgedHosts(SimulatedHosts):
 
     # ------------------------------------------------------------ Convergence
 
-    def unsettled(self) -> tuple[bytes, str]:
+    def find_divergence(self) -> tuple[bytes, str]:
         """Return `(key, reason)` if the cluster has not converged, or `(b"", "")` if it has."""
         members = self.members()
         for name, host in self.hosts.items():
@@ -130,26 +132,29 @@ class JudgedHosts(SimulatedHosts):
                 key, targets = min(waiting.items())
                 return key, f"{name} has a pending hint for {', '.join(sorted(targets))}"
         for key in self.all_keys():
-            replicas = self.owners_of(key)
-            strays = [name for name in members if name not in replicas and self.copy_of(name, key)]
+            replicas = self.replicas_of(key)
+            strays = [
+                name for name in members if name not in replicas and self.content_at(name, key)
+            ]
             if strays:
                 return key, f"{strays} store the key but are not its replicas"
-            contents = {name: self.copy_of(name, key) for name in replicas}
+            contents = {name: self.content_at(name, key) for name in replicas}
             if len(set(contents.values())) > 1:
                 texts = [
-                    f"{name} {content and decoded(content)}" for name, content in contents.items()
+                    f"{name} {content and decode_cached(content)}"
+                    for name, content in contents.items()
                 ]
                 return key, f"the primary replicas differ: {'; '.join(texts)}"
         return b"", ""
 
-    def copy_of(self, name: str, key: bytes) -> bytes:
+    def content_at(self, name: str, key: bytes) -> bytes:
         """Return a node's stored content for the key, even if corrupt, or b"" if it has none."""
         return self.oracle.disks[name].content_of(key)
 
-    def judge_settled(self) -> None:
+    def check_final_state(self) -> None:
         """Check the converged state of every key. Raise `Violation` if one is wrong."""
         for key in self.oracle.keys:
-            self.oracle.judge_settled(key, self.copy_of(self.owners_of(key)[0], key))
+            self.oracle.check_final_state(key, self.content_at(self.replicas_of(key)[0], key))
 
     # ------------------------------------------------------------ Host callbacks
 
@@ -162,7 +167,7 @@ class JudgedHosts(SimulatedHosts):
         super().start(name)
 
     def add_host(self, name: str, dc: str = "") -> NewMember:
-        self._centers[name] = dc
+        self._dc_by_node[name] = dc
         return super().add_host(name, dc)
 
     def wipe(self, name: str) -> None:
@@ -177,12 +182,12 @@ class JudgedHosts(SimulatedHosts):
         self.oracle.disks[name].on_replaced()
         self.oracle.destroyed.add(name)
         for key in self.all_keys():
-            self.oracle.history(key).damaged = True
+            self.oracle.history(key).has_data_loss = True
 
     def corrupt_record(self, name: str, key: bytes) -> None:
         super().corrupt_record(name, key)
         self.oracle.destroyed.add(name)
-        self.oracle.history(key).damaged = True
+        self.oracle.history(key).has_data_loss = True
 
     def send(self, via: str, *requests: ClientRequest) -> None:
         for request in requests:
@@ -195,5 +200,6 @@ class JudgedHosts(SimulatedHosts):
         super().on_reply(name, reply)
 
     def flush(self, host: Host, node: Node, destinations_max: int | None = None) -> None:
+        self.oracle.times.on_turn(host.name, node.parts.membership.clock, self.time.time_s)
         super().flush(host, node, destinations_max)
-        self._watch.on_turn(host, node)
+        self._topology_oracle.on_turn(host, node)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -23,6 +24,7 @@ from kvctl_node.causality.dvvset import decode_context, decode_object, encode_co
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (
+    ClientExpiringPut,
     ClientGet,
     ClientPut,
     ClientReply,
@@ -38,11 +40,13 @@ if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
 
 ATTEMPT_SHARE = 0.5
-ATTEMPT_LEAST_S = 0.1
-REFUSALS_MAX = 5
+ATTEMPT_S_MIN = 0.1
+REJECTIONS_MAX = 5
 LATENCY_S = 0.0005
+TTLS_MS = (-60_000, 1, 50, 300, 2_000, 60_000)
+"""A negative TTL stands for an absolute expiry in the past."""
 
-_ANOTHER_MAY_DO_BETTER = (FailureKind.UNAVAILABLE, FailureKind.OVERLOADED)
+_RETRYABLE_FAILURES = (FailureKind.UNAVAILABLE, FailureKind.OVERLOADED)
 _KINDS = {
     Action.OVERWRITE: PutKind.OVERWRITE,
     Action.BLIND: PutKind.BLIND,
@@ -51,7 +55,7 @@ _KINDS = {
 }
 
 
-def outlives_its_node(request: ClientGet | ClientPut) -> bool:
+def can_outlive_node(request: ClientGet | ClientPut) -> bool:
     """Return True if this attempt can supersede a later write after its node has crashed."""
     is_overwrite = isinstance(request, ClientPut) and request.kind == PutKind.OVERWRITE
     return is_overwrite and request.may_forward
@@ -73,15 +77,15 @@ class Client:
         self._request: ClientGet | ClientPut | None = None
         self._via = ""
         self._deadline_s = 0.0
-        self._refused_by: list[str] = []
-        self._unanswered_by = ""
-        self._then: Callable[[bytes | None], None] | None = None
+        self._rejected_by: list[str] = []
+        self._timed_out_at = ""
+        self._on_read: Callable[[bytes | None], None] | None = None
         """The callback for the current read. It receives the content, or None if the read failed.
         """
 
     # ------------------------------------------------------------ Actions
 
-    def begin(self) -> None:
+    def schedule_next(self) -> None:
         """Schedule the next action after a random think time."""
         wait_s = self._rng.expovariate(1 / self._options.think_s)
         self._cluster.time.after(wait_s, self._act)
@@ -105,7 +109,7 @@ class Client:
 
     def _modify(self, key: bytes, content: bytes | None) -> None:
         if content is None:
-            self.begin()
+            self.schedule_next()
         else:
             self._put(key, PutKind.CONTEXT, delete=False)
 
@@ -121,7 +125,7 @@ class Client:
             r = self._rng.choice(
                 [ConsistencyLevel.LOCAL, ConsistencyLevel.LOCAL, ConsistencyLevel.EACH, r]
             )
-        self._then = then
+        self._on_read = then
         repair = RepairMode.BLOCKING if blocking else RepairMode.ASYNC
         self._submit(ClientGet(self._cluster.next_id(), key, 0, r=r, repair=repair))
 
@@ -137,8 +141,13 @@ class Client:
             )
         now_s = self._cluster.time.time_s
         value = None if delete else f"v{self.number}.{self._sequence}".encode()
+        build: Callable[..., ClientPut] = ClientPut
+        ttl_share = self._options.ttl_share
+        if ttl_share and not delete and self._rng.random() < ttl_share:
+            expires_ms = self._wall_ms(now_s) + self._rng.choice(TTLS_MS)
+            build = partial(ClientExpiringPut, expires_ms=expires_ms)
         self._submit(
-            ClientPut(
+            build(
                 id=self._cluster.next_id(),
                 key=key,
                 value=value,
@@ -158,8 +167,8 @@ class Client:
 
     def _submit(self, request: ClientGet | ClientPut) -> None:
         self._request = request
-        self._refused_by = []
-        self._unanswered_by = ""
+        self._rejected_by = []
+        self._timed_out_at = ""
         self._deadline_s = self._cluster.time.time_s + self._options.timeout_s
         self._attempt()
 
@@ -168,15 +177,17 @@ class Client:
         request = self._request
         assert request is not None
         now_s = self._cluster.time.time_s
-        contact_points = self._those_who_may_know(self._cluster.doors())
-        names = [name for name in contact_points if name not in self._refused_by]
-        self._via = self._rng.choice(names or self._those_who_may_know(self._cluster.members()))
+        contact_points = self._eligible_nodes(self._cluster.contact_points())
+        names = [name for name in contact_points if name not in self._rejected_by]
+        self._via = self._rng.choice(names or self._eligible_nodes(self._cluster.members()))
         left_s = self._deadline_s - now_s
         skew_s = self._options.timing.clock_skew_ms / 1000
         attempt_s, node_s = left_s * ATTEMPT_SHARE, left_s * ATTEMPT_SHARE - skew_s
-        if node_s < ATTEMPT_LEAST_S:
+        if node_s < ATTEMPT_S_MIN:
             attempt_s = node_s = left_s
-        if isinstance(request, ClientPut) and self._via not in self._cluster.owners_of(request.key):
+        if isinstance(request, ClientPut) and self._via not in self._cluster.replicas_of(
+            request.key
+        ):
             request = msgspec.structs.replace(request, may_forward=True)
         # Unlike the real client, use a new ID for each attempt so that stale replies can be
         # recognized.
@@ -184,39 +195,39 @@ class Client:
             request, id=self._cluster.next_id(), deadline_ms=self._wall_ms(now_s + node_s)
         )
         self._request = request
-        self._cluster.hand_over(self._via, request, self)
+        self._cluster.submit(self._via, request, self)
         ends_s = now_s + attempt_s
-        self._cluster.time.at(ends_s, lambda: self._on_silence(request.id))
+        self._cluster.time.at(ends_s, lambda: self._on_timeout(request.id))
 
-    def _those_who_may_know(self, names: list[str]) -> list[str]:
+    def _eligible_nodes(self, names: list[str]) -> list[str]:
         """Restrict the retry of a timed-out `local` put to the data center that received it."""
-        request, timed_out_at = self._request, self._unanswered_by
+        request, timed_out_at = self._request, self._timed_out_at
         if not (
             timed_out_at and isinstance(request, ClientPut) and request.w == ConsistencyLevel.LOCAL
         ):
             return names
-        dc_of = self._options.center_of
+        dc_of = self._options.dc_of
         return [name for name in names if dc_of(name) == dc_of(timed_out_at)]
 
-    def _on_silence(self, request_id: int) -> None:
+    def _on_timeout(self, request_id: int) -> None:
         request = self._request
         if request is None or request.id != request_id:
             return
-        self._unanswered_by = self._unanswered_by or self._via
-        if self._cluster.time.time_s >= self._deadline_s - ATTEMPT_LEAST_S:
+        self._timed_out_at = self._timed_out_at or self._via
+        if self._cluster.time.time_s >= self._deadline_s - ATTEMPT_S_MIN:
             self._fail()
             return
         if isinstance(request, ClientPut):
             self._request = msgspec.structs.replace(request, attempt=request.attempt + 1)
         self._attempt()
 
-    def on_broken(self, name: str) -> None:
+    def on_disconnect(self, name: str) -> None:
         """Handle a lost connection by retrying, unless the attempt can outlive its node."""
         request = self._request
         if request is None or self._via != name:
             return
-        if not outlives_its_node(request):
-            self._cluster.time.after(LATENCY_S, lambda: self._on_silence(request.id))
+        if not can_outlive_node(request):
+            self._cluster.time.after(LATENCY_S, lambda: self._on_timeout(request.id))
 
     # ------------------------------------------------------------ Responses
 
@@ -231,7 +242,7 @@ class Client:
         self._request = None
         if isinstance(reply, PutDone):
             self._contexts[request.key] = decode_context(reply.context)
-            self.begin()
+            self.schedule_next()
         else:
             assert isinstance(reply, GetDone), reply
             self._on_get_done(request.key, reply.content)
@@ -241,11 +252,11 @@ class Client:
             self._request = msgspec.structs.replace(self._request, may_forward=True)
             self._attempt()
             return
-        self._refused_by.append(self._via)
-        time_left = self._cluster.time.time_s < self._deadline_s - ATTEMPT_LEAST_S
+        self._rejected_by.append(self._via)
+        time_left = self._cluster.time.time_s < self._deadline_s - ATTEMPT_S_MIN
         if (
-            failed.kind in _ANOTHER_MAY_DO_BETTER
-            and len(self._refused_by) < min(REFUSALS_MAX, self._options.nodes)
+            failed.kind in _RETRYABLE_FAILURES
+            and len(self._rejected_by) < min(REJECTIONS_MAX, self._options.nodes)
             and time_left
         ):
             self._attempt()
@@ -254,15 +265,15 @@ class Client:
 
     def _fail(self) -> None:
         self._request = None
-        self._go_on(None)
+        self._finish_action(None)
 
     def _on_get_done(self, key: bytes, content: bytes) -> None:
         self._contexts[key] = decode_object(content).context if content else EMPTY_CONTEXT
-        self._go_on(content)
+        self._finish_action(content)
 
-    def _go_on(self, content: bytes | None) -> None:
-        callback, self._then = self._then, None
+    def _finish_action(self, content: bytes | None) -> None:
+        callback, self._on_read = self._on_read, None
         if callback is None:
-            self.begin()
+            self.schedule_next()
         else:
             callback(content)

@@ -20,10 +20,10 @@ from kvctl_node.ring.partition_map import ReplicaSet
 from tests.contexts import includes
 from tests.simulation.world.evictions import evicted_by_cap
 from tests.simulation.world.history import KeyHistory, Version
-from tests.simulation.world.oracle import Oracle, decoded, dots_of, text_of
+from tests.simulation.world.oracle import Oracle, decode_cached, format_dot, sibling_dots_of
 from tests.simulation.world.violation import Violation
 
-remembered = lru_cache(maxsize=1 << 10)(decode_idempotency_log)
+decode_log_cached = lru_cache(maxsize=1 << 10)(decode_idempotency_log)
 
 
 class DiskOracle:
@@ -33,11 +33,11 @@ class DiskOracle:
         self._oracle, self._world = oracle, oracle.world
         self._name = name
         self.storage = storage
-        self._minted: list[tuple[KeyHistory, Version]] = []
+        self._created: list[tuple[KeyHistory, Version]] = []
         self._reaped: list[tuple[KeyHistory, set[Dot]]] = []
         self._evicted: list[Version] = []
         """Versions whose request IDs the cap evicted in the current turn."""
-        self._judged: set[bytes] = set()
+        self._checked_contents: set[bytes] = set()
         self._present_since_s: dict[bytes, float] = {}
         self._dropped_before = 0
         """The running node's count of dropped hints as of its previous commit."""
@@ -46,7 +46,7 @@ class DiskOracle:
         oracle.disks[name] = self
         storage.observers.append(self)
 
-    def had_all_along(self, key: bytes, since_s: float) -> bool:
+    def has_held_since(self, key: bytes, since_s: float) -> bool:
         """Return True if the disk has held a record of the key, even a corrupt one, since then."""
         present_s = self._present_since_s.get(key)
         return present_s is not None and present_s < since_s
@@ -69,7 +69,7 @@ class DiskOracle:
     def has_request_id(self, key: bytes, dot: Dot) -> bool:
         """Return True if the key's record links `dot` to its request."""
         record = self.storage.committed(self._world.partition_of(key), key)
-        entries = () if record is None else remembered(record.recent).applied
+        entries = () if record is None else decode_log_cached(record.recent).applied
         return any(entry[3:5] == dot for entry in entries)
 
     # ------------------------------------------------------------ Turns
@@ -84,30 +84,33 @@ class DiskOracle:
         if old is not None and old.content == new.content:
             self._note_evictions(history, old, new)
             return
-        stored = decoded(new.content)
-        if new.content not in self._judged:
+        stored = decode_cached(new.content)
+        if new.content not in self._checked_contents:
             stored.check_invariants()
             for sibling in stored.siblings:
                 if self._oracle.sibling_version(history, sibling) is None:
-                    self._learn(history, sibling, stored, old)
-            self._oracle.judge_object(history, stored, f"the record on {self._name}")
-            self._judged.add(new.content)
+                    self._register_version(history, sibling, stored, old)
+            self._oracle.check_object(history, stored, f"the record on {self._name}")
+            self._checked_contents.add(new.content)
         if old is None:
             return
         self._note_evictions(history, old, new)
-        if not (self._oracle.truncates or includes(stored.context, decoded(old.content).context)):
+        if not (
+            self._oracle.prunes_clocks
+            or includes(stored.context, decode_cached(old.content).context)
+        ):
             raise Violation(1, position.key, f"the causal context on {self._name} shrank")
 
     def _note_evictions(self, history: KeyHistory, old: Record, new: Record) -> None:
         evicted = evicted_by_cap(
-            remembered(old.recent),
-            remembered(new.recent),
+            decode_log_cached(old.recent),
+            decode_log_cached(new.recent),
             entries_max=self._world.config.limits.recent_requests_max,
             versions=len(history.versions),
         )
         self._evicted += [history.versions[dot] for dot in evicted]
 
-    def _learn(
+    def _register_version(
         self, history: KeyHistory, sibling: Sibling, stored: StoredObject, old: Record | None
     ) -> None:
         """Register a version that first appears in `stored`, which replaces the record `old`."""
@@ -118,12 +121,14 @@ class DiskOracle:
             [Dot(*dot) for dot in stored.overtaken]
             + [Dot(other.actor, other.replaces) for other in stored.siblings if other.replaces]
         )
-        direct = history.superseded_by(write, stored.context, sibling_dots)
-        ended = history.ended_by(direct, direct - overtaken)
+        evicted = self._evictable(old) - sibling_dots
+        write.evicted |= evicted
+        direct = history.directly_superseded(write, stored.context, sibling_dots) | evicted
+        ended = history.superseded_closure(direct, direct - overtaken)
         seen = direct
         if first is not None and old is not None:
             # A replacement dot does not inherit what its siblings had already superseded.
-            before = decoded(old.content)
+            before = decode_cached(old.content)
             alive = {other.dot for other in before.siblings}
             seen = {dot for dot in direct if dot in alive or not before.context.covers(*dot)}
         seen_ended = set(seen)
@@ -131,12 +136,12 @@ class DiskOracle:
             # A context may cover an overwrite without covering what the overwrite superseded,
             # because the response to a retry says only that the write is stored. A put with such a
             # context supersedes nothing more.
-            seen_ended.update(*(history.versions[dot].seen_ended for dot in seen))
+            seen_ended.update(*(history.versions[dot].seen_superseded for dot in seen))
         version = Version(
             dot=sibling.dot,
             write=write,
-            ended=frozenset(ended | {sibling.dot}),
-            seen_ended=frozenset(seen_ended | {sibling.dot}),
+            superseded=frozenset(ended | {sibling.dot}),
+            seen_superseded=frozenset(seen_ended | {sibling.dot}),
             replaces=first,
             overtaken=overtaken,
             attempt=sibling.attempt,
@@ -144,32 +149,55 @@ class DiskOracle:
         )
         history.versions[sibling.dot] = version
         if first is not None:
-            history.second_names[first] = sibling.dot
-        self._minted.append((history, version))
+            history.replacements[first] = sibling.dot
+        self._created.append((history, version))
 
-    def _on_drop(self, history: KeyHistory, place: Position, old: Record) -> None:
-        stored = decoded(old.content)
+    def _evictable(self, old: Record | None) -> set[Dot]:
+        """Return the expired versions that a put may supersede because the record is full."""
+        config, node = self._world.config, self._world.hosts[self._name].node
+        siblings = () if old is None else decode_cached(old.content).siblings
+        if node is None or len(siblings) < config.limits.siblings_max:
+            return set()
+        clock = node.parts.membership.clock
+        before_ms = clock.wall_ms + clock.correction_ms - config.timing.clock_skew_ms
+        return {
+            sibling.dot
+            for sibling in siblings
+            if sibling.expires_ms is not None and sibling.expires_ms < before_ms
+        }
+
+    def _on_drop(self, history: KeyHistory, position: Position, old: Record) -> None:
+        stored = decode_cached(old.content)
         dots = {sibling.dot for sibling in stored.siblings}
-        is_reaped = dots <= history.forgotten  # Restored from a backup.
-        if not self._world.ring_at(self._name).receives_writes(place.partition):
+        is_reaped = dots <= history.reaped_closure  # Restored from a backup.
+        if not self._world.ring_at(self._name).receives_writes(position.partition):
             # The node was a fallback for a replica in its own data center, where a majority must
             # have the record.
-            for row, holders in [] if is_reaped else self._rows_that_lack(place, stored):
+            for row, holders in [] if is_reaped else self._under_replicated_sets(position, stored):
                 raise Violation(
-                    26, place.key, f"{self._name} dropped a record held only by {holders} of {row}"
+                    26,
+                    position.key,
+                    f"{self._name} dropped a record held only by {holders} of {row}",
                 )
         elif stored.deleted:
             self._reaped.append((history, dots))
         elif not is_reaped:
-            raise Violation(1, place.key, f"replica {self._name} dropped a live record")
+            writes = [history.versions[dot].write for dot in dots]
+            values = [write for write in writes if write.value is not None]
+            if any(write.expires_ms is None for write in values):
+                raise Violation(1, position.key, f"replica {self._name} dropped a live record")
+            raw_ms = self._world.host_time(self._world.hosts[self._name]).wall_ms
+            if not all(write.has_expired(raw_ms) for write in values):
+                raise Violation(27, position.key, f"{self._name} reaped a value before its expiry")
+            self._reaped.append((history, dots))
 
-    def _rows_that_lack(
-        self, place: Position, stored: StoredObject
+    def _under_replicated_sets(
+        self, position: Position, stored: StoredObject
     ) -> list[tuple[ReplicaSet, list[str]]]:
         """Return the replica sets in which fewer than W nodes have `stored`, with those nodes."""
-        if self._oracle.truncates:
+        if self._oracle.prunes_clocks:
             return []
-        ring, partition = self._world.ring_at(self._name), place.partition
+        ring, partition = self._world.ring_at(self._name), position.partition
         rows = [(ring.map.owners[partition], ring.read_w)]
         rows += [(ring.moving[partition], ring.moving_w)] if partition in ring.moving else []
         if ring.dc_by_node:
@@ -177,30 +205,30 @@ class DiskOracle:
             rows = [(local_row, majority(len(local_row))) for local_row in local_rows]
         lacking = []
         for row, w in rows:
-            holders = [node for node in row if self._has_all(node, place, stored)]
+            holders = [node for node in row if self._covers(node, position, stored)]
             if len(holders) < w:
                 lacking.append((row, holders))
         return lacking
 
     def on_crash(self) -> None:
         """Discard the versions that the uncommitted turn created."""
-        for history, version in self._minted:
+        for history, version in self._created:
             if history.versions.get(version.dot) is version:
                 del history.versions[version.dot]
                 if version.replaces is not None:
-                    del history.second_names[version.replaces]
-        self._minted.clear()
+                    del history.replacements[version.replaces]
+        self._created.clear()
         self._reaped.clear()
         self._evicted.clear()
-        self._judged.clear()
+        self._checked_contents.clear()
 
     def on_commit(self, records: dict[Position, Record | None]) -> None:
         """Check the turn's changes, and record them as durable."""
         now_s = self._world.time.time_s
-        for history, version in self._minted:
+        for history, version in self._created:
             version.durable = True
-            self._judge_repetition(history, version, now_s)
-            self._judge_lateness(history, version)
+            self._check_not_reapplied(history, version, now_s)
+            self._check_no_later_write_superseded(history, version)
             version.known_attempts = frozenset(
                 dot
                 for dot in version.write.dots
@@ -217,52 +245,54 @@ class DiskOracle:
             else:
                 self._present_since_s.setdefault(position.key, now_s)
                 self._note_holder(position.key, record, now_s)
-        self._minted.clear()
+        self._created.clear()
         self._reaped.clear()
         self._evicted.clear()
-        self._judge_hints(records)
+        self._check_hints(records)
 
     def _note_holder(self, key: bytes, record: Record, now_s: float) -> None:
         oracle = self._oracle
-        rows, history = self._world.rows_of(key), oracle.history(key)
-        for dot in history.known_with(dots_of(record.content)):
+        rows, history = self._world.replica_sets_of(key), oracle.history(key)
+        for dot in history.accounted_for(sibling_dots_of(record.content)):
             version = history.versions[dot]
             version.holders.add(self._name)
-            if version.settled_s is not None or self._name in version.remembered_by:
+            if version.quorum_known_s is not None or self._name in version.remembered_by:
                 continue
-            if remembered(record.recent).find(*version.write.request) is not None:
+            if decode_log_cached(record.recent).find(*version.write.request) is not None:
                 version.remembered_by.add(self._name)
                 # Require both the old and new replica sets, since a rebalance can be canceled.
                 holders_by_row = map(version.remembered_by.intersection, rows)
-                if all(map(oracle.quorums.are_known_to_all, holders_by_row)):
-                    version.settled_s = now_s
+                if all(map(oracle.quorums.overlaps_every_read, holders_by_row)):
+                    version.quorum_known_s = now_s
 
-    def _judge_repetition(self, history: KeyHistory, version: Version, now_s: float) -> None:
+    def _check_not_reapplied(self, history: KeyHistory, version: Version, now_s: float) -> None:
         """Check that a request is not applied again once every read quorum knows its ID."""
         oracle, write = self._oracle, version.write
-        if not write.strict or history.damaged:
+        if not write.strict or history.has_data_loss:
             return
         for dot in write.dots - {version.dot, version.replaces}:
-            settled_s = history.versions[dot].settled_s
+            settled_s = history.versions[dot].quorum_known_s
             if settled_s is not None and now_s - settled_s > oracle.turnaround_s:
                 raise Violation(
                     20,
                     history.key,
-                    f"{write} reached a quorum as {text_of(dot)} at {settled_s:.3f} but was "
-                    f"applied again as {text_of(version.dot)}",
+                    f"{write} reached a quorum as {format_dot(dot)} at {settled_s:.3f} but was "
+                    f"applied again as {format_dot(version.dot)}",
                 )
 
-    def _judge_lateness(self, history: KeyHistory, version: Version) -> None:
+    def _check_no_later_write_superseded(self, history: KeyHistory, version: Version) -> None:
         write = version.write
-        for dot in sorted(version.seen_ended):
+        for dot in sorted(version.seen_superseded):
             later = history.versions[dot].write
-            if later.started_s > write.over_s:
-                message = f"{write} completed at {write.over_s:.3f} but supersedes later {later}"
+            if later.started_s > write.completed_s:
+                message = (
+                    f"{write} completed at {write.completed_s:.3f} but supersedes later {later}"
+                )
                 raise Violation(22, history.key, message)
 
     # ------------------------------------------------------------ Hints
 
-    def _judge_hints(self, records: dict[Position, Record | None]) -> None:
+    def _check_hints(self, records: dict[Position, Record | None]) -> None:
         """Check that each removed hint was delivered, passed on, or safely dropped and counted."""
         node = self._world.hosts[self._name].node
         dropped = 0 if node is None else node.parts.handoff.dropped
@@ -277,13 +307,13 @@ class DiskOracle:
                 continue
             remaining_targets = {hint.target for hint in kept}
             for hint in old.hints:
-                missed = decoded(self._missed.get(hint.number, old.content))
+                missed = decode_cached(self._missed.get(hint.number, old.content))
                 if hint.target in remaining_targets or self._is_passed_on(
                     hint.target, position, missed, remaining_targets
                 ):
                     continue
                 allowance -= 1
-                is_safe = not hint.counted or not self._rows_that_lack(position, missed)
+                is_safe = not hint.counted or not self._under_replicated_sets(position, missed)
                 if allowance < 0 or not is_safe:
                     raise Violation(
                         15,
@@ -292,22 +322,22 @@ class DiskOracle:
                     )
 
     def _is_passed_on(
-        self, target: str, place: Position, stored: StoredObject, kept: set[str]
+        self, target: str, position: Position, stored: StoredObject, kept: set[str]
     ) -> bool:
         """Return True if every target of the hint has the record or has its own hint."""
         ring = self._world.ring_at(self._name)
         # A restarted node assigns its hints using the topology on its disk, before it learns the
         # next one.
-        rows = ring.final_replicas[place.partition], ring.map.owners[place.partition]
+        rows = ring.final_replicas[position.partition], ring.map.owners[position.partition]
         return any(
             all(
-                node in kept or node == self._name or self._has_all(node, place, stored)
-                for node in self._meant_by(target, row)
+                node in kept or node == self._name or self._covers(node, position, stored)
+                for node in self._resolve_hint_target(target, row)
             )
             for row in rows
         )
 
-    def _meant_by(self, target: str, row: ReplicaSet) -> ReplicaSet:
+    def _resolve_hint_target(self, target: str, row: ReplicaSet) -> ReplicaSet:
         """Return the replicas that a hint is for.
 
         The target is one replica or a data center. A target outside the replica set means all
@@ -318,13 +348,13 @@ class DiskOracle:
             return tuple(node for node in row if dc_by_node[node] == target[1:])
         return (target,) if target in row else row
 
-    def _has_all(self, owner: str, place: Position, stored: StoredObject) -> bool:
+    def _covers(self, node: str, position: Position, stored: StoredObject) -> bool:
         """Return True if the node's disk covers `stored`, or may have before it lost data."""
         oracle = self._oracle
-        if owner in oracle.destroyed:
+        if node in oracle.destroyed:
             return True
-        held = oracle.disks[owner].storage.committed(*place)
-        if held is not None and includes(decoded(held.content).context, stored.context):
+        held = oracle.disks[node].storage.committed(*position)
+        if held is not None and includes(decode_cached(held.content).context, stored.context):
             return True
-        reaped = oracle.history(place.key).forgotten
+        reaped = oracle.history(position.key).reaped_closure
         return held is None and all(sibling.dot in reaped for sibling in stored.siblings)

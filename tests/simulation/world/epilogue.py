@@ -16,12 +16,15 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING
 
+from msgspec.structs import asdict
+
 from kvctl.sim.memory_storage import DiskImage
 from kvctl.sim.network import LinkQuality
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import decode_context, decode_object, encode_context
 from kvctl_node.protocol.client_messages import (
+    ClientExpiringPut,
     ClientGet,
     ClientPut,
     ClientReply,
@@ -35,7 +38,7 @@ from tests.simulation.world.violation import Violation
 if TYPE_CHECKING:
     from tests.simulation.simulation import Simulation
 
-ASK_TIMEOUT_S = 2.0
+REQUEST_TIMEOUT_S = 2.0
 REAPED_S_MAX = 60.0
 READ_ATTEMPTS = 5
 HOPS_MAX = 8
@@ -61,28 +64,28 @@ class Epilogue:
         hop_s = simulation.options.timing.replica_timeout_ms / 1000 / HOPS_MAX
         simulation.network.latency_s = min_s, min(max_s, hop_s)
         keys = sorted(simulation.oracle.keys)
-        simulation.oracle.owners_only = simulation.oracle.is_calm = True
+        simulation.oracle.primaries_only = simulation.oracle.is_calm = True
         for key in keys:
             self._modify_twice(key)
-        self._write_beside_a_stopped_node(keys)
+        self._write_with_one_node_down(keys)
         deleted = [key for key in keys if self._rng.random() < 0.5]
         backup = self._back_up()
         for key in deleted:
             self._delete(key)
         simulation.converge()
         if backup is not None:
-            self._put_back(*backup, deleted)
+            self._restore_after_reap(*backup, deleted)
         for name in simulation.running():
             simulation.kill(name)
         members = len(simulation.members())
         simulation.time.run_until(lambda: len(simulation.running()) == members, 5)
         for key in keys:
-            values = self._values(key)
+            values = self._read_values(key)
             if key in deleted and values:
                 raise Violation(8, key, f"{values} reappeared after a delete and a restart")
             if key not in deleted and len(values) != 1:
                 raise Violation(6, key, f"a single client's last put reads back as {values}")
-        simulation.judge_settled()
+        simulation.check_final_state()
 
     def _back_up(self) -> tuple[str, DiskImage] | None:
         """Back up an expendable disk before the deletes, or return None to skip the restore.
@@ -102,22 +105,22 @@ class Epilogue:
         name = self._rng.choice(expendable)
         return name, self._simulation.snapshot_disk(name)
 
-    def _put_back(self, name: str, image: DiskImage, deleted: list[bytes]) -> None:
+    def _restore_after_reap(self, name: str, image: DiskImage, deleted: list[bytes]) -> None:
         """Wait until the tombstones are reaped, then restore the node's disk from the backup."""
         simulation = self._simulation
 
         def are_reaped() -> bool:
-            return not any(simulation.copy_of(name, key) for key in deleted)
+            return not any(simulation.content_at(name, key) for key in deleted)
 
         if not simulation.time.run_until(are_reaped, REAPED_S_MAX):
             raise Violation(17, b"", f"tombstones remain {REAPED_S_MAX} s after the deletes")
         simulation.time.run_until(lambda: False, 1)
         if Fault.LEAVE in simulation.options.faults:
-            simulation.nemesis.members.leave(self._somebody_besides(name))
+            simulation.nemesis.members.leave(self._pick_member_except(name))
             simulation.converge()
         # The first node to respond must not decide alone if it was not a replica at the time of the
         # reap.
-        slow = self._somebody_besides(name)
+        slow = self._pick_member_except(name)
         simulation.network.quality[slow, name] = LinkQuality(delay_s=0.3)
         simulation.kill(name)
         simulation.restore(name, image)
@@ -130,11 +133,11 @@ class Epilogue:
         simulation.network.quality.clear()
         simulation.converge()
 
-    def _via(self) -> str:
+    def _pick_coordinator(self) -> str:
         running = self._simulation.running()
         return self._rng.choice([name for name in self._simulation.members() if name in running])
 
-    def _somebody_besides(self, name: str) -> str:
+    def _pick_member_except(self, name: str) -> str:
         return self._rng.choice([member for member in self._simulation.members() if member != name])
 
     def _read(self, key: bytes) -> bytes:
@@ -142,29 +145,44 @@ class Epilogue:
         simulation, n = self._simulation, self._simulation.config.quorum.n
         for _ in range(READ_ATTEMPTS):
             request = ClientGet(simulation.next_id(), key, self._deadline_ms(), r=n)
-            reply = simulation.ask(self._via(), request)
+            reply = simulation.request_and_wait(self._pick_coordinator(), request)
             if isinstance(reply, GetDone):
                 return reply.content
             simulation.time.run_until(lambda: False, 1.0)
         raise Violation(17, key, f"a get failed on a healed cluster: {reply}")
 
-    def _values(self, key: bytes) -> list[bytes]:
+    def _read_values(self, key: bytes) -> list[bytes]:
         content = self._read(key)
         siblings = decode_object(content).siblings if content else ()
         return [sibling.value for sibling in siblings if sibling.value is not None]
 
     def _deadline_ms(self) -> int:
-        return self._simulation.wall_ms + int(ASK_TIMEOUT_S * 1000)
+        return self._simulation.wall_ms + int(REQUEST_TIMEOUT_S * 1000)
 
-    def _put(self, key: bytes, value: bytes | None, kind: PutKind = PutKind.OVERWRITE) -> PutDone:
+    def _put(
+        self,
+        key: bytes,
+        value: bytes | None,
+        kind: PutKind = PutKind.OVERWRITE,
+        *,
+        expires_ms: int | None = None,
+    ) -> PutDone:
         """Write with W = N, which must succeed on a healed cluster."""
-        reply = self._try_to_put(key, value, kind, w=self._simulation.config.quorum.n)
+        reply = self._try_to_put(
+            key, value, kind, w=self._simulation.config.quorum.n, expires_ms=expires_ms
+        )
         if not isinstance(reply, PutDone):
             raise Violation(17, key, f"a put failed on a healed cluster: {reply}")
         return reply
 
     def _try_to_put(
-        self, key: bytes, value: bytes | None, kind: PutKind = PutKind.OVERWRITE, *, w: int
+        self,
+        key: bytes,
+        value: bytes | None,
+        kind: PutKind = PutKind.OVERWRITE,
+        *,
+        w: int,
+        expires_ms: int | None = None,
     ) -> ClientReply | None:
         """Send a put and return the reply. A put of kind `CONTEXT` reads its context first."""
         simulation = self._simulation
@@ -183,7 +201,9 @@ class Epilogue:
             context=encode_token(encode_context(context), cluster_id="simulation", key=key),
             w=w,
         )
-        return simulation.ask(self._via(), request)
+        if expires_ms is not None:
+            request = ClientExpiringPut(**asdict(request), expires_ms=expires_ms)
+        return simulation.request_and_wait(self._pick_coordinator(), request)
 
     def _modify_twice(self, key: bytes) -> None:
         """Check that a read-modify-write and an overwrite each leave exactly one value."""
@@ -195,24 +215,29 @@ class Epilogue:
                     6, key, f"a single client's {value!r} left {done.siblings} siblings"
                 )
 
-    def _write_beside_a_stopped_node(self, keys: list[bytes]) -> None:
+    def _write_with_one_node_down(self, keys: list[bytes]) -> None:
         """Check that an acknowledged overwrite supersedes the versions that all replicas held."""
         simulation, quorum = self._simulation, self._simulation.config.quorum
         stopped = self._rng.choice(simulation.members())
         simulation.nemesis.stop(stopped)
-        simulation.oracle.owners_only = quorum.mode == "strict"
+        simulation.oracle.primaries_only = quorum.mode == "strict"
         simulation.time.run_until(lambda: False, 0.1)
         for key in keys:
             value = self._rng.choice([None, b"written beside a stopped node"])
             self._try_to_put(key, value, w=quorum.w)
         simulation.start(stopped)
         simulation.converge()
-        simulation.judge_settled()
-        simulation.oracle.owners_only = True
+        simulation.check_final_state()
+        simulation.oracle.primaries_only = True
         for key in keys:
             self._put(key, b"written again")
 
     def _delete(self, key: bytes) -> None:
-        self._put(key, None)
-        if self._values(key):
+        """Delete a key. Runs with expiry may instead overwrite it with a long-expired value."""
+        ttl_share = self._simulation.options.ttl_share
+        if ttl_share and self._rng.random() < ttl_share:
+            self._put(key, b"expired", expires_ms=1)
+        else:
+            self._put(key, None)
+        if self._read_values(key):
             raise Violation(8, key, "a deleted key is still readable")

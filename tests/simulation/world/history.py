@@ -22,7 +22,7 @@ class PutState(Enum):
     """The outcome of a put, as far as its client can tell."""
 
     ACKED = "acked"
-    REFUSED = "rejected"
+    REJECTED = "rejected"
     """No attempt was applied."""
     UNKNOWN = "unknown"
     """There is no response yet, or the outcome is indeterminate."""
@@ -42,25 +42,32 @@ class Write:
     """W, or a consistency level (see `kvctl_node.config.data_centers`)."""
     strict: bool
     started_s: float
-    found: frozenset[Dot] = frozenset()
+    must_supersede: frozenset[Dot] = frozenset()
     """The versions that all replicas held when the write started."""
+    expires_ms: int | None = None
+    evicted: set[Dot] = field(default_factory=set)
+    """The expired versions that the write superseded to stay within the sibling limit."""
     ended_s: float = 0.0
     last_id: int = 0
     """The message ID of the latest attempt."""
-    over_s: float = inf
+    completed_s: float = inf
     """When the latest attempt was acknowledged. The client waits until then."""
     outcome: PutState = PutState.UNKNOWN
-    sent_again: bool = False
+    retried: bool = False
     """Whether an attempt timed out and the client sent another."""
     coordinator: str = ""
     """The node that acknowledged the write."""
     dots: set[Dot] = field(default_factory=set)
     """The dots of the versions that the write is known to have created."""
 
+    def has_expired(self, now_ms: int) -> bool:
+        """Return True if the write has an expiry that is not after `now_ms`."""
+        return self.expires_ms is not None and self.expires_ms <= now_ms
+
     def __str__(self) -> str:
         value = "delete" if self.value is None else self.value.decode()
         kind = self.kind.name.lower()
-        return f"{name_of(self.request)} ({kind} {value}, {self.outcome.value})"
+        return f"{format_request(self.request)} ({kind} {value}, {self.outcome.value})"
 
 
 @dataclass
@@ -78,6 +85,8 @@ class Read:
     context: CausalContext
     replied: tuple[str, ...]
     coordinator: str = ""
+    hidden: frozenset[Dot] = frozenset()
+    """The covered versions that the coordinator was entitled to hide as expired."""
 
 
 @dataclass
@@ -86,9 +95,9 @@ class Version:
 
     dot: Dot
     write: Write
-    ended: frozenset[Dot]
+    superseded: frozenset[Dot]
     """This version and all versions that it legitimately superseded, directly or transitively."""
-    seen_ended: frozenset[Dot] = frozenset()
+    seen_superseded: frozenset[Dot] = frozenset()
     """The part of `superseded` that the coordinator had seen. It excludes what replacement dots
     superseded in turn, which only the holders of those dots can know.
     """
@@ -101,7 +110,7 @@ class Version:
     """Nodes on whose disks the cap evicted that ID."""
     known_attempts: frozenset[Dot] = frozenset()
     """Other dots of the request whose IDs the node had stored before it created this version."""
-    settled_s: float | None = None
+    quorum_known_s: float | None = None
     """When enough primary replicas had the request ID that every read quorum includes one."""
     durable: bool = False
     """Whether the turn that created this version was committed."""
@@ -113,7 +122,7 @@ class Version:
     basis: int = 0
     """`attempt` and `basis` are copied from the sibling."""
 
-    def goes_with(self, other: Version) -> bool:
+    def is_superseded_with(self, other: Version) -> bool:
         """Return True if superseding `other`, a dot of the same request, also supersedes `self`."""
         is_tied = self.attempt < other.attempt or self.basis in (0, other.basis)
         return self.replaces is None and is_tied
@@ -126,15 +135,15 @@ class KeyHistory:
     key: bytes
     writes: dict[Request, Write] = field(default_factory=dict)
     versions: dict[Dot, Version] = field(default_factory=dict)
-    second_names: dict[Dot, Dot] = field(default_factory=dict)
+    replacements: dict[Dot, Dot] = field(default_factory=dict)
     """The replacement dot of each original dot that was replaced."""
     reads: list[Read] = field(default_factory=list)
     reaped: set[Dot] = field(default_factory=set)
     """Tombstones that a primary replica has garbage-collected."""
-    damaged: bool = False
+    has_data_loss: bool = False
     """Whether any record of the key may have been corrupted, wiped or rolled back."""
 
-    def ended_by(self, roots: set[Dot], for_good: Set[Dot] = frozenset()) -> set[Dot]:
+    def superseded_closure(self, roots: set[Dot], permanent: Set[Dot] = frozenset()) -> set[Dot]:
         """Return `roots` and all versions that they legitimately superseded, transitively.
 
         Permanently superseding a write's original dot also supersedes its replacement dot and
@@ -142,43 +151,43 @@ class KeyHistory:
         itself permanently superseded instead of live.
         """
         superseded: set[Dot] = set()
-        permanently_superseded = set(for_good)
+        permanently_superseded = set(permanent)
         pending = roots
         while pending:
             for dot in pending:
                 version = self.versions.get(dot)
                 if version is not None:
-                    superseded |= version.ended
-                    permanently_superseded |= version.ended - version.overtaken - {dot}
+                    superseded |= version.superseded
+                    permanently_superseded |= version.superseded - version.overtaken - {dot}
             pending = {
                 second
-                for first, second in self.second_names.items()
+                for first, second in self.replacements.items()
                 if first in permanently_superseded and second not in superseded
             }
         return superseded
 
-    def with_other_attempts(self, ended: set[Dot]) -> set[Dot]:
+    def with_other_attempts(self, dots: set[Dot]) -> set[Dot]:
         """Return `dots` plus the other attempts of their requests that are superseded with them."""
-        versions = [self.versions[dot] for dot in ended if dot in self.versions]
-        return ended | {
+        versions = [self.versions[dot] for dot in dots if dot in self.versions]
+        return dots | {
             dot
             for version in versions
             for dot in version.write.dots
-            if self.versions[dot].goes_with(version)
+            if self.versions[dot].is_superseded_with(version)
         }
 
     @property
-    def forgotten(self) -> set[Dot]:
+    def reaped_closure(self) -> set[Dot]:
         """The reaped tombstones and all versions that they superseded."""
-        return self.ended_by(self.reaped)
+        return self.superseded_closure(self.reaped)
 
-    def known_with(self, alive: set[Dot]) -> set[Dot]:
+    def accounted_for(self, alive: set[Dot]) -> set[Dot]:
         """Return the versions that a record with the siblings `alive` accounts for.
 
         These are `alive`, the versions that they or a reaped tombstone legitimately superseded, and
         the versions superseded together with another dot of the same request.
         """
-        superseded = self.ended_by(alive | self.reaped)
+        superseded = self.superseded_closure(alive | self.reaped)
         # Do not use `write.dots`, which omits the versions created in the current turn.
         by_request: dict[Request, list[Version]] = {}
         for version in self.versions.values():
@@ -188,30 +197,32 @@ class KeyHistory:
             for versions in by_request.values()
             for version in versions
             for other in versions
-            if version is not other and version.goes_with(other)
+            if version is not other and version.is_superseded_with(other)
         ]
         previous_size = -1
         while previous_size != len(superseded):
             previous_size = len(superseded)
             for version, other in tied:
                 if other.dot in superseded and other.dot not in alive:
-                    superseded |= version.ended
+                    superseded |= version.superseded
         return superseded
 
-    def seen_ended_by(self, dot: Dot) -> set[Dot]:
+    def excluded_siblings(self, dot: Dot) -> set[Dot]:
         """Return the versions that `dot` saw and superseded, including their replacement dots.
 
         None of them may be a sibling of `dot`.
         """
         version = self.versions[dot]
-        replacements = self.second_names
-        permanent = version.seen_ended - version.overtaken
+        replacements = self.replacements
+        permanent = version.seen_superseded - version.overtaken
         return {
-            *version.seen_ended,
+            *version.seen_superseded,
             *(replacements[original] for original in permanent if original in replacements),
         } - {dot}
 
-    def superseded_by(self, write: Write, seen_there: CausalContext, beside: set[Dot]) -> set[Dot]:
+    def directly_superseded(
+        self, write: Write, context: CausalContext, sibling_dots: set[Dot]
+    ) -> set[Dot]:
         """Return the versions that a put may supersede directly.
 
         A blind put supersedes nothing, and a put with a causal context supersedes what that context
@@ -222,8 +233,8 @@ class KeyHistory:
             return set()
         if write.kind is PutKind.CONTEXT:
             return {dot for dot in self.versions if write.seen.covers(*dot)}
-        return {dot for dot in self.versions if dot not in beside and seen_there.covers(*dot)}
+        return {dot for dot in self.versions if dot not in sibling_dots and context.covers(*dot)}
 
 
-def name_of(request: Request) -> str:
+def format_request(request: Request) -> str:
     return f"c{request[0]}:{request[1]}"

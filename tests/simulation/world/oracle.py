@@ -11,6 +11,7 @@ not from the nodes' own conclusions. The numbers refer to `violation.py`:
 * No attempt of a completed put supersedes a write that started later (22).
 * A response's context covers only what its client has seen or written (4).
 * An acknowledged version is durable on W distinct nodes by the time of the response (19).
+* A response omits a version as expired if and only if its coordinator's clock says so (1, 27).
 
 Requests and responses are observed at the nodes, so responses that arrive after the client has
 timed out are checked too.
@@ -38,40 +39,49 @@ from kvctl_node.protocol.client_messages import (
     PutKind,
     RepairMode,
 )
+from tests.simulation.world.cluster_times import ClusterTimes
 from tests.simulation.world.evictions import is_retry_of_evicted
-from tests.simulation.world.history import KeyHistory, PutState, Read, Version, Write, name_of
+from tests.simulation.world.history import (
+    KeyHistory,
+    PutState,
+    Read,
+    Version,
+    Write,
+    format_request,
+)
 from tests.simulation.world.quorums import Quorums
 from tests.simulation.world.violation import Violation
 
 if TYPE_CHECKING:
-    from tests.simulation.world.checked_hosts import JudgedHosts
+    from tests.simulation.world.checked_hosts import CheckedHosts
     from tests.simulation.world.disk_oracle import DiskOracle
 
-decoded = lru_cache(maxsize=1 << 14)(decode_object)
+decode_cached = lru_cache(maxsize=1 << 14)(decode_object)
 """A cached `decode_object`, since every replica stores the same bytes."""
 
 
-def dots_of(content: bytes) -> set[Dot]:
+def sibling_dots_of(content: bytes) -> set[Dot]:
     """Return the dots of the siblings in encoded content, which may be empty."""
-    return {sibling.dot for sibling in decoded(content).siblings} if content else set()
+    return {sibling.dot for sibling in decode_cached(content).siblings} if content else set()
 
 
 class Oracle:
     """The history of every key, and the checks on responses and on the converged state."""
 
-    def __init__(self, world: JudgedHosts, config: ClusterConfig) -> None:
+    def __init__(self, world: CheckedHosts, config: ClusterConfig) -> None:
         self.world = world
-        self.quorums = Quorums(config, world.center_of)
-        self.truncates = config.limits.clock_entries < 100
+        self.quorums = Quorums(config, world.dc_of)
+        self.prunes_clocks = config.limits.clock_entries < 100
         """Whether vector clocks may be pruned, which can make old versions look concurrent."""
         timing = config.timing
         self.turnaround_s = (2 * timing.replica_timeout_ms + 4 * timing.clock_skew_ms) / 1000
         """The longest time that a request can remain active inside the cluster."""
+        self.times = ClusterTimes()
         self.keys: dict[bytes, KeyHistory] = {}
         self.disks: dict[str, DiskOracle] = {}
         self.destroyed: set[str] = set()
         """Nodes whose disks lost acknowledged data."""
-        self.owners_only = config.quorum.mode == "strict"
+        self.primaries_only = config.quorum.mode == "strict"
         """Whether no fallback nodes are in use: in strict mode, or while all nodes are healthy."""
         self.is_calm = False
         """Whether faults are limited enough that an overwrite can always read from some replica."""
@@ -88,48 +98,58 @@ class Oracle:
 
     # ------------------------------------------------------------ Objects
 
-    def judge_object(self, history: KeyHistory, stored: StoredObject, where: str) -> None:
+    def check_object(
+        self,
+        history: KeyHistory,
+        stored: StoredObject,
+        where: str,
+        hidden: frozenset[Dot] = frozenset(),
+    ) -> None:
         """Check that an object's siblings and causal context are consistent with the history."""
         alive = {sibling.dot for sibling in stored.siblings}
-        accounted = history.known_with(alive)
+        accounted = history.accounted_for(alive | hidden)
         for dot, version in history.versions.items():
             if (
                 dot not in accounted
                 and stored.context.covers(*dot)
-                and not self._taken_back(version, stored, accounted)
+                and not self._is_undone_duplicate(version, stored, accounted)
             ):
                 raise Violation(
                     1,
                     history.key,
-                    f"{where} covers {text_of(dot)} of {version.write} but holds neither it nor "
-                    f"a successor, only {_texts(alive)}",
+                    f"{where} covers {format_dot(dot)} of {version.write} but holds neither it nor "
+                    f"a successor, only {_format_dots(alive)}",
                 )
-        if self.truncates:
+        if self.prunes_clocks:
             return
         for dot in alive:
-            for other in alive & history.seen_ended_by(dot):
+            for other in alive & history.excluded_siblings(dot):
                 raise Violation(
                     4,
                     history.key,
-                    f"{where} still holds {text_of(other)} alongside {text_of(dot)}, "
+                    f"{where} still holds {format_dot(other)} alongside {format_dot(dot)}, "
                     "which superseded it",
                 )
-        resurrected = alive & (history.forgotten - history.reaped)
+        resurrected = alive & (history.reaped_closure - history.reaped)
         if resurrected:
             raise Violation(
-                8, history.key, f"{where} holds {_texts(resurrected)} again after tombstone GC"
+                8,
+                history.key,
+                f"{where} holds {_format_dots(resurrected)} again after tombstone GC",
             )
 
-    def _taken_back(self, version: Version, stored: StoredObject, ended: set[Dot]) -> bool:
+    def _is_undone_duplicate(
+        self, version: Version, stored: StoredObject, accounted: set[Dot]
+    ) -> bool:
         """Return True if `version` is a duplicate application of a request that was safely undone.
 
         Another application of the request must be accounted for, and so must every covered version
         that the duplicate superseded.
         """
         applied = version.write.dots - {version.dot}
-        others = version.ended - {version.dot}
-        return any(dot in ended for dot in applied) and all(
-            dot in ended or not stored.context.covers(*dot) for dot in others
+        others = version.superseded - {version.dot}
+        return any(dot in accounted for dot in applied) and all(
+            dot in accounted or not stored.context.covers(*dot) for dot in others
         )
 
     def sibling_version(self, history: KeyHistory, sibling: Sibling) -> Version | None:
@@ -138,13 +158,16 @@ class Oracle:
         write = history.writes.get(request)
         if write is None:
             raise Violation(
-                21, history.key, f"{text_of(dot)} belongs to unknown request {name_of(request)}"
+                21,
+                history.key,
+                f"{format_dot(dot)} belongs to unknown request {format_request(request)}",
             )
         known = history.versions.get(dot)
-        if sibling.value != write.value or (known is not None and known.write is not write):
+        differs = (sibling.value, sibling.expires_ms) != (write.value, write.expires_ms)
+        if differs or (known is not None and known.write is not write):
             other = "" if known is None else f" and {known.write}"
             raise Violation(
-                2, history.key, f"{text_of(dot)} identifies {sibling.value!r} of {write}{other}"
+                2, history.key, f"{format_dot(dot)} identifies {sibling.value!r} of {write}{other}"
             )
         return known
 
@@ -159,10 +182,10 @@ class Oracle:
         write = writes.get(name)
         if write is None:
             write = writes[name] = self._new_write(request)
-        elif write.outcome is PutState.REFUSED:
+        elif write.outcome is PutState.REJECTED:
             write.outcome = PutState.UNKNOWN
-        write.sent_again |= request.attempt > 0
-        write.last_id, write.over_s = request.id, inf
+        write.retried |= request.attempt > 0
+        write.last_id, write.completed_s = request.id, inf
         self._puts[request.id] = write
 
     def _new_write(self, request: ClientPut) -> Write:
@@ -174,18 +197,19 @@ class Oracle:
             request=(request.client, request.sequence),
             key=request.key,
             value=request.value,
+            expires_ms=request.expires_ms,
             kind=PutKind(request.kind),
             seen=seen,
             w=request.w or quorum.w,
-            strict=self.owners_only,
+            strict=self.primaries_only,
             started_s=self.world.time.time_s,
-            found=self._held_by_all(request.key) if self.is_calm else frozenset(),
+            must_supersede=self._held_by_all(request.key) if self.is_calm else frozenset(),
         )
 
     def _held_by_all(self, key: bytes) -> frozenset[Dot]:
         """Return the key's versions if all replicas agree on them, or else an empty set."""
-        contents = {self.disks[name].content_of(key) for name in self.world.owners_of(key)}
-        return frozenset(dots_of(contents.pop()) if len(contents) == 1 else ())
+        contents = {self.disks[name].content_of(key) for name in self.world.replicas_of(key)}
+        return frozenset(sibling_dots_of(contents.pop()) if len(contents) == 1 else ())
 
     def on_reply(self, reply: ClientReply) -> None:
         """Check a node's response, even if its client has timed out."""
@@ -202,36 +226,54 @@ class Oracle:
                 write.outcome, write.ended_s = PutState.ACKED, self.world.time.time_s
                 write.coordinator = reply.coordinator
             if reply.id == write.last_id:
-                write.over_s = self.world.time.time_s
-            self.judge_put_done(write, reply)
+                write.completed_s = self.world.time.time_s
+            self.check_put_done(write, reply)
         elif write.outcome is not PutState.ACKED:
             assert isinstance(reply, Failed)
-            is_unknown = write.sent_again or reply.kind == FailureKind.INDETERMINATE
-            write.outcome = PutState.UNKNOWN if is_unknown else PutState.REFUSED
+            is_unknown = write.retried or reply.kind == FailureKind.INDETERMINATE
+            write.outcome = PutState.UNKNOWN if is_unknown else PutState.REJECTED
 
     def _on_get_done(self, request: ClientGet, reply: GetDone, started_s: float) -> None:
-        self.judge_read(
+        self.check_read(
             Read(
                 key=request.key,
                 r=request.r or self.quorums.config.quorum.r,
-                strict=self.owners_only,
+                strict=self.primaries_only,
                 blocking=request.repair == RepairMode.BLOCKING,
                 started_s=started_s,
                 ended_s=self.world.time.time_s,
                 content=reply.content,
-                context=decoded(reply.content).context if reply.content else EMPTY_CONTEXT,
+                context=decode_cached(reply.content).context if reply.content else EMPTY_CONTEXT,
                 replied=reply.replied,
                 coordinator=reply.coordinator,
+                hidden=self._judge_expiry(request.key, reply, started_s),
             )
         )
 
     # ------------------------------------------------------------ Responses
 
-    def judge_put_done(self, write: Write, reply: PutDone) -> None:
+    def _judge_expiry(self, key: bytes, reply: GetDone, started_s: float) -> frozenset[Dot]:
+        """Check that a response shows no expired value, and return the versions it may hide."""
+        versions = self.history(key).versions
+        expiring = [dot for dot, version in versions.items() if version.write.expires_ms]
+        if not (expiring and reply.content):
+            return frozenset()
+        earliest_ms, latest_ms = self.times.bounds_ms(reply.coordinator, started_s)
+        for dot in sibling_dots_of(reply.content).intersection(expiring):
+            if versions[dot].write.has_expired(earliest_ms):
+                raise Violation(27, key, f"{format_dot(dot)} was read after it had expired")
+        context = decode_cached(reply.content).context
+        return frozenset(
+            dot
+            for dot in expiring
+            if context.covers(*dot) and versions[dot].write.has_expired(latest_ms)
+        )
+
+    def check_put_done(self, write: Write, reply: PutDone) -> None:
         """Check that an acknowledged put met its write quorum and returned a valid context."""
         history = self.keys[write.key]
         slots = {reply.hinted.get(node, node) for node in reply.acked}
-        needed = self.quorums.of_write(write.w, reply.coordinator)
+        needed = self.quorums.for_write(write.w, reply.coordinator)
         if not self.quorums.is_met(needed, slots):
             raise Violation(
                 19, write.key, f"{write}: {reply.acked} cover fewer than W={write.w} replicas"
@@ -246,46 +288,48 @@ class Oracle:
             )
         context = decode_context(reply.context)
         if write.kind is PutKind.OVERWRITE:
-            allowed = history.with_other_attempts(history.ended_by(write.dots | history.reaped))
+            allowed = history.with_other_attempts(
+                history.superseded_closure(write.dots | history.reaped)
+            )
         else:
             allowed = {dot for dot in history.versions if write.seen.covers(*dot)} | write.dots
         for dot, version in history.versions.items():
-            if dot not in allowed and context.covers(*dot):
+            if dot not in allowed and dot not in write.evicted and context.covers(*dot):
                 raise Violation(
                     4,
                     write.key,
-                    f"the response to {write} covers {text_of(dot)} of {version.write}, "
+                    f"the response to {write} covers {format_dot(dot)} of {version.write}, "
                     "which its client has not seen",
                 )
 
-    def judge_read(self, read: Read) -> None:
+    def check_read(self, read: Read) -> None:
         """Check a successful get, and add it to the history."""
         history = self.history(read.key)
         if read.content:
-            self._judge_content(history, read)
+            self._check_content(history, read)
         else:
-            self._judge_absence(read)
+            self._check_absence(read)
         if read.strict:
-            self._judge_freshness(history, read)
-            self._judge_monotony(history, read)
+            self._check_freshness(history, read)
+            self._check_monotonicity(history, read)
         history.reads.append(read)
 
-    def _judge_content(self, history: KeyHistory, read: Read) -> None:
-        stored = decoded(read.content)
+    def _check_content(self, history: KeyHistory, read: Read) -> None:
+        stored = decode_cached(read.content)
         for sibling in stored.siblings:
             version = self.sibling_version(history, sibling)
             if version is None or not version.durable:
                 raise Violation(
-                    19, read.key, f"{text_of(sibling.dot)} was read but is not on any disk"
+                    19, read.key, f"{format_dot(sibling.dot)} was read but is not on any disk"
                 )
-        self.judge_object(history, stored, "a get response")
+        self.check_object(history, stored, "a get response", read.hidden)
 
-    def _judge_absence(self, read: Read) -> None:
-        replicas = self.world.ever_owned(read.key)
+    def _check_absence(self, read: Read) -> None:
+        replicas = self.world.all_time_replicas(read.key)
         invalid_witnesses = [
             node
             for node in read.replied
-            if node not in replicas or self.disks[node].had_all_along(read.key, read.started_s)
+            if node not in replicas or self.disks[node].has_held_since(read.key, read.started_s)
         ]
         if invalid_witnesses:
             raise Violation(
@@ -294,15 +338,15 @@ class Oracle:
                 f'"not found" relies on {invalid_witnesses}, which had the key or are not replicas',
             )
 
-    def _judge_freshness(self, history: KeyHistory, read: Read) -> None:
-        known = history.known_with(dots_of(read.content))
+    def _check_freshness(self, history: KeyHistory, read: Read) -> None:
+        known = history.accounted_for(sibling_dots_of(read.content) | read.hidden)
         quorums = self.quorums
-        read_quorum = quorums.of_read(read.r, read.coordinator)
+        read_quorum = quorums.for_read(read.r, read.coordinator)
         for write in history.writes.values():
             precedes_read = write.outcome is PutState.ACKED and write.ended_s < read.started_s
             if not (precedes_read and write.strict):
                 continue
-            if not quorums.must_meet(quorums.of_write(write.w, write.coordinator), read_quorum):
+            if not quorums.must_overlap(quorums.for_write(write.w, write.coordinator), read_quorum):
                 continue
             if not known & write.dots:
                 raise Violation(
@@ -312,11 +356,11 @@ class Oracle:
                     f"read that began at {read.started_s:.3f} with R={read.r} missed it",
                 )
 
-    def _judge_monotony(self, history: KeyHistory, read: Read) -> None:
-        if not read.blocking or self.truncates:
+    def _check_monotonicity(self, history: KeyHistory, read: Read) -> None:
+        if not read.blocking or self.prunes_clocks:
             return
-        reaped = history.forgotten
-        read_quorum = self.quorums.of_read(read.r, read.coordinator)
+        reaped = history.reaped_closure
+        read_quorum = self.quorums.for_read(read.r, read.coordinator)
         for earlier in history.reads:
             if not (earlier.blocking and earlier.strict and earlier.ended_s < read.started_s):
                 continue
@@ -326,67 +370,69 @@ class Oracle:
                 if earlier.r >= 0 and read.r >= 0:
                     is_guaranteed = earlier.r <= read.r
                 else:
-                    earlier_quorum = self.quorums.of_read(earlier.r, earlier.coordinator)
+                    earlier_quorum = self.quorums.for_read(earlier.r, earlier.coordinator)
                     is_guaranteed = earlier_quorum == read_quorum
                 seen_then = is_guaranteed and earlier.context.covers(*dot)
                 if seen_then and not read.context.covers(*dot) and dot not in reaped:
                     raise Violation(
                         11,
                         read.key,
-                        f"{text_of(dot)} was seen by the blocking read that ended at "
+                        f"{format_dot(dot)} was seen by the blocking read that ended at "
                         f"{earlier.ended_s:.3f} but not by the one at {read.started_s:.3f}",
                     )
 
     # ------------------------------------------------------------ Converged state
 
-    def judge_settled(self, key: bytes, content: bytes) -> None:
+    def check_final_state(self, key: bytes, content: bytes) -> None:
         """Check the content that all primary replicas converged on against the key's history."""
-        history, alive = self.history(key), dots_of(content)
-        self._judge_one_write(history, alive)
+        history, alive = self.history(key), sibling_dots_of(content)
+        self._check_no_superseded_attempt(history, alive)
         for write in history.writes.values():
             is_acked = write.outcome is PutState.ACKED
-            if is_acked and write.kind is PutKind.OVERWRITE and write.found & alive:
+            if is_acked and write.kind is PutKind.OVERWRITE and write.must_supersede & alive:
                 raise Violation(
                     8, key, f"{write} did not supersede a version that all replicas held"
                 )
             durable = [dot for dot in write.dots if history.versions[dot].durable]
-            if write.outcome is PutState.REFUSED and durable:
-                raise Violation(21, key, f"{write} is stored as {_texts(durable)}")
-            if is_acked and not self.truncates:
-                self._judge_end_of(history, write, alive)
+            if write.outcome is PutState.REJECTED and durable:
+                raise Violation(21, key, f"{write} is stored as {_format_dots(durable)}")
+            if is_acked and not self.prunes_clocks:
+                self._check_superseded_writes_are_gone(history, write, alive)
 
-    def _judge_one_write(self, history: KeyHistory, alive: set[Dot]) -> None:
+    def _check_no_superseded_attempt(self, history: KeyHistory, alive: set[Dot]) -> None:
         """Check that a write superseded under one dot does not survive under another."""
-        if self.truncates or history.damaged:
+        if self.prunes_clocks or history.has_data_loss:
             return
         superseded: set[Dot] = set()
         for dot in alive:
             version = history.versions[dot]
-            superseded |= version.seen_ended - version.overtaken - {dot}
+            superseded |= version.seen_superseded - version.overtaken - {dot}
         for dot in alive:
             version = history.versions[dot]
             for other in version.write.dots & superseded - alive:
                 first = history.versions[other]
-                if version.goes_with(first) and not self._lost_to_the_cap(version, first):
+                if version.is_superseded_with(first) and not self._lost_to_the_cap(version, first):
                     raise Violation(
                         8,
                         history.key,
-                        f"{text_of(dot)} of {version.write} survives, "
-                        f"but the write was superseded as {text_of(other)}",
+                        f"{format_dot(dot)} of {version.write} survives, "
+                        f"but the write was superseded as {format_dot(other)}",
                     )
 
     def _lost_to_the_cap(self, retry: Version, first: Version) -> bool:
         """Return True in the documented case: the cap evicted the only link between two dots."""
         key = first.write.key
         return is_retry_of_evicted(retry, first) and not any(
-            self.disks[name].has_request_id(key, first.dot) for name in self.world.owners_of(key)
+            self.disks[name].has_request_id(key, first.dot) for name in self.world.replicas_of(key)
         )
 
-    def _judge_end_of(self, history: KeyHistory, write: Write, alive: set[Dot]) -> None:
+    def _check_superseded_writes_are_gone(
+        self, history: KeyHistory, write: Write, alive: set[Dot]
+    ) -> None:
         """Check that no write that an acknowledged put superseded survives under any dot."""
         for other in history.writes.values():
             # A retried request may have been applied twice, under unrelated dots.
-            may_be_duplicated = other.sent_again or other.outcome is PutState.UNKNOWN
+            may_be_duplicated = other.retried or other.outcome is PutState.UNKNOWN
             live_dots = alive & other.dots
             if live_dots and other is not write and not may_be_duplicated:
                 if write.kind is PutKind.CONTEXT:
@@ -397,7 +443,7 @@ class Oracle:
                     raise Violation(
                         8,
                         history.key,
-                        f"{_texts(live_dots)} of {other} survives, but {write} superseded it",
+                        f"{_format_dots(live_dots)} of {other} survives, but {write} superseded it",
                     )
 
     def _should_overwrite(self, history: KeyHistory, write: Write, other: Write) -> bool:
@@ -406,19 +452,19 @@ class Oracle:
         return (
             write.kind is PutKind.OVERWRITE
             and write.strict
-            and not history.damaged
+            and not history.has_data_loss
             and other.outcome is PutState.ACKED
             and other.ended_s < write.started_s
-            and quorums.must_meet(
-                quorums.of_overwrite(write.w, write.coordinator),
-                quorums.of_write(other.w, other.coordinator),
+            and quorums.must_overlap(
+                quorums.for_overwrite(write.w, write.coordinator),
+                quorums.for_write(other.w, other.coordinator),
             )
         )
 
 
-def text_of(dot: Dot) -> str:
+def format_dot(dot: Dot) -> str:
     return f"{dot.actor}:{dot.counter}"
 
 
-def _texts(dots: Iterable[Dot]) -> str:
-    return ", ".join(sorted(text_of(dot) for dot in dots))
+def _format_dots(dots: Iterable[Dot]) -> str:
+    return ", ".join(sorted(format_dot(dot) for dot in dots))

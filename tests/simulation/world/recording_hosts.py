@@ -17,12 +17,12 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.protocol.admin_messages import NewMember
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientRequest, PutKind
-from tests.simulation.world.checked_hosts import JudgedHosts
+from tests.simulation.world.checked_hosts import CheckedHosts
 
 JUST_BEFORE_S = 1e-6
 
 
-class Deed(NamedTuple):
+class RecordedStep(NamedTuple):
     """A fault, operator action or client request, and when it occurred."""
 
     at_s: float
@@ -34,21 +34,23 @@ class Deed(NamedTuple):
     """The number of the frame that carried the request."""
 
 
-class NotedHosts(JudgedHosts):
+class RecordingHosts(CheckedHosts):
     """The hosts of a cluster, with a log of the steps applied to them."""
 
     def __init__(self, config: ClusterConfig, *more: Any, **options: Any) -> None:
-        self.deeds: list[Deed] = []
+        self.steps: list[RecordedStep] = []
         self._boots: dict[str, int] = {}
         self._frames = 0
         self._attempted: set[tuple[int, int]] = set()
         super().__init__(config, *more, **options)
 
-    def note(self, line: str, *, ago_s: float = 0.0, key: str = "") -> None:
+    def record_step(self, line: str, *, ago_s: float = 0.0, key: str = "") -> None:
         """Record a step. Events that have no lab step are recorded as `#` comments."""
-        self.deeds.append(Deed(self.time.time_s - ago_s, line, key, self._frames if key else 0))
+        self.steps.append(
+            RecordedStep(self.time.time_s - ago_s, line, key, self._frames if key else 0)
+        )
 
-    def who_asked(self, request_id: int) -> str:
+    def client_name(self, request_id: int) -> str:
         """Return the name of the client that sent a request."""
         raise NotImplementedError
 
@@ -59,17 +61,17 @@ class NotedHosts(JudgedHosts):
         for request in requests if self.hosts[via].node is not None else ():
             if isinstance(request, ClientPut | ClientGet):
                 left_ms = max(1, request.deadline_ms - self.wall_ms)
-                flags = f"--via {via} --as {self.who_asked(request.id)}"
-                line = f"{self._step_of(request)} {flags} --timeout {left_ms}ms"
-                self.note(line, key=request.key.decode())
+                flags = f"--via {via} --as {self.client_name(request.id)}"
+                line = f"{self._format_step(request)} {flags} --timeout {left_ms}ms"
+                self.record_step(line, key=request.key.decode())
         super().send(via, *requests)
 
-    def _step_of(self, request: ClientPut | ClientGet) -> str:
+    def _format_step(self, request: ClientPut | ClientGet) -> str:
         """Format a request as a lab step."""
         key = quote_arg(request.key.decode())
         if isinstance(request, ClientGet):
             repair = " --repair blocking" if request.repair else ""
-            return f"get {key} -r {_count(request.r)}{repair}"
+            return f"get {key} -r {_format_quorum(request.r)}{repair}"
         if (request.client, request.sequence) in self._attempted:
             return "retry"
         self._attempted.add((request.client, request.sequence))
@@ -83,16 +85,18 @@ class NotedHosts(JudgedHosts):
             command += " --blind" if seen == EMPTY_CONTEXT else " --context"
         elif request.kind == PutKind.BLIND:
             command += " --blind"
-        return f"{command} -w {_count(request.w)}"
+        if request.expires_ms is not None:
+            command += f" --ttl {max(1, request.expires_ms - self.wall_ms)}ms"
+        return f"{command} -w {_format_quorum(request.w)}"
 
     # ------------------------------------------------------------ Faults
 
     def set_cuts(self, links: set[Link]) -> None:
         """Cut exactly these links, and heal all others."""
         if links != self.network.cut:
-            self.note("heal")
+            self.record_step("heal")
             if links:
-                self.note(
+                self.record_step(
                     f"cut {' '.join(f'{sender}>{receiver}' for sender, receiver in sorted(links))}"
                 )
         self.network.cut.clear()
@@ -102,30 +106,30 @@ class NotedHosts(JudgedHosts):
         """Record a request to add, remove or replace a node."""
         if leaving:
             for name in leaving:
-                self.note(f"{'replace' if joining else 'remove'} {name}")
+                self.record_step(f"{'replace' if joining else 'remove'} {name}")
         else:
             for member in joining:
-                self.note(
+                self.record_step(
                     f"add {member.name}" + (f" --dc {member.center}" if member.center else "")
                 )
 
     def start(self, name: str) -> None:
         boots = self.hosts[name].boots
         if self.hosts[name].start_count:
-            self.note(f"{'restart' if boots == self._boots[name] else 'reboot'} {name}")
+            self.record_step(f"{'restart' if boots == self._boots[name] else 'reboot'} {name}")
         self._boots[name] = boots
         super().start(name)
 
     def wipe(self, name: str) -> None:
-        self.note(f"wipe {name}")
+        self.record_step(f"wipe {name}")
         super().wipe(name)
 
     def snapshot_disk(self, name: str) -> DiskImage:
-        self.note(f"backup {name}")
+        self.record_step(f"backup {name}")
         return super().snapshot_disk(name)
 
     def restore(self, name: str, image: DiskImage) -> None:
-        self.note(f"restore {name}")
+        self.record_step(f"restore {name}")
         super().restore(name, image)
 
     def set_full(self, name: str, is_full: bool) -> None:
@@ -133,7 +137,7 @@ class NotedHosts(JudgedHosts):
         storage = self.hosts[name].storage
         if storage.full != is_full:
             storage.full = is_full
-            self.note(f"disk {name} {'full' if is_full else 'free'}")
+            self.record_step(f"disk {name} {'full' if is_full else 'free'}")
 
     def set_clock(self, name: str, ahead_ms: int) -> None:
         """Set the offset of a host's wall clock."""
@@ -141,35 +145,39 @@ class NotedHosts(JudgedHosts):
         if host.wall_ahead_ms != ahead_ms:
             host.wall_ahead_ms = ahead_ms
             offset = f" {abs(ahead_ms)}ms" if ahead_ms else ""
-            self.note(f"clock {name}{offset}{' --behind' if ahead_ms < 0 else ''}")
+            self.record_step(f"clock {name}{offset}{' --behind' if ahead_ms < 0 else ''}")
 
     def set_slow(self, name: str, turn_s: float) -> None:
         """Set the duration of each of a node's turns."""
         host = self.hosts[name]
         if host.turn_s != turn_s:
             host.turn_s = turn_s
-            self.note(f"slow {name} {turn_s * 1000:.1f}ms" if turn_s else f"slow {name}")
+            self.record_step(f"slow {name} {turn_s * 1000:.1f}ms" if turn_s else f"slow {name}")
 
     def corrupt_record(self, name: str, key: bytes) -> None:
-        self.note(f"damage {name} {quote_arg(key.decode())}")
+        self.record_step(f"damage {name} {quote_arg(key.decode())}")
         super().corrupt_record(name, key)
 
     def pause(self, name: str) -> None:
-        self.note(f"pause {name}")
+        self.record_step(f"pause {name}")
         super().pause(name)
 
     def resume(self, name: str) -> None:
-        self.note(f"resume {name}")
+        self.record_step(f"resume {name}")
         super().resume(name)
 
     def on_exit(self, name: str, reason: str) -> None:
         """Record a crash. A mid-turn crash is backdated to precede the step that began the turn."""
-        crash_flag = next((flag for fragment, flag in _MOMENTS.items() if fragment in reason), "")
-        self.note(f"crash {name} {crash_flag}".rstrip(), ago_s=JUST_BEFORE_S if crash_flag else 0.0)
+        crash_flag = next(
+            (flag for fragment, flag in _CRASH_FLAGS.items() if fragment in reason), ""
+        )
+        self.record_step(
+            f"crash {name} {crash_flag}".rstrip(), ago_s=JUST_BEFORE_S if crash_flag else 0.0
+        )
         super().on_exit(name, reason)
 
 
-_MOMENTS = {
+_CRASH_FLAGS = {
     "before its commit": "--before-store",
     "ended:": "--before-store",
     "before sending": "--before-answer",
@@ -178,6 +186,6 @@ _MOMENTS = {
 """The lab flag for each exit reason. The lab approximates a partial send by sending nothing."""
 
 
-def _count(number: int) -> str:
+def _format_quorum(number: int) -> str:
     """Format R or W, which may be a consistency level."""
     return str(number) if number >= 0 else ConsistencyLevel(number).name.lower()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import traceback
 from typing import Final
 
-PROMISES: Final = {
+INVARIANTS: Final = {
     0: "no node fails an assertion or raises an unexpected exception",
     1: "an acknowledged write is present or causally covered",
     2: "a dot identifies exactly one value",
@@ -25,22 +25,23 @@ PROMISES: Final = {
     24: "every read quorum has every acknowledged write",
     25: "reads switch to new replicas only after W of them have every acknowledged write",
     26: "a non-replica drops a record only after W replicas have it",
+    27: "a value is neither read after its expiry nor reaped before it",
 }
 
 
 class Violation(AssertionError):
     """A violation of an invariant. `key` is the affected key, or b"" if none applies."""
 
-    def __init__(self, number: int, key: bytes, what: str) -> None:
+    def __init__(self, number: int, key: bytes, detail: str) -> None:
         self.number = number
         self.key = key
-        self.what = what
-        super().__init__(f"invariant {number} ({PROMISES[number]}): {key.decode()}: {what}")
+        self.detail = detail
+        super().__init__(f"invariant {number} ({INVARIANTS[number]}): {key.decode()}: {detail}")
 
     def __reduce__(self) -> tuple[type[Violation], tuple[int, bytes, str]]:
         # Violations are pickled between processes. By default, unpickling would pass only the
         # message to `__init__`.
-        return Violation, (self.number, self.key, self.what)
+        return Violation, (self.number, self.key, self.detail)
 
 
 def as_violation(error: Exception) -> Violation:

@@ -1,0 +1,28 @@
+"""Options for runs in which values expire (`--expiry`)."""
+
+from __future__ import annotations
+
+import random
+from dataclasses import replace
+
+from tests.simulation.data_centers import with_data_centers
+from tests.simulation.options import Options
+
+
+def with_expiry(options: Options) -> Options:
+    """Return options with skewed clocks in which some puts have a TTL.
+
+    A low sibling limit in some runs makes puts supersede expired siblings to make room.
+    """
+    rng = random.Random(f"{options.seed} expiry")
+    return replace(
+        options,
+        skewed=True,
+        ttl_share=rng.choice([0.3, 0.6, 1.0]),
+        siblings_max=rng.choice([4, options.siblings_max]),
+    )
+
+
+def with_expiry_in_centers(options: Options) -> Options:
+    """Return options for a run with expiry in several data centers."""
+    return with_expiry(with_data_centers(options))
