@@ -107,7 +107,10 @@ class LocalCassandraEngine(CassandraEngine):
     def connect(
         self, *, timeout_s: float, dc: str | None = None, level: str | None = None
     ) -> CassandraClient:
-        config = self.config
+        cluster = self._load()
+        config = cluster.config
+        if dc is None and config.replicas:  # otherwise the driver picks a random data center
+            dc = config.node(serving_nodes(cluster)[0]).dc
         if level is None and config.replicas and config.level != "quorum":
             level = config.level
         return super().connect(timeout_s=timeout_s, dc=dc, level=level)
