@@ -169,7 +169,7 @@ class KeyBrowser(Dialog[None]):
                     self._report(error.message, BAD, error.hint)
                 self._redraw()
 
-        self.run_worker(run)
+        self.run_worker(run())
 
     async def _call(self, function: Callable[..., _Result], *args: object) -> _Result:
         return await asyncio.wrap_future(self._thread.submit(function, *args))
@@ -238,7 +238,8 @@ class KeyBrowser(Dialog[None]):
         lines = [question, *(f"  {_summary(value)}" for value in seen.values)]
         self._report()
         dialog = ConfirmDialog(command, lines, cluster=self._cluster)
-        return bool(await self.app.push_screen_wait(dialog))
+        confirmed: bool = await self.app.push_screen_wait(dialog)
+        return confirmed
 
     async def _write(self, seen: GetResult, value: bytes | None) -> None:
         written = await self._call(self._store.write, seen, value)

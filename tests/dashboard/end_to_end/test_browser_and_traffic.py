@@ -1,0 +1,160 @@
+"""Tests for the key browser and the background traffic, on real nodes."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
+from typing import Any
+
+import pytest
+
+from kvctl.api import Cluster
+from kvctl.client import Client, GetResult
+from kvctl.cluster.environment import cluster_environment
+from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.browser.store import PAGE_KEYS, KeyListing
+from kvctl.dashboard.traffic import generator
+from kvctl.engine.registry import EngineOptions, open_engine
+from kvctl_node.errors import StoreError, UnavailableError
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_app
+from tests.dashboard.scripted_feed import ScriptedFeed
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def cluster() -> Iterator[Cluster]:
+    with Cluster(nodes=3) as running:
+        yield running
+
+
+@pytest.fixture
+def client(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
+    """Connect to the cluster, and let the dashboard's engine find it by name."""
+    monkeypatch.setenv("KVCTL_HOME", cluster_environment(cluster.directory)["KVCTL_HOME"])
+    with cluster.client() as connected:
+        yield connected
+
+
+def run_on(
+    cluster: Cluster, scenario: Callable[[Dashboard], Awaitable[None]], **options: Any
+) -> KvctlApp:
+    app = KvctlApp(
+        ScriptedFeed(*busy_cluster()),
+        clock=lambda: NOW_MS,
+        open_cluster=lambda: cluster,
+        open_engine=partial(open_engine, EngineOptions(cluster.name)),
+        paints_per_s=0,
+        **options,
+    )
+    run_app(scenario, app, (80, 24))
+    return app
+
+
+async def press_until(dashboard: Dashboard, keys: str, expected: str) -> None:
+    await dashboard.press(*keys.split())
+    await dashboard.until(lambda: expected in dashboard.text, expected)
+
+
+# ---------------------------------------------------------------- key browser
+
+
+def test_a_page_reads_only_its_own_keys_out_of_a_million() -> None:
+    numbers = iter(range(1_000_000))
+    listing = KeyListing("", (GetResult(b"%d" % n, b"", cluster_id="") for n in numbers), None)
+    pages = [listing.page(number) for number in (0, 1, 2, 1, 0, -1)]
+    assert [int(page.entries[0].key) // PAGE_KEYS for page in pages] == [0, 1, 2, 1, 0, 0]
+    assert next(numbers) == 3 * PAGE_KEYS + 1
+
+
+def test_a_failed_scan_is_not_mistaken_for_the_last_page() -> None:
+    def results() -> Iterator[GetResult]:
+        yield from (GetResult(b"%d" % n, b"", cluster_id="") for n in range(PAGE_KEYS + 5))
+        raise UnavailableError("no quorum")
+
+    listing = KeyListing("", results(), None)
+    assert not listing.page(0).is_last
+    for message in ("no quorum", "interrupted"):
+        with pytest.raises(StoreError, match=message):
+            listing.page(1)
+
+
+def test_keys_are_listed_by_prefix_and_paged(cluster: Cluster, client: Client) -> None:
+    with client.batch() as batch:
+        for number in range(PAGE_KEYS + 7):
+            batch.put(f"u/{number}", "[b]\x1b")
+        batch.put("other", "value")
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await press_until(dashboard, "b slash u slash enter", "u/*  page 1, 100 keys")
+        assert r"[b]\x1b" in dashboard.text
+        await press_until(dashboard, "right right", "page 2 (last), 7 keys")
+        await press_until(dashboard, "left", "page 1, 100 keys")
+        for key in ("p", "e", "D"):
+            await press_until(dashboard, key, "this dashboard is read-only")
+            assert len(dashboard.app.screen_stack) == 2
+        await press_until(dashboard, "slash z enter", "no keys found")
+        await press_until(dashboard, "escape t", "this dashboard is read-only")
+        assert "unknown" not in dashboard.text, "a read-only dashboard sends no traffic"
+
+    run_on(cluster, scenario, read_only=True)
+
+
+def test_a_key_is_inspected_written_and_deleted(cluster: Cluster, client: Client) -> None:
+    client.put("cart", "apples", blind=True, via="n1")
+    client.put("cart", "pears", blind=True, via="n2")
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await press_until(dashboard, "b slash c a enter", "2 siblings")
+        await press_until(dashboard, "enter", "2 concurrent versions")
+        for part in ("Replicas", "{n1:1, n2:1}", "apples", "pears", "History"):
+            assert part in dashboard.text
+
+        client.put("cart", "plums", blind=True)
+        await press_until(dashboard, "e", "Edit the value of cart")
+        await press_until(dashboard, "x ctrl+s", "replaces all 2 siblings")
+        await press_until(dashboard, "y", "wrote cart")
+        assert set(client.get("cart").values) == {b"xapples", b"plums"}, "unseen writes survive"
+
+        await press_until(dashboard, "escape p t enter", "Edit the value of cat")
+        await press_until(dashboard, "h i ctrl+s", "wrote cat")
+        await press_until(dashboard, "D", "kvctl del cat")
+        await dashboard.press("n")
+        assert client.get("cat").value == b"hi"
+        await press_until(dashboard, "D", "kvctl del cat")
+        await press_until(dashboard, "y", "deleted cat")
+        assert not client.get("cat").found
+
+    run_on(cluster, scenario)
+
+
+# ---------------------------------------------------------------- background traffic
+
+
+def test_traffic_counts_failures_and_deletes_only_its_own_keys(
+    cluster: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(generator, "CLEANUP_RETRY_S", 0.05)
+    monkeypatch.setattr(generator, "KEY_COUNT", 4)
+    client.put("kvctl-traffic:mine", "kept")
+
+    def keys() -> list[str]:
+        return [result.text for result in client.scan("kvctl-traffic:", keys_only=True)]
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await press_until(dashboard, "t", "T stop")
+        await dashboard.until(lambda: len(keys()) > 1 and "traffic  0 ok" not in dashboard.text)
+        cluster.kill("n2", "n3")
+        await dashboard.until(lambda: " 0 failed" not in dashboard.text)
+        await press_until(dashboard, "T", "waits for replicas")
+        assert dashboard.app.traffic.leftover_prefix is not None
+        cluster.start("n2", "n3")
+        await dashboard.until(lambda: "deleted its keys" in dashboard.notice)
+        assert keys() == ["kvctl-traffic:mine"]
+
+        await press_until(dashboard, "T", "T stop")
+        await dashboard.until(lambda: len(keys()) > 1)
+
+    app = run_on(cluster, scenario)
+    assert keys() == ["kvctl-traffic:mine"], "quitting also deletes the keys"
+    assert app.traffic.leftover_prefix is None
