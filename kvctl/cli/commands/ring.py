@@ -86,7 +86,7 @@ def where(
         title = f"WITHOUT {','.join(unreachable)}"
         columns = {
             **columns,
-            title: lambda placement: separator.join(map(_format_slot, placement.slots)),
+            title: lambda placement: separator.join(map(_format_slot, placement.slots or ())),
         }
     if run.out.is_json:
         for placement in placements:

@@ -1,0 +1,342 @@
+"""The behavior that commands and the Python client have on every engine.
+
+The tests share one three-node cluster per engine, and must leave it healthy. The Cassandra cluster
+is used both by name and by URL. To reuse one that is already running, set
+`KVCTL_TEST_CASSANDRA_CLUSTER` to its directory.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import Any, NamedTuple
+from uuid import uuid4
+
+import jsonschema
+import pytest
+
+import kvctl
+from kvctl.cassandra.engine import CassandraEngine
+from kvctl.cassandra.local.install import find_jars
+from kvctl.cassandra.local.requirements import check_driver, find_java
+from kvctl.cli.commands.schema import build_schema
+from kvctl.cluster.config.up_options import UpOptions
+from kvctl.engine.registry import EngineOptions, open_engine
+from kvctl.errors import ExitCode
+from tests.cli.cli_run import Command, CommandResult
+
+TIMEOUT_S = 180.0
+PATIENCE = ("--timeout", f"{TIMEOUT_S:g}s")
+Eventually = Callable[[Callable[[], object]], None]
+
+
+class Running(NamedTuple):
+    """A running cluster."""
+
+    home: Path
+    name: str
+
+
+class Subject(NamedTuple):
+    """A cluster as the tests address it."""
+
+    command: Command
+    name: str
+    selector: str
+    """The value of -c, which is the name or a URL."""
+    nodes: tuple[str, ...]
+    """The names of n1, n2 and n3 under that selector."""
+
+    def __call__(self, *arguments: str, **options: Any) -> CommandResult:
+        return self.command("-c", self.selector, *PATIENCE, *arguments, **options)
+
+    @property
+    def by_name(self) -> Subject:
+        return self._replace(selector=self.name, nodes=("n1", "n2", "n3"))
+
+    def ok(self, *arguments: str, **options: Any) -> CommandResult:
+        result = self(*arguments, **options)
+        assert result.code == ExitCode.DONE, result.stderr
+        return result
+
+    def document(self, command: str, *arguments: str) -> Any:
+        """Return a command's JSON output, after validating it against the published schema."""
+        document = self.ok(command, *arguments, "-o", "json").document
+        jsonschema.validate(document, build_schema(command))
+        return document
+
+    @contextmanager
+    def broken(self, fault: tuple[str, ...], undo: tuple[str, ...] = ("heal",)) -> Iterator[None]:
+        """Inject a fault through the cluster's name, and wait for recovery on exit."""
+        self.by_name.ok(*fault)
+        try:
+            yield
+        finally:
+            self.by_name.ok(*undo)
+            self.ok("wait", "ready")
+
+
+@contextmanager
+def three_nodes_of(engine_name: str, home: Path) -> Iterator[Running]:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("KVCTL_HOME", str(home))
+        engine = open_engine(EngineOptions("contract", TIMEOUT_S), engine_name)
+        try:
+            engine.up(UpOptions(nodes=3))
+            yield Running(home, "contract")
+        finally:
+            patch.setenv("KVCTL_HOME", str(home))
+            engine.down(purge=True, grace_s=0)
+            engine.close()
+
+
+@pytest.fixture(scope="module")
+def builtin(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
+    with three_nodes_of("builtin", tmp_path_factory.mktemp("builtin")) as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def cassandra(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
+    if directory := os.environ.get("KVCTL_TEST_CASSANDRA_CLUSTER"):
+        yield Running(Path(directory).parents[1], Path(directory).name)
+        return
+    try:
+        check_driver()
+        find_java()
+    except kvctl.NodeStartError as error:
+        pytest.skip(error.message)
+    if find_jars() is None:
+        pytest.skip("Cassandra is not downloaded; run `kvctl up --engine cassandra` once")
+    with three_nodes_of("cassandra", tmp_path_factory.mktemp("cassandra")) as running:
+        yield running
+
+
+@pytest.fixture(params=["builtin", "cassandra", "cassandra-url"])
+def cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Subject:
+    home, name = request.getfixturevalue(request.param.removesuffix("-url"))
+    monkeypatch.setenv("KVCTL_HOME", str(home))
+    engine = open_engine(EngineOptions(name))
+    if not request.param.endswith("-url"):
+        return Subject(Command(monkeypatch), name, name, engine.config.names)
+    nodes = tuple(f"{spec.host}:{spec.client_port}" for spec in engine.config.nodes)
+    return Subject(Command(monkeypatch), name, engine.environment()["CASSANDRA_URL"], nodes)
+
+
+@pytest.fixture
+def key() -> str:
+    return f"contract:{uuid4().hex}"
+
+
+by_url = pytest.mark.parametrize("cluster", ["cassandra-url"], indirect=True)
+
+
+# ------------------------------------------------------------------ data
+
+
+def test_a_value_is_stored_overwritten_and_deleted(cluster: Subject, key: str) -> None:
+    assert cluster("get", key).code == ExitCode.NO
+    assert cluster.document("put", key, "first")["coordinator"] in cluster.nodes
+    cluster.ok("put", key, "-", stdin=b"\x00\xff\n")
+    assert cluster.ok("get", key).stdout == b"\x00\xff\n"
+    assert [version["enc"] for version in cluster.document("get", key)["siblings"]] == ["base64"]
+    cluster.ok("del", key)
+    assert cluster("get", key).code == ExitCode.NO
+
+
+def test_quorums_can_be_numbers_or_names(cluster: Subject, key: str) -> None:
+    cluster.ok("put", key, "value", "-w", "all")
+    for quorum in ("one", "QUORUM", "all", "2"):
+        assert cluster.ok("get", key, "-r", quorum).stdout == b"value"
+    for quorum in ("4", "most", "0"):
+        assert cluster("get", key, "-r", quorum).code == ExitCode.USAGE
+
+
+def test_a_request_uses_the_chosen_coordinator(cluster: Subject, key: str) -> None:
+    cluster.ok("put", key, "value")
+    for node in cluster.nodes:
+        assert cluster.document("get", key, "--via", node)["coordinator"] == node
+    assert cluster("get", key, "--via", "n9").code == ExitCode.USAGE
+
+
+def test_an_explanation_names_the_replicas(cluster: Subject, key: str) -> None:
+    cluster.ok("put", key, "value")
+    result = cluster.ok("get", key, "--explain", "-r", "all")
+    assert result.stdout == b"value"
+    assert all(node in result.stderr for node in cluster.nodes)
+
+
+def test_loaded_records_are_scanned_and_dumped(cluster: Subject, key: str) -> None:
+    records = [{"key": f"{key}:{number % 40:02}", "value": str(number)} for number in range(80)]
+    cluster.ok("load", "-w", "all", stdin="\n".join(map(json.dumps, records)).encode())
+    cluster.ok("del", f"{key}:00")
+    expected = records[41:]  # The last record for a key wins.
+    dumped = cluster.ok("dump", key, "--sort", "-r", "quorum").lines
+    assert dumped == [{**record, "enc": "utf-8"} for record in expected]
+    keys = cluster.ok("scan", key, "--keys-only").text.split()
+    assert sorted(keys) == [record["key"] for record in expected]
+    assert len(cluster.ok("scan", key, "--limit", "7").text.splitlines()) == 7
+
+
+def test_the_python_client_reads_and_writes(
+    cluster: Subject, key: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with kvctl.connect(cluster.selector, timeout_s=TIMEOUT_S) as client:
+        client.put(key, "", w="all")
+        assert client.get(key, r="one").value == b""
+        assert [result.text for result in client.scan(key, r="quorum")] == [key]
+        for invalid in ("most", 4):
+            with pytest.raises(kvctl.InvalidRequestError):
+                client.get(key, r=invalid)  # type: ignore[arg-type]
+        with pytest.raises(kvctl.InvalidRequestError):
+            client.put("", "value")
+        client.delete(key, w="quorum")
+    with pytest.raises(kvctl.InvalidRequestError):
+        client.get(key)
+    monkeypatch.setenv("KVCTL_CLUSTER", cluster.selector)
+    with kvctl.connect(timeout_s=TIMEOUT_S) as client:
+        assert not client.get(key).found
+    assert cluster.command("get", key).code == ExitCode.NO
+
+
+# ------------------------------------------------------------------ inspection
+
+
+def test_a_healthy_cluster_is_reported_as_healthy(cluster: Subject, key: str) -> None:
+    cluster.ok("wait", "ready")
+    all_up = dict.fromkeys(cluster.nodes, "up")
+    status = cluster.document("status", "--check")
+    assert {node["id"]: node["state"] for node in status["nodes"]} == all_up
+    assert status["quorum"]["n"] == 3
+    views = cluster.document("gossip")["views"]
+    for node in cluster.nodes:
+        assert {peer: view["state"] for peer, view in views[node].items()} == all_up
+    shares = {owner["node"]: owner["share"] for owner in cluster.document("ring")["owners"]}
+    assert shares == pytest.approx(dict.fromkeys(cluster.nodes, 1 / 3))
+    assert sorted(cluster.document("where", key)["primaries"]) == sorted(cluster.nodes)
+    assert cluster("wait", "seen", "n9=down").code == ExitCode.USAGE
+    timed_out = cluster("wait", "seen", f"{cluster.nodes[0]}=down", "--timeout", "1ms")
+    assert timed_out.code == ExitCode.TIMED_OUT
+
+
+def test_a_partition_produces_hints_and_heals(
+    cluster: Subject, key: str, eventually: Eventually
+) -> None:
+    n1, n2, n3 = cluster.nodes
+
+    def queues(subject: Subject) -> set[tuple[str, str]]:
+        return {(queue["holder"], queue["target"]) for queue in subject.document("hints")["queues"]}
+
+    with cluster.broken(("isolate", "n3")):
+        cluster.ok("wait", "seen", f"{n3}=down")
+        cluster.ok("wait", "noticed")
+        views = cluster.document("gossip")["views"]
+        assert (views[n1][n2]["state"], views[n1][n3]["state"]) == ("up", "down")
+        briefly = ("--timeout", "3s")
+        assert cluster("put", key, "lost", "--via", n3, *briefly).code == ExitCode.UNAVAILABLE
+        assert cluster("get", key, "-r", "all", *briefly).code == ExitCode.UNAVAILABLE
+        cluster.ok("put", key, "kept", "--via", n1, "-w", "quorum")
+        eventually(lambda: queues(cluster) & {(n1, n3), (n2, n3)})
+        # By URL, Cassandra may not list the hints yet. The manager of the nodes can see them.
+        eventually(lambda: queues(cluster.by_name) & {("n1", "n3"), ("n2", "n3")})
+        assert cluster("wait", "hints=0", "--timeout", "1ms").code == ExitCode.TIMED_OUT
+    cluster.ok("wait", "hints=0")
+    assert cluster.document("hints")["total"] == 0
+    assert cluster.ok("get", key, "--via", n3, "-r", "one").stdout == b"kept"
+
+
+# ------------------------------------------------------------------ Cassandra by URL
+
+
+@by_url
+def test_a_write_timeout_is_indeterminate(cluster: Subject, key: str) -> None:
+    """Gossip flows through n2, so n1 still considers n3 up and sends it the write."""
+    with cluster.broken(("link", "n1>n3", "--drop")):
+        result = cluster("put", key, "value", "-w", "all", "--via", cluster.nodes[0])
+        assert result.code == ExitCode.INDETERMINATE
+    assert cluster.ok("get", key, "-r", "all").stdout == b"value"
+
+
+@by_url
+def test_inspection_continues_while_a_node_hangs(cluster: Subject) -> None:
+    n1, n2, n3 = cluster.nodes
+    with cluster.broken(("pause", "n3"), undo=("resume", "n3")):
+        nodes = cluster.document("status", "--timeout", "3s")["nodes"]
+        states = {node["id"]: node["state"] for node in nodes}
+        assert states == {n1: "up", n2: "up", n3: "unresponsive"}
+        assert [node["hints"] for node in nodes if node["id"] == n3] == [None]
+        assert cluster.document("hints")["silent"] == [n3]
+
+
+@by_url
+def test_reads_and_inspection_create_no_keyspace(cluster: Subject, key: str) -> None:
+    url = f"{cluster.selector.rpartition('/')[0]}/absent"
+    absent = cluster._replace(selector=url)
+    for command in (("status",), ("ring",), ("where", key), ("gossip",), ("hints",), ("dump",)):
+        absent.ok(*command)
+    assert absent("get", key).code == ExitCode.NO
+    assert "keyspace 'absent' does not exist" in absent.ok("ring").stderr
+
+
+@by_url
+def test_the_first_write_creates_the_keyspace(cluster: Subject, key: str) -> None:
+    url = f"{cluster.selector.rpartition('/')[0]}/fresh"
+    with closing(CassandraEngine(EngineOptions(url))) as engine:
+        try:
+            with kvctl.connect(url, timeout_s=TIMEOUT_S) as reader:
+                assert not reader.get(key).found
+                assert "CREATE TABLE" in cluster._replace(selector=url).ok("put", key, "v").stderr
+                assert reader.get(key).value == b"v"
+        finally:
+            engine.connection.session.execute("DROP KEYSPACE IF EXISTS fresh", timeout=TIMEOUT_S)
+
+
+@by_url
+def test_a_snapshot_counts_requests(cluster: Subject, key: str) -> None:
+    n1 = cluster.nodes[0]
+    with closing(CassandraEngine(EngineOptions(cluster.selector))) as engine:
+        before = engine.inspector().snapshot(timeout_s=TIMEOUT_S).nodes[n1]
+        cluster.ok("put", key, "value", "--via", n1)
+        after = engine.inspector().snapshot(timeout_s=TIMEOUT_S).nodes[n1]
+    assert before.writes
+    assert after.writes
+    assert after.writes.total > before.writes.total
+    assert None not in (after.repairs, after.validations)
+
+
+@by_url
+def test_unknown_values_are_null(cluster: Subject, key: str) -> None:
+    status = cluster.document("status")
+    assert status["epoch"] is None
+    assert {(node["pid"], node["keys"]) for node in status["nodes"]} == {(None, None)}
+    n1, n2, _ = cluster.nodes
+    assert cluster.document("gossip")["views"][n1][n2].keys() == {
+        "state",
+        "generation",
+        "heartbeat",
+    }
+    assert cluster.document("put", key, "value")["acked"] is None
+
+
+@by_url
+def test_an_explanation_is_the_query_trace(cluster: Subject, key: str) -> None:
+    cluster.ok("put", key, "value")
+    trace = cluster.document("get", key, "--explain")["trace"]
+    assert trace["level"] == "QUORUM"
+    assert trace["events"]
+    assert {event["node"] for event in trace["events"]} <= set(cluster.nodes)
+
+
+@by_url
+def test_siblings_are_rejected_rather_than_dropped(cluster: Subject, key: str) -> None:
+    record = {"key": key, "siblings": [{"value": "a"}, {"value": "b"}]}
+    result = cluster("load", stdin=json.dumps(record).encode())
+    assert result.code == ExitCode.NO
+    assert "2 siblings" in result.stderr
+    with kvctl.connect(cluster.selector) as client:
+        with pytest.raises(kvctl.InvalidRequestError, match="causal contexts"):
+            client.put(key, "value", context="token")
+        assert not client.get(key).found

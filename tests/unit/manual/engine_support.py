@@ -1,0 +1,44 @@
+"""The manual's table of which commands work on which engine, generated from the capabilities."""
+
+from __future__ import annotations
+
+from kvctl.cassandra.engine import CassandraEngine
+from kvctl.cassandra.local.engine import LocalCassandraEngine
+from kvctl.cli.context import Command, all_commands
+from kvctl.engine.builtin import BuiltinEngine
+from kvctl.engine.capabilities import Capability
+
+ENGINES = {
+    "Built-in": BuiltinEngine.capabilities,
+    "Local Cassandra": LocalCassandraEngine.capabilities,
+    "Cassandra by URL": CassandraEngine.capabilities,
+}
+
+
+def support(command: Command, capabilities: frozenset[Capability]) -> str:
+    """Return "no", or "yes" with the options and arguments that the engine rejects."""
+    if command.needs not in capabilities:
+        return "no"
+    rejected = [
+        f"`{name}`"
+        for param in command.parameters
+        if param.needs is not None and param.needs not in capabilities
+        for name in str(param).split("|")
+    ]
+    return f"yes, except {', '.join(rejected)}" if rejected else "yes"
+
+
+def engine_support() -> str:
+    """Tabulate the commands that use a cluster. Commands with the same support share a row."""
+    groups: dict[tuple[str, ...], list[str]] = {}
+    for command in all_commands():
+        if command.needs is not None:
+            cells = tuple(support(command, capabilities) for capabilities in ENGINES.values())
+            groups.setdefault(cells, []).append(f"`{command.path}`")
+    by_reach = sorted(groups, key=lambda cells: cells.count("no"))
+    rows = [
+        ("Command", *ENGINES),
+        ("---",) * (len(ENGINES) + 1),
+        *((", ".join(groups[cells]), *cells) for cells in by_reach),
+    ]
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
