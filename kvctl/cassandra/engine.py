@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability, UnsupportedError
-from kvctl.stores.registry import require_cassandra_driver
+from kvctl.stores.fault_schedule import FaultKind
+from kvctl.stores.registry import open_target, require_cassandra_driver
 from kvctl.stores.url import StoreUrl, parse_url, without_password
 
 if TYPE_CHECKING:
@@ -27,8 +28,10 @@ if TYPE_CHECKING:
     from kvctl.client import GetResult
     from kvctl.cluster.monitoring.models import ClusterStatus
     from kvctl.engine.registry import EngineOptions
+    from kvctl.engine.survey import Survey
     from kvctl.schemas.cluster import BeliefDocument
     from kvctl.schemas.replication import HintFilesDocument
+    from kvctl.stores.target import RequestOptions, Target
     from kvctl_node.config import ClusterConfig
 
 _NEEDS_OWN_CLUSTER = frozenset(
@@ -61,6 +64,7 @@ class CassandraEngine(Engine):
             Capability.GOSSIP,
             Capability.HINTS,
             Capability.WAIT,
+            Capability.DASHBOARD,
         }
     )
 
@@ -134,6 +138,12 @@ class CassandraEngine(Engine):
 
         return explain_trace(result)
 
+    def check_target(self, options: RequestOptions) -> Target:
+        """Return a target without process faults, which need a cluster that kvctl started."""
+        target = open_target(self._options.cluster or "", options)
+        target.fault_kinds &= {FaultKind.CLOCK}
+        return target
+
     # ------------------------------------------------------------------ inspection
 
     def inspector(self) -> Inspector:
@@ -177,18 +187,28 @@ class CassandraEngine(Engine):
 
         return pending_hints(self.snapshot())
 
+    def survey(self) -> Survey:
+        from kvctl.cassandra.reports import cluster_survey
+
+        return cluster_survey(self.inspector().snapshot(), self._keyspace_caveat())
+
     def wait(self, condition: str, *, timeout_s: float) -> float:
         from kvctl.cassandra.conditions import wait_for
 
         return wait_for(self.inspector(), condition, timeout_s=timeout_s)
 
     def _note_missing_keyspace(self) -> None:
-        if not self._has_noted_keyspace and not self.connection.has_keyspace:
+        if not self._has_noted_keyspace and (caveat := self._keyspace_caveat()):
             self._has_noted_keyspace = True
-            self._note(
-                f"keyspace {self.connection.keyspace!r} does not exist; showing the replication "
-                "that the first write would create it with"
-            )
+            self._note(caveat)
+
+    def _keyspace_caveat(self) -> str | None:
+        if self.connection.has_keyspace:
+            return None
+        return (
+            f"keyspace {self.connection.keyspace!r} does not exist; showing the replication "
+            "that the first write would create it with"
+        )
 
     def _note(self, message: str) -> None:
         self._options.caller.notify(message)

@@ -18,6 +18,7 @@ from cassandra import InvalidRequest, Unauthorized
 from cassandra.policies import FallthroughRetryPolicy
 from cassandra.pool import Host
 from cassandra.query import SimpleStatement
+from cassandra.util import unix_time_from_uuid1
 
 from kvctl.cassandra.connection import Connection, join_address
 from kvctl.cassandra.hint_files import (
@@ -27,8 +28,9 @@ from kvctl.cassandra.hint_files import (
     with_unlisted_hints,
 )
 from kvctl.cassandra.liveness import Link, probe_links
-from kvctl.cassandra.snapshot import (
-    ClusterSnapshot,
+from kvctl.cassandra.snapshot import ClusterSnapshot
+from kvctl.cassandra.token_ring import read_ring
+from kvctl.engine.survey import (
     NodeReport,
     PeerView,
     PendingHints,
@@ -36,7 +38,6 @@ from kvctl.cassandra.snapshot import (
     RequestCounts,
     Validation,
 )
-from kvctl.cassandra.token_ring import read_ring
 from kvctl.stores.cassandra.connection import DRIVER_ERRORS, translate_error
 from kvctl.stores.cassandra.schema import SYSTEM_KEYSPACES
 from kvctl.stores.url import split_server
@@ -252,6 +253,7 @@ def _repair(row: Row) -> Repair:
         bool(row["completed"]),
         row["duration_millis"],
         row["failure_cause"] or row["success_message"],
+        round(unix_time_from_uuid1(row["id"]) * 1000),
     )
 
 

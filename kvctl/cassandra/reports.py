@@ -1,8 +1,8 @@
-"""The results of `kvctl status`, `gossip` and `hints`, derived from a snapshot."""
+"""The results of `kvctl status`, `gossip`, `hints` and `dashboard`, derived from a snapshot."""
 
 from __future__ import annotations
 
-from kvctl.cassandra.snapshot import ClusterSnapshot, NodeReport
+from kvctl.cassandra.snapshot import ClusterSnapshot
 from kvctl.cluster.monitoring.models import (
     JOINING,
     LEAVING,
@@ -13,6 +13,7 @@ from kvctl.cluster.monitoring.models import (
     NodeStatus,
 )
 from kvctl.engine.capabilities import UnsupportedError
+from kvctl.engine.survey import NodeReport, RangeReplicas, Survey
 from kvctl.errors import ClusterUnreachableError
 from kvctl.schemas.cluster import BeliefDocument
 from kvctl.schemas.replication import HintFilesDocument, HintFilesRow
@@ -44,6 +45,17 @@ def cluster_status(snapshot: ClusterSnapshot) -> ClusterStatus:
             )
         )
     return ClusterStatus(cluster=config.name, quorum=config.quorum, epoch=None, nodes=tuple(nodes))
+
+
+def cluster_survey(snapshot: ClusterSnapshot, caveat: str | None) -> Survey:
+    """Return what the dashboard displays."""
+    ranges = tuple(
+        RangeReplicas(part.fraction, tuple(sorted(part.replicas, key=part.owner.__ne__)))
+        for part in snapshot.ring.ranges
+        if part.replicas
+    )
+    status = cluster_status(snapshot)
+    return Survey(snapshot.taken_at_s, status, snapshot.nodes, snapshot.ring, ranges, caveat)
 
 
 def _state(snapshot: ClusterSnapshot, node: NodeReport) -> tuple[str, str]:

@@ -18,6 +18,7 @@ Suggested reading order:
 * `dialogs`: menus, confirmation, help, the partition and link dialogs, and the value editor.
 * `browser` and `traffic`: the key browser and the background traffic, which use the engine.
 * `lookups`: on-demand queries for data that only one page needs. `lookup_runner` schedules them.
+* `polled`: the application and pages for an engine without node events, such as Cassandra.
 * `web`, `export` and `asciicast`: the browser version, exported files and asciinema output.
 
 The dashboard attaches to a running cluster and can be closed or killed at any time. Headless

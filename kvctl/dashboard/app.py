@@ -37,7 +37,7 @@ from kvctl.dashboard.lookup_runner import LookupRunner, ThreadedLookupRunner, lo
 from kvctl.dashboard.menus import Menus
 from kvctl.dashboard.monitor import FeedMonitor
 from kvctl.dashboard.navigator import Navigator
-from kvctl.dashboard.pages import PAGES
+from kvctl.dashboard.pages import PAGES, page_class
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.painter import PAINTS_PER_S, Painter
@@ -130,7 +130,13 @@ class KvctlApp(App[None]):
 
         self.status = StatusReporter(self, cluster_option)
         self.monitor = FeedMonitor(feed, clock, self.status, recorder)
-        self.navigator = Navigator(self, self.PAGES, self.create_first_page(), repaint=self.paint)
+        self.navigator = Navigator(
+            self,
+            self.PAGES,
+            self.create_first_page(),
+            repaint=self.paint,
+            page_class=self.page_class,
+        )
         self.monitor.on_cluster_recreated(self.navigator.reset_lookups)
         self.lookups = self.create_lookup_runner(open_lookups)
         self.actions = self.create_action_runner(open_cluster, read_only, usage_marker)
@@ -155,6 +161,10 @@ class KvctlApp(App[None]):
     def create_first_page(self) -> Page:
         """Return the page to show at startup."""
         return OverviewPage()
+
+    def page_class(self, name: str) -> type[Page]:
+        """Return the class of any page other than the first."""
+        return page_class(name)
 
     def create_lookup_runner(self, open_lookups: Callable[[], Lookups] | None) -> LookupRunner:
         """Return the collaborator that fetches page-specific data."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import gc
 import os
 import shlex
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -40,6 +40,7 @@ if TYPE_CHECKING:
     from kvctl.analysis.feeds.live import ProcessInfo
     from kvctl.analysis.feeds.process_lookup import ProcessLookup
     from kvctl.api import Cluster
+    from kvctl.engine.base import Engine
 
 
 LOCK_WAIT_S = 10.0
@@ -89,7 +90,7 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
     if look.cast is None and not look.web:
         check_terminal()
         return _run_in_terminal(run, look)
-    cluster = "" if look.replay else run.open_cluster()[0].name
+    cluster = "" if look.replay else _cluster_name(run)
     command = dashboard_command(
         cluster=cluster,
         replay=str(look.replay.absolute()) if look.replay else None,
@@ -104,6 +105,16 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
     return ExitCode.DONE
 
 
+def _cluster_name(run: Invocation) -> str:
+    """Return the selected cluster's name or URL. Raise `StoreError` if it cannot be opened."""
+    with closing(run.engine) as engine:
+        return engine.config.name if _is_polled(engine) else run.open_cluster()[0].name
+
+
+def _is_polled(engine: Engine) -> bool:
+    return Capability.EVENTS not in engine.capabilities
+
+
 def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
     """Run the dashboard in the current terminal."""
     # Startup creates little garbage. The app re-enables GC after the first frame.
@@ -113,12 +124,15 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
         application = KvctlApp(feed, clock=wall_clock_ms, ascii=options.ascii)
         application.run()
         return ExitCode(application.return_code or 0)
-    name, recorder = run.open_cluster()[0].name, None
+    if options.record is not None:
+        run.engine.require(Capability.EVENTS, "--record")
+    name, recorder = _cluster_name(run), None
+    create_app = create_polled_app if _is_polled(run.engine) else create_live_app
     with ExitStack() as resources:
         if options.record is not None:
             recorder = FeedRecorder(options.record, cluster=name, began_ms=wall_clock_ms())
             resources.enter_context(recorder)
-        application = create_live_app(
+        application = create_app(
             name,
             recorder=recorder,
             ascii=options.ascii,
@@ -160,6 +174,25 @@ def create_live_app(name: str, **options: Any) -> KvctlApp:
         clock=wall_clock_ms,
         open_cluster=open_cluster,
         open_engine=partial(open_engine, EngineOptions(name)),
+        open_lookups=lambda: Lookups(open_cluster()),
+        usage_marker=home_directory() / "dashboard-used",
+        **options,
+    )
+
+
+def create_polled_app(name: str, **options: Any) -> KvctlApp:
+    """Like `create_live_app`, for the name or URL of a cluster that has no node events."""
+    from kvctl.dashboard.polled.app import PolledApp  # noqa: PLC0415 - fast startup
+    from kvctl.dashboard.polled.feed import SurveyFeed  # noqa: PLC0415
+
+    caller = Caller("kvctl dashboard", LOCK_WAIT_S)
+    new_engine = partial(open_engine, EngineOptions(name, caller=caller))
+    open_cluster = partial(kvctl.Cluster, name=name, caller=caller)
+    return PolledApp(
+        SurveyFeed(new_engine, wall_clock_ms),
+        clock=wall_clock_ms,
+        open_cluster=open_cluster,
+        open_engine=new_engine,
         open_lookups=lambda: Lookups(open_cluster()),
         usage_marker=home_directory() / "dashboard-used",
         **options,

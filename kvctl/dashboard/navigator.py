@@ -12,7 +12,6 @@ from collections.abc import Callable, Mapping
 from textual.app import App
 from textual.widgets import ContentSwitcher
 
-from kvctl.dashboard.pages import page_class
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.widgets.prompt import PromptLine
@@ -30,6 +29,7 @@ class Navigator:
         first_page: Page,
         *,
         repaint: Callable[[], None],
+        page_class: Callable[[str], type[Page]],
     ) -> None:
         self.pages = pages
         """Page names by key binding."""
@@ -40,6 +40,7 @@ class Navigator:
         self._app = app
         self._first_page = first_page
         self._repaint = repaint
+        self._page_class = page_class
         self._history: list[str] = []
         """The pages that Escape returns to, most recent last."""
         self._filters: dict[str, str] = {}
@@ -50,7 +51,7 @@ class Navigator:
 
     def page_class(self, name: str) -> type[Page]:
         """Return the class of the page called `name`."""
-        return type(self._first_page) if name == self._first_page.NAME else page_class(name)
+        return type(self._first_page) if name == self._first_page.NAME else self._page_class(name)
 
     async def finish_loading(self) -> None:
         """Mount the remaining pages and the prompt, unless they are already mounted."""

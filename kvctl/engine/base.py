@@ -20,9 +20,11 @@ if TYPE_CHECKING:
     from kvctl.cluster.monitoring.models import ClusterStatus, UpReport
     from kvctl.cluster.repair_sessions import Rows
     from kvctl.engine.protocols import KeyValueClient, Membership, NodeLogs, Ring
+    from kvctl.engine.survey import Survey
     from kvctl.schemas.cluster import BeliefDocument, DownDocument
     from kvctl.schemas.replication import HintFilesDocument, HintsDocument
     from kvctl.schemas.storage import StorageDocument
+    from kvctl.stores.target import RequestOptions, Target
     from kvctl_node.config import ClusterConfig
     from kvctl_node.protocol.admin_messages import ComparisonRow
     from kvctl_node.protocol.link_fault import LinkFault
@@ -98,6 +100,10 @@ class Engine(ABC):
         """Run the workload in `worker` against this cluster."""
         raise self._missing(Capability.BENCH)
 
+    def check_target(self, options: RequestOptions) -> Target | None:
+        """Connect `kvctl check` to the cluster, or return None if it consists of kvctl nodes."""
+        return None
+
     # ------------------------------------------------------------------ inspection
 
     def status(self, *, timeout_s: float) -> ClusterStatus:
@@ -114,6 +120,10 @@ class Engine(ABC):
         Raises `ClusterUnreachableError` if no node responds.
         """
         raise self._missing(Capability.GOSSIP)
+
+    def survey(self) -> Survey:
+        """Poll every node once, without writing. Nodes that do not respond are not an error."""
+        raise self._missing(Capability.DASHBOARD)
 
     def wait(self, condition: str, *, timeout_s: float) -> float:
         """Wait for a `kvctl wait` condition and return the seconds, or raise `WaitTimeoutError`."""

@@ -44,6 +44,7 @@ class Capability(Enum):
     EVENTS = "node events"
     """`events`."""
     DASHBOARD = "the dashboard"
+    """`survey`, unless the engine has `EVENTS` and speaks kvctl's own node protocol."""
 
     CLUSTER_CONTROL = "starting and stopping the cluster"
     """`up` and `down`."""

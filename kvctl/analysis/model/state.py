@@ -171,6 +171,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     events_missed: int = 0
     siblings: ConflictScan | None = None
     """The latest scan for keys with siblings, or None before the first scan."""
+    has_totals: bool = True
+    """Whether the nodes report the counts behind `hints_total` and `conflicts`."""
 
     @property
     def is_complete(self) -> bool:

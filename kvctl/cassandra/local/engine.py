@@ -31,7 +31,7 @@ from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
 from kvctl.cluster.faults.links import LinkSelector
 from kvctl.cluster.lifecycle.scheduled_actions import RESUME, START
 from kvctl.cluster.monitoring.logs import NodeLogTails
-from kvctl.cluster.monitoring.models import ClusterStatus, UpReport
+from kvctl.cluster.monitoring.models import UP, ClusterStatus, UpReport
 from kvctl.cluster.monitoring.wait import parse_condition
 from kvctl.cluster.node_selectors import select_nodes
 from kvctl.cluster.processes.discovery import GRACE_S
@@ -39,9 +39,12 @@ from kvctl.cluster.repair_sessions import Rows
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.protocols import Membership, NodeLogs
 from kvctl.engine.registry import EngineOptions
-from kvctl.errors import ClusterUnreachableError
+from kvctl.engine.survey import Survey
+from kvctl.errors import ClusterUnreachableError, UndecidedError
 from kvctl.paths import choose_cluster, cluster_directory
 from kvctl.schemas.cluster import DownDocument
+from kvctl.stores.registry import require_cassandra_driver
+from kvctl.stores.target import RequestOptions, Target
 from kvctl.stores.url import StoreUrl, parse_url
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import LOG_FILE
@@ -115,6 +118,19 @@ class LocalCassandraEngine(CassandraEngine):
             level = config.level
         return super().connect(timeout_s=timeout_s, dc=dc, level=level)
 
+    def check_target(self, options: RequestOptions) -> Target:
+        """Raise `UndecidedError` if a node is not up, because the run could never converge."""
+        require_cassandra_driver()
+        from kvctl.cassandra.local.check_target import LocalCassandraTarget  # noqa: PLC0415 - needs the driver
+
+        for node in self.status(timeout_s=self._options.timeout_s).nodes:
+            if node.state != UP:
+                raise UndecidedError(
+                    f"{node.id} is {node.state}, so nothing was checked",
+                    hint="run `kvctl status`, and start or resume the nodes that are not up",
+                )
+        return LocalCassandraTarget(self, self.url, options)
+
     def hints_directory(self) -> HintsDirectory:
         directory = self.directory
         return lambda node: directory.node(node) / "hints"
@@ -134,6 +150,14 @@ class LocalCassandraEngine(CassandraEngine):
         except ClusterUnreachableError:
             over_cql = None  # each node's row gives the reason
         return local_status(cluster, over_cql)
+
+    def survey(self) -> Survey:
+        cluster = self._load()
+        try:
+            survey = super().survey()
+        except ClusterUnreachableError:
+            return Survey(time.monotonic(), local_status(cluster, None))
+        return survey._replace(status=local_status(cluster, survey.status))
 
     def wait(self, condition: str, *, timeout_s: float) -> float:
         """Wait for a condition, even if no node accepts clients yet."""

@@ -57,18 +57,20 @@ def _header_line(
     cluster = Text(stabilize_width(view.cluster) or "?", "bold")
     # A replay is always read-only, and the header already says that it is a replay.
     is_read_only = context.read_only and context.kind is not FeedKind.REPLAY
+    settings = [*(f"{letter}{equals}{value}" for letter, value in numbers), quorum.mode]
     parts = [
         _freshness_text(context),
         *([Text("READ-ONLY" if wide else "RO", "bold")] if is_read_only else []),
         *([Text(stabilize_width(context.problem), BAD)] if context.problem else []),
         cluster,
-        Text(" ".join([*(f"{letter}{equals}{value}" for letter, value in numbers), quorum.mode])),
+        *([Text(" ".join(settings))] if view.nodes or view.has_totals else []),
         _ranges_text(context, wide),
         *([_rebalance_text(context.rebalance, wide)] if context.rebalance else []),
         *([Text(f"faults {len(view.faults)}", f"bold {BAD}")] if view.faults else []),
-        _count_text("conflicts" if wide else "confl", view.conflicts, WARN),
-        _count_text("hints", view.hints_total, WARN),
     ]
+    if view.has_totals:
+        parts.append(_count_text("conflicts" if wide else "confl", view.conflicts, WARN))
+        parts.append(_count_text("hints", view.hints_total, WARN))
     if context.recording:
         parts.append(Text("REC", f"bold {BAD}"))
     if context.filter:

@@ -1,0 +1,194 @@
+"""The pages that display surveys, and the notice that replaces a page that an engine lacks."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable, Iterator
+from itertools import accumulate
+from typing import ClassVar
+
+from textual.app import ComposeResult
+from textual.containers import Container
+
+from kvctl.analysis.diagrams.ring_raster import layout_arcs, ring_strip
+from kvctl.analysis.explain import Explanation
+from kvctl.dashboard.actions.menu import Menu, node_menu
+from kvctl.dashboard.pages.base import Page, panel
+from kvctl.dashboard.pages.overview import OverviewPage, clip
+from kvctl.dashboard.polled import rows
+from kvctl.dashboard.polled.view import SurveyedView
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.fixed_table import Column, FixedTable, Row
+from kvctl.dashboard.widgets.glyphs import DIM, WARN, node_color
+from kvctl.dashboard.widgets.ring_pane import Label, RingOverlay, RingPane, RingPicture
+from kvctl.dashboard.widgets.sorted_table import HeadTable
+from kvctl.dashboard.widgets.wrapped_text import WrappedText
+from kvctl.manual.pages import section
+from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
+
+RING_SLICES = 512
+"""The number of equal slices in which a ring of unequal ranges is drawn."""
+WAITING = "connecting..."
+_MANUAL_SECTION = ("cassandra", "Dashboard")
+
+
+class SurveyOverviewPage(OverviewPage):
+    """The ring, the nodes, the gossip matrix and the pending hints."""
+
+    SUMMARY = "ring, nodes, gossip and pending hints"
+    KEYS = tuple(key for key in OverviewPage.KEYS if not key.modifies_cluster)
+    DEFAULT_CSS = """
+    .-vast SurveyOverviewPage #overview-tables { width: 1fr; }
+    SurveyOverviewPage #pending-hints { height: 1fr; min-height: 2; }
+    """
+
+    def compose(self) -> ComposeResult:
+        with Container(id="overview-top"):
+            yield panel("ring ownership", RingPane(id="ring"))
+            with Container(id="overview-tables"):
+                yield panel("nodes", FixedTable(id="nodes"))
+                yield panel("gossip state", FixedTable(id="gossip"))
+                yield WrappedText(id="caveat")
+        yield panel("pending hints", FixedTable(id="pending-hints"))
+
+    @property
+    def HELP(self) -> str:  # type: ignore[override]
+        return section(*_MANUAL_SECTION)
+
+    def explanations(self, context: RenderContext) -> Iterator[Explanation | None]:
+        return iter(())
+
+    def menu(self, context: RenderContext) -> Menu | None:
+        return node_menu(context, self.selected_node)
+
+    def paint(self, context: RenderContext) -> None:
+        view, nodes = context.view, self.query_one("#nodes", FixedTable)
+        if not (isinstance(view, SurveyedView) and view.surveys):
+            nodes.show((), (), context.problem or WAITING)
+            return
+        columns = (*rows.name_columns(view), *rows.NODE_COLUMNS)
+        nodes.show(columns, rows.node_rows(context, view), context.empty_message("no nodes"))
+        gossip = self.query_one("#gossip", FixedTable)
+        gossip.show(*rows.gossip_table(context, view, gossip.size.width or self.app.size.width))
+        HintsPage.fill(self.query_one("#pending-hints", FixedTable), context)
+        caveat, text = self.query_one("#caveat", WrappedText), view.surveys[-1].caveat
+        caveat.display = text is not None
+        caveat.show(text or "")
+        self.query_one(RingPane).picture = self._sliced_ring(context, view)
+
+    def _sliced_ring(self, context: RenderContext, view: SurveyedView) -> RingPicture:
+        survey = view.surveys[-1]
+        if view.ring is None or survey.ring is None:
+            return RingPicture()
+        ends = list(accumulate(token_range.fraction for token_range in survey.ranges))
+        indexes = [bisect_left(ends, position * ends[-1]) for position in ring_strip(RING_SLICES)]
+        owners = tuple(view.ring.owners[index] for index in indexes)
+        arcs = layout_arcs(PartitionMap(1, NO_PREVIOUS, view.ring.members, owners))
+        caption: tuple[tuple[str, str], ...] = ()
+        if self.located_key:
+            replicas = survey.ring.locate(self.located_key.encode()).primaries
+            caption = (
+                (clip(self.located_key, 14), "bold"),
+                ("replicas:", DIM),
+                *((name, WARN) for name in replicas),
+            )
+        labels = tuple(
+            Label(position, name, f"bold {node_color(context.node_indexes.get(name, 0))}")
+            for name, position in arcs.midpoints.items()
+        )
+        return RingPicture(
+            arcs,
+            context.node_indexes,
+            context.use_symbols,
+            tuple(context.health[index] for index in indexes),
+            overlay=RingOverlay(caption, labels),
+        )
+
+
+class TablePage(Page):
+    """A page with one table, in which each row belongs to a node."""
+
+    DEFAULT_CSS = "TablePage FixedTable { height: 1fr; }"
+    NODE_TITLE: ClassVar[str] = "NODE"
+    COLUMNS: ClassVar[tuple[Column, ...]] = ()
+    ROWS: ClassVar[Callable[[RenderContext, SurveyedView], list[Row]]]
+    EMPTY: ClassVar[str] = "no nodes"
+    TABLE: ClassVar[type[FixedTable]] = FixedTable
+
+    def compose(self) -> ComposeResult:
+        yield panel(self.SUMMARY, self.TABLE())
+
+    @property
+    def HELP(self) -> str:  # type: ignore[override]
+        return section(*_MANUAL_SECTION)
+
+    @property
+    def selected_node(self) -> str:
+        return self.table.cursor_key.partition(" ")[0]
+
+    def show_node(self, name: str) -> None:
+        self.table.move_to(name)
+
+    def explanations(self, context: RenderContext) -> Iterator[Explanation | None]:
+        return iter(())
+
+    def paint(self, context: RenderContext) -> None:
+        self.fill(self.table, context)
+
+    @classmethod
+    def fill(cls, table: FixedTable, context: RenderContext) -> None:
+        """Show this page's rows in `table`."""
+        view = context.view
+        if isinstance(view, SurveyedView) and view.surveys:
+            columns = (*rows.name_columns(view, cls.NODE_TITLE), *cls.COLUMNS)
+            table.show(columns, cls.ROWS(context, view), context.empty_message(cls.EMPTY))
+        else:
+            table.show((), (), context.problem or WAITING)
+
+
+class NodesPage(TablePage):
+    NAME = "nodes"
+    SUMMARY = "addresses, versions and problems"
+    COLUMNS = rows.DETAIL_COLUMNS
+    ROWS = rows.detail_rows
+
+
+class HintsPage(TablePage):
+    NAME = "hints"
+    SUMMARY = "hint files by holder and target"
+    NODE_TITLE = "HOLDER"
+    COLUMNS = rows.HINT_COLUMNS
+    ROWS = rows.hint_rows
+    EMPTY = "no pending hints"
+
+
+class RepairsPage(TablePage):
+    NAME = "merkle"
+    SUMMARY = "running and recent repairs, by coordinator"
+    COLUMNS = rows.REPAIR_COLUMNS
+    ROWS = rows.repair_rows
+    EMPTY = "no repairs since the nodes started"
+    TABLE = HeadTable
+
+
+class LoadPage(TablePage):
+    NAME = "load"
+    SUMMARY = "request rates and latency, by coordinator"
+    COLUMNS = rows.LOAD_COLUMNS
+    ROWS = rows.load_rows
+
+
+SURVEY_PAGES = {page.NAME: page for page in (NodesPage, HintsPage, RepairsPage, LoadPage)}
+
+
+def notice_page(name: str, sentence: str) -> type[Page]:
+    """Return the class of a page that only says why it is not available."""
+
+    class NoticePage(TablePage):
+        NAME = name
+        SUMMARY = "not available"
+
+        def paint(self, context: RenderContext) -> None:
+            self.table.show((), (), sentence)
+
+    return NoticePage

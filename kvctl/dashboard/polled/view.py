@@ -1,0 +1,123 @@
+"""The view of a series of surveys, and the values derived from consecutive ones."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from itertools import pairwise
+from typing import Literal
+
+from kvctl.analysis.model.observation import DeclaredNode, NodeResponse, ProcessStatus
+from kvctl.analysis.model.state import HISTORY_MAX, ClusterView, NodeView
+from kvctl.cluster.monitoring.models import DEAD, PAUSED, STOPPED, NodeStatus
+from kvctl.engine.survey import NodeReport, PeerView, Survey
+from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
+from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
+
+_PROCESS_STATES = {
+    DEAD: ProcessStatus.DEAD,
+    STOPPED: ProcessStatus.STOPPED,
+    PAUSED: ProcessStatus.PAUSED,
+}
+RequestKind = Literal["reads", "writes"]
+
+
+class SurveyedView(ClusterView, frozen=True, kw_only=True, dict=True):
+    """A view whose inherited fields hold only what conditions and quorum predictions need.
+
+    `ring` has one entry per token range, so it cannot be used to locate a key.
+    """
+
+    has_totals: bool = False
+    surveys: tuple[Survey, ...] = ()
+    """The recent surveys, oldest first."""
+
+    def report(self, name: str) -> NodeReport | None:
+        """Return a node's latest report, or None if the node is not responding."""
+        return _report(self.surveys[-1], name) if self.nodes[name].answers else None
+
+    def heartbeat(self, name: str) -> int | None:
+        """Return the newest heartbeat of a node that any node has received."""
+        newest = _newest_gossip(self.surveys[-1], name)
+        return None if newest is None else newest.heartbeat
+
+    def heartbeat_rates(self, name: str) -> list[float | None]:
+        """Return how fast a node's heartbeat advanced between consecutive surveys."""
+        return self._rates(
+            lambda survey: newest.heartbeat if (newest := _newest_gossip(survey, name)) else None,
+            name,
+        )
+
+    def request_rates(self, name: str, kind: RequestKind) -> list[float | None]:
+        """Return the requests per second that a node coordinated between consecutive surveys."""
+
+        def count(survey: Survey) -> int | None:
+            report = _report(survey, name)
+            counts = report and (report.reads if kind == "reads" else report.writes)
+            return counts.count if counts else None
+
+        return self._rates(count, name)
+
+    def _rates(self, counter: Callable[[Survey], int | None], name: str) -> list[float | None]:
+        """Return None for an interval in which the counter is unknown or the node restarted."""
+        rates: list[float | None] = []
+        for before, after in pairwise(self.surveys):
+            first, last = counter(before), counter(after)
+            gossip = (_newest_gossip(survey, name) for survey in (before, after))
+            restarted = len({view.generation for view in gossip if view}) > 1
+            if first is None or last is None or last < first or restarted:
+                rates.append(None)
+            else:
+                rates.append((last - first) / (after.taken_at_s - before.taken_at_s))
+        return rates
+
+
+def with_survey(view: SurveyedView, survey: Survey, at_ms: int) -> SurveyedView:
+    """Return the view after a new survey."""
+    status = survey.status
+    owners = tuple(token_range.replicas for token_range in survey.ranges)
+    members = tuple(sorted({name for replicas in owners for name in replicas}))
+    return SurveyedView(
+        cluster=status.cluster,
+        at_ms=at_ms,
+        quorum=status.quorum,
+        ring=PartitionMap(1, NO_PREVIOUS, members, owners) if owners else None,
+        nodes={
+            node.id: _node_view(node, survey, view.nodes.get(node.id), at_ms)
+            for node in status.nodes
+        },
+        surveys=(*view.surveys[-HISTORY_MAX:], survey),
+    )
+
+
+def _node_view(node: NodeStatus, survey: Survey, before: NodeView | None, at_ms: int) -> NodeView:
+    process = _PROCESS_STATES.get(node.state, ProcessStatus.RUNNING)
+    report = _report(survey, node.id) if process is ProcessStatus.RUNNING else None
+    gossip = report.gossip if report else None
+    members = {name: MemberBelief(state=peer.liveness) for name, peer in (gossip or {}).items()}
+    responded_ms = at_ms if report else before.responded_ms if before else 0
+    return NodeView(
+        declared=DeclaredNode(
+            node.id, endpoint=node.endpoint, zone=node.zone, capacity=node.capacity, dc=node.dc
+        ),
+        share=node.share,
+        process=process,
+        answers=report is not None,
+        seen_ms=at_ms,
+        answer=NodeResponse(
+            responded_ms, node.id, 0.0, NodeSnapshot(members=members), faults=survey.status.in_force
+        ),
+    )
+
+
+def _report(survey: Survey, name: str) -> NodeReport | None:
+    report = survey.reports.get(name)
+    return report if report is not None and report.responded else None
+
+
+def _newest_gossip(survey: Survey, name: str) -> PeerView | None:
+    views = (
+        report.gossip[name]
+        for report in survey.reports.values()
+        if report.gossip and name in report.gossip
+    )
+    return max(views, key=lambda view: (view.generation, view.heartbeat), default=None)
