@@ -16,6 +16,7 @@ from kvctl.check.history.operation import HistoryLine
 from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.check.verdict import Result, Verdict
 from kvctl.cluster.manager import ClusterManager
+from kvctl.engine.registry import EngineOptions, open_engine
 from kvctl.errors import NodeStartError, OutputError, UndecidedError, WaitTimeoutError
 from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import Plan
@@ -103,13 +104,12 @@ def run_check(
 
 @contextmanager
 def _open_target(plan: Plan, cluster: str | None, home: Path | None) -> Iterator[Target]:
+    options = RequestOptions(plan.r, plan.w, plan.level, timeout_s=REQUEST_TIMEOUT_S)
     if cluster is not None:
-        running = KvctlTarget(ClusterManager(name=cluster, home=home))
-        running.check_health()
-        yield running
+        with _open_cluster(cluster, home, options) as running:
+            yield running
         return
     if plan.target:
-        options = RequestOptions(plan.r, plan.w, plan.level, timeout_s=REQUEST_TIMEOUT_S)
         with closing(open_target(plan.target, options)) as target:
             target.create_schema()
             yield target
@@ -127,6 +127,20 @@ def _open_target(plan: Plan, cluster: str | None, home: Path | None) -> Iterator
         yield KvctlTarget(temporary)
     finally:
         temporary.remove()
+
+
+@contextmanager
+def _open_cluster(cluster: str, home: Path | None, options: RequestOptions) -> Iterator[Target]:
+    with closing(open_engine(EngineOptions(cluster, home=home))) as engine:
+        target = engine.check_target(options)
+        if target is None:
+            running = KvctlTarget(ClusterManager(name=cluster, home=home))
+            running.check_health()
+            yield running
+            return
+        with closing(target):
+            target.create_schema()
+            yield target
 
 
 def _open_recorder(directory: RunDirectory | None) -> HistoryRecorder:

@@ -32,6 +32,7 @@ from kvctl.cli.options import (
     complete_from,
 )
 from kvctl.cli.parameters import Between, Names, Seconds
+from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import DEFAULT_NODES, Plan
@@ -91,7 +92,7 @@ class NewRunOptions(Struct, frozen=True):
     target: Target = ""
     level: Annotated[
         Level | None,
-        "Consistency level to use instead of -r and -w when --target is Cassandra: `local` for "
+        "Consistency level to use instead of -r and -w when the store is Cassandra: `local` for "
         "LOCAL_QUORUM, `quorum` for QUORUM, or `each` for EACH_QUORUM.",
     ] = None
 
@@ -176,12 +177,14 @@ def _build_plan(
     is_temporary = cluster is None and not target
     if not is_temporary and (new.nodes, new.mode) != (DEFAULT_NODES, None):
         raise InvalidRequestError("--nodes and --mode cannot be used with -c or --target")
-    if cluster is not None and (new.r, new.w) != (None, None):
+    # An engine without cluster-wide quorum settings takes them with each request.
+    is_per_request = cluster is not None and Capability.SETTINGS not in run.engine.capabilities
+    if cluster is not None and not is_per_request and (new.r, new.w) != (None, None):
         raise InvalidRequestError(
             "-r and -w cannot be used with -c",
             hint="to change the quorums of a running cluster, use `kvctl config set r=2`",
         )
-    if not target and new.level is not None:
+    if not (target or is_per_request) and new.level is not None:
         raise InvalidRequestError("--level requires --target")
     resolved = {
         "workload": workload or DEFAULT_WORKLOAD,

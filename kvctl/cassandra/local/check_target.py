@@ -1,0 +1,64 @@
+"""A local Cassandra cluster as the target of `kvctl check`, which adds network partitions."""
+
+from __future__ import annotations
+
+import time
+
+from kvctl.cluster.faults.injection import FaultOptions
+from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.processes.discovery import GRACE_S
+from kvctl.engine.base import Engine
+from kvctl.stores.cassandra.target import CassandraTarget
+from kvctl.stores.fault_schedule import FaultKind, PlannedFault
+from kvctl.stores.target import FaultLifecycle, RequestOptions
+from kvctl.stores.url import StoreUrl, split_server
+
+
+class LocalCassandraTarget(CassandraTarget):
+    """A target whose faults go through the engine. As with a URL, `nodes` are HOST:PORT.
+
+    Link faults are not supported, because the proxy cannot lose individual messages.
+    """
+
+    fault_kinds = CassandraTarget.fault_kinds | {FaultKind.PARTITION}
+
+    def __init__(self, engine: Engine, url: StoreUrl, options: RequestOptions) -> None:
+        super().__init__(url, options)
+        self._engine = engine
+        self._names = {spec.client_port: spec.name for spec in engine.config.nodes}
+
+    def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
+        engine = self._engine
+        names = [self._names[split_server(node)[1]] for node in fault.nodes]
+        match fault.kind:
+            case FaultKind.PARTITION:
+                links = LinkSelector.parse("partition", [names])
+                injected = engine.inject_fault(links, FaultOptions(drop=True))
+                yield 0
+                yield sum(healed.hits for healed in engine.heal(injected))
+            case FaultKind.PAUSE:
+                paused = engine.pause(*names)
+                yield 0
+                for name in set(paused).intersection(engine.running_nodes() or ()):
+                    engine.resume(name)
+                yield len(paused)
+            case FaultKind.KILL | FaultKind.RESTART:
+                is_crash = fault.kind is FaultKind.KILL
+                down = engine.kill(*names) if is_crash else engine.stop(*names, grace_s=GRACE_S)
+                yield 0
+                if down:
+                    engine.start(*down, wait=False)
+                yield len(down)
+            case _:
+                yield from super().fault_lifecycle(fault)
+
+    def wait_for_convergence(self, timeout_s: float) -> None:
+        """Also wait for restarted nodes, and for the open hint files that CQL does not list."""
+        deadline_s = time.monotonic() + timeout_s
+
+        def left_s() -> float:
+            return max(1.0, round(deadline_s - time.monotonic()))
+
+        self._engine.wait("ready", timeout_s=timeout_s)
+        super().wait_for_convergence(left_s())
+        self._engine.wait("hints=0", timeout_s=left_s())
