@@ -5,18 +5,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from typing import Any
 
 from kvctl.cassandra.local.node_log import is_serving
 from kvctl.cassandra.local.processes import node_processes
 from kvctl.cassandra.local.requirements import check_driver
 from kvctl.cassandra.local.state import DEFAULT_DC, HOST, LocalCluster
+from kvctl.cassandra.local.tokens import replica_sets
 from kvctl.cluster.processes.discovery import running_nodes
 from kvctl.errors import ClusterUnreachableError
 
 KEYSPACE = "kvctl"
-_SAMPLE_RECORDS = 100
+_SAMPLE_RECORDS = 20
 
 
 def serving_nodes(cluster: LocalCluster) -> list[str]:
@@ -92,13 +93,36 @@ def truncate_tables(cluster: LocalCluster) -> None:
 
 
 def estimate_size(cluster: LocalCluster) -> tuple[int, int]:
-    """Estimate the keys and bytes in the `kvctl` keyspace from the density of its first tokens."""
-    from kvctl.stores.cassandra.connection import wait_for_result
-    from kvctl.stores.cassandra.schema import table_name
+    """Estimate the keys and bytes in the `kvctl` keyspace from a sample of each token range.
 
-    query = f"SELECT token(key), key, value FROM {table_name(KEYSPACE)} LIMIT {_SAMPLE_RECORDS}"
-    with _session(cluster) as session:
-        rows = list(wait_for_result(session.execute_async(query), writes=False))
-    sampled = (rows[-1][0] + 2**63 + 1) / 2**64 if len(rows) == _SAMPLE_RECORDS else 1.0
-    size = sum(len(key) + len(value or b"") for _, key, value in rows)
-    return round(len(rows) / sampled), round(size / sampled)
+    Each range is read on a running replica, so a dead node causes no timeout. Ranges without a
+    running replica are left out.
+    """
+    check_driver()
+    from kvctl.cassandra.connection import Connection
+    from kvctl.stores.cassandra.connection import CONNECT_TIMEOUT_S, wait_for_result
+    from kvctl.stores.cassandra.schema import table_name
+    from kvctl.stores.url import parse_url
+
+    config, serving = cluster.config, serving_nodes(cluster)
+    names = {spec.client_port: spec.name for spec in config.nodes}
+    tokens = {name: cluster.state.nodes[name].tokens for name in config.names}
+    ends = sorted({2**63 - 1, *(token for own in tokens.values() for token in own)})
+    ranges = zip([-(2**63), *ends[:-1]], ends, replica_sets(config, tokens, ends), strict=True)
+    query = (
+        f"SELECT token(key), key, value FROM {table_name(KEYSPACE)} "
+        f"WHERE token(key) > %s AND token(key) <= %s LIMIT {_SAMPLE_RECORDS}"
+    )
+    keys = size = 0.0
+    url = parse_url(cluster_url(cluster, serving))
+    with closing(Connection(url, lambda _, port: names.get(port))) as connection:
+        for start, end, (_, replicas) in ranges:
+            if running := sorted(replicas.intersection(serving)):
+                host = connection.host(running[0])
+                connection.wait_for_pools([host], CONNECT_TIMEOUT_S)
+                future = connection.session.execute_async(query, (start, end), host=host)
+                rows = list(wait_for_result(future, writes=False))
+                scale = (end - start) / (rows[-1][0] - start) if len(rows) == _SAMPLE_RECORDS else 1
+                keys += scale * len(rows)
+                size += scale * sum(len(key) + len(value or b"") for _, key, value in rows)
+    return round(keys), round(size)
