@@ -19,11 +19,11 @@ import pytest
 from kvctl_node.causality.dvvset import decode_object, encode_object
 from kvctl_node.causality.idempotency import decode_idempotency_log, encode_idempotency_log
 from kvctl_node.config import StorageConfig
-from kvctl_node.errors import CorruptRecordError
+from kvctl_node.errors import CorruptRecordError, DataFormatError
 from kvctl_node.membership.identity import IS_COPY
 from kvctl_node.ports import Position, Record
 from kvctl_node.ring.partitioner import partition_of
-from kvctl_node.storage.database import PAGE_BYTES
+from kvctl_node.storage.database import PAGE_BYTES, Database
 from kvctl_node.storage.disk.commit_marker import REASON_LOG_TRUNCATED
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.metadata import metadata_checksum
@@ -117,6 +117,31 @@ def test_migration_preserves_values_siblings_tombstones_and_hints(
     assert values.keys() == known.keys()
     assert deleted == {key for key, key_values in known.items() if not key_values}
     assert all(found.issuperset(known[key]) for key, found in values.items())
+
+
+@pytest.mark.parametrize("data_format", [6])
+def test_format_6_is_opened_in_place_and_becomes_current_with_the_first_commit(nodes: Path) -> None:
+    values: dict[str, set[str]] = {}
+    hinted_keys = 0
+    for name in NODES:
+        home = nodes / name
+        upgrade(home)
+        open_engine(home).close()
+        assert read_format_version(home) == 6, "nothing has been committed"
+        records, hinted = read_contents(home)
+        assert read_format_version(home) == FORMAT_VERSION
+        assert read_contents(home) == (records, hinted)
+        with pytest.raises(DataFormatError):
+            Database(home / "data.sqlite", "fsync", formats=[6])  # as release 0.3.0 opens it
+        hinted_keys += sum(map(len, hinted.values()))
+        for key, record in records.items():
+            stored = decode_object(record.content)
+            assert encode_object(stored) == record.content
+            found = values.setdefault(key.decode(), set())
+            found.update(version.value.decode() for version in stored.versions if version.value)
+    known = expected_values(nodes.parents[2])
+    assert hinted_keys and values.keys() == known.keys()
+    assert all(values[key] >= set(key_values) for key, key_values in known.items())
 
 
 def read_legacy_hints(home: Path) -> dict[str, set[bytes]]:
