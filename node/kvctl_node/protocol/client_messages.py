@@ -79,7 +79,7 @@ class ClientPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
 
 
 @final
-class ClientExpiringPut(ClientPut, tag=8):
+class ClientExpiringPut(ClientPut, array_like=True, frozen=True, gc=False, tag=8):
     """Write a value that expires. Added in 0.4.0.
 
     Earlier nodes drop a frame that contains this message, whereas they would ignore an extra field

@@ -264,7 +264,7 @@ class Replica:
             len(requests.applied) >= PER_CLIENT
             or len(minted.context.vector) >= self.limits.clock_entries
         )
-        versions = count_versions(minted, stamp_ms)
+        versions = 1 if len(minted.siblings) == 1 else count_versions(minted, stamp_ms)
         return MintedVersion(record, write.dot, versions, client_context, base, may_shrink)
 
     def _add_idempotency_record(
