@@ -88,23 +88,32 @@ async def wait_for(app: KvctlApp, condition: Callable[[ClusterView], bool]) -> N
             await asyncio.sleep(0.1)
 
 
+def use_colors() -> None:
+    """Make the apps draw in full color, regardless of the terminal."""
+    os.environ["COLORTERM"] = "truecolor"
+    os.environ.pop("NO_COLOR", None)
+
+
+def open_dashboard(cluster: kvctl.Cluster) -> KvctlApp:
+    """Return a dashboard for `cluster`, which must be in `KVCTL_HOME`."""
+    feed = LiveFeed(cluster.name, clock=wall_clock_ms, look_up=ProcessLookup(cluster.name))
+    return KvctlApp(
+        feed,
+        clock=wall_clock_ms,
+        open_cluster=lambda: cluster,
+        open_lookups=lambda: Lookups(cluster),
+    )
+
+
 def main() -> None:
     """Write both screenshots."""
     PICTURES.mkdir(exist_ok=True)
-    os.environ["COLORTERM"] = "truecolor"
-    os.environ.pop("NO_COLOR", None)
+    use_colors()
     asyncio.run(take_lab())
     with kvctl.Cluster(nodes=5) as cluster:
         prepare(cluster)
         os.environ["KVCTL_HOME"] = str(cluster.home)
-        feed = LiveFeed(cluster.name, clock=wall_clock_ms, look_up=ProcessLookup(cluster.name))
-        app = KvctlApp(
-            feed,
-            clock=wall_clock_ms,
-            open_cluster=lambda: cluster,
-            open_lookups=lambda: Lookups(cluster),
-        )
-        asyncio.run(take_overview(app, cluster))
+        asyncio.run(take_overview(open_dashboard(cluster), cluster))
 
 
 if __name__ == "__main__":
