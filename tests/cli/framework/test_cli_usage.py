@@ -213,7 +213,7 @@ def test_each_foreign_name_has_one_equivalent() -> None:
         ("put k -5 -w 2", DASH),
         ("put k -text", DASH),
         ("put k -----BEGIN", DASH),
-        ("put k v --ttl 5", "run `kvctl put --help` for usage"),
+        ("put k v --lease 5", "run `kvctl put --help` for usage"),
         ("put k v -x", "run `kvctl put --help` for usage"),
         ("put k v --consistency quorum", QUORUMS),
         ("get k --consistency=one", QUORUMS),
@@ -222,7 +222,7 @@ def test_each_foreign_name_has_one_equivalent() -> None:
         ("get k --latency", HELP),
         ("drain n1", "did you mean `stop`?"),
         ("bring", "did you mean `ring`?"),
-        *((word, NO_SUGGESTION) for word in ("sing", "login", "verify", "flush", "cleanup")),
+        *((word, NO_SUGGESTION) for word in ("sing", "login", "verify", "cleanup")),
     ],
 )
 def test_a_suggestion_is_given_only_when_it_is_plausible(

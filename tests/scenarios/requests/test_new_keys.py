@@ -294,7 +294,7 @@ def test_bulk_insert_matches_individual_puts(
     bulk = run()
     with pytest.MonkeyPatch.context() as patch:
         for module in (put_batch, replica_service):
-            assert module.may_be_held is bulk_insert.find_maybe_existing  # type: ignore[attr-defined]
+            assert module.find_maybe_existing is bulk_insert.find_maybe_existing  # type: ignore[attr-defined]
             patch.setattr(
                 module, "find_maybe_existing", lambda replica, placed: range(len(placed.keys))
             )
