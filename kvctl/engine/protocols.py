@@ -86,7 +86,7 @@ class ExpiringClient(KeyValueClient, Protocol):
         key: bytes,
         value: bytes,
         *,
-        w: int | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         context: str | None = None,
         blind: bool = False,

@@ -78,7 +78,7 @@ def conflicts(
     count = 0
     with (
         run.connect(at) as client,
-        reporting_gaps(run.out, partial=partial) as gaps,
+        reporting_gaps(run, partial=partial) as gaps,
         closing(_ConflictListing(run.out)) as listing,
     ):
         for result in client.scan(prefix, conflicts_only=True, limit=limit, via=via, gaps=gaps):

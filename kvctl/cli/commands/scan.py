@@ -42,7 +42,7 @@ def scan(
       kvctl scan user: -o jsonl | jq -r .key
     """
     conflicts = found = 0
-    with run.connect(at, r=r) as client, reporting_gaps(run.out, partial=partial) as gaps:
+    with run.connect(at, r=r) as client, reporting_gaps(run, partial=partial) as gaps:
         results = client.scan(prefix, keys_only=keys_only, limit=limit, r=r, via=via, gaps=gaps)
         for result in results:
             found += 1

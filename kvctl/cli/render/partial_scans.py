@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated
 
+from kvctl.cli.context import Invocation
 from kvctl.client import ScanGaps
 from kvctl.engine.capabilities import Capability
-from kvctl.terminal.output import Output
 from kvctl_node.errors import OverloadedError, UnavailableError
 
 Partial = Annotated[
@@ -19,22 +19,23 @@ Partial = Annotated[
 
 
 @contextmanager
-def reporting_gaps(out: Output, *, partial: bool) -> Iterator[ScanGaps | None]:
+def reporting_gaps(run: Invocation, *, partial: bool) -> Iterator[ScanGaps | None]:
     """Yield the `gaps` argument of `Client.scan`, and warn about any gaps afterward.
 
-    Without `partial`, suggest the option if the scan fails as unavailable.
+    Without `partial`, suggest the option if the scan fails as unavailable and the engine has it.
     """
     gaps = ScanGaps() if partial else None
     try:
         yield gaps
     except UnavailableError as error:
-        if not partial and not isinstance(error, OverloadedError):
+        has_option = Capability.PARTIAL_SCANS in run.engine.capabilities
+        if has_option and not partial and not isinstance(error, OverloadedError):
             hint = "add --partial to list what is reachable"
             error.hint = f"{hint}, or {error.hint}" if error.hint else hint
         raise
     finally:
         if gaps:
-            out.warn(
+            run.out.warn(
                 f"partial result: {gaps}; keys in those ranges may be missing or stale",
                 "run `kvctl status` and `kvctl faults` to find the cause",
             )
