@@ -111,7 +111,11 @@ def test_version_works_before_and_after_a_command(kvctl: Command) -> None:
         ("get k --mode", "--mode requires a value", HELP),
         ("get k --explain=yes", "--explain does not take a value", ""),
         ("get k --mode stric", "--mode must be sloppy or strict, not 'stric'", ""),
-        ("get k -r 0", "-r must be a positive integer, not '0'", ""),
+        (
+            "get k -r 0",
+            "-r must be a positive integer, not '0'",
+            "specify a number of replicas, or use one, quorum or all",
+        ),
         ("lab --seed -1", f"--seed must be an integer from 0 to {10**18}, not '-1'", ""),
         ("node add --count 999", "--count must be an integer from 1 to 256, not '999'", ""),
         ("up --capacity n1", "--capacity must have the form NODE=X,..., not 'n1'", ""),
