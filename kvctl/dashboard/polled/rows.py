@@ -102,6 +102,10 @@ def _format_rate(per_s: float) -> str:
     return f"{per_s:.1f}" if 0 < per_s < 10 else format_count(round(per_s))
 
 
+def _format_percentile(milliseconds: float) -> str:
+    return "<0.1ms" if milliseconds < 0.1 else format_latency(milliseconds)
+
+
 def _latest(rates: Sequence[float | None]) -> float | None:
     return rates[-1] if rates else None
 
@@ -254,8 +258,8 @@ def load_rows(context: RenderContext, view: SurveyedView) -> list[Row]:
             cells = (
                 Cell(kind),
                 _number(_latest(rates) if counts else None, _format_rate),
-                _number(counts.p50_ms if counts else None, format_latency),
-                _number(counts.p99_ms if counts else None, format_latency),
+                _number(counts.p50_ms if counts else None, _format_percentile),
+                _number(counts.p99_ms if counts else None, _format_percentile),
                 Cell(sparkline(rates, HISTORY_MAX)),
             )
             rows.append(_row(context, name, kind, *cells))

@@ -53,7 +53,7 @@ class SurveyedView(ClusterView, frozen=True, kw_only=True, dict=True):
         def count(survey: Survey) -> int | None:
             report = _report(survey, name)
             counts = report and (report.reads if kind == "reads" else report.writes)
-            return counts.count if counts else None
+            return counts.total if counts else None
 
         return self._rates(count, name)
 

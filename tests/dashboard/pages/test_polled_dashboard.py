@@ -1,0 +1,158 @@
+"""The dashboard on Cassandra, driven by scripted surveys so that no JVM is needed."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+import pytest
+
+from kvctl.analysis.feeds.base import FeedError
+from kvctl.cassandra.engine import CassandraEngine
+from kvctl.cassandra.local.engine import LocalCassandraEngine
+from kvctl.cassandra.reports import cluster_survey
+from kvctl.cassandra.snapshot import ClusterSnapshot
+from kvctl.cassandra.token_ring import TokenRange, TokenRing
+from kvctl.dashboard.polled import feed
+from kvctl.dashboard.polled.app import PolledApp
+from kvctl.dashboard.polled.view import SurveyedView, with_survey
+from kvctl.engine.registry import EngineOptions
+from kvctl.engine.survey import (
+    NodeReport,
+    PeerView,
+    PendingHints,
+    Repair,
+    RequestCounts,
+    Survey,
+    Validation,
+)
+from kvctl.errors import ClusterUnreachableError
+from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
+from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, FakeCluster, run_app
+from tests.dashboard.scripted_feed import ScriptedFeed
+
+NAMES = ("n1", "n2", "n3")
+RING = TokenRing(
+    ClusterConfig(tuple(map(NodeSpec, NAMES)), QuorumConfig(3, 2, 2, "strict"), name="shop"),
+    tuple(
+        TokenRange(index, 1 / 3, name, NAMES[index:] + NAMES[:index])
+        for index, name in enumerate(NAMES)
+    ),
+    len,
+)
+BY_URL = EngineOptions("cassandra://127.0.0.1/shop")
+
+
+def survey(at_s: float, reads: int, generation: int = 1) -> Survey:
+    """Return a survey in which n3 is down, and n1 holds hints and coordinates a repair."""
+    up = PeerView("up", generation, 100 + int(at_s), "NORMAL", None)
+    gossip = {"n1": up, "n2": up, "n3": PeerView("down", 1, 77, "NORMAL", None)}
+    n1, n2, n3 = (NodeReport(name, f"{name}:9042", "dc1", "rack1", "5.0") for name in NAMES)
+    n1 = n1._replace(
+        gossip=gossip,
+        hints=(PendingHints("n3", 2, 5000),),
+        repairs=(Repair("r1", "shop", "repair_start", False, 1500, None, NOW_MS - 1500),),
+        validations=(Validation("r1", "t", True, 100), Validation("r1", "u", False, 40)),
+        reads=RequestCounts(reads, 1.5, 9.0),
+        writes=RequestCounts(0, None, None),
+    )
+    nodes = {"n1": n1, "n2": n2._replace(gossip=gossip), "n3": n3._replace(problem="timed out")}
+    return cluster_survey(ClusterSnapshot(at_s, nodes, RING), None)
+
+
+def view_of(*surveys: Survey) -> SurveyedView:
+    view = SurveyedView()
+    for item in surveys:
+        view = with_survey(view, item, NOW_MS - 1)
+    return view
+
+
+def run(scenario: Callable[[Dashboard], Awaitable[None]], *, is_local: bool) -> None:
+    cluster = FakeCluster()
+    app = PolledApp(
+        ScriptedFeed(),
+        clock=lambda: NOW_MS,
+        open_cluster=lambda: cluster,
+        open_engine=partial(LocalCassandraEngine, EngineOptions("shop"))
+        if is_local
+        else partial(CassandraEngine, BY_URL),
+        paints_per_s=0,
+    )
+    app.monitor.replace(view_of(survey(0, 10), survey(2, 110)))
+    run_app(scenario, app, (80, 24), cluster)
+
+
+def test_pages_show_known_values_and_a_dash_for_unknown_ones() -> None:
+    expected = {
+        "1": (r"n1 +● up +33.3% +102 +█ +2 +50\b", r"n3 +○ down +33.3% +77 +▁ +- +-"),
+        "2": (r"n3 +○ down .* timed out",),
+        "3": ("Cassandra does not support siblings",),
+        "4": (r"n1 +n3 +2 +5.0s", r"n2 +- +- +- not reported", r"n3 +- +- +- not responding"),
+        "5": (r"shop +repair_start 1/2 40%",),
+        "6": ("Cassandra does not support node events",),
+        "7": ("kvctl did not start this cluster",),
+        "8": (r"n1 +reads +50 +1.5ms +9.0ms", r"n1 +writes +0 +- +-", r"n2 +reads +- +- +-"),
+    }
+
+    async def scenario(dashboard: Dashboard) -> None:
+        assert re.search(r"n2 +● up 102 +● up 102 +○ down 77", dashboard.text)
+        assert "3 degr" in dashboard.lines[0]
+        assert not re.search("confl|hints", dashboard.lines[0])
+        for key, patterns in expected.items():
+            await dashboard.press(key)
+            for pattern in patterns:
+                assert re.search(pattern, dashboard.text), dashboard.text
+        await dashboard.press("question_mark")
+        assert "PULSE" in dashboard.app.page.HELP
+
+    run(scenario, is_local=False)
+
+
+def test_faults_are_refused_on_a_cluster_given_by_url() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        for key, command in zip("KXHF", ("kill", "partition", "heal", "repair"), strict=True):
+            await dashboard.press(key)
+            assert f"`{command}`: kvctl did not start this cluster" in dashboard.notice
+        assert dashboard.cluster.calls == []
+
+    run(scenario, is_local=False)
+
+
+def test_a_kill_that_loses_the_quorum_needs_confirmation_on_a_local_cluster() -> None:
+    async def scenario(dashboard: Dashboard) -> None:
+        await dashboard.press("K")
+        assert "3 of 3 ranges would have no write quorum" in dashboard.text
+        await dashboard.press("y")
+        await dashboard.until(lambda: "killed n1" in dashboard.notice)
+        assert dashboard.cluster.calls == [("kill", "n1")]
+        assert re.search(r"n1 +○ down .* - +-", dashboard.text)
+
+    run(scenario, is_local=True)
+
+
+def test_a_rate_is_unknown_across_a_restart() -> None:
+    view = view_of(survey(0, 10), survey(2, 20), survey(4, 30, generation=2))
+    assert view.request_rates("n1", "reads") == [5.0, None]
+
+
+def test_the_feed_reports_a_failure_and_keeps_the_last_view(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    surveys, views = [survey(0, 10)], []
+
+    class FailingEngine(CassandraEngine):
+        def survey(self) -> Survey:
+            if not surveys:
+                raise ClusterUnreachableError("cannot connect")
+            return surveys.pop()
+
+    class Sink:
+        observe = replace = staticmethod(views.append)
+
+    monkeypatch.setattr(feed, "INTERVAL_S", 0)
+    monkeypatch.setattr(feed, "PAUSE_MIN_S", 0)
+    with pytest.raises(FeedError, match="cannot connect"):
+        asyncio.run(feed.SurveyFeed(partial(FailingEngine, BY_URL), lambda: NOW_MS).run(Sink()))
+    assert [tuple(view.nodes) for view in views] == [NAMES]
