@@ -386,7 +386,7 @@ NAMES: dict[str, dict[str, str]] = {
         "details_of": "format_fields",
         "incidents": "group_events",
         "member_of": "liveness_subject",
-        "plain": "format_value",
+        "plain": "kvctl_node.protocol.event_text:format_value",
         "plain_words": "describe_events",
         "reason_in": "outage_reason",
         "told_by": "format_event",
@@ -556,8 +556,6 @@ NAMES: dict[str, dict[str, str]] = {
         "offered": "completion_candidates",
     },
     "kvctl.cli.commands.conflicts": {"merged": "run_merge_command"},
-    "kvctl.dashboard.cli": {"Look": "DashboardOptions", "watching_app": "create_live_app"},
-    "kvctl.demos.cli": {"known_demos": "complete_demos"},
     "kvctl.cli.commands.exec": {"environment_of": "kvctl.cluster.environment:cluster_environment"},
     "kvctl.cli.commands.faults": {
         "COLUMNS": "FAULT_COLUMNS",
@@ -572,12 +570,6 @@ NAMES: dict[str, dict[str, str]] = {
         "since_when": "describe_suspicion_times",
     },
     "kvctl.cli.commands.help": {"known_topics": "complete_topics"},
-    "kvctl.lab.cli": {
-        "RUNS": "DEFAULT_RUNS",
-        "find_way": "search_steps",
-        "known_puzzles": "complete_puzzles",
-        "work_on_puzzles": "puzzles_command",
-    },
     "kvctl.cli.commands.lifecycle": {"tells_what_runs": "report_nodes_on_interrupt"},
     "kvctl.cli.commands.load_target": {"Mover": "ExternalLoader", "define": "ensure_schema"},
     "kvctl.cli.commands.load_verify": {
@@ -893,12 +885,8 @@ NAMES: dict[str, dict[str, str]] = {
         "take_newest": "keep_newest",
     },
     "kvctl.dashboard.app": {"PAGES_BEFORE_MAX": "kvctl.dashboard.navigator:PAGE_HISTORY_MAX"},
-    "kvctl.dashboard.painter": {
-        "FIRST_PICTURE_S": "FIRST_FRAME_TIMEOUT_S",
-        "WatchingApp": "kvctl.dashboard.app:KvctlApp",
-        "wall_clock_ms": "kvctl.dashboard.app:wall_clock_ms",
-    },
     "kvctl.dashboard.asciicast": {"STILL_S": "LAST_FRAME_S"},
+    "kvctl.dashboard.cli": {"Look": "DashboardOptions", "watching_app": "create_live_app"},
     "kvctl.dashboard.command_line": {
         "IN_A_SHELL": "SHELL_ONLY_COMMANDS",
         "completed": "complete_line",
@@ -917,6 +905,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.dashboard.export": {"without_outside_fonts": "strip_web_fonts"},
     "kvctl.dashboard.keymap": {
+        "TWO_LINES_HEIGHT": "kvctl.dashboard.widgets.footer:TWO_LINES_HEIGHT",
         "keys_for": "active_keys",
         "keys_lines": "kvctl.dashboard.widgets.footer:footer_lines",
     },
@@ -935,6 +924,14 @@ NAMES: dict[str, dict[str, str]] = {
         "replicas_text": "format_replicas",
     },
     "kvctl.dashboard.pages.timeline": {"WORDS_WIDTH_MIN": "DESCRIPTION_WIDTH_MIN"},
+    "kvctl.dashboard.painter": {
+        "FEED_RETRY_S": "kvctl.dashboard.monitor:FEED_RETRY_S",
+        "FIRST_PICTURE_S": "FIRST_FRAME_TIMEOUT_S",
+        "LOOKUP_INTERVAL_S": "kvctl.dashboard.lookup_runner:LOOKUP_INTERVAL_S",
+        "LOOKUP_SHARE_MAX": "kvctl.dashboard.lookup_runner:LOOKUP_SHARE_MAX",
+        "SEEK_MS": "kvctl.dashboard.monitor:SEEK_MS",
+        "wall_clock_ms": "kvctl.dashboard.app:wall_clock_ms",
+    },
     "kvctl.dashboard.render_context": {"Scene": "RenderContext"},
     "kvctl.dashboard.screens": {"Answer": "DialogResult"},
     "kvctl.dashboard.web.launch": {"end_without_server": "exit_with_server"},
@@ -1000,6 +997,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl.dashboard.widgets.wrapped_text": {"steady_text": "escape_line"},
     "kvctl.demos.assertions": {"judge": "evaluate_check"},
+    "kvctl.demos.cli": {"known_demos": "complete_demos"},
     "kvctl.demos.console_reporter": {"Narrator": "ConsoleReporter"},
     "kvctl.demos.dashboard_reporter": {
         "StoryTeller": "DashboardReporter",
@@ -1037,7 +1035,7 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl.gateway.connection_commands": {"FOR_STRANGERS": "NO_AUTH_COMMANDS"},
     "kvctl.gateway.context": {"Command": "RedisCommand", "Store": "GatewayContext"},
     "kvctl.gateway.dispatch": {"REFUSED": "UNSUPPORTED"},
-    "kvctl.gateway.key_commands": {"NO_STEP": "NO_ATOMIC_UPDATE"},
+    "kvctl.gateway.key_commands": {"NO_STEP": "kvctl.gateway.expiry_commands:NO_ATOMIC_UPDATE"},
     "kvctl.gateway.key_scheduler": {
         "ANSWER_S": "OPERATION_TIMEOUT_S",
         "KeyQueue": "KeyScheduler",
@@ -1051,7 +1049,10 @@ NAMES: dict[str, dict[str, str]] = {
         "number_in": "parse_uint",
     },
     "kvctl.gateway.scan_commands": {"LISTING_COMMANDS": "SCAN_COMMANDS"},
-    "kvctl.gateway.server": {"Connection": "RedisConnection"},
+    "kvctl.gateway.server": {
+        "BACKLOG": "kvctl.gateway.settings:BACKLOG",
+        "Connection": "RedisConnection",
+    },
     "kvctl.gateway.session": {
         "ANSWERS_MAX": "PENDING_REPLIES_MAX",
         "Answer": "ReplySlot",
@@ -1087,7 +1088,7 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl.lab.assertions.checkers": {"judge": "check_guarantee"},
     "kvctl.lab.assertions.metrics": {
         "MEASURES": "METRICS",
-        "Measure": "Metric",
+        "Measure": "AssertionMetric",
         "Measured": "MetricValue",
     },
     "kvctl.lab.assertions.parser": {
@@ -1095,6 +1096,12 @@ NAMES: dict[str, dict[str, str]] = {
         "Finding": "AssertionResult",
         "Part": "MetricCondition",
         "read_claim": "parse_assertion",
+    },
+    "kvctl.lab.cli": {
+        "RUNS": "DEFAULT_RUNS",
+        "find_way": "search_steps",
+        "known_puzzles": "complete_puzzles",
+        "work_on_puzzles": "puzzles_command",
     },
     "kvctl.lab.examples": {"summary_of": "example_summary"},
     "kvctl.lab.puzzles.progress": {"Past": "PuzzleRecord", "Progress": "PuzzleProgress"},
@@ -1168,6 +1175,7 @@ NAMES: dict[str, dict[str, str]] = {
         "SAID_OTHERWISE": "REDUNDANT_EVENTS",
         "WatchedCluster": "TracedCluster",
     },
+    "kvctl.lab.tui.app": {"SAVE": "kvctl.lab.tui.interpreter:SAVE"},
     "kvctl.lab.tui.precompute": {"DRAWN_AFTER_S": "REDRAW_DELAY_S", "IdleWork": "UndoPrecomputer"},
     "kvctl.lab.tui.puzzle_app": {"PuzzleApp": "create_puzzle_app", "TYPED": "INSTRUCTIONS"},
     "kvctl.lab.tui.view": {"view_of": "build_view"},
@@ -1190,7 +1198,7 @@ NAMES: dict[str, dict[str, str]] = {
         "done": "expect_reply",
     },
     "kvctl.sim.hosts": {
-        "DeathStep": "CrashPoint",
+        "DeathStep": "CrashMoment",
         "LOOKS_EVERY": "INVARIANT_CHECK_TURNS",
         "VirtualHosts": "SimulatedHosts",
     },

@@ -375,7 +375,7 @@ NAMES: dict[str, dict[str, str]] = {
     },
     "kvctl_node.replication.handoff.hint_queue": {
         "CENTER_MARK": "DC_PREFIX",
-        "Queue": "HintQueue",
+        "Queue": "HintDeliveryQueue",
         "Sent": "SentHint",
     },
     "kvctl_node.replication.handoff.hinted_handoff": {
