@@ -85,14 +85,20 @@ def _is_number(value: Any) -> bool:
 
 
 def _contains(container: list[Any] | str, item: Any) -> bool:
-    """Test for membership. When searching a string, encode a non-string item as JSON first."""
+    """Return True if `container` contains `item`.
+
+    If the container is a string and the item is not, search for the item's JSON encoding.
+    """
     if isinstance(container, str) and not isinstance(item, str):
         item = msgspec.json.encode(item).decode()
     return item in container
 
 
 def _canonical_order(values: list[Any]) -> list[bytes]:
-    """Return the values as sorted JSON, which gives values of mixed types a total order."""
+    """Return the JSON encodings of the values, sorted.
+
+    Encoding first makes it possible to sort values of mixed types.
+    """
     return sorted(msgspec.json.encode(value) for value in values)
 
 

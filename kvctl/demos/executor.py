@@ -41,10 +41,13 @@ class CommandResult(NamedTuple):
     def document(self, arguments: Sequence[str]) -> Any:
         """Return the document that selectors are evaluated against.
 
-        With JSON output, this is the decoded document, or a list for JSON Lines. If the command
-        failed with nothing on stdout, it is the error, `{"error": {"kind", ...}}`. It is None if
-        the expected JSON is missing or invalid. Without JSON output, it is a dict of `stdout`,
-        `stderr` and `exit`.
+        For a command with JSON output, the document is:
+
+        * the decoded output, which is a list for JSON Lines;
+        * the error, `{"error": {"kind", ...}}`, if the command failed with nothing on stdout;
+        * None if the expected JSON is missing or invalid.
+
+        For any other command, the document is a dict of `stdout`, `stderr` and `exit`.
         """
         if not wants_json(list(arguments)):
             text = self.stdout.decode("utf-8", "replace")

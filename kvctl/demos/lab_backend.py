@@ -66,8 +66,8 @@ def create_lab_runner(
 ) -> ScenarioRunner:
     """Return a runner that executes a scenario in a lab run.
 
-    If a UI displays the run, pass its step function as `take`, and a function that waits until it
-    is open as `before_command`. Raise `UnsupportedError` if the scenario uses a command or option
+    A UI that displays the run passes two callbacks: `take` executes a step, and `before_command`
+    waits until the UI is open. Raise `UnsupportedError` if the scenario uses a command or option
     that the lab does not support.
     """
     take = take or run.take
@@ -98,7 +98,10 @@ def create_lab_runner(
 
 
 def _check_supported(engine: Engine, arguments: Sequence[str]) -> None:
-    """Raise `UnsupportedError` unless a command runs on the engine and affects nothing else."""
+    """Raise `UnsupportedError` if a command cannot run in the lab.
+
+    The engine must support the command, and the command must have no effects outside the engine.
+    """
     given: RawValues = {}
     command, rest = find_command(arguments, given)
     if not isinstance(command, Command) or command.path == WITHOUT_CLUSTER:

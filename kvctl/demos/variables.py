@@ -38,7 +38,11 @@ class Variables(dict[str, Any]):
         return VARIABLE.sub(self._replacement, text)
 
     def expand_value(self, value: Any) -> Any:
-        """Expand variables in a string or list. A string that is one variable becomes its value."""
+        """Expand the variables in a string or list.
+
+        If a string consists of a single variable, such as `"$nodes"`, return the variable's value
+        without converting it to text.
+        """
         if isinstance(value, list):
             return [self.expand_value(item) for item in value]
         if not isinstance(value, str):

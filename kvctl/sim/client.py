@@ -1,8 +1,10 @@
-"""A pipelined client on simulated time, with the subset of `kvctl.client` that workloads need.
+"""A pipelined client that runs on simulated time.
 
-A real client sends a request as soon as its window has room. Processing takes no simulated time, so
-doing that here would issue tens of thousands of requests per simulated second, each costing real
-CPU time. Requests are therefore paced at `PACE_S`.
+It implements the subset of `kvctl.client` that workloads need.
+
+A real client sends a request as soon as its window has room. In the simulator, processing takes no
+time, so such a client would issue tens of thousands of requests per simulated second, each costing
+real CPU time. This client therefore paces its requests at `PACE_S`.
 """
 
 from __future__ import annotations
@@ -62,7 +64,10 @@ class SimulatedClient:
             cursor = page.next_partition, page.next_key
 
     def wait(self, pending: Pending) -> None:
-        """Raise `AssertionError`, because callers may inspect only completed requests."""
+        """Raise `AssertionError`: this client cannot wait for an individual request.
+
+        Callers may inspect only requests that have already completed.
+        """
         raise AssertionError(f"request {pending.request.id} is still in flight")
 
 

@@ -44,7 +44,10 @@ A check costs about half a turn, and a broken invariant stays broken, so samplin
 
 
 class CrashMoment(Enum):
-    """The point at which a process crashes during its next turn that writes a record."""
+    """The point within a turn at which a node's process crashes.
+
+    The crash happens in the node's next turn that writes a record.
+    """
 
     BEFORE_COMMIT = "before its commit"
     """Input was handled but nothing is stored. A torn commit log write has the same effect."""
@@ -267,7 +270,10 @@ class SimulatedHosts:
         self._enqueue(receiver, Arrivals(frames=[frame]))
 
     def send(self, via: str, *requests: ClientRequest) -> None:
-        """Deliver client requests in one frame, immediately. They are lost if the node is down."""
+        """Deliver client requests to node `via` immediately, in a single frame.
+
+        The requests are lost if the node is down.
+        """
         arrived = decode_requests(encode_frame(list(requests)))
         self._enqueue(via, Arrivals(requests=[(CLIENT, arrived)]))
 
@@ -323,7 +329,10 @@ class SimulatedHosts:
             self._schedule_wakeup(host, node, now)
 
     def _complete(self, host: Host, node: Node, crash_point: CrashMoment | None) -> None:
-        """Commit, then send as much of the output as the crash point allows."""
+        """Finish a turn: commit, and then send the node's output.
+
+        If `crash_point` is set, the node may crash before it has sent everything.
+        """
         if node.tracer.active:
             now = self.host_time(host)
             node.tracer.commit(now, host.storage.commit, lambda: now)

@@ -213,7 +213,10 @@ class MemoryStorageEngine:
         return frozenset(position.partition for position in self._unreadable)
 
     def discard_quarantined(self, partitions: Collection[int]) -> None:
-        """Delete the corrupt records at the next commit, if all of them lie in `partitions`."""
+        """Schedule the corrupt records for deletion at the next commit.
+
+        Do nothing if any of them lies outside `partitions`.
+        """
         if self.corrupt_partitions() <= set(partitions):
             self._pending.update(dict.fromkeys(self._unreadable))
 

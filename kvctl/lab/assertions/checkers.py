@@ -50,7 +50,7 @@ def check_guarantee(
 
 
 def describe(violation: Violation) -> str:
-    """Describe a violation from `check_guarantee` as a clause."""
+    """Describe a violation found by `check_guarantee`, as a clause for use in a sentence."""
     *_, earlier, read = violation.operations
     if violation.guarantee is Guarantee.DELETES:
         written = violation.operations[0]

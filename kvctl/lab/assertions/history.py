@@ -52,7 +52,10 @@ class ClientLog:
     def on_request(
         self, client: str, node: str, request: ClientPut | ClientGet, at_ms: int
     ) -> None:
-        """Record that a node received a request. Merge a retried put into its first attempt."""
+        """Record that a node received a request.
+
+        A retried put is merged into the entry for its first attempt.
+        """
         index = len(self.requests)
         if isinstance(request, ClientPut) and request.id != request.sequence:
             index = self._first_attempts[request.sequence]
@@ -81,7 +84,9 @@ class ClientLog:
         return logged is not None and isinstance(logged.reply, Failed)
 
     def writes_by_dot(self, key: bytes) -> dict[Dot, int]:
-        """Map the dot of each version of a key to the ID of the put that created it."""
+        """Return the ID of the put that created each version of a key, indexed by the version's
+        dot.
+        """
         records = [decode_object(content) for content in {*self.stored.get(key, ())} if content]
         return {sibling.dot: sibling.sequence for record in records for sibling in record.siblings}
 

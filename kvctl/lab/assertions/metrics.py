@@ -107,7 +107,10 @@ def _primary_records(cluster: TracedCluster, key: bytes) -> dict[str, bytes]:
 
 
 def _convergence_blocker(cluster: TracedCluster, key: bytes) -> str:
-    """Return a clause that explains why a key has not converged, or "" if it has."""
+    """Explain why the replicas of a key have not converged yet.
+
+    Return a clause for use in a sentence, or "" if they have converged.
+    """
     for host in cluster.hosts.values():
         if host.node is None and not host.retired:
             return f"{host.name} is down"

@@ -1,9 +1,11 @@
 """Parsing and evaluation of assertions, which compare metrics of a run with numbers.
 
-siblings(cart) > 1
-lost(cart)                                  short for lost(cart) > 0
-down(n2) by n1
-siblings(cart) > 1 and clients(cart) = 1
+Example assertions:
+
+    siblings(cart) > 1
+    lost(cart)                                  short for lost(cart) > 0
+    down(n2) by n1
+    siblings(cart) > 1 and clients(cart) = 1
 """
 
 from __future__ import annotations

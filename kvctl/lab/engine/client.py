@@ -114,7 +114,10 @@ class LabClient:
         via: str | None = None,
         gaps: ScanGaps | None = None,
     ) -> Iterator[GetResult]:
-        """List the keys in one step, and then read each of them unless `keys_only` is true."""
+        """Scan the keys that start with `prefix`.
+
+        A single step lists the keys. Each key is then read, unless `keys_only` is true.
+        """
         self._driver.step("scan", *([_text(prefix)] if prefix else []))
         keys = self._driver.cluster.scanned_keys
         if keys_only:
@@ -166,7 +169,7 @@ class LabClient:
 
 
 class _Outcome(NamedTuple):
-    """The part of a `Pending` that the loader reads."""
+    """A minimal substitute for `Pending`, with only the attributes that `kvctl load` reads."""
 
     error: StoreError | None
 
@@ -232,10 +235,16 @@ class LabBatch:
         """Accept any number of siblings. The nodes enforce their own limit."""
 
     def wait(self) -> None:
-        """Keep holding the writes. The loader calls this whenever its input is idle."""
+        """Do nothing, because writes are held until the batch ends.
+
+        The loader calls this method whenever its input is idle.
+        """
 
     def _fill_templates(self) -> tuple[str, str] | None:
-        """Return the key and value templates of a `fill` step that makes all the writes, if any."""
+        """Try to express all queued writes as a single `fill` step.
+
+        Return that step's key and value templates, or None if the writes follow no such pattern.
+        """
         count, last = len(self._writes), self._writes[-1]
         if not self._can_fill or count > FILL_MAX or last.value is None:
             return None

@@ -56,7 +56,10 @@ WAIT_S_MIN = 120.0
 
 
 class LabEngine(Engine):
-    """A lab run as an engine. A UI can pass `take` to execute and display the steps itself."""
+    """An `Engine` that operates on a lab run.
+
+    A UI can pass its own `take` function to execute and display the steps.
+    """
 
     label = "the lab"
     capabilities = frozenset(
@@ -166,7 +169,7 @@ class LabEngine(Engine):
     # ------------------------------------------------------------ nodes
 
     def start(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
-        """Start nodes, then wait for readiness unless some nodes remain down."""
+        """Start nodes and wait until they are ready. Skip the wait if other nodes remain down."""
         running = self.running_nodes()
         started = self._each("restart", nodes, lambda name: name not in running)
         if wait and len(self.running_nodes()) < len(self.config.names):
@@ -205,7 +208,7 @@ class LabEngine(Engine):
     def _each(
         self, step: str, selectors: Iterable[str], applies: Callable[[str], bool]
     ) -> tuple[str, ...]:
-        """Take a step for each selected node to which it applies, and return those nodes."""
+        """Take `step` on each selected node that satisfies `applies`, and return those nodes."""
         names = tuple(filter(applies, self._driver.select(selectors)))
         for name in names:
             self._driver.step(step, name)
@@ -301,7 +304,10 @@ class _EventLogs(NamedTuple):
 
 
 def _node_status(spec: NodeSpec, snapshot: NodeSnapshot | None, host: Host) -> NodeStatus:
-    """Build a node's status from its snapshot, or from its host's state if it did not respond."""
+    """Build a node's status from its snapshot.
+
+    If the node did not respond, use the state of its simulated host instead.
+    """
     state = DEAD if host.node is None else PAUSED
     if snapshot is not None:
         state = snapshot.state if snapshot.state in (JOINING, LEAVING) else UP

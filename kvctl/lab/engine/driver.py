@@ -26,11 +26,15 @@ class StepDriver:
 
     @property
     def admin(self) -> LabAdminClient:
-        """A client for read-only queries, which take no step."""
+        """An admin client for read-only queries, which are not recorded as steps."""
         return LabAdminClient(self.cluster)
 
     def step(self, *words: str, options: Mapping[str, object] | None = None) -> None:
-        """Take a step. An option that is True is a flag, and one that is falsy is omitted."""
+        """Build a step from its arguments and options, and execute it.
+
+        An option whose value is True is passed as a bare flag. Options with falsy values are
+        omitted.
+        """
         tokens = list(words)
         for flag, value in (options or {}).items():
             if value:

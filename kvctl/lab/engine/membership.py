@@ -56,7 +56,7 @@ class LabMembership:
         return self._until_at_rest(wanted.leaving, max(timeout_s, REBALANCE_TIMEOUT_S))
 
     def detach(self, wanted: MembershipChange) -> None:
-        """Do nothing, because the simulated cluster stops leaving nodes on a timer."""
+        """Do nothing, because the simulated cluster has its own timer to stop departing nodes."""
 
     def resume(self) -> None:
         """Do nothing, because a step cannot be interrupted."""

@@ -21,7 +21,10 @@ class RandomSteps:
     def __init__(
         self, run: Run, keys: Sequence[str], nodes: Sequence[str], rng: random.Random
     ) -> None:
-        """Create a generator whose clients use `keys` and whose failures favor `nodes`."""
+        """Create a generator.
+
+        Client requests use `keys`, and failures are more likely to hit the given `nodes`.
+        """
         self._run = run
         self._keys = [quote_arg(key) for key in keys]
         self._nodes = [*run.cluster.hosts, *nodes, *nodes]
@@ -33,8 +36,10 @@ class RandomSteps:
         ]
 
     def initial_steps(self) -> list[str]:
-        """Start half of all runs with an acknowledged write, since only those can be lost or
-        missed.
+        """Return the opening steps of a run.
+
+        Half of all runs begin with an acknowledged write, because only an acknowledged write can be
+        lost or missed.
         """
         return [self.put(), "settle"] if self._rng.choice((True, False)) else []
 

@@ -71,7 +71,10 @@ def _shrink_preserving_time(
     """
 
     def keep_only(kept: Sequence[int]) -> list[str]:
-        """Keep the steps at the given indexes, and replace each gap with an equally long wait."""
+        """Keep the steps at the given indexes.
+
+        Each stretch of removed steps is replaced with a wait of the same duration.
+        """
         kept_set, result = set(kept), []
         for is_kept, indexes in groupby(range(len(lines)), key=kept_set.__contains__):
             stretch = [lines[index] for index in indexes]
@@ -86,7 +89,10 @@ def _shrink_preserving_time(
 
 
 def _equivalent_wait(lines: Sequence[str]) -> list[str]:
-    """Return a `time` step that lasts as long as `lines`, or [] if the wait rounds to zero."""
+    """Return a list with one `time` step that takes as long as the steps in `lines`.
+
+    The list is empty if that duration rounds to zero.
+    """
     waits = [wait[1] for wait in map(_WAIT.fullmatch, lines) if wait]
     seconds = sum(parse_duration(wait, option="the time") for wait in waits)
     milliseconds = round(1000 * (seconds + STEP_S * (len(lines) - 1)))

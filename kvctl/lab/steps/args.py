@@ -1,8 +1,10 @@
 """Argument parsing driven by a usage string.
 
+A usage string looks like this:
+
     put KEY VALUE [--via NODE] [-w N] [--blind]
 
-The usage string is both the help text and the parser's specification. Bracketed items are optional.
+It is both the help text and the parser's specification. Bracketed items are optional.
 """
 
 from __future__ import annotations

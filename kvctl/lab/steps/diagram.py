@@ -1,5 +1,7 @@
 """Export of a run as a Mermaid sequence diagram, for slides and bug reports.
 
+Example output:
+
     sequenceDiagram
         actor c0 as the client
         participant p0 as n1

@@ -1,5 +1,7 @@
 """The step language: one step per line, written as a verb followed by arguments.
 
+For example:
+
     put cart apples --via n1
     deliver n1>n2 put cart
     crash n2

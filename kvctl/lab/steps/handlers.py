@@ -103,7 +103,10 @@ def _submit(
 
 
 def select_messages(cluster: SteppedCluster, selector: Sequence[str]) -> list[InFlightMessage]:
-    """Return the first message that matches `selector`, or all matches if it starts with `all`."""
+    """Return the in-flight messages that `selector` picks.
+
+    A selector that starts with `all` picks every match. Any other selector picks only the first.
+    """
     wants_all = selector[:1] == ["all"]
     matches = cluster.in_flight.select(selector[1:] if wants_all else selector)
     if not matches:

@@ -1,4 +1,6 @@
-"""In-flight messages, in the order sent, and the selectors that steps use to refer to them.
+"""In-flight messages, and the selectors that steps use to refer to them.
+
+Messages are kept in the order in which they were sent. Example selectors:
 
     n1>n2 put cart      the `put` message for key cart from n1 to n2
     stored 2            the second `stored` message
@@ -45,9 +47,10 @@ class InFlightMessage(msgspec.Struct, eq=False, kw_only=True, dict=True):
 
     @cached_property
     def selectors(self) -> tuple[str, str]:
-        """The message's selectors: link and kind, and then link, kind and key.
+        """Two selectors that match this message, the second more specific than the first.
 
-        The second selector omits a key that would be parsed as a number or a link.
+        The first names the link and the message kind. The second adds the key, unless the key would
+        be parsed as a number or a link.
         """
         label = self.label
         without_key = f"{self.sender}>{self.receiver} {label.kind.word}"
@@ -99,7 +102,10 @@ class InFlightMessages:
         self.flights: list[InFlightMessage] = []
 
     def select(self, terms: Sequence[str]) -> list[InFlightMessage]:
-        """Return the messages that match a selector, or only the nth if it includes a number."""
+        """Return the messages that match a selector.
+
+        If the selector includes a number n, return only the nth match.
+        """
         selector = parse_selector(terms)
         matches = [flight for flight in self.flights if selector.matches(flight)]
         if not selector.number:

@@ -1,7 +1,9 @@
 """The chronological event log of a run, and its rendering as one line per event.
 
-n2 stored cart = apples                   HAPPENED
-n2 sent n1 an acknowledgment for cart     SENT
+Two example lines, each followed by its `EntryKind`:
+
+    n2 stored cart = apples                   HAPPENED
+    n2 sent n1 an acknowledgment for cart     SENT
 """
 
 from __future__ import annotations
@@ -68,7 +70,10 @@ def event_lines(entries: Iterable[JournalEntry]) -> tuple[str, ...]:
 
 
 def _node_lines(entries: Iterable[JournalEntry]) -> Iterator[str]:
-    """Describe state changes and replies to clients. Arrivals are implied by their effects."""
+    """Describe the nodes' state changes and their replies to clients.
+
+    The arrival of a message gets no line, because its effects imply it.
+    """
     for entry in entries:
         if entry.kind is EntryKind.HAPPENED:
             yield f"{entry.node} {entry.text}".lstrip()

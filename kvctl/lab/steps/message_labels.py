@@ -206,7 +206,10 @@ def join_names(names: Iterable[str]) -> str:
 
 
 class MessageLabeler:
-    """A stateful labeler that must see a run's messages in the order sent."""
+    """A labeler for peer messages.
+
+    It is stateful, so it must be given a run's messages in the order in which they were sent.
+    """
 
     def __init__(self) -> None:
         self._names: dict[int, str] = {}

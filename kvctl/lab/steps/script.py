@@ -1,5 +1,7 @@
 """Lab scripts: text files with an optional `cluster` line followed by one step per line.
 
+For example:
+
     # crash a replica after it stores a write but before it replies
     cluster nodes=3 seed=7
 

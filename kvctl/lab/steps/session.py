@@ -1,5 +1,7 @@
 """A lab run: a simulated cluster and the history of steps applied to it.
 
+Typical use:
+
     run = Run(parse_settings(["nodes=3", "seed=7"]))
     run.take("put cart apples --via n1").events    # ("n1 stored cart = apples", ...)
     run.take("deliver n1>n2 put")
@@ -136,7 +138,11 @@ class Run:
         self._followers = [follower for follower in self._followers if follower.steps <= kept]
 
     def _replay(self) -> SteppedCluster:
-        """Return a cluster that has executed every step, starting from a follower if possible."""
+        """Return a cluster that has executed every step of the run.
+
+        If possible, continue from a follower: a spare cluster that has already replayed earlier
+        steps.
+        """
         nearest = self._followers.pop(0) if self._followers else self._new_cluster()
         for line in self.lines[nearest.steps :]:
             _apply(nearest, line)
@@ -156,10 +162,10 @@ class Run:
 
 
 def _state_fingerprint(cluster: SteppedCluster) -> tuple[int, float, int]:
-    """Return a value that changes whenever the cluster does.
+    """Return a value that changes whenever the cluster's state changes.
 
-    It includes the turn count because even a turn that only rejects a request keeps a slow node
-    busy.
+    The value includes the number of turns that the nodes have run. Even a turn that only rejects a
+    request changes the state, because it keeps a slow node busy.
     """
     return len(cluster.journal), cluster.time_s, sum(host.turns for host in cluster.hosts.values())
 

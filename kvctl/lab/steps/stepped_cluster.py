@@ -109,8 +109,8 @@ class SteppedCluster(TracedCluster):
     ) -> None:
         """Send a client's request to a node.
 
-        If `defer` is set, hold the request so that it shares a frame with the next one to that
-        node.
+        If `defer` is set, hold the request back and send it in the same frame as the next request
+        to that node.
         """
         op, text = "get", format_bytes(request.key)
         if isinstance(request, ClientPut):
@@ -138,10 +138,11 @@ class SteppedCluster(TracedCluster):
         return self.replies[request_id]
 
     def wait_out_forwarded_write(self, client: str) -> None:
-        """Wait for the client's last overwrite to expire if a crashed node may have forwarded it.
+        """Wait until the client's last overwrite can no longer be applied.
 
-        The real client does the same, because the forwarded write could still arrive and replace a
-        later one.
+        The wait is needed only if a node may have forwarded that write before crashing. The
+        forwarded write could then still arrive and replace a later one. The real client waits in
+        the same way.
         """
         logged = self.log.last_request(client)
         if logged is None or logged.request.id in self.log.replies:
@@ -172,7 +173,10 @@ class SteppedCluster(TracedCluster):
 
     @contextmanager
     def _auto_deliver(self) -> Iterator[None]:
-        """Deliver new messages automatically within the block, and discard its journal entries."""
+        """Deliver new messages automatically for the duration of a `with` block.
+
+        Journal entries made inside the block are discarded.
+        """
         interceptor, self.network.intercept = self.network.intercept, None
         journal_start = len(self.journal)
         try:
@@ -183,7 +187,10 @@ class SteppedCluster(TracedCluster):
         del self.journal[journal_start:]
 
     def fill(self, count: int, key: str, value: str) -> None:
-        """Write `count` keys with automatic delivery. `$n` in the key or value counts from 1."""
+        """Write `count` keys, delivering the resulting messages automatically.
+
+        `$n` in the key or value is replaced by a counter that starts at 1.
+        """
         requests = [
             self.put_request(key.replace("$n", str(number)), value.replace("$n", str(number)))
             for number in range(1, count + 1)
@@ -205,7 +212,10 @@ class SteppedCluster(TracedCluster):
             self.note("", f"wrote only {stored:,} of {pluralize(count, 'key')} ({keys})")
 
     def bench(self, options: WorkloadOptions) -> None:
-        """Run a workload with automatic delivery, verify every response, and delete its keys."""
+        """Run a workload, verify every response, and then delete the workload's keys.
+
+        Messages are delivered automatically while the workload runs.
+        """
         with self._auto_deliver():
             client = SimulatedClient(self)
             load = WorkloadClient(client, options, 1, clock=lambda: self.time_s)  # type: ignore[arg-type]
@@ -224,7 +234,10 @@ class SteppedCluster(TracedCluster):
             self.note("", f"first error: {measurement.samples[0]}")
 
     def list_keys(self, prefix: str) -> None:
-        """Scan for keys with automatic delivery, and store them in `scanned_keys`."""
+        """Find the keys that start with `prefix`, and store them in `scanned_keys`.
+
+        The scan's messages are delivered automatically.
+        """
         with self._auto_deliver():
             self.scanned_keys = list(SimulatedClient(self).keys(prefix))
         self.note("", f"the scan returned {pluralize(len(self.scanned_keys), 'key')}")
@@ -265,11 +278,17 @@ class SteppedCluster(TracedCluster):
                 )
 
     def _insert_receipt(self, index: int, flight: InFlightMessage, text: str) -> None:
-        """Journal what a message conveyed, ahead of the entries for the receiver's reaction."""
+        """Insert a journal entry that describes what a delivered message contained.
+
+        The entry goes before those that describe how the receiver reacted.
+        """
         self.journal.insert(index, JournalEntry(EntryKind.HAPPENED, flight.receiver, text))
 
     def _receiver_heartbeats(self, flight: InFlightMessage) -> dict[str, int]:
-        """Return the heartbeats that a gossip message's receiver knows, or {} for other kinds."""
+        """Return the heartbeats that the receiver of a gossip message currently knows.
+
+        Return {} if the message is not gossip.
+        """
         if flight.label.kind.group != GOSSIP:
             return {}
         host = self.hosts[flight.receiver]
@@ -468,8 +487,9 @@ class SteppedCluster(TracedCluster):
         )
 
     def _admit_new_disks(self) -> None:
-        """Force the admission of new disks if too few members are left to vote, as `kvctl node`
-        does.
+        """Force the admission of new disks if too few members are left to vote.
+
+        `kvctl node` does the same on a real cluster.
         """
         nodes = LabAdminClient(self)
         if forced := forced_admission_request(nodes):
@@ -492,7 +512,10 @@ class SteppedCluster(TracedCluster):
             raise UnavailableError(f"cannot reach consensus on force-removing {join_names(names)}")
 
     def _retire_when_drained(self, names: Collection[str]) -> None:
-        """Stop the leaving nodes that the cluster can do without, and poll again for the rest."""
+        """Stop each departing node that the cluster has finished with.
+
+        If any departing nodes remain, check them again later.
+        """
         for name in removable_nodes(tuple(names), LabAdminClient(self).broadcast(CHANGES)):
             if self.hosts[name].node is not None:
                 self.kill(name, "left the cluster and stopped")

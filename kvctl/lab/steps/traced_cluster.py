@@ -207,7 +207,10 @@ class TracedCluster(SimulatedCluster):
         self.journal.append(JournalEntry(EntryKind.ANSWERED, name, format_reply(reply), client))
 
     def _intercept(self, receiver: str, frame: PeerFrame) -> bool:
-        """Hold a message in flight and return True, unless its group is delivered automatically."""
+        """Hold a message in flight for manual delivery, and return True.
+
+        Return False instead if the message belongs to a group that is delivered automatically.
+        """
         [message] = frame.messages
         if KINDS[type(message)].group in self.auto_groups:
             return False
@@ -224,7 +227,10 @@ class TracedCluster(SimulatedCluster):
         return True
 
     def _passes_faults(self, sender: str, receiver: str, message: PeerMessage) -> bool:
-        """Return True if no fault drops the message. Count a hit on every fault that does."""
+        """Return True if no fault drops the message.
+
+        Increment the hit count of each fault that drops it.
+        """
         passes = True
         for index, fault in enumerate(self.faults):
             types = MESSAGE_KINDS.get(fault.messages, (object,))
@@ -296,7 +302,10 @@ class JournalingDiskObserver:
         return f"{key} = {self._versions_text(content)}"
 
     def _versions_text(self, content: bytes) -> str:
-        """Format a record's versions, adding the vector clock's size if it exceeds N entries."""
+        """Format a record's versions.
+
+        If the vector clock has more than N entries, also show its size.
+        """
         entries = len(decode_object(content).context.vector)
         if entries <= self._cluster.config.quorum.n:
             return format_record(content)

@@ -1,4 +1,4 @@
-"""The lab application: the dashboard with the lab's page, keys and collaborators."""
+"""The lab application: the dashboard, extended with the lab page and its key bindings."""
 
 from __future__ import annotations
 

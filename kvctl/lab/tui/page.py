@@ -1,12 +1,14 @@
 """The lab page: in-flight messages, each node's records, and the step history.
 
-FROM  TO   KIND    KEY    CONTENT          KEY    n1        n2        n3
-n1    n2   put     cart   apples           cart   apples    -         -
-n1    n3   put     cart   apples
+The page is laid out as follows:
 
-> put cart apples --via n1
-  n1 stored cart = apples
-  n1 sent the write for cart to n2 and n3
+    FROM  TO   KIND    KEY    CONTENT          KEY    n1        n2        n3
+    n1    n2   put     cart   apples           cart   apples    -         -
+    n1    n3   put     cart   apples
+
+    > put cart apples --via n1
+      n1 stored cart = apples
+      n1 sent the write for cart to n2 and n3
 """
 
 from __future__ import annotations
@@ -42,7 +44,10 @@ ABSENT = "-"
 
 
 def _record_cell(content: bytes) -> Cell:
-    """Return the cell for a record. Siblings are highlighted because the text may be truncated."""
+    """Return the table cell for a record.
+
+    A record with siblings is highlighted, because truncation could otherwise hide the siblings.
+    """
     return (
         Cell(format_record(content), WARN * (len(version_texts(content)) > 1))
         if content
@@ -142,7 +147,10 @@ class LabPage(Page):
             self.query_one("#lab-steps").scroll_end(animate=False)
 
     def action_scroll_steps(self, direction: int) -> None:
-        """Scroll the step history by half a panel; one step can have more events than fit."""
+        """Scroll the step history by half a panel.
+
+        A single step can produce more events than fit in the panel.
+        """
         self._follows_steps = False
         steps = self.query_one("#lab-steps")
         steps.scroll_relative(y=direction * max(1, steps.size.height // 2), animate=False)

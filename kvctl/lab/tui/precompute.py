@@ -36,8 +36,8 @@ class UndoPrecomputer:
     def on_step(self) -> None:
         """Restart the idle timer after a step or an undo.
 
-        Work resumes sooner after an undo, because another undo would have to wait for that work
-        anyway. No other key should be delayed by it.
+        The timer is shorter after an undo, because a further undo needs the background work anyway.
+        After a step it is longer, so that the work does not delay the next key press.
         """
         self._stepped_s = time.monotonic()
         before, self._steps = self._steps, len(self._run.history)

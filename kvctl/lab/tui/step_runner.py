@@ -94,12 +94,18 @@ class StepRunner:
             self._show_step(result)
 
     def _show_undo(self, line: str, steps_left: int) -> None:
-        """Redraw only after the last of several queued undos, since each may replay the run."""
+        """Display the result of an undo.
+
+        If several undos are queued, only the last one redraws, because a redraw may replay the run.
+        """
         if steps_left == len(self._lab.history):
             self._redraw(f"undid `{line}`", DIM)
 
     def submit(self, action: Action) -> None:
-        """Execute a dashboard action as a step, or point the user to the closest equivalent."""
+        """Execute a dashboard action as a lab step.
+
+        If the action is not available as a step, point the user to the closest equivalent.
+        """
         match action.words:
             case ("node", "add", *options):
                 self.try_take(" ".join(("add", *options)).removesuffix(" --plan"))
