@@ -44,7 +44,10 @@ def own_count(event: NodeEvent) -> int:
 
 
 def format_trace_clock(clock: Mapping[str, int]) -> str:
-    """Format a trace clock as a counter per node, with the generation if the node has restarted."""
+    """Format a trace clock as one counter per node.
+
+    The counter of a node that has restarted also shows the node's generation.
+    """
     entries = []
     for node, count in sorted(clock.items(), key=lambda entry: natural_order(entry[0])):
         restarts, counter = divmod(count, EVENTS_PER_GENERATION)
@@ -53,7 +56,10 @@ def format_trace_clock(clock: Mapping[str, int]) -> str:
 
 
 class CausalIndex:
-    """An index of the events that have a trace clock, by node and ordered by counter."""
+    """An index of events by node, with each node's events ordered by its own counter.
+
+    Events without a trace clock are not indexed.
+    """
 
     def __init__(self, events: Sequence[NodeEvent]) -> None:
         self._events: dict[str, list[NodeEvent]] = {}
@@ -114,7 +120,10 @@ def sort_causally(events: Iterable[NodeEvent]) -> list[NodeEvent]:
 def _pending_cause(
     event: NodeEvent, queues: Mapping[str, deque[NodeEvent]], visited: Collection[str]
 ) -> NodeEvent | None:
-    """Return an unvisited node's next queued event if it precedes `event`, or else None."""
+    """Return a queued event that must be emitted before `event`, or None if there is none.
+
+    Only the first event in each node's queue is considered, and nodes in `visited` are skipped.
+    """
     for node, count in event.clock.items():
         if node in queues and node not in visited and 0 < own_count(queues[node][0]) <= count:
             return queues[node][0]

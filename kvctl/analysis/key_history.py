@@ -80,10 +80,11 @@ _CLIENT_REASONS = {
 
 
 def extract_writes(events: Iterable[NodeEvent]) -> list[Write]:
-    """Return the writes in `events`, sorted by time but always after the writes they had seen.
+    """Return the writes in `events`, in an order that respects causality.
 
-    Timestamps alone are not sufficient, because the clocks of different hosts can disagree. Neither
-    is the number of writes seen, because a blind put has never seen any.
+    Writes are sorted by time, except that a write always follows the writes that it had seen.
+    Timestamps alone are not sufficient, because the clocks of different hosts can disagree. Sorting
+    by the number of writes seen would not work either, because a blind put has seen none.
     """
     writes = [_parse_write(event) for event in events if event.kind == "key_written"]
     queues: dict[str, deque[Write]] = {}
@@ -123,7 +124,10 @@ def trace_effects(writes: Sequence[Write]) -> Iterator[WriteEffect]:
 
 
 def _latest_ancestors(write: Write, earlier: Sequence[Write]) -> list[Dot]:
-    """Return the earlier writes that `write` had seen, except ancestors of other such writes."""
+    """Return the direct ancestors of `write` among the `earlier` writes.
+
+    A direct ancestor is a write that `write` had seen, and that no other ancestor had seen.
+    """
     latest: list[Write] = []
     for candidate in reversed(earlier):  # a write sorts after every write that it had seen
         if write.has_seen(candidate.dot) and not any(
@@ -174,9 +178,10 @@ def _explain_concurrency(write: Write, others: Sequence[Write]) -> list[str]:
 
 
 def _describe_cut(write: Write, other: Write) -> str:
-    """Name the nodes that had `other` but that the coordinator of `write` could not reach.
+    """Describe the network cut that hid the write `other` from the coordinator of `write`.
 
-    Return "" if there were none.
+    The description names the nodes that stored `other` but were unreachable from that coordinator.
+    Return "" if there were no such nodes.
     """
     holders = {other.node, *other.acked}
     unreachable = sorted(holders.intersection(write.away))

@@ -39,7 +39,10 @@ _SIZES = (1, 1, sys.maxsize, GROUP_PARTITIONS, LEAVES_PER_PARTITION)
 
 
 class TreePosition(NamedTuple):
-    """A position in a node pair's tree: a level, and the parent whose children are listed."""
+    """A position in the Merkle trees that two nodes are comparing.
+
+    It consists of a level and the parent whose children are listed at that level.
+    """
 
     pair: Pair
     level: TreeLevel = TreeLevel.ROOT
@@ -136,7 +139,10 @@ class LevelDiff(NamedTuple):
 
 
 def with_differing_leaf(diff: LevelDiff, look_up: Callable[[TreePosition], LevelDiff]) -> LevelDiff:
-    """Return `diff` with the first differing leaf below it attached, using one lookup per level."""
+    """Descend from `diff` to the first leaf that differs, and return `diff` with that leaf added.
+
+    The descent takes one lookup per level.
+    """
     below = diff
     while (position := below.first_differing) is not None:
         below = look_up(position)

@@ -42,14 +42,14 @@ class PartitionPlan(NamedTuple):
     def with_group_shifted(self, name: str, by: int) -> PartitionPlan:
         """Return a plan with the node moved forward or backward by `by` groups.
 
-        The cycle runs through the existing groups, one new group, and the bridge.
+        The node cycles through the existing groups, then a new group, and then no group (a bridge).
         """
         others = [group for node, group in self.groups.items() if node != name]
         highest = min(GROUPS_MAX, max(others, default=BRIDGE) + 1)
         return self.with_group(name, (self.groups[name] + by) % (highest + 1))
 
     def with_link_toggled(self, link: Link) -> PartitionPlan:
-        """Return a plan with `link` cut, or restored if it was cut."""
+        """Return a plan in which `link` is toggled between cut and connected."""
         return self._replace(toggled=self.toggled ^ {link})
 
     def cuts(self, link: Link) -> bool:

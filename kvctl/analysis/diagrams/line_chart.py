@@ -37,7 +37,10 @@ def line_chart(samples: Sequence[float | None], width: int, height: int, top: fl
 
 
 def _interpolate(samples: Sequence[float | None], position: float) -> float | None:
-    """Return the value at `position`, where the sample at index i covers i to i + 1."""
+    """Return the interpolated value at the fractional index `position`.
+
+    The sample at index i covers the positions from i to i + 1.
+    """
     index = int(position)
     offset = position - index - 0.5
     value = samples[index]

@@ -46,7 +46,10 @@ Raster = tuple[tuple[Pixels, ...], ...]
 
 @lru_cache(maxsize=16)
 def ring_raster(width: int, height: int) -> Raster:
-    """Rasterize the largest centered ring that fits in `width` by `height` cells with its rim."""
+    """Rasterize the ring, centered in an area of `width` by `height` cells.
+
+    The ring is as large as possible while leaving room for its rim.
+    """
     radius = min(width, 2 * height) / 2
     inner = radius * (1 - THICKNESS)
     return _band(width, height, inner, max(inner + 1, radius - RIM_PIXELS - RIM_GAP_PIXELS))
@@ -114,7 +117,10 @@ def inner_label_origin(position: float, length: int, width: int, height: int) ->
 
 
 def _inner_point(position: float, depth: float, width: int, height: int) -> tuple[float, float]:
-    """Return the point a fraction `depth` of the way from the ring's inner edge to its center."""
+    """Return a point inside the ring, at the angle given by `position`.
+
+    `depth` is 0 at the ring's inner edge and 1 at its center.
+    """
     inner = (min(width, 2 * height) / 2 * (1 - THICKNESS) - 0.5) * (1 - depth)
     angle = math.tau * position
     return width / 2 + inner * math.sin(angle), height - inner * math.cos(angle)

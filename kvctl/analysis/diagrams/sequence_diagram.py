@@ -1,5 +1,7 @@
 """Export of events as a Mermaid sequence diagram, which many editors can render.
 
+Example output:
+
     sequenceDiagram
         participant p0 as n1
         participant p1 as n3

@@ -330,7 +330,10 @@ class LiveFeed:
             events = read_new_events(files)
 
     def _wake_pollers(self, event: NodeEvent) -> None:
-        """Trigger a poll of the nodes in `event`, or of all nodes if it ends an idle period."""
+        """Trigger an immediate poll of the nodes that `event` mentions.
+
+        If the event ends an idle period, poll all nodes.
+        """
         was_idle = self._schedule.on_event(event, self._clock())
         involved = (event.node, event.fields.get("peer"), event.fields.get("member"))
         for name, wake in self._wake.items():
@@ -397,7 +400,10 @@ def _admin_response(
 
 
 async def _wait_for_next_poll(wake: asyncio.Event, seconds: float) -> None:
-    """Sleep for `seconds`. If `wake` is set earlier, sleep only `POLL_GAP_MIN_MS` longer."""
+    """Sleep until the next poll is due, which is normally after `seconds`.
+
+    If `wake` is set during the sleep, return after a further `POLL_GAP_MIN_MS` instead.
+    """
     loop = asyncio.get_running_loop()
     due = loop.call_later(seconds, wake.set)
     try:

@@ -44,7 +44,10 @@ def is_routine(event: NodeEvent) -> bool:
 
 
 class PollSchedule:
-    """A polling schedule based on the time of the last activity, by the observer's wall clock."""
+    """A polling schedule that slows down when the cluster is idle.
+
+    Idle time is measured from the last activity, using the observer's wall clock.
+    """
 
     def __init__(self, now_ms: int) -> None:
         self._last_activity_ms = now_ms
@@ -57,7 +60,11 @@ class PollSchedule:
             self._last_activity_ms = now_ms
 
     def on_event(self, event: NodeEvent, now_ms: int) -> bool:
-        """Record an event. Return True if it ends an idle period, so all nodes should be polled."""
+        """Record an event.
+
+        Return True if the event ends an idle period, in which case the caller should poll all
+        nodes.
+        """
         if is_routine(event):
             return False
         was_idle = self.is_idle(now_ms)

@@ -102,7 +102,7 @@ def reachability(
 
 
 def median_phis(view: ClusterView) -> dict[str, float]:
-    """Return the median of the phi values that the responding peers report for each node.
+    """Return each node's median phi (suspicion level), as reported by its responding peers.
 
     A node is omitted if no responding peer knows about it.
     """
