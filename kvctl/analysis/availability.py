@@ -271,7 +271,7 @@ def predict_availability(
     if view.ring is None:
         return None
     serving = [name for name in serving_nodes(view) if name not in without]
-    reach = reachability(serving, cut_links(view) | cut)
+    reach = reachability(serving, cut_links(view) | view.lost_links | cut)
     return cluster_outlook(view.ring, quorum or view.quorum, reach, rebuilding_ranges(view))
 
 
@@ -302,7 +302,7 @@ def describe_side(side: SideOutlook) -> str:
             return f"{names} can write {writes} and read {new}, but cannot read existing keys."
         return f"{names} can write {writes}, and read {reads} and {new}."
     if not side.reads:
-        return f"{names} can write {writes} but cannot read any."
+        return f"{names} can write {writes} but cannot read any keys."
     if writes == reads:
         return f"{names} can read and write {writes}."
     return f"{names} can write {writes} and read {reads}."

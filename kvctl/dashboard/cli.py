@@ -53,7 +53,7 @@ class DashboardOptions(Struct, frozen=True):
     record: Annotated[Path | None, "Record the session to a new file."] = None
     replay: Annotated[Path | None, "Replay a recording; no cluster is needed."] = None
     cast: Annotated[
-        Path | None, "OUT", "File to export the --replay recording to, in asciinema format."
+        Path | None, "OUT", "Output file for an asciinema export of the --replay recording."
     ] = None
     ascii: Annotated[bool, "Use only ASCII characters."] = False
     web: Annotated[
@@ -74,7 +74,7 @@ def dashboard(run: Invocation, *, look: DashboardOptions) -> ExitCode:
       kvctl dashboard
       kvctl dashboard --read-only              monitor only
       kvctl dashboard --record monday.kvrec    record the session
-      kvctl dashboard --replay monday.kvrec    replay it; seek with left and right
+      kvctl dashboard --replay monday.kvrec    replay it; the arrow keys seek
       kvctl dashboard --replay monday.kvrec --cast monday.cast    export for asciinema
       kvctl dashboard --web                    view it in a local browser
     """
@@ -143,7 +143,7 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
     if (prefix := application.traffic.leftover_prefix) is not None:
         kvctl_on_cluster = f"kvctl -c {name}"
         run.out.warn(
-            f"some background traffic keys with prefix '{prefix}' may not have been deleted",
+            f"some keys written by background traffic (prefix '{prefix}') may still exist",
             hint=f"when all nodes are up, run `{kvctl_on_cluster} scan {prefix} --keys-only | "
             f"xargs -rn1 {kvctl_on_cluster} del`",
         )
@@ -193,7 +193,7 @@ def create_polled_app(name: str, **options: Any) -> KvctlApp:
         clock=wall_clock_ms,
         open_cluster=open_cluster,
         open_engine=new_engine,
-        open_lookups=lambda: Lookups(open_cluster()),
+        open_lookups=lambda: Lookups(open_cluster(), new_engine().logs()),
         usage_marker=home_directory() / "dashboard-used",
         **options,
     )

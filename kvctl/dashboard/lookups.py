@@ -22,6 +22,7 @@ from kvctl_node.config.node_layout import LOG_FILE
 if TYPE_CHECKING:
     from kvctl.api import Cluster
     from kvctl.client import GetResult
+    from kvctl.engine.protocols import NodeLogs
 
 CONFLICTS_MAX = 20_000
 """The maximum number of keys with siblings to list."""
@@ -45,15 +46,16 @@ class LogLine(NamedTuple):
 class Lookups:
     """Read-only queries against one cluster. Every method may block or raise `StoreError`."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        """Create the object. No connections or files are opened until the first lookup."""
+    def __init__(self, cluster: Cluster, logs: NodeLogs | None = None) -> None:
+        """Create the object. `logs` replaces the log files of the built-in engine's nodes."""
+        self._engine_logs = logs
         self._cluster = cluster
         self._lines_read: dict[str, int] = {}
         self._stamps: dict[str, str] = {}
 
     @cached_property
-    def _logs(self) -> NodeLogTails:
-        return NodeLogTails(self._cluster.directory, LOG_FILE)
+    def _logs(self) -> NodeLogs:
+        return self._engine_logs or NodeLogTails(self._cluster.directory, LOG_FILE)
 
     def conflicts(self) -> ConflictScan:
         """Scan the reachable ranges for keys with siblings."""

@@ -171,6 +171,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     events_missed: int = 0
     siblings: ConflictScan | None = None
     """The latest scan for keys with siblings, or None before the first scan."""
+    lost_links: frozenset[tuple[str, str]] = frozenset()
+    """The directed links that are known to be broken, whether or not a fault explains it."""
     has_totals: bool = True
     """Whether the nodes report the counts behind `hints_total` and `conflicts`."""
 

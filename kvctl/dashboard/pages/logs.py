@@ -23,7 +23,7 @@ from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 
 COLUMNS = (Column("TIME", 12), Column("NODE", 7), Column("MESSAGE", 20, max_width=FILL_WIDTH))
-_SEVERITIES = {"DEBUG": 0, "INFO": 0, "WARNING": 1, "ERROR": 2, "CRITICAL": 2}
+_SEVERITIES = {"DEBUG": 0, "INFO": 0, "WARN": 1, "WARNING": 1, "ERROR": 2, "CRITICAL": 2}
 _STYLES = (PLAIN, WARN, BAD)
 """The style of each severity."""
 _SEVERITY_LABELS = ("", "warnings and errors", "errors")
@@ -41,12 +41,12 @@ class LogsPage(Page):
             "v",
             "severity",
             "choose_severity",
-            about="Switch between warnings, errors and all entries.",
+            about="Cycle the severity filter: warnings, errors or all.",
         ),
         Key("enter", "full entry", about="Show the selected entry in full."),
         Key("up/down", "scroll", about="Select an older or newer entry."),
-        Key("end", "follow", about="Jump to the newest entry and keep following."),
-        Key("/", "search", about="Show only the entries that contain some text."),
+        Key("end", "follow", about="Jump to the newest entry and follow the log."),
+        Key("/", "search", about="Filter the entries by the text that you type."),
     )
     DEFAULT_CSS = """
     LogsPage #log-nodes { height: 1; }
@@ -184,6 +184,6 @@ def _row(context: RenderContext, line: LogLine, severity: int) -> Row:
         (
             Cell(_format_time(line), DIM),
             Cell(line.node, node_color(context.node_indexes.get(line.node, 0))),
-            Cell(_strip_timestamp(line), _STYLES[severity]),
+            Cell(_strip_timestamp(line).replace(" kvctl_node.", " ", 1), _STYLES[severity]),
         ),
     )

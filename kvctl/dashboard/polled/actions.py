@@ -51,7 +51,9 @@ class EngineActionRunner(ClusterActionRunner):
             self._status.show_error(error)
             return True
         if command in _SHELL_ONLY:
-            self._status.show_error(shell_only_error(command, words))
+            path = " ".join(words[:2]) if command == "node" else command
+            line = [word for word in words if command != "node" or word != "--plan"]
+            self._status.show_error(shell_only_error(path, line))
         return command in _SHELL_ONLY
 
     def submit(self, action: Action, *, undoes: bool = False) -> None:

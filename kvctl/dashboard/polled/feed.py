@@ -17,6 +17,8 @@ from kvctl_node.errors import StoreError
 INTERVAL_S = 2.0
 PAUSE_MIN_S = 0.5
 """The shortest pause between surveys, which applies when a slow node uses up the interval."""
+CLOSE_TIMEOUT_S = 6.0
+"""How long quitting waits for a survey in flight, which an unresponsive node can delay."""
 
 
 class SurveyFeed:
@@ -38,14 +40,15 @@ class SurveyFeed:
             with suppress(RuntimeError):  # the dashboard has quit and closed its event loop
                 loop.call_soon_threadsafe(results.put_nowait, result)
 
-        # A daemon thread, so that quitting does not wait for an unresponsive node.
-        Thread(target=self._poll, args=(deliver, stop), name="survey", daemon=True).start()
+        thread = Thread(target=self._poll, args=(deliver, stop), name="survey", daemon=True)
+        thread.start()
         try:
             while isinstance(result := await results.get(), Survey):
                 self._view = with_survey(self._view, result, self._clock())
                 sink.replace(self._view)
         finally:
             stop.set()
+            thread.join(CLOSE_TIMEOUT_S)  # an open connection can log errors during exit
         if isinstance(result, StoreError):
             raise FeedError(result.message, hint=result.hint) from result
         raise result

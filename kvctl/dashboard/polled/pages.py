@@ -36,7 +36,7 @@ class SurveyOverviewPage(OverviewPage):
     """The ring, the nodes, the gossip matrix and the pending hints."""
 
     SUMMARY = "ring, nodes, gossip and pending hints"
-    KEYS = tuple(key for key in OverviewPage.KEYS if not key.modifies_cluster)
+    KEYS = tuple(key for key in OverviewPage.KEYS if not key.modifies_cluster)  # type: ignore[assignment]
     DEFAULT_CSS = """
     .-vast SurveyOverviewPage #overview-tables { width: 1fr; }
     SurveyOverviewPage #pending-hints { height: 1fr; min-height: 2; }
@@ -155,7 +155,7 @@ class NodesPage(TablePage):
 
 class HintsPage(TablePage):
     NAME = "hints"
-    SUMMARY = "hint files by holder and target"
+    SUMMARY = "hint files on each node, by target replica"
     NODE_TITLE = "HOLDER"
     COLUMNS = rows.HINT_COLUMNS
     ROWS = rows.hint_rows
@@ -167,7 +167,7 @@ class RepairsPage(TablePage):
     SUMMARY = "running and recent repairs, by coordinator"
     COLUMNS = rows.REPAIR_COLUMNS
     ROWS = rows.repair_rows
-    EMPTY = "no repairs since the nodes started"
+    EMPTY = "no repairs have run since the nodes started"
     TABLE = HeadTable
 
 

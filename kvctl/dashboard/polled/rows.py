@@ -207,7 +207,10 @@ def hint_rows(context: RenderContext, view: SurveyedView) -> list[Row]:
                 Cell(hints.target),
                 _number(hints.files, str, WARN),
                 _number(hints.oldest_ms, format_age),
-                Cell("may have hints in an unlisted file" if hints.files is None else "", DIM),
+                Cell(
+                    "unknown whether hints are pending" if hints.files is None else "",
+                    DIM,
+                ),
             )
             rows.append(_row(context, name, hints.target, *cells))
     return rows

@@ -54,7 +54,10 @@ def _header_line(
     view, quorum = context.view, context.view.quorum
     numbers = (("N", quorum.n), ("R", quorum.r), ("W", quorum.w))
     equals = "=" if wide else ""
-    cluster = Text(stabilize_width(view.cluster) or "?", "bold")
+    name = stabilize_width(view.cluster) or "?"
+    if "://" in name:  # a URL with several hosts would hide the cluster's health
+        name = truncate_middle(name, width // 3, ELLIPSIS)
+    cluster = Text(name, "bold")
     # A replay is always read-only, and the header already says that it is a replay.
     is_read_only = context.read_only and context.kind is not FeedKind.REPLAY
     settings = [*(f"{letter}{equals}{value}" for letter, value in numbers), quorum.mode]

@@ -9,6 +9,7 @@ from functools import partial
 
 import pytest
 
+from kvctl.analysis.availability import predict_availability
 from kvctl.analysis.feeds.base import FeedError
 from kvctl.cassandra.engine import CassandraEngine
 from kvctl.cassandra.local.engine import LocalCassandraEngine
@@ -130,6 +131,14 @@ def test_a_kill_that_loses_the_quorum_needs_confirmation_on_a_local_cluster() ->
         assert re.search(r"n1 +○ down .* - +-", dashboard.text)
 
     run(scenario, is_local=True)
+
+
+def test_a_partition_that_kvctl_did_not_inject_degrades_the_ranges() -> None:
+    cut_off = survey(0, 10)
+    reports = {**cut_off.reports, "n3": cut_off.reports["n3"]._replace(problem=None)}
+    outlook = predict_availability(view_of(cut_off._replace(reports=reports)))
+    assert outlook is not None
+    assert (outlook.full, outlook.degraded) == (0, 3)
 
 
 def test_a_rate_is_unknown_across_a_restart() -> None:
