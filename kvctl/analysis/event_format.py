@@ -13,7 +13,6 @@ unrelated events come between them.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
@@ -22,7 +21,8 @@ import msgspec
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
-from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent
+from kvctl_node.protocol.event_text import describe_action
+from kvctl_node.protocol.events import NodeEvent
 
 OUTAGE_KINDS = frozenset(("member_suspected", "member_down", "peer_unreachable"))
 RECOVERY_KINDS = frozenset(("member_alive", "member_refuted", "peer_reachable"))
@@ -123,28 +123,6 @@ def _grouping_key(event: NodeEvent) -> tuple[str, str] | None:
     return None if subject is None else (event.kind, str(subject))
 
 
-_SINGULAR = {
-    "hints": "hint",
-    "idempotency records": "idempotency record",
-    "keys": "key",
-    "messages": "message",
-    "ranges": "range",
-    "records": "record",
-    "tombstones": "tombstone",
-}
-_COUNTED = re.compile(rf"\{{(\w+)\}} ({'|'.join(_SINGULAR)})\b")
-_HINT_DROP_REASONS = {
-    "copy dropped": "the local record was removed",
-    "damaged": "the local record is corrupt",
-    "expired": "the hint TTL expired",
-    "limit": "the hint storage limit was reached",
-    "this node leaves": "the node is leaving the cluster",
-}
-"""Readable forms of the `reason` values of `hint_dropped`, which scripts may rely on."""
-LISTED_MAX = 6
-"""The number of items to show when a long list is abbreviated."""
-
-
 def describe_events(group: Sequence[NodeEvent]) -> str:
     """Describe a group of related events in one sentence that is safe to print on a terminal."""
     last = group[-1]
@@ -184,25 +162,10 @@ def _describe_event(event: NodeEvent) -> str:
 
     An event from another release may have an unknown kind or different fields.
     """
-    template = EVENT_KINDS.get(event.kind)
-    if template is not None:
-        try:
-            values = {name: format_value(value) for name, value in event.fields.items()}
-            if event.kind == "hint_dropped":
-                values["reason"] = _HINT_DROP_REASONS.get(values["reason"], values["reason"])
-            elif event.kind == "rebuild_started" and event.fields["partitions"] == 0:
-                template = "checked for ranges to rebuild ({reason}) and found none"
-            template = _COUNTED.sub(lambda match: _pluralize(match, event.fields), template)
-            return f"{event.node} {template.format_map({'generation': event.generation, **values})}"
-        except KeyError:
-            pass
+    action = describe_action(event.kind, {"generation": event.generation, **event.fields})
+    if action is not None:
+        return f"{event.node} {action}"
     return f"{event.node}: {format_event(event)}"
-
-
-def _pluralize(match: re.Match[str], fields: Mapping[str, Any]) -> str:
-    """Return the template `{count} keys`, or `{count} key` if the count is 1."""
-    name, plural = match.groups()
-    return f"{{{name}}} {_SINGULAR[plural] if fields.get(name) == 1 else plural}"
 
 
 def format_fields(fields: Mapping[str, Any]) -> str:
@@ -215,15 +178,6 @@ def format_fields(fields: Mapping[str, Any]) -> str:
 def format_event(event: NodeEvent) -> str:
     """Format an event's kind and fields as one line."""
     return f"{escape_unprintable(event.kind)}  {format_fields(event.fields)}".rstrip()
-
-
-def format_value(value: Any) -> str:
-    """Format a field's value for use in a sentence, abbreviating long lists."""
-    if not isinstance(value, list):
-        return str(value)
-    rest = len(value) - LISTED_MAX
-    named = ", ".join(map(format_value, value[:LISTED_MAX] if rest > 1 else value))
-    return f"{named} and {rest} more" if rest > 1 else named
 
 
 def _to_json(value: Any) -> str:

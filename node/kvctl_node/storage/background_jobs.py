@@ -8,6 +8,7 @@ The failure stays in `errors` until the job succeeds.
 
 from __future__ import annotations
 
+import logging
 import sqlite3
 import time
 from collections.abc import Callable
@@ -20,6 +21,8 @@ from kvctl_node.errors import StorageError
 RETRY_S = 0.5
 
 Result = TypeVar("Result")
+
+logger = logging.getLogger("kvctl_node.storage")
 
 
 class BackgroundJobs:
@@ -81,6 +84,8 @@ class BackgroundJobs:
         try:
             work()
         except (sqlite3.Error, OSError, StorageError) as error:
+            if name not in self.errors:
+                logger.error("%s failed and will be retried: %s", name, error)
             self.errors[name] = f"{name} failed: {error}"
             self._retry_at_s[name] = time.monotonic() + RETRY_S
             return False

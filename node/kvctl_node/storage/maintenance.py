@@ -36,6 +36,7 @@ replaced.
 
 from __future__ import annotations
 
+import logging
 import time
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
@@ -55,12 +56,18 @@ from kvctl_node.storage.sstable.reader import SSTable
 from kvctl_node.storage.sstable.table_set import TableSet
 from kvctl_node.storage.sstable.writer import flush
 
-CHECKPOINT_BYTES = 8 * 1024 * 1024
-"""A checkpoint of this size takes 4 ms of CPU time. Rarer, larger checkpoints stall for longer."""
+CHECKPOINT_BYTES = 2 * 1024 * 1024
+"""The WAL size that triggers a checkpoint, which is the longest stall under sustained writes.
+
+The stall grows with this size and determines the p99 latency of puts. Smaller checkpoints need more
+syncs in total.
+"""
 QUIET_S = 2.0
 """Compaction starts once no memtable has filled for this long."""
 COMPACTION_BACKLOG_FACTOR = 3
 """A run with this multiple of the minimum number of SSTables is compacted even under write load."""
+
+logger = logging.getLogger("kvctl_node.storage")
 
 
 class Maintenance:
@@ -169,6 +176,7 @@ class Maintenance:
         self._tables.row_cache.replace_with(memtable.entries)
         self._log.release(memtable.last_sequence)
         self.flushes += 1
+        logger.info("flushed a memtable to %s (%d bytes)", table.path.name, _total_bytes([table]))
         self._on_step(CrashPoint.FLUSH_INSTALLED)
 
     # ------------------------------------------------------------ compaction
@@ -228,7 +236,7 @@ class Maintenance:
 
     def _merge(self, run: Sequence[SSTable], older_tables: Sequence[SSTable]) -> CompactionResult:
         """Merge SSTables if the disk has space for the output. Runs in a background thread."""
-        needed_bytes = sum(table.description.file_bytes for table in run)
+        needed_bytes = _total_bytes(run)
         if self._free_bytes() - self._config.disk_reserve_bytes < needed_bytes:
             raise StorageFullError(
                 f"not enough disk space: the new SSTable needs {needed_bytes} bytes"
@@ -245,6 +253,13 @@ class Maintenance:
             self._obsolete_files.append(merged.table.path)
         else:
             self._install(merged)
+            logger.info(
+                "compacted %d SSTables (%d bytes) into %s (%d bytes)",
+                len(merged.run),
+                _total_bytes(merged.run),
+                merged.table.path.name,
+                _total_bytes([merged.table]),
+            )
 
     def _install(self, merged: CompactionResult) -> None:
         self._tables.install(merged.table, merged.run)
@@ -300,3 +315,7 @@ class Maintenance:
         if all(table.corrupt_partitions <= abandoned for table in examined):
             for table in examined:
                 table.abandoned_partitions = abandoned
+
+
+def _total_bytes(tables: Sequence[SSTable]) -> int:
+    return sum(table.description.file_bytes for table in tables)

@@ -21,6 +21,7 @@ from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.runtime.logs.notable_events import log_notable_events
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
 
 
@@ -43,7 +44,7 @@ class EventLog:
         self.close = self._file.close
 
     def write(self, events: list[Event], now: Instant) -> None:
-        """Write and publish the events of one turn, in order."""
+        """Write and publish the events of one turn in order, and log the notable ones."""
         lines = []
         for event in events:
             self._sequence += 1
@@ -59,3 +60,4 @@ class EventLog:
             lines.append(line)
             self._publish(event.kind.encode("utf-8"), line)
         self._file.append_if_possible(b"\n".join(lines) + b"\n")
+        log_notable_events(self._node, events)

@@ -1,8 +1,9 @@
 """The human-readable `node.log` in the node's directory, written with the `logging` module.
 
-Only the runtime logs; the protocol core emits events instead. Messages are rate-limited per format
-string, so that a peer that sends garbage cannot flood the log. The last message allowed in an
-interval notes that similar ones are being suppressed.
+The runtime and the storage engine log directly. The protocol core emits events instead, and
+`notable_events` logs some of those. Messages are rate-limited per format string, so that a peer
+that sends garbage cannot flood the log. The last message allowed in an interval notes that similar
+ones are being suppressed. Unprintable characters are escaped, so a key cannot forge a log line.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ LOG_FILES_KEPT = 2
 REPEAT_INTERVAL_S = 10.0
 REPEATS_MAX = 5
 LOGGER_NAME = "kvctl_node"
+REPEAT_KEY = "repeat_key"
+"""An optional record attribute that replaces the format string as the key of the rate limit."""
 
 
 class RepeatFilter(logging.Filter):
@@ -32,13 +35,13 @@ class RepeatFilter(logging.Filter):
 
     def filter(self, record: logging.LogRecord) -> bool:
         """Return whether to log this record."""
-        template, interval = record.msg, record.created // REPEAT_INTERVAL_S
+        key, interval = getattr(record, REPEAT_KEY, record.msg), record.created // REPEAT_INTERVAL_S
         if interval != self._interval:
             self._interval, self._seen = interval, Counter()
-        self._seen[template] += 1
-        if self._seen[template] == REPEATS_MAX:
-            record.msg = f"{template} (similar messages are temporarily suppressed)"
-        return self._seen[template] <= REPEATS_MAX
+        self._seen[key] += 1
+        if self._seen[key] == REPEATS_MAX:
+            record.msg = f"{record.msg} (similar messages are temporarily suppressed)"
+        return self._seen[key] <= REPEATS_MAX
 
 
 class RotatingFileHandler(logging.Handler):
@@ -51,13 +54,19 @@ class RotatingFileHandler(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         """Append one record, or drop it if the write fails, for example on a full disk."""
         try:
-            self._file.append(self.format(record).encode("utf-8", "replace") + b"\n")
+            self._file.append(_escape_unprintable(self.format(record)).encode() + b"\n")
         except OSError:
             return
 
     def close(self) -> None:
         self._file.close()
         super().close()
+
+
+def _escape_unprintable(line: str) -> str:
+    if line.isprintable():
+        return line
+    return "".join(char if char.isprintable() else ascii(char)[1:-1] for char in line)
 
 
 def open_node_log(directory: Path) -> logging.Handler:

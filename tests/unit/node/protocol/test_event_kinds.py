@@ -19,7 +19,7 @@ def recorded_events() -> dict[str, set[str]]:
     fields_by_kind: dict[str, set[str]] = {}
     mentioned: set[str] = set()
     for path in Path(kvctl_node.__file__).parent.rglob("*.py"):
-        if path.name == "events.py":
+        if path.name in ("events.py", "event_text.py", "notable_events.py"):
             continue
         for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
             if isinstance(node, ast.Constant) and node.value in EVENT_KINDS:

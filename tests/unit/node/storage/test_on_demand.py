@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
 
+from kvctl_node.config.node_layout import LOG_FILE
 from kvctl_node.errors import UnavailableError
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import StorageProgress, StorageRequest
+from kvctl_node.runtime.logs.node_log import close_node_log, open_node_log
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.on_demand import StorageCommands
 from tests.unit.node.storage.stores import fill, has_records, open_engine, write_tables
@@ -59,3 +61,14 @@ def test_a_compaction_without_disk_space_is_reported(tmp_path: Path) -> None:
         with pytest.raises(UnavailableError, match="not enough disk space"):
             run(engine, StorageCommands(engine).on_compact)
         assert has_records(engine, range(15))
+
+
+def test_flushes_and_compactions_are_logged(tmp_path: Path) -> None:
+    write_tables(tmp_path, range(10))
+    with closing(open_engine(tmp_path)) as engine, ExitStack() as stack:
+        stack.callback(close_node_log, open_node_log(tmp_path))
+        fill(engine, range(5, 15))
+        run(engine, StorageCommands(engine).on_flush)
+        run(engine, StorageCommands(engine).on_compact)
+    flushed, compacted = (tmp_path / LOG_FILE).read_text().splitlines()
+    assert "flushed a memtable" in flushed and "compacted 2 SSTables" in compacted

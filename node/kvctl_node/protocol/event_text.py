@@ -1,0 +1,64 @@
+"""Event descriptions, which the node's log and kvctl's event views share."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from kvctl_node.protocol.events import EVENT_KINDS
+
+_SINGULAR = {
+    "hints": "hint",
+    "idempotency records": "idempotency record",
+    "keys": "key",
+    "messages": "message",
+    "ranges": "range",
+    "records": "record",
+    "tombstones": "tombstone",
+}
+_COUNTED = re.compile(rf"\{{(\w+)\}} ({'|'.join(_SINGULAR)})\b")
+_HINT_DROP_REASONS = {
+    "copy dropped": "the local record was removed",
+    "damaged": "the local record is corrupt",
+    "expired": "the hint TTL expired",
+    "limit": "the hint storage limit was reached",
+    "this node leaves": "the node is leaving the cluster",
+}
+"""Readable forms of the `reason` values of `hint_dropped`, which scripts may rely on."""
+LISTED_MAX = 6
+"""The number of items to show when a long list is abbreviated."""
+
+
+def describe_action(kind: str, fields: Mapping[str, Any]) -> str | None:
+    """Return what a node did, such as `marked n3 down`. The caller must escape the result.
+
+    Returns None if the kind is unknown or a field is missing, as in an event from another release.
+    """
+    template = EVENT_KINDS.get(kind)
+    if template is None:
+        return None
+    values = {name: format_value(value) for name, value in fields.items()}
+    try:
+        if kind == "hint_dropped":
+            values["reason"] = _HINT_DROP_REASONS.get(values["reason"], values["reason"])
+        elif kind == "rebuild_started" and fields["partitions"] == 0:
+            template = "checked for ranges to rebuild ({reason}) and found none"
+        return _COUNTED.sub(lambda match: _pluralize(match, fields), template).format_map(values)
+    except KeyError:
+        return None
+
+
+def _pluralize(match: re.Match[str], fields: Mapping[str, Any]) -> str:
+    """Return the template `{count} keys`, or `{count} key` if the count is 1."""
+    name, plural = match.groups()
+    return f"{{{name}}} {_SINGULAR[plural] if fields.get(name) == 1 else plural}"
+
+
+def format_value(value: Any) -> str:
+    """Format a field's value for use in a sentence, abbreviating long lists."""
+    if not isinstance(value, list):
+        return str(value)
+    rest = len(value) - LISTED_MAX
+    named = ", ".join(map(format_value, value[:LISTED_MAX] if rest > 1 else value))
+    return f"{named} and {rest} more" if rest > 1 else named

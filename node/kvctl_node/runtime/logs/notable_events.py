@@ -1,0 +1,97 @@
+"""The selection of events that are also written to `node.log`, as sentences.
+
+The log records changes in the state of the node and its peers. Events that a client request causes
+directly, such as writes and read repairs, appear only in the event log, so requests never wait for
+a log line.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from logging import ERROR, INFO, WARNING
+from typing import Final
+
+from kvctl_node.ports.outbox import Event
+from kvctl_node.protocol.event_text import describe_action
+from kvctl_node.runtime.logs.node_log import LOGGER_NAME, REPEAT_KEY
+
+_LEVELS_BY_COMPONENT: Final = {
+    "gossip": {
+        "member_alive": INFO,
+        "peer_unreachable": WARNING,
+        "member_suspected": WARNING,
+        "member_down": WARNING,
+        "member_new_disk": WARNING,
+        "message_refused": WARNING,
+        "was_stalled": WARNING,
+    },
+    "hints": {
+        "hint_stored": INFO,
+        "hint_delivered": INFO,
+        "hint_dropped": WARNING,
+        "copies_brought_home": INFO,
+    },
+    "repair": {
+        "keys_repaired": INFO,
+        "copies_proven": INFO,
+        "tombstone_reaped": INFO,
+        "rebuild_started": INFO,
+        "rebuild_finished": INFO,
+        "screening_started": INFO,
+        "screening_finished": INFO,
+        "forgotten_copies_dropped": INFO,
+    },
+    "topology": {
+        "map_learned": INFO,
+        "gain_started": INFO,
+        "gain_finished": INFO,
+        "member_left": INFO,
+        "removed_from_cluster": INFO,
+        "quorum_changed": INFO,
+        "autoscale_decided": INFO,
+        "change_taken_back": WARNING,
+        "map_forced": WARNING,
+        "removed_member_refused": WARNING,
+        "map_differs": ERROR,
+        "ring_differs": ERROR,
+    },
+    "storage": {
+        "table_replaced": INFO,
+        "disk_is_new": WARNING,
+        "disk_is_older": WARNING,
+        "table_given_up": WARNING,
+        "quarantine_kept": WARNING,
+        "scan_incomplete": WARNING,
+        "copy_lost": ERROR,
+        "table_quarantined": ERROR,
+    },
+    "faults": {"fault_set": WARNING, "fault_lifted": INFO},
+}
+NOTABLE_EVENTS: Final = {
+    kind: (logging.getLogger(f"{LOGGER_NAME}.{component}"), level)
+    for component, levels in _LEVELS_BY_COMPONENT.items()
+    for kind, level in levels.items()
+}
+"""The logger and the level for each event kind that is always logged."""
+_REQUESTED_REPAIR: Final = (logging.getLogger(f"{LOGGER_NAME}.repair"), INFO)
+_SUBJECT_FIELDS: Final = ("peer", "member", "target", "epoch")
+
+
+def log_notable_events(node: str, events: Iterable[Event]) -> None:
+    """Log the events that an operator would look for, and skip the rest."""
+    for event in events:
+        if event.kind in NOTABLE_EVENTS:
+            _log(node, event, *NOTABLE_EVENTS[event.kind])
+        elif event.kind == "merkle_round" and event.fields["trigger"] == "command":
+            _log(node, event, *_REQUESTED_REPAIR)
+
+
+def _log(node: str, event: Event, logger: logging.Logger, level: int) -> None:
+    """Log one event, with a rate limit per subject so that one peer cannot crowd out another."""
+    fields = event.fields
+    subject = next((fields[name] for name in _SUBJECT_FIELDS if name in fields), None)
+    # The end of a long hint delivery has its own limit, so that it follows any suppressed lines.
+    repeat_key = (event.kind, subject, fields.get("queued") == 0)
+    action = describe_action(event.kind, fields) or f"recorded {event.kind}: {fields}"
+    logger.log(level, "%s %s", node, action, extra={REPEAT_KEY: repeat_key})
