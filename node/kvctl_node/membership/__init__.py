@@ -22,7 +22,7 @@ with fifty members than with ten.
 A killed process closes its connections, and routing skips it immediately. Every node marks it down
 `suspect_after_ms` later (4 s, plus at most a quarter of a round).
 
-`kvctl help performance` lists the cost of gossip in larger clusters. Those byte counts include the
+`tests.simulation.gossip_scaling` measures gossip in larger clusters. Its byte counts include the
 largest trace clock on every frame (`kvctl_node.protocol.event_clock`), which is 60 bytes with ten
 members and at most 130 with more. That is nearly half of the total at ten members and an eighth at
 256.

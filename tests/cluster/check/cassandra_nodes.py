@@ -37,7 +37,6 @@ def cassandra_cluster(
     *,
     port: int = 0,
     heap_mb: int = 256,
-    quick: bool = True,
     settings: Mapping[str, object] = {},
 ) -> Iterator[str]:
     """Run a cluster and yield its `--target` URL. `settings` adds to `cassandra.yaml`."""
@@ -48,7 +47,7 @@ def cassandra_cluster(
     log = directory / "logback.xml"
     log.write_text(LOGBACK)
     jvm = Jvm.locate(print)
-    flags = QUICK_START_OPTIONS if quick else ("-XX:+UseG1GC",)
+    flags = (*QUICK_START_OPTIONS, "-Djava.net.preferIPv4Stack=true")
     commands = []
     for number, host in enumerate(hosts):
         config = directory / f"{host}.yaml"
@@ -64,9 +63,7 @@ def cassandra_cluster(
             **settings,
         }
         config.write_text("".join(f"{name}: {value}\n" for name, value in lines.items()))
-        commands.append(
-            jvm.server_command(config, log, heap_mb, *flags, "-Djava.net.preferIPv4Stack=true")
-        )
+        commands.append(jvm.server_command(config, log, heap_mb, *flags))
 
     def are_up() -> bool:
         for log_path, java in servers.items():

@@ -116,8 +116,8 @@ def etcd_cluster(directory: Path, members: int = 3) -> Iterator[str]:
 
 
 @contextmanager
-def redis_cluster(directory: Path, masters: int = 3) -> Iterator[str]:
-    """Run a Redis Cluster with a 500 ms failover timeout, and yield its `--target` URL.
+def redis_cluster(directory: Path, masters: int = 3, *, failover_ms: int = 500) -> Iterator[str]:
+    """Run a Redis Cluster and yield its `--target` URL.
 
     In port order, the first servers are the masters, and the rest are their replicas in the same
     order.
@@ -126,7 +126,7 @@ def redis_cluster(directory: Path, masters: int = 3) -> Iterator[str]:
     clients, buses = sorted(ports[: 2 * masters]), ports[2 * masters :]
     commands = [
         f"redis-server --port {client} --cluster-port {bus} --bind 127.0.0.1 --cluster-enabled yes "
-        "--cluster-node-timeout 500 --appendonly yes --appendfsync no --save "
+        f"--cluster-node-timeout {failover_ms} --appendonly yes --appendfsync no --save "
         "--cluster-replica-validity-factor 0 --set-proc-title no "
         "--repl-diskless-sync-delay 0".split()
         for client, bus in zip(clients, buses, strict=True)

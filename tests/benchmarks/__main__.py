@@ -1,0 +1,104 @@
+"""Compare the built-in store with Redis Cluster, etcd and Cassandra on this machine.
+
+    python -m tests.benchmarks [--stores builtin,redis] [--rounds 3] [--seconds 5] [--write]
+
+The table of medians goes to standard output, and each run's result to standard error. See
+`kvctl help performance` for the method, and for the guarantees of each store.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import signal
+import sys
+from collections.abc import Sequence
+from contextlib import ExitStack
+
+from kvctl_node.errors import StoreError
+from tests.benchmarks.loads import WORKLOADS, Load, Result, RunFailedError
+from tests.benchmarks.report import PAGE, format_report, format_row, replace_report
+from tests.benchmarks.stores import STORES, connect_cassandra
+
+WARM_UP_RETRIES = 2
+
+
+def parse_arguments() -> argparse.Namespace:
+    """Parse and validate the command line."""
+    parser = argparse.ArgumentParser(
+        prog="python -m tests.benchmarks", description=(__doc__ or "").partition("\n")[0]
+    )
+    option = parser.add_argument
+    option("--stores", default=",".join(STORES), help="Stores to run (default: %(default)s).")
+    option("--rounds", type=int, default=3, help="Runs per store and workload (default: 3).")
+    option("--seconds", type=float, default=5.0, help="Duration of each run (default: 5).")
+    option("--warm-up", type=float, default=5.0, help="Warm-up seconds per row (default: 5).")
+    option("--write", action="store_true", help=f"Replace the table in {PAGE.name}.")
+    option("--cassandra-url", metavar="URL", help="Cassandra cluster to use instead of a new one.")
+    option("--cassandra-pids", metavar="PID", type=int, nargs="+", help="That cluster's processes.")
+    arguments = parser.parse_args()
+    arguments.stores = list(dict.fromkeys(arguments.stores.split(",")))
+    for name in arguments.stores:
+        if name not in STORES:
+            parser.error(f"unknown store {name!r}: use {', '.join(STORES)}")
+    if not (arguments.rounds > 0 and arguments.seconds > 0 and arguments.warm_up > 0):
+        parser.error("--rounds, --seconds and --warm-up must be positive")
+    if bool(arguments.cassandra_url) != bool(arguments.cassandra_pids):
+        parser.error("--cassandra-url and --cassandra-pids must be used together")
+    return arguments
+
+
+def warm_up(load: Load, workload: str, seconds: float) -> None:
+    """Run a workload until it completes without errors, since a cold JVM can time out."""
+    for _ in range(WARM_UP_RETRIES):
+        try:
+            load.run(workload, seconds)
+        except (RunFailedError, StoreError) as error:
+            print(f"repeating the warm-up: {error}", file=sys.stderr)
+        else:
+            return
+    load.run(workload, seconds)
+
+
+def run_rounds(
+    loads: Sequence[Load], rounds: int, seconds: float, warm_up_s: float
+) -> dict[tuple[str, str], list[Result]]:
+    """Warm up, run the loads in alternating order, and return the results by workload and load."""
+    results: dict[tuple[str, str], list[Result]] = {
+        (workload, load.name): [] for workload in WORKLOADS for load in loads
+    }
+    for load in loads:
+        print(f"warming up {load.name}", file=sys.stderr)
+        for workload in WORKLOADS:
+            warm_up(load, workload, warm_up_s)
+    for number in range(1, rounds + 1):
+        for workload in WORKLOADS:
+            for load in loads if number % 2 else reversed(loads):
+                result = load.run(workload, seconds)
+                results[workload, load.name].append(result)
+                row = format_row(workload, load.name, result)
+                print(f"round {number} {row} load {os.getloadavg()[0]:.1f}", file=sys.stderr)
+    return results
+
+
+def main() -> None:
+    """Start the stores, run the benchmark and print the table."""
+    arguments = parse_arguments()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Stop the servers on SIGTERM too.
+    with ExitStack() as stack:
+        loads: list[Load] = []
+        for name in arguments.stores:
+            if name == "cassandra" and arguments.cassandra_url:
+                loads += connect_cassandra(stack, arguments.cassandra_url, arguments.cassandra_pids)
+            else:
+                print(f"starting {name}", file=sys.stderr)
+                loads += STORES[name](stack)
+        results = run_rounds(loads, arguments.rounds, arguments.seconds, arguments.warm_up)
+        report = format_report(results, arguments.rounds, arguments.seconds, arguments.warm_up)
+        print(report, end="", flush=True)
+        if arguments.write:
+            PAGE.write_text(replace_report(PAGE.read_text(), report))
+
+
+if __name__ == "__main__":
+    main()

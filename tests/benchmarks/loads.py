@@ -1,0 +1,141 @@
+"""The load generators, each of which measures one run against a running store."""
+
+from __future__ import annotations
+
+import csv
+import resource
+import subprocess
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from random import SystemRandom
+from typing import NamedTuple, Protocol
+
+import psutil
+
+from kvctl.bench.runner import aggregate, remove_keys
+from kvctl.bench.workload import WorkloadClient, WorkloadOptions
+from kvctl.client import Client
+
+WORKLOADS = ("put", "get")
+IN_FLIGHT = 256
+KEYS = 2000
+VALUE_BYTES = 100
+_CALIBRATION_RATE = 20_000.0
+"""The throughput that sizes the first run of `redis-benchmark`, which takes a request count."""
+
+
+class RunFailedError(Exception):
+    """A request failed or returned a wrong value, or no request completed."""
+
+
+class Result(NamedTuple):
+    """The results of one run. CPU times are per operation."""
+
+    ops_per_s: float
+    p50_ms: float
+    p99_ms: float
+    server_cpu_us: float
+    client_cpu_us: float
+
+
+class Load(Protocol):
+    """A store together with the client that drives it."""
+
+    name: str
+
+    def run(self, workload: str, seconds: float) -> Result:
+        """Run one of `WORKLOADS`. Raise an error if any request fails."""
+
+
+@dataclass
+class BenchLoad:
+    """The workload of `kvctl bench`, which verifies every response."""
+
+    name: str
+    client: Client
+    servers: Sequence[psutil.Process]
+    wait_until_idle: Callable[[Client], None] | None = None
+    """A wait for background work, whose CPU time counts toward the run that caused it."""
+    _runs: list[int] = field(default_factory=list)
+
+    def run(self, workload: str, seconds: float) -> Result:
+        options = WorkloadOptions(
+            workload=workload,
+            in_flight=IN_FLIGHT,
+            seconds=seconds,
+            warm_up_s=0.0,
+            value_bytes=VALUE_BYTES,
+            keys=KEYS,
+            run=SystemRandom().getrandbits(32),
+        )
+        self._runs.append(options.run)
+        load = WorkloadClient(self.client, options, 1)
+        load.preload()
+        servers_before_s, client_before_s = _cpu_s(self.servers), time.process_time()
+        measurement = load.run()
+        client_s = time.process_time() - client_before_s
+        if self.wait_until_idle is not None:
+            self.wait_until_idle(self.client)
+        servers_s = _cpu_s(self.servers) - servers_before_s
+        report = aggregate(options, [measurement])
+        if report.interrupted:
+            raise KeyboardInterrupt
+        if report.errors:
+            raise RunFailedError(f"{self.name}: {report.errors} errors: {report.error_samples}")
+        if report.p50_ms is None or report.p99_ms is None:
+            raise RunFailedError(f"{self.name} completed no request in {seconds} seconds")
+        served = report.ops + IN_FLIGHT  # The last requests finish after the measured interval.
+        return Result(
+            report.ops_per_s,
+            report.p50_ms,
+            report.p99_ms,
+            servers_s * 1e6 / served,
+            client_s * 1e6 / served,
+        )
+
+    def remove_keys(self) -> None:
+        """Delete the keys of all runs so far."""
+        while self._runs:
+            remove_keys(self.client, self._runs.pop())
+
+
+@dataclass
+class RedisBenchmarkLoad:
+    """Redis's own load generator, with one connection per request in flight and no pipelining."""
+
+    name: str
+    port: int
+    servers: Sequence[psutil.Process]
+    _ops_per_s: dict[str, float] = field(default_factory=dict)
+
+    def run(self, workload: str, seconds: float) -> Result:
+        rate = self._ops_per_s.get(workload, _CALIBRATION_RATE)
+        requests = max(round(rate * seconds), IN_FLIGHT)
+        command = (
+            f"redis-benchmark -h 127.0.0.1 -p {self.port} --cluster --csv -c {IN_FLIGHT} "
+            f"-n {requests} -r {KEYS} -d {VALUE_BYTES} -t {'set' if workload == 'put' else 'get'}"
+        )
+        servers_before_s, client_before_s = _cpu_s(self.servers), _children_cpu_s()
+        output = subprocess.run(command.split(), stdout=subprocess.PIPE, text=True, check=True)
+        client_s = _children_cpu_s() - client_before_s
+        servers_s = _cpu_s(self.servers) - servers_before_s
+        [row] = csv.DictReader(line for line in output.stdout.splitlines() if line.startswith('"'))
+        self._ops_per_s[workload] = float(row["rps"])
+        return Result(
+            float(row["rps"]),
+            float(row["p50_latency_ms"]),
+            float(row["p99_latency_ms"]),
+            servers_s * 1e6 / requests,
+            client_s * 1e6 / requests,
+        )
+
+
+def _cpu_s(processes: Sequence[psutil.Process]) -> float:
+    """Return the total user and system CPU time of the processes."""
+    return sum(sum(process.cpu_times()[:2]) for process in processes)
+
+
+def _children_cpu_s() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime

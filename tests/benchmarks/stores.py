@@ -1,0 +1,90 @@
+"""The stores to compare. Each function returns a store's loads, and `stack` stops the store."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import cast
+
+import psutil
+
+import kvctl
+from kvctl.bench.baseline import wait_for_compaction
+from kvctl.cassandra.local.processes import find_processes
+from kvctl.stores.client_adapter import StoreClient, connect_external
+from kvctl.stores.target import RequestOptions
+from tests.benchmarks.loads import BenchLoad, Load, RedisBenchmarkLoad
+from tests.cluster.check.external_stores import etcd_cluster, processes_in, redis_cluster
+
+NODES = 3
+REQUEST_TIMEOUT_S = 30.0
+REDIS_FAILOVER_MS = 15_000
+"""Redis's default, so that the load of another store cannot cause a failover."""
+
+
+def start_builtin(stack: ExitStack) -> list[Load]:
+    """Start the built-in store with its default settings."""
+    cluster = stack.enter_context(kvctl.Cluster(nodes=NODES))
+    client = cluster.client(timeout_s=REQUEST_TIMEOUT_S)
+    servers = [psutil.Process(pid) for pid in cluster.running_pids().values()]
+    return [BenchLoad(f"kvctl {kvctl.__version__}", client, servers, wait_for_compaction)]
+
+
+def start_redis(stack: ExitStack) -> list[Load]:
+    """Start a Redis Cluster. It gets a second, native client, since redis-py cannot saturate it."""
+    directory = _server_directory(stack)
+    url = stack.enter_context(redis_cluster(directory, NODES, failover_ms=REDIS_FAILOVER_MS))
+    servers = list(processes_in(directory))
+    port = int(url.rpartition(":")[2])
+    return [
+        RedisBenchmarkLoad("Redis Cluster, C client", port, servers),
+        BenchLoad("Redis Cluster", stack.enter_context(connect_external(url)), servers),
+    ]
+
+
+def start_etcd(stack: ExitStack) -> list[Load]:
+    """Start an etcd cluster with its default settings."""
+    directory = _server_directory(stack)
+    url = stack.enter_context(etcd_cluster(directory, NODES))
+    client = stack.enter_context(connect_external(url))
+    return [BenchLoad("etcd", client, list(processes_in(directory)))]
+
+
+def start_cassandra(stack: ExitStack) -> list[Load]:
+    """Start a local Cassandra cluster. Its internode proxy counts as a server."""
+    cluster = stack.enter_context(kvctl.Cluster(nodes=NODES, engine="cassandra", timeout_s=180.0))
+    home = cluster.home.resolve()
+    pids = [
+        process.identity.pid
+        for process in find_processes()
+        if process.directory.is_relative_to(home)
+    ]
+    return [_cassandra_load(stack, cluster.environment()["CASSANDRA_URL"], pids)]
+
+
+def connect_cassandra(stack: ExitStack, url: str, pids: Sequence[int]) -> list[Load]:
+    """Use a running Cassandra cluster, and delete the benchmark's keys afterward."""
+    load = _cassandra_load(stack, url, pids)
+    stack.callback(load.remove_keys)
+    return [load]
+
+
+def _cassandra_load(stack: ExitStack, url: str, pids: Sequence[int]) -> BenchLoad:
+    servers = [psutil.Process(pid) for pid in pids]
+    client = stack.enter_context(connect_external(url, RequestOptions(timeout_s=REQUEST_TIMEOUT_S)))
+    cast(StoreClient, client).target.create_schema()
+    return BenchLoad("Cassandra", client, servers)
+
+
+def _server_directory(stack: ExitStack) -> Path:
+    return Path(stack.enter_context(TemporaryDirectory(prefix="kvctl-bench-"))).resolve() / "store"
+
+
+STORES: dict[str, Callable[[ExitStack], list[Load]]] = {
+    "builtin": start_builtin,
+    "redis": start_redis,
+    "etcd": start_etcd,
+    "cassandra": start_cassandra,
+}
