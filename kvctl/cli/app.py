@@ -76,11 +76,11 @@ def _help(command: Command | str) -> str:
 
 
 def find_command(words: Sequence[str], given: RawValues) -> tuple[Command | str, list[str]]:
-    """Return the command that `words` names, and the arguments after the name.
+    """Return the command that `words` names, and the arguments that follow the name.
 
-    If no command is named, return the group name in its place ("" for the top level). Global
-    options found along the way are added to `given`. Raises `InvalidRequestError` for an unknown
-    command.
+    If `words` names only a command group, return the group's name instead of a command. The
+    top-level group is named "". Global options found along the way are added to `given`. Raises
+    `InvalidRequestError` for an unknown command.
     """
     options = group_parameters(GlobalOptions)
     rest = extract_options("", list(words), options, given, interspersed=False)

@@ -164,7 +164,7 @@ class Invocation:
         return self._engine or self.open_engine()
 
     def open_engine(self, name: str | None = None) -> Engine:
-        """Open the selected cluster with the named engine, or by default with its own."""
+        """Open the selected cluster with the engine `name`, which defaults to the cluster's own."""
         self.close()
         caller = Caller("", self.wait_timeout_s, self.out.note, self.out.warn)
         options = EngineOptions(self.options.cluster, self.wait_timeout_s, caller)
@@ -200,7 +200,10 @@ class Invocation:
         r: Quorum | None = None,
         w: Quorum | None = None,
     ) -> Client:
-        """Like `connect`, for a command whose capability requires more of `Client`."""
+        """Like `connect`, but typed as a full `Client`.
+
+        Use it in commands whose capability guarantees more than the basic key-value methods.
+        """
         return cast("Client", self.connect(at, r=r, w=w))
 
     def cluster(self) -> ClusterManager:
@@ -232,7 +235,10 @@ class Invocation:
             )
 
     def diagnose_unreachable(self, error: ClusterUnreachableError) -> ClusterUnreachableError:
-        """Return a more specific error if the cluster or node is not running, or else `error`."""
+        """Return a more specific error if the cluster or node turns out not to be running.
+
+        Otherwise return `error` unchanged.
+        """
         engine = self._engine
         if engine is None:  # The command has not used its cluster.
             return error

@@ -28,7 +28,10 @@ _SIMILARITY_CUTOFF = 0.7
 
 
 def equivalents() -> list[tuple[str, str]]:
-    """Return (typed words, second column) for each entry in the tables of the manual page."""
+    """Return the entries in the tables of the `coming-from` manual page.
+
+    Each entry pairs the words that a user might type with the text of the table's second column.
+    """
     rows = _ROW.findall(page_text("coming-from"))
     return [(typed, equivalent) for words, equivalent in rows for typed in _CODE.findall(words)]
 
@@ -103,7 +106,11 @@ def hint_for_option(command: str, unknown: str, known: Iterable[str], words: Seq
 
 
 def _may_be_value(unknown: str, words: Sequence[str]) -> bool:
-    """Return True if the word does not look like an option (-5), or only a key accompanies it."""
+    """Return True if an unknown option may have been meant as a value.
+
+    That is likely if it does not look like an option, such as `-5`, or if the key is the only
+    positional argument.
+    """
     return not _OPTION.fullmatch(unknown) or sum(not word.startswith("-") for word in words) == 1
 
 

@@ -56,7 +56,7 @@ def typer_command(parameters: Iterable[Parameter], **settings: Any) -> Sectioned
     """Build a Typer command with these parameters. `settings` is passed to `Typer.command`."""
 
     def never_called() -> None:
-        """Do nothing. `Command.run` calls the real function."""
+        """Do nothing. This is a placeholder for Typer; `Command.run` calls the real function."""
 
     parameters = list(parameters)
     signature_params = [

@@ -167,9 +167,10 @@ def read_suspicion_events(directory: ClusterDirectory, viewers: Iterable[str]) -
 def describe_suspicion_times(
     members: Sequence[str], viewers: Sequence[str], suspicions: SuspicionEvents
 ) -> str:
-    """Describe when any viewer first marked the members, or return "" if no events remain.
+    """Describe when `members` were first marked suspect or down by any of `viewers`.
 
-    Example: `suspected since 12:03:04.120 (no direct contact) and down since 12:03:06.001`.
+    For example: `suspected since 12:03:04.120 (no direct contact) and down since 12:03:06.001`.
+    Return "" if the logs hold no such events.
     """
     events = [event for pair in product(viewers, members) for event in suspicions.get(pair, ())]
     parts = []
@@ -189,7 +190,10 @@ def explain_suspicion_causes(
     status: ClusterStatus,
     faults: Iterable[LinkFault],
 ) -> Iterator[str]:
-    """Yield the causes that kvctl can see but the nodes cannot: process states and faults."""
+    """Yield the reasons why `viewers` suspect `members`: process states and injected faults.
+
+    kvctl can see these causes, but the nodes themselves cannot.
+    """
     nodes = {node.id: node for node in status.nodes if node.id in members}
     for member, node in nodes.items():
         if node.state in _PROCESS_MESSAGES:

@@ -158,9 +158,10 @@ def wipe(
 
 
 def check_selection(nodes: tuple[str, ...], select_all: bool) -> None:
-    """Raise `InvalidRequestError` unless there are either node names or `--all`.
+    """Raise `InvalidRequestError` unless the user gave either node names or `--all`.
 
-    `Engine` methods treat an empty selection as all nodes, so commands require `--all` for that.
+    `Engine` methods treat an empty selection as all nodes. Requiring `--all` keeps a command from
+    selecting every node by accident.
     """
     if select_all and nodes:
         raise InvalidRequestError("--all cannot be used together with node names")

@@ -34,10 +34,10 @@ if TYPE_CHECKING:
 def connect(
     run: Invocation, target: str, at: DcOptions, *, r: Quorum | None = None, w: Quorum | None = None
 ) -> Client:
-    """Return a client for the store at the `target` URL, or for the cluster if it is empty.
+    """Return a client for the external store at the URL `target`.
 
-    The client is a context manager. Raises `InvalidRequestError` if a consistency level is combined
-    with `r` or `w`.
+    If `target` is empty, connect to the selected cluster instead. The client is a context manager.
+    Raises `InvalidRequestError` if a consistency level is combined with `r` or `w`.
     """
     if not target:
         return run.connect_full(at, r=r, w=w)

@@ -173,7 +173,11 @@ def _read_lines(
     tail: int | None,
     follow: bool,
 ) -> Iterator[Line]:
-    """Yield the lines since `begin`, or only the last `tail`, then new lines if following."""
+    """Yield the log lines written since `begin`.
+
+    If `tail` is set, yield only that many of the most recent lines. If `follow` is set, keep
+    yielding new lines as they are written.
+    """
 
     def read_new_lines() -> Iterator[Line]:
         """Return the lines written since the previous call, merged by timestamp."""
@@ -207,7 +211,7 @@ def localize_timestamp(text: str) -> str:
 
 
 def mentions_key(event: NodeEvent, key: str) -> bool:
-    """Return True if the key is the event's `key`, or is among the sample in its `keys`."""
+    """Return True if the event's `key` field, or its `keys` sample, contains the given key."""
     keys = event.fields.get("keys", ())
     return event.fields.get("key") == key or (isinstance(keys, list) and key in keys)
 

@@ -207,7 +207,11 @@ def repair(
     shown: list[ComparisonRow] = []
 
     def show_progress(progress: Rows) -> None:
-        """Redraw the table or, in other formats, print a line for each pair that changed."""
+        """Show the repair's progress.
+
+        The `table` format redraws the table. Other formats print a line for each pair of nodes
+        whose progress changed.
+        """
         rows = list(progress.values())
         changed = [row for row in rows if row not in shown]
         shown[:] = rows
@@ -250,9 +254,10 @@ def _warn_if_interrupted(run: Invocation, rows: Iterable[ComparisonRow]) -> Exit
 
 
 def explain_differing_keys(nodes: AdminClient, pair: Pair, partition: int | None) -> Iterator[str]:
-    """Explain the tree path to the first differing key, and the clocks of the first few keys.
+    """Explain how the Merkle trees lead to the first key that differs between two nodes.
 
-    Yield nothing if the nodes have converged in the meantime.
+    Also show the vector clocks of the first few differing keys. Yield nothing if the nodes have
+    converged in the meantime.
     """
     start = TreePosition(pair)
     if partition is not None:

@@ -112,7 +112,7 @@ class _MissedWrites:
         self._hint = _RECORD_ALL_HINT
 
     def counting(self, events: Iterable[NodeEvent]) -> Iterator[NodeEvent]:
-        """Yield the events unchanged, adding up the writes that they report as skipped."""
+        """Yield the events unchanged, while counting the writes that they report as skipped."""
         for event in events:
             count = event.fields.get("count") if event.kind == "writes_skipped" else None
             if isinstance(count, int):

@@ -20,9 +20,10 @@ Partial = Annotated[
 
 @contextmanager
 def reporting_gaps(run: Invocation, *, partial: bool) -> Iterator[ScanGaps | None]:
-    """Yield the `gaps` argument of `Client.scan`, and warn about any gaps afterward.
+    """Yield the value for the `gaps` argument of `Client.scan`, and warn about gaps on exit.
 
-    Without `partial`, suggest the option if the scan fails as unavailable and the engine has it.
+    If `partial` is false and the scan fails with `UnavailableError`, add a hint that suggests
+    `--partial`, provided that the engine supports it.
     """
     gaps = ScanGaps() if partial else None
     try:
