@@ -335,17 +335,18 @@ def _start_change(
     if options.no_wait:
         members.detach(change)
         return
-    reported_phases = {"stable", "between"}
+    unreported = list(_PHASES)
     try:
         timeout_s = run.options.timeout or REBALANCE_TIMEOUT_S
         for document in members.follow(change, plan, timeout_s=timeout_s):
-            if document.phase not in reported_phases:
-                reported_phases.add(document.phase)
-                run.out.note(_PHASES[document.phase])
+            while document.phase in unreported:  # a short phase can pass between two polls
+                run.out.note(_PHASES[unreported.pop(0)])
     except KeyboardInterrupt:
         for line in _INTERRUPTED_NOTES:
             run.out.note(line)
         raise
+    for phase in unreported:
+        run.out.note(_PHASES[phase])
     run.out.note("rebalance complete")
 
 

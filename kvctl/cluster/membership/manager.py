@@ -39,6 +39,7 @@ from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArgumen
 REBALANCE_TIMEOUT_S = 600.0
 """The maximum time to wait for a membership change to complete."""
 POLL_INTERVAL_S = 0.2
+FIRST_POLL_INTERVAL_S = 0.02
 UNRESPONSIVE_TIMEOUT_S = 15.0
 """How long all nodes can be unresponsive during a change before that counts as an error.
 
@@ -175,7 +176,7 @@ class Members:
         """Wait for the rebalance, then stop the decommissioned nodes. Raises `WaitTimeoutError`."""
         run = ClusterRun()
         with self._admin_client() as nodes:
-            for _ in poll(timeout_s, every_s=POLL_INTERVAL_S):
+            for _ in poll(timeout_s, every_s=POLL_INTERVAL_S, first_s=FIRST_POLL_INTERVAL_S):
                 responses = nodes.broadcast(CHANGES)
                 newest = newest_response(responses)
                 is_changing = are_voting(responses) or any(
@@ -198,7 +199,7 @@ class Members:
         before: dict[str, float] = {}
         with self._admin_client() as nodes:
             dcs = affected_dcs(nodes, change.request())
-            for _ in poll(timeout_s, every_s=POLL_INTERVAL_S):
+            for _ in poll(timeout_s, every_s=POLL_INTERVAL_S, first_s=FIRST_POLL_INTERVAL_S):
                 responses = _query_changes(nodes)
                 if not before and (newest := newest_response(responses)) and newest.pending:
                     before = newest.capacities

@@ -19,7 +19,12 @@ from typing import Any, Final
 
 from kvctl_node.consensus.next_topology import choose_next_topology
 from kvctl_node.consensus.paxos import Acceptor, Proposal
-from kvctl_node.consensus.progress_reports import QUERY_INTERVAL_S, ChangeProgress, MemberReports
+from kvctl_node.consensus.progress_reports import (
+    QUERY_INTERVAL_S,
+    ChangeProgress,
+    MemberReports,
+    query_interval_s,
+)
 from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.errors import ProtocolError
 from kvctl_node.membership.identity import NodeIdentity
@@ -195,7 +200,9 @@ class ConsensusCoordinator:
         if self.acceptor.vote.document:
             self._propose(ClusterMap.from_document(self.acceptor.vote.document), now)
             return
-        if self._reports.start_poll_if_due(now.monotonic_s):
+        interval_s = query_interval_s(now.monotonic_s - self.learned_s)
+        self.next_s = min(self.next_s, now.monotonic_s + interval_s / 2)
+        if self._reports.start_poll_if_due(now.monotonic_s, interval_s):
             self._broadcast(self.status(asks=self._outbox.next_id()))
         self._reports.record(self.name, self.status(), now.monotonic_s)
         step = choose_next_topology(newest, self._reports.for_members(newest, now.monotonic_s))

@@ -31,10 +31,20 @@ class ChangeProgress(Protocol):
 
 QUERY_INTERVAL_S: Final = 1.0
 """The interval between status queries while their responses are needed."""
+QUERY_INTERVAL_MIN_S: Final = 0.02
 POLLING_RESET_S: Final = 5 * QUERY_INTERVAL_S
 
 
 UNKNOWN_STATUS: Final = MapStatus("", 0, b"", True, False, False, False)
+
+
+def query_interval_s(step_age_s: float) -> float:
+    """Return the driver's query interval for a step of a change that began `step_age_s` ago.
+
+    The interval grows with the age, so a step with little data to move ends promptly, and a long
+    one costs only a dozen extra queries.
+    """
+    return min(QUERY_INTERVAL_S, max(QUERY_INTERVAL_MIN_S, step_age_s / 4))
 
 
 class MemberReports:
@@ -47,9 +57,9 @@ class MemberReports:
         self._polled_s = -POLLING_RESET_S
         self._polling_since_s = 0.0
 
-    def start_poll_if_due(self, now_s: float) -> bool:
+    def start_poll_if_due(self, now_s: float, interval_s: float = QUERY_INTERVAL_S) -> bool:
         """Return True if a poll is due, and record that the caller is sending it."""
-        if now_s < self._polled_s + QUERY_INTERVAL_S:
+        if now_s < self._polled_s + interval_s:
             return False
         if now_s >= self._polled_s + POLLING_RESET_S:
             self._polling_since_s = now_s

@@ -355,6 +355,7 @@ class Node:
             self._router.on_peer_reachable(now)
             self._handoff.wake()
             self._scrub.wake()
+            self.parts.anti_entropy.on_peer_reachable()
 
     def _on_peer_lost(self, peer: str, reason: str, now: Instant) -> None:
         """Notify the components that `peer` is unreachable, so that they stop waiting for it."""

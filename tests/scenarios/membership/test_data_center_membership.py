@@ -35,7 +35,7 @@ def run_local_load(cluster: SimulatedCluster, via: str, after: int, seconds: flo
         key = f"k{done % 30}"
         assert isinstance(cluster.put(via, key, f"during{done}", w=ConsistencyLevel.LOCAL), PutDone)
         assert values(cluster.get(via, key, r=ConsistencyLevel.LOCAL)) == [f"during{done}"]
-        cluster.run_for(0.05)
+        cluster.run_for(0.005)
     return done
 
 

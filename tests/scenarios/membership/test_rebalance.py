@@ -83,6 +83,14 @@ def moving_keys(move: RangeMove, count: int) -> list[str]:
     )
 
 
+def test_change_without_data_does_not_wait_for_periodic_polls() -> None:
+    cluster = SimulatedCluster(3, partitions=16, latency_s=(0.001, 0.001))
+    new = cluster.add_host("n4")
+    cluster.run_for(2)
+    plan = cluster.change_members("n1", add=(new,))
+    assert cluster.run_until(lambda: is_stable(cluster, after=plan.epoch), 0.3)
+
+
 def test_puts_stay_batched_while_range_moves() -> None:
     move = RangeMove()
     keys = moving_keys(move, 5)
@@ -92,7 +100,7 @@ def test_puts_stay_batched_while_range_moves() -> None:
     done = send_batch(move.cluster, *puts(move.cluster, *keys, value="new"), via=move.a)
     assert all(isinstance(storage, PutDone) for storage in done)
     assert (tap.kinds[ReplicaPuts], tap.kinds[ReplicaPut], tap.kinds[ReplicaGet]) == (3, 0, 0)
-    move.cluster.run_for(0.1)
+    move.cluster.run_for(0.01)  # The writes arrive, but the move does not finish.
     storages = [move.cluster.hosts[name].storage for name in (move.a, move.b, move.c, move.d)]
     for key in map(str.encode, keys):
         records = [storage.committed(move.partition, key) for storage in storages]

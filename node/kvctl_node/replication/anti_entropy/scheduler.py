@@ -150,6 +150,11 @@ class AntiEntropyScheduler:
         self._retry_s.clear()
         self._next_poll_s = 0.0
 
+    def on_peer_reachable(self) -> None:
+        """Look for a streaming source without delay if this node has ranges to bootstrap."""
+        if self.bootstrap.streaming:
+            self._next_poll_s = 0.0
+
     def next_s(self) -> float:
         """Return the monotonic time at which `on_tick` is next due."""
         next_s = self._next_poll_s
