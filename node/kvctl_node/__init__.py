@@ -31,8 +31,8 @@ which they run.
       17 coordinator/quorum                          counts acknowledgments until it has W
       18 coordinator/put_responses                   builds the response or the error
 
-**An owner is unreachable** (hinted handoff). In sloppy mode, the default, the next non-primary node
-clockwise acts as a fallback for the primary replica. The fallback stores the record with a hint
+**A primary is unreachable** (hinted handoff). In sloppy mode, the default, the next non-primary
+node clockwise acts as a fallback for that primary. The fallback stores the record with a hint
 that names the primary. When the primary responds to a probe again,
 `replication/handoff/hinted_handoff` sends it the record, and the acknowledgment removes the hint.
 Once no hints remain and W primaries hold the record, the fallback drops it
@@ -45,13 +45,13 @@ Anti-entropy or read repair then delivers the write instead.
 **A lost or restored disk**: a node starts with an empty disk, or from a backup of its directory.
 
        1 storage/disk/commit_marker                  checks that this is the disk it stopped with
-       2 membership/identity                         if not, or if empty: a new UUID and actor
-       3 consensus/coordinator                       fetches the topology; waits if it ever changed
-       4 replication/bootstrap/stale_disk_scrub      stale disk: drops keys that peers have reaped
+       2 membership/identity                         renews a stale or empty disk's UUID and actor
+       3 consensus/coordinator                       waits for the topology if the members changed
+       4 replication/bootstrap/stale_disk_scrub      drops a stale disk's keys that peers reaped
        5 replication/bootstrap/rebuild               excludes ranges from read quorums until step 9
        6 replication/anti_entropy/scheduler          runs an exchange with each replica in turn
        7 replication/anti_entropy/exchange           descends the Merkle tree to the differing keys
-       8 replication/anti_entropy/responder          the peer's side; both merge what they lacked
+       8 replication/anti_entropy/responder          replies on the peer; both merge what they lack
        9 replication/bootstrap/rebuild               marks ranges caught up after enough exchanges
 
 Until step 4 ends, the node serves no data and ignores probes (`core/admission`), so its peers store
@@ -90,7 +90,7 @@ follow.
 * `ports`: the interfaces through which the core uses `storage` and `runtime`.
 * `protocol`: messages and their encoding.
 * `config`: the cluster configuration.
-* `server`: process startup and shutdown.
+* `server`: process startup and shutdown. `launcher` starts many servers at once.
 * `errors`: exceptions, classified by what the caller can conclude from them.
 
 The topology can change while a node runs, so all components share one `ActiveRing` and reread its
@@ -104,7 +104,7 @@ The code that drives a `Node` (`runtime/event_loop`, or a simulation) must, in t
 3. Send the contents of the outbox.
 
 Imports between subpackages only go downward, and nothing in this package imports `kvctl`. Only
-`runtime`, `storage` and `server` use sockets, threads or the clock. Tests enforce these rules.
+`runtime`, `storage`, `server` and `launcher` perform I/O or read the clock. Tests enforce this.
 """
 
 from __future__ import annotations

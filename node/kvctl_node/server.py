@@ -235,7 +235,10 @@ def _exit_code(error: StoreError) -> int:
 
 
 def _recovery_hint(name: str, error: StoreError) -> str:
-    """Return the hint for `error`, adding the node name that the storage engine does not know."""
+    """Return the hint for `error`, with the node's name added.
+
+    The storage engine cannot add the name, because it does not know it.
+    """
     wipe = f"run `kvctl wipe {name}` to erase the node's data and rebuild it from its peers"
     if isinstance(error, CorruptRecordError):
         return wipe

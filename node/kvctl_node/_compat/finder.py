@@ -21,8 +21,10 @@ def install_aliases(modules: Mapping[str, str], names: Mapping[str, Mapping[str,
     """Make old module paths and top-level names importable.
 
     `modules` maps each old module path to the current one, or to "" for a package that contained
-    only other modules. `names` maps a current module path to its old names, and each of those to
-    `name` or, if it has moved, to `module:name`.
+    only other modules.
+
+    `names` maps a current module path to a table of its old names. The table gives the current name
+    for each old one, written as `module:name` if the definition has moved to another module.
     """
     # The hook goes first because pytest's own hook claims every module of a plugin's package.
     sys.meta_path.insert(0, _AliasFinder(modules, names))
@@ -71,7 +73,10 @@ class _AliasFinder:
 
 
 class _Loader:
-    """A loader that runs `exec_module`, and forwards other calls (such as `python -m`'s)."""
+    """A loader that runs a custom `exec_module`.
+
+    Other calls, such as those that `python -m` makes, are forwarded.
+    """
 
     def __init__(self, exec_module: Callable[[ModuleType], None], wrapped: object = None) -> None:
         self.exec_module = exec_module

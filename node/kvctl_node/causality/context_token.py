@@ -30,7 +30,10 @@ def encode_token(context: bytes, *, cluster_id: str, key: bytes) -> bytes:
 
 
 def decode_token(token: bytes, *, cluster_id: str, key: bytes) -> CausalContext:
-    """Return a token's context. Raises `WrongContextError` if it is corrupt or for another key."""
+    """Return the context that a token contains.
+
+    Raises `WrongContextError` if the token is corrupt or belongs to another key or cluster.
+    """
     if len(token) <= _CHECKSUM_BYTES or token[0] != TOKEN_VERSION:
         raise WrongContextError(
             "the causal context is malformed or comes from an incompatible kvctl version",

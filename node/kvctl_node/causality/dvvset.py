@@ -109,10 +109,11 @@ EXPIRY_TAG: Final = 0xC1
 
 
 class ExpiringBasis(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=EXPIRY_TAG):
-    """The last field of a version that expires, in place of the plain basis.
+    """A basis combined with an expiry, stored as the last field of a version that expires.
 
-    Other versions keep their format 6 encoding and digest. Releases up to 0.3.0 expect an integer
-    here and reject the object, whereas they would ignore an extra field and keep the value forever.
+    Versions that do not expire store a plain integer basis there, and so keep their format 6
+    encoding and digest. Releases up to 0.3.0 expect that integer and reject an expiring object. Had
+    the expiry been an extra field, they would ignore it and keep the value forever.
     """
 
     basis: int
@@ -136,7 +137,10 @@ class Sibling(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
     @property
     def basis(self) -> int:
-        """Hash of the context that the write superseded (see `compute_basis`), or 0 if empty."""
+        """A hash of the context that the write superseded, or 0 if that context was empty.
+
+        See `compute_basis`.
+        """
         tail = self.tail
         return tail if isinstance(tail, int) else tail.basis
 
@@ -269,7 +273,10 @@ compute_digest: Callable[[bytes], bytes] = mmh3.mmh3_x64_128_digest
 
 
 def compute_basis(seen: CausalContext) -> int:
-    """Return a nonzero 32-bit hash of the context that a put superseded, or 0 if it is empty."""
+    """Return the basis of a put: a nonzero 32-bit hash of the context that the put superseded.
+
+    The basis is 0 if that context is empty.
+    """
     if not seen.vector and not seen.detached:
         return 0
     return mmh3.hash(encode_context(seen), signed=False) or 1
@@ -394,7 +401,10 @@ def find_superseded_attempts(
     requests: Iterable[IdempotencyRecord],
     superseded: Callable[[tuple[str, int]], bool],
 ) -> set[tuple[str, int]]:
-    """Return the sibling dots to remove because another dot of their request was superseded."""
+    """Return the dots of the siblings that must be removed along with a superseded attempt.
+
+    A sibling is removed if its request was also applied under another dot that has been superseded.
+    """
     by_request: dict[tuple[int, int], list[Sibling]] = {}
     for sibling in siblings:
         if not sibling.replaces and (sibling.client or sibling.sequence):

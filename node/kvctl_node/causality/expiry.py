@@ -61,7 +61,10 @@ def without_expired(stored: StoredObject, now_ms: int) -> StoredObject:
 
 
 def hide_expired(content: bytes, now_ms: int) -> bytes:
-    """Apply `without_expired` to an encoded object, or to b"" for a missing key. HOT PATH."""
+    """Apply `without_expired` to an encoded object. HOT PATH.
+
+    `content` is b"" for a missing key.
+    """
     if EXPIRY_TAG not in content or _PREFIX not in content:
         return content
     stored = decode_object(content)
@@ -70,16 +73,17 @@ def hide_expired(content: bytes, now_ms: int) -> bytes:
 
 
 def count_versions(stored: StoredObject, now_ms: int) -> int:
-    """Return the number of versions to report to a writer. A key without any counts as one."""
+    """Return the number of versions to report to a writer, which is always at least 1."""
     if len(stored.siblings) == 1:
         return 1
     return max(1, len(without_expired(stored, now_ms).versions))
 
 
 def conflict_ends_ms(stored: StoredObject) -> float:
-    """Return when expiry ends the conflict of an object with several versions, or infinity.
+    """Return the time at which enough versions will have expired to end the object's conflict.
 
-    A conflict lasts while at least two versions remain, and at least one of them is a value.
+    A conflict lasts while at least two versions remain, and at least one of them is a value. The
+    result is infinity if expiry never ends the conflict.
     """
     versions = stored.versions
     ends_ms = [version.expires_ms or math.inf for version in versions]
@@ -92,7 +96,10 @@ def conflict_ends_ms(stored: StoredObject) -> float:
 
 
 def last_expiry_ms(stored: StoredObject) -> float:
-    """Return when the last value expires: infinity if one is permanent, or 0 if there is none."""
+    """Return the time at which the object's last value expires.
+
+    The result is infinity if some value never expires, and 0 if the object has no values.
+    """
     return max(
         (
             sibling.expires_ms or math.inf

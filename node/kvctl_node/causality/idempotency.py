@@ -145,10 +145,10 @@ class IdempotencyLog(msgspec.Struct, array_like=True, frozen=True, gc=False):
         retry_window_ms: int,
         stable: Collection[IdempotencyRecord] = (),
     ) -> IdempotencyLog:
-        """Return a copy with `applied` added, evicting `stable` records that no retry can need.
+        """Return a copy of the log with `applied` added.
 
-        In the common case that all records are stable, pass `self.applied` itself as `stable` to
-        enable a fast path.
+        Records in `stable` are evicted if no retry can need them. In the common case that all
+        records are stable, pass `self.applied` itself as `stable` to enable a fast path.
         """
         before = self.applied
         if not before:
@@ -187,7 +187,10 @@ def _are_in_sequence(before: tuple[IdempotencyRecord, ...], applied: Idempotency
 def _apply_hard_cap(
     floor_ms: int, applied: list[IdempotencyRecord], entries_max: int
 ) -> IdempotencyLog:
-    """Build a log, trimming unpinned records to the newest half of the cap if they exceed it."""
+    """Build a log that respects the hard cap.
+
+    If the unpinned records exceed the cap, only the newest are kept, up to half of the cap.
+    """
     cap = HARD_CAP_FACTOR * entries_max
     if len(applied) > cap:
         pinned = {record[1:3] for record in applied if record[5]}

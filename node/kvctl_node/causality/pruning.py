@@ -31,7 +31,10 @@ HARD_CAP_FACTOR = 4
 def prune_context(
     stored: StoredObject, *, own_actor: str, entries_max: int, shared_by_all: bool
 ) -> tuple[StoredObject, tuple[Entry, ...]]:
-    """Prune the vector to `entries_max` entries if safe. Return the object and pruned entries."""
+    """Prune the version vector to `entries_max` entries, as far as that is safe.
+
+    Return the resulting object and the entries that were pruned.
+    """
     vector = stored.context.vector
     limit = entries_max if shared_by_all else HARD_CAP_FACTOR * entries_max
     if len(vector) <= limit:

@@ -197,7 +197,10 @@ class ClusterConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def _is_ipv4(text: str) -> bool:
-    """Return whether `text` is an IPv4 address, without the milliseconds `ipaddress` would add."""
+    """Return whether `text` is an IPv4 address.
+
+    This avoids the `ipaddress` module, which would add milliseconds to startup.
+    """
     parts = text.split(".")
     return len(parts) == 4 and all(
         part.isascii() and part.isdigit() and len(part) <= 3 and int(part) <= 255 for part in parts

@@ -61,7 +61,10 @@ QUORUM_NAMES = ("one", "quorum", "all")
 
 
 def quorum_size(quorum: Quorum, n: int) -> int:
-    """Return the number of replicas that a quorum name stands for. Other values pass through."""
+    """Return the number of replicas that a named quorum stands for.
+
+    A value that is not a quorum name is returned unchanged.
+    """
     if quorum == "one":
         return 1
     if quorum == "quorum":

@@ -26,7 +26,10 @@ def did_you_mean(wrong: str, known: Iterable[str], cutoff: float = 0.6) -> str:
 
 
 def closest_matches(wrong: str, known: Iterable[str], cutoff: float = 0.6) -> list[str]:
-    """Return up to three similar names, best first, omitting any clearly worse than the best."""
+    """Return up to three similar names, best match first.
+
+    Names that match clearly worse than the best one are omitted.
+    """
     from difflib import SequenceMatcher  # Slow to import, and needed only for errors.
 
     ratios = ((SequenceMatcher(None, candidate, wrong).ratio(), candidate) for candidate in known)

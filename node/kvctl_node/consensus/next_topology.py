@@ -120,9 +120,11 @@ def _next_step_when_pending(current: ClusterMap, reports: Mapping[str, MemberRep
 def _cancel_reason(current: ClusterMap, reports: Mapping[str, MemberReport]) -> str:
     """Return the reason why streaming will not finish in time, or "" if it still can.
 
-    A shorter timeout applies if fewer than W members of a new replica set respond. Pending replicas
-    have no fallback nodes, whereas canceling the change lets fallbacks cover for the old replicas.
-    An unreachable data center in which nothing moves is ignored.
+    A shorter timeout applies if fewer than W members of a new replica set respond. The reason is
+    that pending replicas have no fallback nodes, whereas the old replicas can use fallbacks once
+    the change is canceled.
+
+    An unreachable data center is ignored if no range moves in it.
     """
     timed_out = [
         name

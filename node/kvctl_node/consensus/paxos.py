@@ -67,8 +67,8 @@ class Acceptor:
     def advance(self, epoch: int) -> None:
         """Move to the Paxos instance for `epoch`, discarding the previous instance.
 
-        The epoch can decrease only on a disk that has never voted. That happens if the disk was
-        given a topology that the first peer to respond does not know yet.
+        The epoch can decrease only on a disk that has never voted. Such a disk may have been given
+        a topology that is newer than the one known to the first peer that responds.
         """
         if epoch != self.vote.epoch:
             self._persist(Vote(epoch))
@@ -99,7 +99,10 @@ class Proposal:
         self._accepted: set[str] = set()
 
     def add_promise(self, uuid: str, accepted: Ballot | None, document: bytes) -> bool:
-        """Record a promise. Return True if it completes the quorum, which sets `document`."""
+        """Record a promise, and return True if it completes the quorum.
+
+        Completing the quorum also sets `document`.
+        """
         self._promises[uuid] = (accepted or NO_BALLOT, document)
         if self.document or not is_quorum(self.current, self._promises):
             return False

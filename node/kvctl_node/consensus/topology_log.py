@@ -55,10 +55,10 @@ class TopologyLog:
         return self._configured.difference(self.newest.by_name)
 
     def learn(self, cluster_map: ClusterMap) -> bool:
-        """Store a decided topology if it is newer, and return whether it was.
+        """Store a decided topology if it is newer than the known one. Return True if it was stored.
 
-        Raise `ProtocolError` if it does not extend the local log, which means that one of the two
-        topologies was never agreed on.
+        Raise `ProtocolError` if the topology does not extend the local log. In that case, either it
+        or the local topology was never agreed on.
         """
         epoch, newest = cluster_map.epoch, self.newest
         if epoch <= self.epoch:
@@ -84,7 +84,8 @@ class TopologyLog:
     def mark_current(self) -> None:
         """Mark the log as caught up.
 
-        A provisional topology is persisted: if no voter knows another, none was ever decided.
+        If the newest topology is still provisional, it is persisted. No voter knows another
+        topology, so no other was ever decided.
         """
         if self.is_provisional:
             self._persist(self.newest)

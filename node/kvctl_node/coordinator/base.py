@@ -76,7 +76,7 @@ UnfinishedRequest = tuple[ClientPut | ClientGet | ClientScan, Origin]
 
 
 def _as_indeterminate(failed: Failed) -> Failed:
-    """Convert a failure to `indeterminate`, for a put that was stored before a ring change."""
+    """Convert a failure to `indeterminate`, because the put was stored before a ring change."""
     return Failed(
         failed.id,
         FailureKind.INDETERMINATE,
@@ -190,7 +190,10 @@ class RequestCoordinator(ABC):
 
     @property
     def requester(self) -> tuple[str, int]:
-        """The (sender, ID) under which this node received the request. A client's name is ""."""
+        """The (sender, ID) pair under which this node received the request.
+
+        The sender is "" if the request came from a client.
+        """
         origin = self.origin
         return origin.forwarded_by, origin.forward_id or origin.request_id
 

@@ -221,7 +221,8 @@ class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
     def _pin_quorum(self, level: ConsistencyLevel, count: int) -> int:
         """Return an explicit R or W for a detached request, so that new defaults do not affect it.
 
-        The result is the wire value of `level`, or `count` if that level is a number of replicas.
+        The result is normally the wire value of `level`. If `level` stands for a number of
+        replicas, the result is `count`.
         """
         return count if level is ConsistencyLevel.QUORUM else int(level)
 
@@ -231,7 +232,7 @@ class RequestBatch(RequestCoordinator, Generic[Request, LocalResult]):
 
     @property
     def _needs_replies(self) -> bool:
-        """Whether a missing reply still requires action from the requests in the batch."""
+        """Whether the requests in the batch would still have to act if a reply never arrived."""
         return not self.answered
 
     def on_link_lost(self, peer: str, now: Instant) -> None:
@@ -284,7 +285,10 @@ class BatchGrouper(Generic[Request, LocalResult]):
         level: ConsistencyLevel | None,
         reads: bool,
     ) -> None:
-        """Group requests at `level` (None for the default). `reads` is true for gets."""
+        """Create a grouper for requests at consistency level `level`, or at the default if None.
+
+        `reads` is true if the requests are gets.
+        """
         self._bytes_max = min(BATCH_BYTES_MAX, here.limits.frame_bytes_max // 2)
         self._own_name = here.name
         self._planner, self._level, self._reads = planner, level or here.quorum.level, reads

@@ -18,9 +18,10 @@ UNREACHABLE_HINT: Final = (
 
 
 def describe_reachable(plan: ReplicaPlan) -> str:
-    """Describe the reachable replicas: `1 of 3 replicas reachable (unreachable: n2, n3)`.
+    """Describe how many replicas are reachable.
 
-    With data centers, give the count for each one that lacks a quorum.
+    An example is `1 of 3 replicas reachable (unreachable: n2, n3)`. With several data centers, the
+    text has a count for each data center that lacks a quorum.
     """
     short = [group for group in plan.groups if group.is_short]
     if short:
@@ -48,10 +49,12 @@ def describe_unresponsive(quorum: Quorum) -> str:
 
 
 def explain_missed_read(quorum: Quorum, plan: ReplicaPlan, liveness: PeerLiveness, r: int) -> str:
-    """Explain a missed read quorum: `1 of R=2 required replicas available (unavailable: n3)`.
+    """Explain why a read missed its quorum.
 
-    A fallback that responded without the key does not count toward R, but is not listed as
-    unresponsive. Nor are nodes that the request stopped waiting for because it could no longer
+    An example is `1 of R=2 required replicas available (unavailable: n3)`.
+
+    Two kinds of node do not count toward R but are not listed as unresponsive: a fallback that
+    responded without the key, and a node that was still pending when the request could no longer
     succeed.
     """
     empty = [node for node in quorum.failed if node in plan.fallbacks and liveness.can_reach(node)]

@@ -51,7 +51,10 @@ def fan_out(
 def store_hints_for_unreachable(
     here: CoordinatingNode, plan: ReplicaPlan, partition: int, key: bytes, now: Instant
 ) -> None:
-    """Store hints for the primary that this node replaces and for those without a fallback."""
+    """Store the hints that this node must hold for unreachable primaries.
+
+    These are the primary for which this node is the fallback, and any primary that has no fallback.
+    """
     if here.name in plan.fallbacks:
         here.handoff.store_hints([plan.fallbacks[here.name]], partition, key, now, counted=True)
     store_local_hints(here, plan.missing, partition, key, now)

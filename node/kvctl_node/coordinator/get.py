@@ -98,9 +98,10 @@ class GetCoordinator(RequestCoordinator):
         self._check_progress(now)
 
     def resume(self, local: Record, quorum: Quorum, *, answered: bool) -> None:
-        """Take over a get from a batch, in place of `start`.
+        """Take over a get from a batch. Call this method instead of `start`.
 
-        The batch has already queried the replicas. Those acknowledged in `quorum` match `local`.
+        The batch has already queried the replicas. Every replica whose acknowledgment is in
+        `quorum` has a record that matches `local`.
         """
         self._quorum = self._plan.quorum(self._r).add_all(quorum)
         self._local, self.answered = local, answered
@@ -178,7 +179,7 @@ class GetCoordinator(RequestCoordinator):
         )
 
     def _blocking_quorum_size(self) -> int:
-        """Return the responses that a blocking read needs: the larger of R and N - R + 1."""
+        """Return how many responses a blocking read needs: the larger of R and N - R + 1."""
         return max(self._r, self._plan.size - self._r + 1)
 
     def _fail(self) -> None:

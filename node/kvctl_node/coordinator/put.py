@@ -78,7 +78,7 @@ from kvctl_node.replication.replica.overwrite_fixups import (
 
 
 class PutState(Enum):
-    """The state of a put. The machine stops, in any state, when the coordinator is `done`."""
+    """The state of a put. The machine can stop in any state, once the coordinator is `done`."""
 
     PREPARING = auto()
     """Checking the request. Nothing has been stored or sent."""
@@ -197,10 +197,11 @@ class PutCoordinator(RequestCoordinator):
             self._replicate_new(self._client_context, now)
 
     def resume(self, minted: MintedVersion, quorum: Quorum, *, answered: bool) -> None:
-        """Take over a put from a batch, in place of `start`.
+        """Take over a put from a batch. Call this method instead of `start`.
 
-        The put is already stored locally and sent to the replicas. Those acknowledged in `quorum`
-        have stored it, and their previous record matched the local one.
+        The put has already been stored locally and sent to the replicas. Every replica whose
+        acknowledgment is in `quorum` has stored the put, and its previous record matched the local
+        one.
         """
         self._minted = minted
         self._state = _OVERWRITING if self._request.kind == _OVERWRITE else _REPLICATING
@@ -321,10 +322,13 @@ class PutCoordinator(RequestCoordinator):
         self.reject(put_responses.prior_read_failed(self.origin.request_id, prior.quorum))
 
     def _write_after_read(self, prior: PriorRead, now: Instant) -> None:
-        """Replicate an earlier attempt's version if the read found one, or else create a new one.
+        """Write the put after reading from the replicas.
 
-        A first attempt is looked up too. It may have been delayed while its retry was applied and
-        overwritten, in which case a new dot would resurrect a superseded value.
+        If the read found a version from another attempt of this request, replicate that version.
+        Otherwise, create a new one.
+
+        This check applies to a first attempt too. It may have been delayed while its retry was
+        applied and overwritten, in which case a new dot would resurrect a superseded value.
         """
         earlier = prior.adopt_earlier(self._client_context, now, was_in_flight=self.origin.stored)
         if earlier is not None:
@@ -361,7 +365,10 @@ class PutCoordinator(RequestCoordinator):
         self._replicate(_REPLICATING, minted, now)
 
     def _replicate(self, state: PutState, minted: MintedVersion, now: Instant) -> None:
-        """Enter `state` and send the stored version, durable after this turn, to the replicas."""
+        """Enter `state` and send the stored version to the replicas.
+
+        The version becomes durable locally with this turn's commit.
+        """
         here, plan = self.here, self._plan
         self._state, self._minted = state, minted
         if here.tracer.active:
@@ -418,7 +425,10 @@ class PutCoordinator(RequestCoordinator):
     # ------------------------------------------------------------ OVERWRITING and SUPERSEDING
 
     def _ensure_reports(self) -> ReadResolver:
-        """Return the report resolver, which counts authoritative replies separately from acks."""
+        """Return the resolver for the replicas' reports.
+
+        It counts authoritative replies separately from write acknowledgments.
+        """
         if self._reports is None:
             here, read_plan = self.here, self._plan.read_plan
             quorum = read_plan.quorum(here.quorum.r).add_all(self._quorum)
@@ -427,7 +437,10 @@ class PutCoordinator(RequestCoordinator):
         return self._reports
 
     def _check_reports(self, reports: ReadResolver, now: Instant) -> None:
-        """Finish an overwrite that has W acks, or replace its dot if the reports require that."""
+        """Finish an overwrite that has W acknowledgments, unless it needs a replacement dot first.
+
+        The replicas' reports determine whether it does.
+        """
         if reports.has_enough_responses(sloppy=self._sloppy):
             if reports.has_versions_beyond(decode_object(self._minted.record.content)):
                 self._replace(reports, now)
@@ -463,7 +476,10 @@ class PutCoordinator(RequestCoordinator):
             self.respond(self._success())  # Already superseded, and the other versions are newer.
 
     def _wait_for_successor(self, older: frozenset[Dot], now: Instant) -> None:
-        """Replicate the current record again, for the last time if no older version remains."""
+        """Replicate the current record again, while waiting for later writes to supersede `older`.
+
+        If none of the older versions remains, this round is the last.
+        """
         here, sent = self.here, self._minted
         is_out_of_rounds = self.id & ROUND_BITS == ROUND_BITS
         if is_out_of_rounds or self.is_expired(now) or not here.storage.accepts_writes():

@@ -160,10 +160,15 @@ class PutBatcher(NamedTuple):
     ) -> tuple[list[PutBatch], list[ClientPut]]:
         """Return the batches to start and the puts to coordinate individually. HOT PATH.
 
-        Batched puts are already stored locally, and the others are not. A put is not batched if it
-        is a retry, has a context, non-default options or a short deadline, if a primary is
-        unreachable, or if the local record cannot be built on. The caller must ensure that local
-        records are authoritative (`ReplicaAuthority.all_authoritative`).
+        Batched puts have already been stored locally, and the others have not. A put is not batched
+        in any of these cases:
+
+        * It is a retry, or has a context, non-default options or a short deadline.
+        * A primary is unreachable.
+        * The local record cannot serve as the base for the new version.
+
+        The caller must ensure that local records are authoritative
+        (`ReplicaAuthority.all_authoritative`).
         """
         here, validate = self.here, self.validator.validate
         if not here.storage.accepts_writes():

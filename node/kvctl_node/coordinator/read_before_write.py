@@ -79,9 +79,10 @@ def find_dots_missed_by_attempt(
 
 
 def filter_live_dots(older: frozenset[Dot], stored: StoredObject) -> frozenset[Dot]:
-    """Return the dots in `older` that are still live in `stored`, which has seen the write.
+    """Return the dots in `older` that are still live in `stored`.
 
-    A lone remaining version must be the write or a successor, regardless of its timestamp.
+    `stored` has already seen the write. If only one version remains, it must therefore be that
+    write or a successor, regardless of its timestamp.
     """
     if len(stored.siblings) == 1:
         return frozenset()
@@ -172,7 +173,10 @@ class PriorRead(ReadResolver):
         )
 
     def can_apply_retry(self) -> bool:
-        """Return whether no earlier attempt can have been applied and the log has room."""
+        """Return whether it is safe to apply the retry as a new write.
+
+        It is safe if no earlier attempt can have been applied and the idempotency log has room.
+        """
         request, recent, here = self._request, self.idempotency_log, self._here
         skew_ms, entries_max = here.timing.clock_skew_ms, here.limits.recent_requests_max
         return recent.has_room(entries_max=entries_max) and recent.proves_not_applied(

@@ -37,7 +37,10 @@ class ReadResolver:
     """The merge of the replicas' responses for one key, and the record that each replica holds."""
 
     def __init__(self, quorum: Quorum, local: Record | None, *, recent_max: int) -> None:
-        """Start from `local`, which every node already acknowledged in `quorum` must hold."""
+        """Start the merge from the local record, `local`.
+
+        Every node whose acknowledgment is already in `quorum` must hold that same record.
+        """
         self.quorum = quorum
         content = b"" if local is None else local.content
         self.contents: dict[str, bytes] = dict.fromkeys(quorum.acked, content)
@@ -79,7 +82,10 @@ class ReadResolver:
         return encode_object(self.merged) if self.merged.siblings else b""
 
     def has_enough_responses(self, *, sloppy: bool) -> bool:
-        """Return whether a quorum has responded or, if `sloppy`, every reachable node has."""
+        """Return whether a quorum has responded.
+
+        With `sloppy`, it is also enough that every reachable node has responded.
+        """
         return self.quorum.is_reached or (sloppy and not self.quorum.is_pending)
 
     def has_versions_beyond(self, stored: StoredObject) -> bool:

@@ -85,8 +85,8 @@ class RecentOperations:
     def rows_after(self, number: int) -> OperationsAnswer:
         """Return the rows after row `number`, oldest first.
 
-        A number that this node has not reached yet must come from before a restart, so all rows are
-        returned.
+        If `number` is higher than any row number so far, the caller obtained it before this node
+        restarted, so all rows are returned.
         """
         cursor = number if number <= self._last else 0
         rows = tuple(replicas for replicas in self._rows if replicas.number > cursor)

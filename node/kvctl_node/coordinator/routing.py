@@ -180,7 +180,10 @@ class RequestRouter:
             self._restart(request, origin, now)
 
     def _restart(self, request: ClientPut | ClientGet, origin: Origin, now: Instant) -> None:
-        """Route the request again, or fail it if its deadline passed while the node was stalled."""
+        """Route the request again.
+
+        If its deadline passed while the node was stalled, fail the request instead.
+        """
         if now.wall_ms > request.deadline_ms:
             send_response(self._here.outbox, origin, deadline_exceeded(request, now))
         else:

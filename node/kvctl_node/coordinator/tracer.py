@@ -67,7 +67,10 @@ _FORWARD_REPLIES = (ForwardReply, ReplicaRefused)
 
 
 def is_sampled(message_id: int, one_in: int) -> bool:
-    """Return whether `message_id` is in a 1-in-`one_in` sample. Adjacent IDs are uncorrelated."""
+    """Return whether `message_id` is sampled, at a rate of one ID in every `one_in`.
+
+    The results for adjacent IDs are uncorrelated.
+    """
     return ((message_id * 0x9E3779B97F4A7C15 & 0xFFFFFFFFFFFFFFFF) >> 32) % one_in == 0
 
 
@@ -169,7 +172,7 @@ class RequestTracer:
     # ------------------------------------------------------------ hooks
 
     def on_messages(self, sender: str, messages: Sequence[PeerMessage], now: Instant) -> None:
-        """Start spans for a peer's replica requests, and end those that its replies complete."""
+        """Trace a peer's messages: each replica request starts a span, and each reply ends one."""
         for message in messages:
             if isinstance(message, RelayedPut):
                 self._on_replica_request(message.origin, message.put, now)

@@ -63,7 +63,8 @@ class ClusterClock:
     def is_expired(self, deadline_ms: int, now: Instant) -> bool:
         """Return whether a deadline set by another node has certainly passed. HOT PATH.
 
-        This allows for clock skew, and for a step that only one of the two nodes has followed.
+        The check allows for clock skew. It also allows for a jump in the cluster clock that only
+        one of the two nodes has followed so far.
         """
         late_ms = now.wall_ms - deadline_ms
         if late_ms <= self._skew_ms:

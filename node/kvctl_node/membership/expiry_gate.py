@@ -26,7 +26,10 @@ class ExpiryGate:
     """This node's decision on whether the cluster can store expiring versions."""
 
     def __init__(self, storage: StorageEngine, ring: ActiveRing, *, is_founder: bool) -> None:
-        """`is_founder` is true at the first start of an original member of the cluster."""
+        """Create the gate.
+
+        `is_founder` is true if this is the first start of one of the cluster's original members.
+        """
         self._storage = storage
         self._ring = ring
         self._supporters: set[str] = set()

@@ -188,7 +188,10 @@ class FailureDetector:
         return {name: health.generation for name, health in self.members.items() if health.stale}
 
     def probe_due(self, now: Instant) -> list[str]:
-        """Return the members silent for half a window, which need a probe before it ends."""
+        """Return the members that have been silent for half a window.
+
+        They need a probe before the window ends.
+        """
         oldest_s = now.monotonic_s - self.window_s / 2
         return [name for name, health in self.members.items() if health.fresh_s <= oldest_s]
 

@@ -63,7 +63,11 @@ class Gossip:
     def on_digest(
         self, entries: Sequence[DigestEntry], now_s: float, rng: random.Random
     ) -> GossipReply:
-        """Build the reply to a digest: the deltas that the sender lacks and those wanted here."""
+        """Build the reply to a digest.
+
+        The reply contains the deltas that the sender lacks, and requests those that this node
+        lacks.
+        """
         listed = {entry.member for entry in entries}
         unlisted = [
             DigestEntry(identifier, 0, 0, 0)
@@ -93,7 +97,10 @@ class Gossip:
     def _deltas_since(
         self, entries: Iterable[DigestEntry], now_s: float, rng: random.Random
     ) -> tuple[MemberDelta, ...]:
-        """Return the deltas newer than `entries`, or a random sample if too many for a message."""
+        """Return the deltas that are newer than `entries`.
+
+        If there are too many for one message, return a random sample of them.
+        """
         deltas = []
         for entry in entries:
             member = self.members.get(entry.member)

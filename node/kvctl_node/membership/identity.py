@@ -17,7 +17,7 @@ another. The exception is a cloned cluster, which adopts the disks of its source
 
 **Detecting a stale disk.** A disk is stale in any of these cases:
 
-1. It differs from the disk that was last used here (`stale_disk_reason`, reported by
+1. It differs from the disk that was last used here (`disk_doubt`, reported by
    `kvctl_node.storage.disk.commit_marker`).
 2. kvctl's registry or a peer remembers a higher generation.
 3. The host rebooted without a clean stop, under `os` durability.
@@ -136,7 +136,7 @@ def open_identity(
 
     * `boot_id` changes whenever the host boots.
     * `known_generation` and `known_actor_epoch` are the last values in kvctl's registry, or 0.
-    * `stale_disk_reason` is the reason why the disk may not be the one last used here, or "".
+    * `disk_doubt` is the reason why the disk may not be the one last used here, or "".
     * `founding_uuid` is this member's UUID in the initial topology, if it has one. Any later disk
       gets `fresh_uuid`.
     * `members_changed` says whether the membership has ever changed. If it has, an empty disk

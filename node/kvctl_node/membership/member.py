@@ -84,7 +84,11 @@ def decode_suspicions(data: bytes) -> Mapping[int, int]:
 
 
 class Member(msgspec.Struct):
-    """A member's gossip record. Only the owner calls `beat` and `set`, and copies use `apply`."""
+    """A member's gossip record.
+
+    The member updates its own record with `beat` and `set`. Other nodes update their copies with
+    `apply`.
+    """
 
     id: int
     generation: int = 0
@@ -189,7 +193,7 @@ class Member(msgspec.Struct):
 
     @property
     def suspicions(self) -> Mapping[int, int]:
-        """The generation of each member that this member suspects, by member ID.
+        """The members that this member suspects, as a map from member ID to suspected generation.
 
         Raises `ProtocolError` if the value is malformed.
         """

@@ -223,7 +223,9 @@ class MembershipService:
             self.send_digest(peer)
 
     def probe_all(self, now: Instant) -> None:
-        """Probe every peer to announce that this node now responds. Each peer probes back."""
+        """Probe every peer to announce that this node is responding again. Each peer then probes
+        it.
+        """
         for peer in self.liveness.peers:
             self.on_link(peer, now)
 
@@ -308,7 +310,10 @@ class MembershipService:
         return came_back
 
     def _apply_heartbeat(self, sender: str, message: Ping | PingAck, now: Instant) -> None:
-        """Apply a direct heartbeat, or fetch the full record if its generation is different."""
+        """Apply a heartbeat that came directly from its sender.
+
+        If the heartbeat is from a different generation, fetch the sender's full record instead.
+        """
         member = self.gossip.get_member(sender)
         if member.generation != message.generation:
             self.send_digest(sender)

@@ -47,8 +47,9 @@ class Outbox:
     ) -> None:
         """Create an empty outbox.
 
-        `write_events_per_s` limits the rate of per-write events after an initial burst. The limit
-        is per node in a three-node cluster, and 0 disables it.
+        `write_events_per_s` limits the rate of per-write events after an initial burst, and 0
+        disables the limit. The value is the rate for each node of a three-node cluster (see
+        `scale_event_rate`).
         """
         self.event_clock = trace or EventClock()
         """The vector clock of this node's events, which is attached to every peer frame."""
@@ -94,10 +95,10 @@ class Outbox:
         self.events.append(Event(kind, fields, self.event_clock.advance()))
 
     def scale_event_rate(self, nodes: int) -> None:
-        """Scale this node's write event rate so that a large cluster logs no more than three nodes.
+        """Scale this node's write event rate to the size of the cluster.
 
-        Events are costly in large clusters because each one changes the clock that is sent to every
-        peer.
+        A large cluster then logs no more write events in total than a three-node cluster. Events
+        are costly in large clusters because each one changes the clock that is sent to every peer.
         """
         self._rate_per_s = self._base_rate_per_s * min(1.0, 3 / nodes)
         self._throttled_until_s = 0.0
@@ -121,7 +122,8 @@ class Outbox:
     def report_skipped_writes(self, now_s: float) -> None:
         """Record how many writes sampling has skipped, unless the last report was too recent.
 
-        The first write of a gap is therefore reported before its client gets a reply.
+        The first skipped write after a quiet period is therefore reported before its client gets a
+        reply.
         """
         if self.skipped_writes and now_s >= self.skip_report_s:
             self.record("writes_skipped", count=self.skipped_writes)

@@ -150,7 +150,9 @@ class StorageEngine(Protocol):
         """Return the key's newest record or None. Raises `CorruptRecordError` if unreadable."""
 
     def may_hold(self, placed: PlacedKeys) -> Collection[int]:
-        """Return the indices of the keys that may have a record. The others definitely do not."""
+        """Return the indices of the keys that may have a record. The other keys definitely have
+        none.
+        """
 
     def put(self, partition: int, key: bytes, record: Record) -> None:
         """Insert or replace the record for a key."""
@@ -187,7 +189,7 @@ class StorageEngine(Protocol):
         """Force this turn's commit to be synced to disk, regardless of the durability setting."""
 
     def corrupt_partitions(self) -> frozenset[int] | None:
-        """Return the partitions with unreadable data, or None while they are being determined.
+        """Return the partitions with unreadable data, or None if they are not known yet.
 
         The unreadable data is in the SSTables listed in `stats().corrupt_sstables`.
         """

@@ -82,8 +82,8 @@ class ClientPut(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=1):
 class ClientExpiringPut(ClientPut, array_like=True, frozen=True, gc=False, tag=8):
     """Write a value that expires. Added in 0.4.0.
 
-    Earlier nodes drop a frame that contains this message, whereas they would ignore an extra field
-    in `ClientPut` and keep the value forever.
+    This is a separate message so that nodes from earlier releases drop the frame. Had the expiry
+    been an extra field in `ClientPut`, they would ignore it and keep the value forever.
     """
 
     expires_ms: int = 0  # type: ignore[misc]

@@ -101,10 +101,11 @@ class ReplicaPutAck(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=
 
 
 class ReplicaPutReport(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=80):
-    """An acknowledgment that also reports a previous record that differed from the put's base.
+    """An acknowledgment of a put that also reports what the replica held before.
 
-    It is sent only if the put set `report`. `state` is a `ReplicaState`, and the previous record is
-    included for `DIFFERENT` and `UNPROVEN`. `index` is the put's position in its batch.
+    It is sent only if the put set `report` and the replica's previous record differed from the
+    put's base. `state` is a `ReplicaState`, and the previous record is included for `DIFFERENT` and
+    `UNPROVEN`. `index` is the put's position in its batch.
     """
 
     id: int
@@ -291,7 +292,11 @@ class GossipDigest(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=7
 
 
 class GossipReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=78):
-    """The deltas that the digest's sender lacks, and digest entries for what the replier lacks."""
+    """The reply to a `GossipDigest`.
+
+    It carries the deltas that the digest's sender lacks, and digest entries that request the deltas
+    that the replying node lacks.
+    """
 
     deltas: tuple[MemberDelta, ...]
     wanted: bytes

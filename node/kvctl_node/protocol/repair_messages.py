@@ -119,9 +119,9 @@ class MerkleKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=87)
 
 
 class MerkleKeysReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=88):
-    """The differing keys before `next_key`, with the replier's digests (b"" if it has no record).
+    """The keys before `next_key` that differ, each with the replying node's digest.
 
-    An unreadable record is reported like a missing one.
+    The digest is b"" if that node's record is missing or unreadable.
     """
 
     id: int
@@ -135,9 +135,10 @@ class MerkleKeysReply(msgspec.Struct, array_like=True, frozen=True, gc=False, ta
 
 
 class RepairKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=89):
-    """A request to merge records, and to return those for which the receiver has more versions.
+    """A request to merge records into the receiver's own.
 
-    An entry with empty content requests a record that the sender lacks.
+    The receiver returns each record for which it has versions that the sender lacks. An entry with
+    empty content requests a record that the sender does not have.
     """
 
     id: int
@@ -146,7 +147,7 @@ class RepairKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=89)
 
 
 class RepairKeysReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=90):
-    """The replier's merged records, for the keys where they differ from what it received."""
+    """The reply to `RepairKeys`, with each merged record that differs from the one received."""
 
     id: int
     state: int
@@ -193,8 +194,8 @@ class ReapQuestion(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=9
 class ReapAnswer(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=92):
     """The receiver's consent for each key in a `ReapQuestion`.
 
-    A primary consents if it holds exactly that tombstone, and any other node if it holds nothing
-    else for the key.
+    A primary consents if it holds exactly that tombstone. Any other node consents if it holds
+    nothing else for the key.
     """
 
     id: int
@@ -202,7 +203,10 @@ class ReapAnswer(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=92)
 
 
 class ReapOrder(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=93):
-    """An order to drop the records that still have these digests, after all consented twice."""
+    """An order to drop each listed record, provided that it still has the given digest.
+
+    It is sent after all members have consented twice.
+    """
 
     id: int
     keys: tuple[tuple[bytes, bytes], ...]

@@ -66,7 +66,10 @@ class TaskRunner:
             self._resume(now)
 
     def on_response(self, sender: str, message: _Response, now: Instant) -> None:
-        """Record an awaited response, and resume the task if it is the last. Ignore any other."""
+        """Record a response that the task is waiting for, and ignore any other message.
+
+        The task resumes when the last awaited response arrives.
+        """
         key = (sender, message.id)
         if key in self._awaited and type(message) is self._expected:
             self._awaited.remove(key)

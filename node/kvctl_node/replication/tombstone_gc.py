@@ -200,7 +200,10 @@ class TombstoneGC:
         ]
 
     def _required_nodes(self, kind: type[ReapQuestion | ReapOrder], key: bytes) -> Iterable[str]:
-        """Return the peers that must confirm: members for a query, replicas for an order."""
+        """Return the peers that must confirm a round.
+
+        A query needs all members, and an order needs the key's replicas.
+        """
         nodes = self._ring.map.members if kind is ReapQuestion else self._replicas_for(key)
         return (node for node in nodes if node != self._ring.name)
 

@@ -65,8 +65,8 @@ def _choose_replicas(
 ) -> list[int]:
     """Choose the replicas of a partition whose current replicas are `before`.
 
-    For each node, `quotas` is how many of this partition and the `left` later ones it must get, and
-    `held` is how many of them it has now.
+    The remaining partitions are this one and the `left` that follow it. For each node, `quotas` is
+    how many of the remaining partitions it must get, and `held` is how many of them it has now.
     """
 
     def rank(server: int) -> tuple[int, int]:

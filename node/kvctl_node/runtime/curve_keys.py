@@ -56,7 +56,7 @@ _DECODER = msgspec.json.Decoder(CurveKey)
 
 
 def key_path(keys_dir: Path, name: str) -> Path:
-    """Return the path of a node's key file, or of the clients' for `CLIENT_KEY_NAME`."""
+    """Return the path of a node's key file. For the clients' key file, pass `CLIENT_KEY_NAME`."""
     return keys_dir / f"{name}{KEY_SUFFIX}"
 
 

@@ -83,9 +83,10 @@ def ensure_fd_limit(needed: int, subject: str) -> None:
 
 
 def reserve_connection_fds(requested: int, own: int) -> int:
-    """Increase the soft limit for `own` files plus connections. Return how many connections fit.
+    """Raise the soft limit to fit the process's `own` files and the `requested` connections.
 
-    The result is at least 1. A process that cannot open even its own files fails when it tries to.
+    Return how many connections fit, which is at least 1. If even the process's own files do not
+    fit, the error occurs later, when it opens them.
     """
     import resource
 
@@ -96,7 +97,10 @@ def reserve_connection_fds(requested: int, own: int) -> int:
 
 
 def raise_soft_limit(needed: int) -> None:
-    """Increase the soft limit toward the hard limit, or at least to `needed`, which must fit."""
+    """Increase the soft limit toward the hard limit, and to at least `needed`.
+
+    `needed` must not exceed the hard limit.
+    """
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -35,7 +35,7 @@ class StorageCommands:
         return self._progress("flush", through, is_done=is_done)
 
     def on_compact(self, request: StorageRequest, now: Instant) -> StorageProgress:
-        """Merge the SSTables that the node had when the command first arrived into one."""
+        """Merge into one SSTable all those that the node had when the command first arrived."""
         engine, through = self._engine, request.through_segment
         if through is None:
             through = engine.tables.flushed_position[0]

@@ -202,7 +202,7 @@ class QuorumDefaults:
         self.default_w_values: tuple[int, ...] = (0, config.w) if is_global_quorum else (0,)
 
     def adopt_placement(self, placement: ReplicaPlacement) -> None:
-        """Adopt N, R and W from the placement that serves reads, if its N is different."""
+        """Adopt N, R and W from the read placement, if its N differs from the default N."""
         if placement.n != self.n:
             mode = self.config.mode
             self.set(QuorumConfig(placement.n, placement.r, placement.w, mode))

@@ -220,7 +220,10 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
 
     @property
     def write_placements(self) -> tuple[ReplicaPlacement, ...]:
-        """The placements in which a write needs W acknowledgments. The last outlives the change."""
+        """The placements in which a write needs W acknowledgments.
+
+        The last one is the placement that remains once the change completes.
+        """
         return (self.old,) if self.new is None else (self.old, self.new)
 
     @property

@@ -71,7 +71,11 @@ def _step_toward(
 def _step_replica_set(
     old: ReplicaSet, goal: ReplicaSet, *, n: int, incoming_max: int
 ) -> ReplicaSet:
-    """Return `n` replicas: those that stay, then the allowed incoming ones, then outgoing ones."""
+    """Return the `n` replicas of the next intermediate replica set.
+
+    The replicas that stay are chosen first, then up to `incoming_max` incoming replicas. Outgoing
+    replicas fill any remaining places.
+    """
     incoming = [name for name in goal if name not in old]
     if len(goal) == n and len(incoming) <= incoming_max:
         return goal

@@ -129,9 +129,9 @@ def needs_full_catch_up(
 ) -> bool:
     """Return whether the replicas that stay must catch up, as well as the incoming ones.
 
-    This is the case if the set loses more replicas than it gains: when c leaves {a, b, c}, only b
-    may have a write that b and c acknowledged. It is also the case if the new read quorum is too
-    small to overlap every earlier write quorum.
+    They must if the set loses more replicas than it gains. For example, if c leaves {a, b, c}, a
+    write that b and c acknowledged may be left on b alone. They must also catch up if the new read
+    quorum is too small to overlap every earlier write quorum.
     """
     return len(change.losers) > len(change.gainers) or old.w + new.r <= new.n
 

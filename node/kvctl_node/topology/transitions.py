@@ -72,7 +72,10 @@ def _with_weakest_quorums(old: ReplicaPlacement, goal: ReplicaPlacement) -> Repl
 
 
 def cancel_change(current: ClusterMap) -> ClusterMap:
-    """Roll back a PENDING change and drop its joining nodes, or clear the goal if STABLE."""
+    """Roll back a PENDING change and drop its joining nodes.
+
+    In the STABLE phase, clear the goal instead.
+    """
     members = _voters_without(current, MemberRole.JOINING)
     return _next_ring_epoch(current, phase=Phase.STABLE, members=members, new=None, goal=None)
 

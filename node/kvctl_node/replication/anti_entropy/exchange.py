@@ -328,7 +328,11 @@ class Exchange:
     # ------------------------------------------------------------ requests
 
     def _close(self) -> Task[None]:
-        """Fetch the partitions for which the peer is not authoritative, and its reap watermark."""
+        """End the exchange with a final query to the peer.
+
+        The response carries the peer's reap watermark and the partitions for which it is not
+        authoritative.
+        """
         reply = yield from self._query(MerkleLevel.ROOT, (), closing=True)
         self.peer_unverified = frozenset(reply.unproven)
         advance_reap_watermark(self._storage, reply.reaped_through_ms)

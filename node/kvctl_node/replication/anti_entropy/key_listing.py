@@ -24,10 +24,11 @@ def list_keys(
     *,
     keys_max: int = KEYS_EXAMINED_MAX,
 ) -> tuple[dict[bytes, Record], bytes | None]:
-    """Return the records with start <= key < stop in the leaves of the bit mask `leaves`.
+    """Return the records with start <= key < stop that belong to the selected leaves.
 
-    The second result is the exclusive end of the range that was covered: `stop`, an earlier key, or
-    None for the end of the partition. Raise `CorruptRecordError` if a record is unreadable.
+    `leaves` is a bit mask. The second result is the exclusive end of the range that was covered:
+    `stop`, an earlier key, or None for the end of the partition. Raise `CorruptRecordError` if a
+    record is unreadable.
     """
     # Partitions listed in the same turn split the byte budget in the same ratio as the key budget.
     bytes_max = LISTING_BYTES_MAX * keys_max // KEYS_EXAMINED_MAX

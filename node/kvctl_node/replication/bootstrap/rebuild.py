@@ -104,7 +104,10 @@ class BootstrapTracker:
         self._update_progress()
 
     def on_first_topology(self) -> None:
-        """Handle the first active topology, ending a rebuild that affects none of its ranges."""
+        """Handle the activation of the node's first topology.
+
+        A rebuild ends here if it affects none of the ranges that the topology assigns to this node.
+        """
         self._has_active_topology = True
         self._update_progress()
 
@@ -166,7 +169,10 @@ class BootstrapTracker:
         return chosen
 
     def on_exchange_complete(self, peer: str, session: int, unverified: frozenset[int]) -> None:
-        """Record a completed repair with `peer`, which is not authoritative for `unverified`."""
+        """Record a completed repair with `peer`.
+
+        `unverified` lists the partitions for which the peer is not authoritative.
+        """
         is_late = self._authority.has_new_corruption  # a corrupt record was found in this turn
         if self.trigger and session > self._obsolete_through_id and not is_late:
             self._sources[peer] = self._sources.get(peer, unverified) & unverified

@@ -186,7 +186,10 @@ class StaleDiskScrub:
         )
 
     def _read_candidates(self, cursor: Position) -> tuple[list[_Candidate], Position | None]:
-        """Return a page of records and the next position, reading singly near corrupt data."""
+        """Return a page of records and the next position.
+
+        Near corrupt data, records are read one at a time.
+        """
         stop = self._ring.map.partitions
         for keys_max in (PAGE_KEYS, 1):
             page = read_page(

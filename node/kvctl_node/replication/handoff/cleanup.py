@@ -104,7 +104,9 @@ class StrayCleanup:
         self._runner.start(self._run())
 
     def enqueue(self, partition: int, key: bytes) -> None:
-        """Queue a record that no hint retains for cleanup, if it belongs on other nodes."""
+        """Queue a record for cleanup if it belongs on other nodes. The record must have no hints
+        left.
+        """
         if not self._ring.receives_writes(partition):
             self._candidates[key] = partition
             self._runner.wake()

@@ -35,7 +35,7 @@ class HintTargets(msgspec.Struct, frozen=True):
         return tuple(dict.fromkeys(dc_targets.get(node, node) for node in owners))
 
     def resolve(self, target: str, partition: int) -> tuple[str, ...]:
-        """Return the current targets of a hint meant for `target`, since ownership may change."""
+        """Return where a hint for `target` must go now that ownership may have changed."""
         ring = self.ring
         owners = ring.final_replicas[partition]
         if target[0] != DC_PREFIX:

@@ -98,7 +98,10 @@ class HintedHandoff:
         return sum(queue.count for queue in self._queues.values())
 
     def has_room(self, target: str = "") -> bool:
-        """Return whether there is room for a hint for `target`, or for a local node by default."""
+        """Return whether there is room to store a hint for `target`.
+
+        By default, the target is assumed to be a node in the local data center.
+        """
         used_bytes = sum(queue.bytes for queue in self._queues.values())
         limit_bytes = self._limits.hints_bytes_max
         return used_bytes < (limit_bytes // 2 if self.targets.is_remote(target) else limit_bytes)
@@ -175,7 +178,10 @@ class HintedHandoff:
         self._unreported_drops[target, reason] += 1
 
     def _read_record(self, entry: HintedKey) -> Record | None:
-        """Return a hint's record, or None if it is missing or corrupt and left to anti-entropy."""
+        """Return a hint's record, or None if the record is missing or corrupt.
+
+        Anti-entropy repairs such a record instead.
+        """
         try:
             return self._storage.get(entry.partition, entry.key)
         except CorruptRecordError:
@@ -375,7 +381,10 @@ class HintedHandoff:
                 queue.on_delivered(entry.key)
 
     def _restore_hint(self, target: str, entry: HintedKey, now: Instant) -> None:
-        """Restore a hint that was lost to corruption, or drop it if the record is unreadable."""
+        """Restore a hint that was lost to corruption.
+
+        If the record is unreadable, drop the hint instead.
+        """
         self._dequeue(target, entry)
         record = self._read_record(entry)
         if record is None:

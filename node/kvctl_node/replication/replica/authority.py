@@ -147,7 +147,8 @@ class ReplicaAuthority:
     def may_witness(self) -> bool:
         """Whether this replica may tell a node with a stale disk which keys were reaped.
 
-        Lost commits do no harm here, because a reap's watermark is lost with its deletions.
+        A replica that lost its last commits still may, because a reap's watermark and its deletions
+        are lost together.
         """
         loss = self.data_loss
         is_reliable = self.all_authoritative or (loss is not None and loss.is_last_commits_only)

@@ -36,7 +36,10 @@ from kvctl_node.ring.partitioner import PlacedKeys
 
 
 def find_maybe_existing(replica: Replica, placed: PlacedKeys) -> Collection[int]:
-    """Return the indices of the keys that may already exist here, or all if a key repeats."""
+    """Return the indices of the keys that may already exist on this node.
+
+    If the batch contains the same key twice, return all indices.
+    """
     keys = placed.keys
     return range(len(keys)) if len(set(keys)) < len(keys) else replica.storage.may_hold(placed)
 

@@ -179,9 +179,10 @@ class Replica:
     ) -> MintedVersion:
         """Store a put as a new version that supersedes the versions covered by `seen`.
 
-        If `seen` is None, the put supersedes everything in the local record. Raise
-        `OverloadedError` without storing anything if the siblings would exceed the count or size
-        limit even without those that have expired.
+        If `seen` is None, the put supersedes everything in the local record.
+
+        Raise `OverloadedError`, and store nothing, if the unexpired siblings alone would exceed the
+        count or size limit.
         """
         return self._mint_on(
             self.read_for_update(partition, put.key), partition, put, seen, stamp_ms
@@ -337,7 +338,11 @@ class Replica:
         return self.apply(partition, key, encode_object(merged), encode_idempotency_log(recent))
 
     def drop(self, partition: int, key: bytes) -> None:
-        """Drop a record, first starting a new actor epoch if it minted dots in the current one."""
+        """Drop a record.
+
+        If this node minted dots for the record in the current actor epoch, a new epoch starts
+        first.
+        """
         record = self.read_for_update(partition, key)
         if record is not None and record.my_actor == self.identity.actor:
             self.identity.raise_actor_epoch(self.storage)

@@ -135,7 +135,11 @@ class MerkleTree:
             leaves.sum ^= change
 
     def invalidate(self, partition: int) -> None:
-        """Discard and rescan a partition's leaves, because a corrupt record's hash is unknown."""
+        """Discard a partition's leaves and scan the partition again.
+
+        This is needed when a record is corrupt, because its contribution to the leaves is then
+        unknown.
+        """
         self._mark_unbuilt(partition)
         if partition == self._cursor.partition:
             self._start_partition(partition)
@@ -187,9 +191,10 @@ class MerkleTree:
         self._draft = PartitionLeaves()
 
     def _install_before(self, partition: int) -> None:
-        """Install all partitions from the cursor up to `partition`.
+        """Install the leaves of all partitions from the cursor up to `partition`.
 
-        The first one gets the draft, and the rest are empty.
+        The partition at the cursor gets the leaves built by the scan so far, and the others are
+        empty.
         """
         for complete in range(self._cursor.partition, partition):
             self._install(complete, self._draft)
@@ -230,15 +235,18 @@ class MerkleTree:
         return b"".join([leaf.to_bytes(HASH_BYTES, "little") for leaf in leaves])
 
     def content_bytes(self, partitions: tuple[int, ...]) -> int:
-        """Return the key and content bytes in these partitions, which a full copy would send."""
+        """Return the total size of the keys and contents in these partitions.
+
+        This is the amount of data that a full copy would send.
+        """
         return sum(leaves.content_bytes for leaves in self._leaves_for(partitions))
 
     def count_keys(self, partitions: Iterable[int]) -> int:
-        """Count the keys, including tombstones, in those of the partitions that are built."""
+        """Count the keys in these partitions, including tombstones. Skip unbuilt partitions."""
         return sum(leaves.keys for leaves in self._leaves_for(partitions))
 
     def count_live_keys(self, partitions: Iterable[int]) -> int:
-        """Count the keys, excluding tombstones, in those of the partitions that are built."""
+        """Count the keys in these partitions, excluding tombstones. Skip unbuilt partitions."""
         return sum(leaves.keys - leaves.tombstones for leaves in self._leaves_for(partitions))
 
     def key_count(self) -> int:

@@ -38,8 +38,8 @@ def reissue_version(
 ) -> MintedVersion | None:
     """Give the write at `dot` a second dot that also supersedes `known`.
 
-    `seen` is the causal context owed to the client so far. Return None if the write has been
-    superseded in the meantime, either locally or in `known`.
+    `seen` is the causal context that the client would have received without the second dot. Return
+    None if the write has been superseded in the meantime, either locally or in `known`.
     """
     local = replica.read_for_update(partition, key)
     if local is None:

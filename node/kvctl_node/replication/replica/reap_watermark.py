@@ -18,7 +18,7 @@ _PRUNED_THROUGH = "shortened_through"
 
 
 def reaped_through_ms(storage: StorageEngine) -> int:
-    """Return the reap watermark: no key that was last written later has been reaped.
+    """Return the reap watermark. No key whose last write is later than this time has been reaped.
 
     The value is 0 if nothing has been reaped. A node advances the watermark when it reaps, and a
     new replica adopts it from its streaming sources.
@@ -33,14 +33,18 @@ def advance_reap_watermark(storage: StorageEngine, through_ms: int) -> None:
 
 
 def pruned_through_ms(storage: StorageEngine) -> int:
-    """Return the prune watermark: no later entry was pruned from a local clock. 0 means none."""
+    """Return the prune watermark, or 0 if nothing has been pruned.
+
+    No entry later than this time has been pruned from a local vector clock.
+    """
     return int(storage.metadata(_PRUNED_THROUGH) or b"0")
 
 
 def advance_prune_watermark(storage: StorageEngine, context: CausalContext) -> None:
-    """Record that a full vector clock may have lost entries older than its oldest one.
+    """Record that a vector clock at its size limit may have had entries pruned.
 
-    The update is durable with this turn.
+    Any such entries are older than the oldest one that remains. The update is durable with this
+    turn.
     """
     through_ms = oldest_stamp_ms(context)
     if through_ms > pruned_through_ms(storage):

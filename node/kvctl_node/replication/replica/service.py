@@ -166,7 +166,10 @@ class ReplicaService:
     def _reject_if_unwritable(
         self, sender: str, message: ReplicaPut | ReplicaPuts, now: Instant
     ) -> bool:
-        """Reject the puts and return True if they have expired or storage cannot accept writes."""
+        """Reject the puts if their deadline has passed or storage cannot accept writes.
+
+        Return True if they were rejected.
+        """
         if self._clock.is_expired(message.deadline_ms, now):
             self.stale_requests += len(message.puts) if type(message) is ReplicaPuts else 1
             self.reject(sender, message.id, FailureKind.UNAVAILABLE, "deadline exceeded")
@@ -177,9 +180,9 @@ class ReplicaService:
         return False
 
     def _merge(self, partition: int, put: ObjectPut) -> ReplicaReport | None:
-        """Merge a put. Return a report unless the record was authoritative and equal to the base.
+        """Merge a put, and return a report of the previous record. HOT PATH.
 
-        HOT PATH.
+        No report is returned if that record was authoritative and equal to the put's base.
         """
         replica, (key, content, recent, base, _) = self._replica, put
         record, is_authoritative = replica.read_for_quorum(partition, key)

@@ -44,7 +44,7 @@ class StabilityTracker:
         """Whether all members are reachable and none holds a hint or a stray record."""
 
     def mark_stable(self, key: bytes, record: Record) -> None:
-        """Record that all N primaries hold `record` and all held its predecessor."""
+        """Record that all N primaries hold `record` and also held the previous record."""
         stable = self._stable
         stable[key] = (record.digest, record.recent)
         stable.move_to_end(key)

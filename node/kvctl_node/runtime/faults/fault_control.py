@@ -53,7 +53,10 @@ class FaultControl:
     def __init__(
         self, faults: LinkFaults, node: str, home: Path, *, record: Callable[..., None]
     ) -> None:
-        """No fault is active until `load` is called. `record(kind, **fields)` emits an event."""
+        """Create the manager. No fault is active until `load` is called.
+
+        The `record(kind, **fields)` callback emits an event.
+        """
         self._faults = faults
         self._node = node
         self._path = home / FAULTS_FILE
@@ -149,7 +152,10 @@ class FaultControl:
         self._activate(self._with_current_hits(applicable), "file")
 
     def _reload_if_changed(self) -> None:
-        """Apply changes made to the file during a pause, so that a save cannot overwrite them."""
+        """Apply any changes made to the file while the node was paused.
+
+        The next save would otherwise overwrite them.
+        """
         if _file_version(self._path) != self._loaded_version:
             self.load()
 

@@ -44,7 +44,10 @@ class HostFaults:
     def __init__(
         self, clock: SystemClock, disk_free_bytes: Callable[[], int], steps: Sequence[str]
     ) -> None:
-        """`steps` lists the storage engine's crash points, of which the first starts a commit."""
+        """Create the injector.
+
+        `steps` lists the storage engine's crash points. The first one marks the start of a commit.
+        """
         self._clock = clock
         self._disk_free_bytes = disk_free_bytes
         self._steps = steps

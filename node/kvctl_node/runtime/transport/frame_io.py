@@ -77,9 +77,10 @@ class Inbox(Generic[_Decoded]):
         traffic: TrafficCounters,
         decode: Callable[[bytes, zmq.Frame], tuple[_Decoded, int]],
     ) -> None:
-        """`decode(identity, frame)` returns the decoded frame and the number of messages in it.
+        """Create a reader for `socket`.
 
-        The callback raises `MalformedFrameError` for an invalid frame.
+        The `decode(identity, frame)` callback returns the decoded frame and the number of messages
+        in it. It raises `MalformedFrameError` for an invalid frame.
         """
         self.descriptor = poll.add_socket(socket)
         self._socket, self._poll = socket, poll

@@ -124,7 +124,7 @@ def run_migration(
 
 
 def _last_write_ms(home: Path) -> int:
-    """Return the time of the node's last write, which bounds the tombstones it can have reaped.
+    """Return the time of the node's last write. The node cannot have reaped any later tombstone.
 
     An empty write-ahead log is ignored, because merely reading the database creates one.
     """

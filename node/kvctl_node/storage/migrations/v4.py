@@ -1,13 +1,15 @@
 """Migration from data format 4, which differs from format 5 in two ways.
 
-* Versions and idempotency records did not store which client attempt created them, or what that
-  attempt superseded (its *basis*, see `kvctl_node.causality.dvvset`). Migrated versions get a basis
-  that no request has, so none of them is superseded along with another attempt, and none is lost.
-* `disk.mark` was never modified, and the database recorded its creation time. If the two times
-  differ, the directory is a copy.
+* In format 4, versions and idempotency records did not store which client attempt created them, or
+  what that attempt superseded (its *basis*, see `kvctl_node.causality.dvvset`). Migrated versions
+  get a placeholder basis that does not match the basis of any real request. Superseding another
+  attempt of the same request therefore never removes a migrated version, so no data is lost.
+* In format 4, the commit marker `disk.mark` was never modified after it was created, and the
+  database recorded its creation time. If the file's actual creation time differs from the recorded
+  one, the directory is a copy.
 
-Corruption is preserved: a record, block or file that is unreadable stays unreadable in the new
-SSTable, and does not affect any other data.
+The migration does not repair or spread corruption. An unreadable record, block or file stays
+unreadable in the new SSTable, and does not affect any other data.
 """
 
 from __future__ import annotations
@@ -43,10 +45,11 @@ _decode = msgspec.msgpack.Decoder().decode
 
 
 def read_marker_times(home: Path) -> tuple[int, int]:
-    """Return the marker's creation time in ns: (recorded in the database, found on disk).
+    """Return the commit marker's recorded and actual creation times, in nanoseconds.
 
-    The second value is 0 if the marker is missing. The values differ if the directory is a copy.
-    Raises `sqlite3.Error` or `OSError`.
+    The recorded time comes from the database. The actual time comes from the file system, and is 0
+    if the marker is missing. The two differ if the directory is a copy. Raises `sqlite3.Error` or
+    `OSError`.
     """
     return marker_times_ns(home, read_metadata(home).get(MARKER_INODE_KEY))
 

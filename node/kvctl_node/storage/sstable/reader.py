@@ -148,9 +148,10 @@ class SSTable:
             self._connection = None
 
     def find(self, sort_key: bytes) -> Record | Absent | None:
-        """Return a key's record, None if it was dropped, or `ABSENT` if it is not in this table.
+        """Look up a key in this SSTable.
 
-        Raises `CorruptRecordError`.
+        Return the key's record, or None if the SSTable has a removal marker for it. Return `ABSENT`
+        if the SSTable has no entry for the key. Raises `CorruptRecordError`.
         """
         if not self.low <= sort_key <= self.high:
             return ABSENT

@@ -59,7 +59,10 @@ class RowCache:
             self._old, self._young, self._bytes = self._young, {}, 0
 
     def replace_with(self, flushed: dict[bytes, Record | None]) -> None:
-        """Replace the cache with the entries of a flushed memtable, as all others may be stale."""
+        """Replace the cache's contents with the entries of a flushed memtable.
+
+        The existing entries are dropped because they may be stale.
+        """
         self._young, self._old, self._bytes = {}, flushed, 0
 
     def clear(self) -> None:
