@@ -148,7 +148,11 @@ class Worker:
         members.detach(change)
 
     def _report(self, nodes: AdminClient, decision: Decision, node_count: int) -> None:
-        """Have a node log the decision if it is a change, or is blocked for new reasons."""
+        """Have a node log the decision as an event.
+
+        Only two kinds of decision are logged: one that changes the cluster, and one that is blocked
+        for new reasons.
+        """
         # Ignore the numbers in parentheses, which change with every sample.
         reasons = tuple(reason.partition(" (")[0] for reason in decision.blocked)
         if decision.action == STAY and reasons == self._reported_reasons:

@@ -42,8 +42,8 @@ class Sampler:
     ) -> Sample:
         """Return a sample. `added` lists the nodes that the autoscaler added, oldest first.
 
-        The first sample contains no nodes: rates need two readings, and zero would look like an
-        idle cluster.
+        The first sample contains no nodes, because a rate needs two readings, and reporting zero
+        would make the cluster look idle.
         """
         names = {node.id for node in status.nodes}
         removable = [name for name in added if name in names]
@@ -65,7 +65,10 @@ class Sampler:
     def _load(
         self, name: str, capacity: float, snapshot: NodeSnapshot | None, now_s: float
     ) -> NodeLoad:
-        """Return the load since the last sample, with zero rates for a silent or restarted node."""
+        """Return a node's load since the last sample.
+
+        The rates are zero if the node did not respond or has restarted.
+        """
         if snapshot is None:
             return NodeLoad(name, capacity)
         totals = NodeCounters(

@@ -31,9 +31,11 @@ _SIMPLE_TYPES: dict[object, tuple[tuple[type, ...], str]] = {
 
 
 def check_argument_types(*, except_in: Collection[str] = ()) -> Callable[[ClassT], ClassT]:
-    """Make a class's constructor and public methods raise `InvalidRequestError` for wrong types.
+    """Return a class decorator that checks the argument types of the constructor and public
+    methods.
 
-    `except_in` names the methods that convert and validate their arguments themselves.
+    An argument of the wrong type raises `InvalidRequestError`. `except_in` names the methods that
+    convert and validate their arguments themselves.
     """
 
     def decorate(cls: ClassT) -> ClassT:

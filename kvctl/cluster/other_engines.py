@@ -1,6 +1,7 @@
-"""How operations on an entire home reach the clusters of engines other than the built-in one.
+"""Access to clusters of other engines, for operations that cover an entire home directory.
 
-Those engines are built on this package, so they are listed by import path.
+Engines other than the built-in one depend on this package, so they are listed by import path
+instead of being imported.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ class Inventory(Protocol):
 
 
 def inventory_of(directory: ClusterDirectory) -> Inventory | None:
-    """Return the inventory of a cluster's engine, or None for the built-in or an unknown one."""
+    """Return the inventory of a cluster's engine, or None if the engine is built-in or unknown."""
     try:
         module = _INVENTORIES.get(directory.recorded_engine() or "")
     except HomeError:

@@ -61,8 +61,8 @@ class Replicas:
     def push_hints(self, *holders: str, timeout_s: float = 0.0) -> HintsDocument:
         """Deliver the hints stored on `holders` (default: all nodes) immediately.
 
-        Returns the remaining hints when the timeout expires, or as soon as none of them can be
-        delivered because delivery is paused or their targets are down.
+        Returns the hints that remain. The wait ends at the timeout, or as soon as every remaining
+        hint is undeliverable because delivery is paused or its target is down.
         """
         with self._admin_client() as nodes:
             names = _resolve_names(nodes, holders)
@@ -121,11 +121,13 @@ class Replicas:
         timeout_s: float | None = None,
         on_progress: Callable[[Rows], None] = lambda rows: None,
     ) -> tuple[ComparisonRow, ...]:
-        """Run a two-way anti-entropy repair between `nodes` (default: all) and their peers.
+        """Run a two-way anti-entropy repair between each of `nodes` and its peers.
 
-        With `dc`, bring that data center up to date with the others instead. `on_progress` is
-        called after each poll. Returns one row per pair of nodes. Raises `InvalidRequestError` for
-        an unknown node or data center, and `WaitTimeoutError`.
+        By default, all nodes are repaired. With `dc`, bring that data center up to date with the
+        others instead. `on_progress` is called after each poll.
+
+        Returns one row per pair of nodes. Raises `InvalidRequestError` for an unknown node or data
+        center, and `WaitTimeoutError`.
         """
         rows: Rows = {}
         with self._admin_client() as admin:
@@ -158,7 +160,10 @@ class Replicas:
 
 
 def _resolve_names(nodes: AdminClient, given: Sequence[str]) -> Sequence[str]:
-    """Return the given nodes, or all nodes if none. Raises `InvalidRequestError` if unknown."""
+    """Return the given nodes, or all nodes if `given` is empty.
+
+    Raises `InvalidRequestError` for an unknown node.
+    """
     names = split_list(given)
     check_names(nodes.names, names)
     return names or nodes.names

@@ -75,7 +75,7 @@ def change_settings(state: LockedState, changes: Mapping[str, Any]) -> QuorumCha
 
 
 def _reject_change(config: ClusterConfig, name: str, value: object) -> None:
-    """Raise an error for an unknown setting, or for a new value of one that cannot change."""
+    """Raise an error if the setting is unknown, or if it is immutable and `value` is different."""
     current = setting_values(config)
     if name not in current:
         hint = did_you_mean(name, _SETTABLE) or "see `kvctl help settings`"
@@ -92,7 +92,10 @@ def _reject_change(config: ClusterConfig, name: str, value: object) -> None:
 def _broadcast_quorum(
     state: LockedState, quorum: QuorumConfig
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Send the quorum settings, and return the nodes that did and did not confirm them."""
+    """Send the quorum settings to the nodes.
+
+    Return the nodes that confirmed the settings, and the nodes that did not.
+    """
     processes = state.processes()
     running = running_nodes(processes)
     request = ClientSetQuorum(0, quorum.r, quorum.w, quorum.mode)

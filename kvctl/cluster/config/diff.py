@@ -112,7 +112,11 @@ def _format_value(value: object) -> str:
 
 
 def reject_identity_fields(name: str, file: ClusterConfig) -> None:
-    """Raise `ContradictionError` if a new cluster's file sets a generated field or another name."""
+    """Check the configuration file of a new cluster.
+
+    Raises `ContradictionError` if the file sets a field that kvctl generates, or names a different
+    cluster.
+    """
     if file.name not in ("", name):
         raise ContradictionError(
             f"the configuration file is for cluster {file.name!r}, but the cluster is {name!r}",
@@ -137,8 +141,8 @@ def apply_at_start(
 ) -> tuple[ClusterConfig, tuple[str, ...]]:
     """Apply the file's startup settings, and return the configuration and a message per change.
 
-    Raises `ContradictionError`, naming the first change, if there are changes and `running` is
-    true.
+    These settings cannot change while the cluster is `running`. In that case, raises
+    `ContradictionError`, which names the first change.
     """
     changes = [
         change for change in _differences(config, requested) if change.field in APPLIED_AT_START
@@ -204,7 +208,10 @@ def with_capacities(config: ClusterConfig, capacities: Mapping[str, float]) -> C
 
 
 def _differences(config: ClusterConfig, requested: ClusterConfig) -> Iterator[ConfigDifference]:
-    """Yield every field that differs, starting with the node list, as nodes are matched by name."""
+    """Yield every field that differs.
+
+    The node list comes first, because the remaining node fields are matched by node name.
+    """
     if config.names != requested.names:
         yield ConfigDifference(
             "nodes", ",".join(config.names), ",".join(requested.names), RESIZE_HINT

@@ -180,10 +180,12 @@ def _reads_see_writes(quorum: QuorumConfig) -> Guarantee:
 
 
 def may_miss_earlier_writes(before: QuorumConfig, quorum: QuorumConfig) -> bool:
-    """Return True if reads see all writes acknowledged under `quorum`, but may miss older ones.
+    """Return True if reads may miss writes from before the quorum settings changed.
 
-    If R has not decreased, it still overlaps every write quorum that it overlapped before. With a
-    smaller R, writes older than `before` matter too, and their W is unknown.
+    This applies only if reads are guaranteed to see all writes acknowledged under the new `quorum`.
+
+    If R has not decreased, it still overlaps every write quorum that it overlapped under `before`.
+    If R has decreased, writes made under even earlier settings matter too, and their W is unknown.
     """
     if quorum.r + quorum.w <= quorum.n:
         return False

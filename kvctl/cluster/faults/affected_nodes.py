@@ -1,4 +1,7 @@
-"""The result of killing, stopping or pausing nodes, which can undo the fault as a `with` block."""
+"""The result of killing, stopping or pausing nodes.
+
+Used in a `with` block, the result undoes the fault on exit.
+"""
 
 from __future__ import annotations
 

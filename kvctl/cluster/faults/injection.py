@@ -66,7 +66,11 @@ class FaultOptions(NamedTuple):
     for_s: float | None = None
 
     def normalized(self) -> FaultOptions:
-        """Make a fault that selects messages, but has no partial effect, drop those messages."""
+        """Return the options with their implied effect filled in.
+
+        A fault that selects messages but specifies no loss, delay or duplication drops those
+        messages.
+        """
         is_partial = any((self.delay_ms, self.jitter_ms, self.loss, self.duplicate))
         if (self.messages or self.first) and not is_partial:
             # Use 100% loss for the selected messages, because a cut would drop all messages.
@@ -152,10 +156,10 @@ class Network:
         self._registry = Registry(directory.home)
 
     def partition(self, groups: Sequence[Sequence[str]], *, for_s: float | None = None) -> Injected:
-        """Cut all links between groups of nodes, or between a single group and all other nodes.
+        """Cut all links between groups of nodes.
 
-        `["n1", "n2,n3"]` means two groups, as on the command line. Nodes in no group keep all their
-        links. Raises `InvalidRequestError`.
+        `["n1", "n2,n3"]` means two groups, as on the command line, and nodes in no group keep all
+        their links. A single group is cut off from all other nodes. Raises `InvalidRequestError`.
         """
         selector = LinkSelector.parse("partition", groups)
         return self.inject(selector, FaultOptions(drop=True, for_s=for_s))
@@ -209,7 +213,10 @@ class Network:
         return self._active_faults(self._directory.load())
 
     def persisted_faults(self) -> tuple[LinkFault, ...]:
-        """Return the active faults from the nodes' files, without queries. Hits may be stale."""
+        """Return the active faults from the nodes' files, without querying the nodes.
+
+        The hit counts may be stale.
+        """
         return _merge_unexpired(self._faults_on_disk(_node_directories(self._directory)))
 
     def heal(self, fault_id: str = "") -> Healed:
@@ -271,7 +278,10 @@ class Network:
         return fault
 
     def _distribute(self, config: ClusterConfig, fault: LinkFault) -> Injected:
-        """Send a fault to the nodes on its links, or write it to the files of unresponsive ones."""
+        """Send a fault to the nodes at the ends of its links.
+
+        If a node does not respond, the fault is written to that node's file instead.
+        """
         arguments = {name: fault.at(name) for name in config.names if fault.touches(name)}
         responses = self._query(config, FAULT_SET, arguments)
         unresponsive = tuple(name for name in arguments if name not in responses)

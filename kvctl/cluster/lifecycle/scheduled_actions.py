@@ -58,10 +58,10 @@ def apply_temporarily(
 
 
 def schedule_expiry(state: LockedState, ttl_s: float | None) -> ScheduledAction | None:
-    """Schedule the cluster to stop after `ttl_s`, or keep the existing expiry if that is None.
+    """Schedule the cluster to stop after `ttl_s` seconds.
 
-    If the process for an existing expiry is gone, as after a reboot, this starts a new one unless
-    the expiry time has passed.
+    If `ttl_s` is None, any existing expiry is kept. The background process for that expiry may be
+    gone, for example after a reboot. A new one is then started, unless the expiry time has passed.
     """
     expiry = state.run.expiry
     if ttl_s is None:

@@ -99,7 +99,10 @@ def bring_up(
 def _open_or_create(
     directory: ClusterDirectory, options: UpOptions, caller: Caller
 ) -> Iterator[tuple[LockedState, bool, tuple[str, ...]]]:
-    """Lock the cluster, creating it if needed. Yield its state, whether it is new, and messages."""
+    """Lock the cluster, creating it if needed.
+
+    Yield the cluster's state, whether the cluster is new, and messages for the user.
+    """
     make_private_directory(directory.home)
     make_private_directory(directory.path.parent)
     directory.reject_foreign()
@@ -125,10 +128,11 @@ def _open_or_create(
 
 
 def _lock_directory(directory: ClusterDirectory, caller: Caller, stack: ExitStack) -> bool:
-    """Create and lock the directory until `stack` closes. Return True if it did not exist.
+    """Create the directory if needed, and hold its lock until `stack` closes.
 
-    A concurrent `down --purge` can delete the directory, including the lock file that this call is
-    waiting for. The directory is then created again.
+    Return True if the directory did not exist. A concurrent `down --purge` can delete the
+    directory, including the lock file that this call is waiting for. The directory is then created
+    again.
     """
     while True:
         had_no_directory = not directory.path.exists()
@@ -195,8 +199,8 @@ def take_down(
 def _load_if_usable(directory: ClusterDirectory) -> ClusterConfig | None:
     """Return the configuration, or None if it is corrupt or the directory is a copy.
 
-    Processes can be stopped without it. A cluster with a newer format is still rejected, because
-    its processes may need different handling.
+    Processes can be stopped without the configuration. A cluster with a newer format is still
+    rejected, because its processes may need different handling.
     """
     try:
         return directory.load()

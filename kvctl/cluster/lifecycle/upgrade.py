@@ -138,9 +138,11 @@ class _MigrationProgress:
 def with_origin(directory: ClusterDirectory, config: ClusterConfig) -> ClusterConfig:
     """Return the configuration with `made_at` filled in, which kvctl 0.1.0 did not record.
 
-    The nodes of 0.1.0 recorded when each disk was created, which was after the `format` file. If
-    all disks and that file are newer than those records, the directory has been copied. Raises
-    `HomeError`, or `ClusterUnreachableError` if the old nodes are still running.
+    Each 0.1.0 node recorded the creation time of its disk, and the cluster's `format` file was
+    created before any disk. If every disk and the `format` file are newer than the recorded times,
+    the directory has therefore been copied.
+
+    Raises `HomeError`, or `ClusterUnreachableError` if the old nodes are still running.
     """
     homes = [directory.node(name) for name in config.names]
     oldest_format = [home for home in homes if read_format_version(home) == v4.SOURCE_FORMAT]

@@ -82,7 +82,7 @@ class MembershipChange:
     def plan_version(self, map_version: str) -> str:
         """Return a plan version that identifies both the topology and this change.
 
-        It ensures that a reviewed plan is executed exactly as it was shown, or not at all.
+        The version ensures that a reviewed plan is executed exactly as it was shown, or not at all.
         """
         encoded = msgspec.json.encode(self.request(), order="deterministic")
         return f"{map_version}-{mmh3.hash(encoded, signed=False):08x}"
@@ -100,10 +100,10 @@ def bootstrap_request(
     zone: str = "",
     dc: str = "",
 ) -> MembershipChange:
-    """Return a change that adds the named nodes, and generates names until there are `count`.
+    """Return a change that adds the named nodes.
 
-    `dc` is required if the cluster has data centers. Raises `ConfigError`, `ContradictionError` or
-    `InvalidRequestError`.
+    If there are fewer than `count` names, the rest are generated. `dc` is required if the cluster
+    has data centers. Raises `ConfigError`, `ContradictionError` or `InvalidRequestError`.
     """
     if config.replicas and not dc:
         raise InvalidRequestError(

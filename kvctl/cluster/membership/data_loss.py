@@ -54,7 +54,10 @@ class DataLossEstimate(NamedTuple):
             )
 
     def running_warning(self, option: str) -> str:
-        """Return a warning that `option` is unnecessary for running nodes, or "" if none run."""
+        """Return a warning that `option` is unnecessary for the nodes that are still running.
+
+        Return "" if none of the nodes is running.
+        """
         if not self.running:
             return ""
         verb, whose = ("is", "its") if len(self.running) == 1 else ("are", "their")

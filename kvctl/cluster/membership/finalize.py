@@ -49,9 +49,11 @@ def finalize_change(state: LockedState) -> None:
 
 
 def resume_change(state: LockedState) -> None:
-    """Finalize an abandoned change, or start a background process that waits to finalize it.
+    """Take over a change that no command is waiting for.
 
-    The cluster may have been stopped during the change, or the command that began it killed.
+    The change is finalized now if possible, and otherwise by a background process. This is needed
+    if the cluster was stopped during the change, or if the command that began the change was
+    killed.
     """
     finalize_change(state)
     with AdminClient(state.directory, state.config) as nodes:
@@ -84,9 +86,10 @@ def _sync_capacities(state: LockedState, newest: ChangesAnswer | None) -> None:
 def undecided_joiners(
     names: Sequence[str], responses: Mapping[str, ChangesAnswer], run: ClusterRun
 ) -> tuple[str, ...]:
-    """Return the nodes that a proposal held by an unresponsive member could still add.
+    """Return the joining nodes that may still become members.
 
-    A proposal applies to one epoch, so it expires as soon as a later topology is decided.
+    An unresponsive member may hold an undecided proposal to add them. A proposal applies to one
+    epoch, so it expires as soon as a later topology is decided.
     """
     newest = newest_response(responses)
     if newest is None or newest.members.keys() - newest.lost <= responses.keys():

@@ -103,7 +103,7 @@ def _overall_eta(etas_ms: Sequence[int | None]) -> int | None:
 def _blocking_reasons(
     name: str, responses: Mapping[str, ChangesAnswer], newest: ChangesAnswer
 ) -> Iterator[str]:
-    """Yield the reasons that a node is behind the newest topology or is blocking other nodes."""
+    """Yield the reasons why a node is behind the newest topology or is blocking other nodes."""
     response = responses.get(name)
     if response is None:
         if newest.pending:
@@ -120,6 +120,9 @@ def _blocking_reasons(
 
 
 def _blamed_member(reason: str, newest: ChangesAnswer) -> str:
-    """Return the first member that a reason names, or the first member by name if it names none."""
+    """Return the first member that is mentioned in `reason`.
+
+    If `reason` mentions no member, return the member whose name sorts first.
+    """
     words = reason.replace(",", " ").split()
     return next((word for word in words if word in newest.members), min(newest.members))

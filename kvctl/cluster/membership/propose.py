@@ -84,8 +84,8 @@ def _query_first_responsive(
 ) -> PlanAnswer:
     """Return the plan from the first node that responds.
 
-    A node that did not respond to a commit may have proposed the change anyway. A rejection from
-    the next node is then inconclusive, and is raised as `ClusterUnreachableError`.
+    If a node does not respond to a commit request, it may still have proposed the change. A
+    rejection from the next node is then inconclusive, and is raised as `ClusterUnreachableError`.
     """
     if not names:
         raise InvalidRequestError(
@@ -121,10 +121,11 @@ def affected_dcs(nodes: AdminClient, request: ChangeRequest) -> set[str]:
 def begin_change(
     state: LockedState, change: MembershipChange, version: str | None, *, timeout_s: float
 ) -> PlanAnswer:
-    """Begin a change with the plan of the given version, or the current plan if that is None.
+    """Begin a change, using the plan with the given `version`.
 
-    Raises `ContradictionError` if the version does not match or another change started first,
-    `WaitTimeoutError`, and the same errors as `plan_change` and `start_nodes`.
+    If `version` is None, the current plan is used. Raises `ContradictionError` if the version does
+    not match or another change started first. Also raises `WaitTimeoutError`, and the same errors
+    as `plan_change` and `start_nodes`.
     """
     with AdminClient(state.directory, state.config) as nodes:
         plan = plan_change(nodes, change.request())  # validate before changing anything
@@ -171,10 +172,11 @@ def begin_change(
 
 
 def _connect_new_nodes(state: LockedState, nodes: AdminClient, request: ChangeRequest) -> None:
-    """Have members connect to the new nodes and exchange topologies before any write needs them.
+    """Have the members connect to the new nodes and exchange topologies with them.
 
-    This is best effort. Nodes that do not finish in time connect later, as do nodes in a
-    partitioned data center, which reject the request.
+    The links are then ready before any write needs them. This is best effort: nodes that do not
+    finish in time connect later. So do nodes in a partitioned data center, which reject the
+    request.
     """
     names = [item.name for item in request.add]
     staying = [name for name in nodes.names if name not in request.remove]
@@ -226,7 +228,7 @@ def force_lost(state: LockedState, nodes: AdminClient, names: Sequence[str]) -> 
     """Stop nodes permanently, and have all remaining members mark them as lost without a vote.
 
     Raises `ContradictionError` if a remaining member does not respond, because that member could
-    continue with the old topology.
+    keep using the old topology.
     """
     _stop_permanently(state, names)
     staying = [name for name in nodes.names if name not in names]

@@ -29,7 +29,10 @@ Responses = Mapping[str, ChangesAnswer]
 
 
 def admit_new_disks(directory: ClusterDirectory, caller: Caller) -> None:
-    """Wait until all nodes know about every new disk, forcing admission if no vote can succeed."""
+    """Wait until all nodes know about every new disk.
+
+    If no vote can admit the new disks, force their admission.
+    """
     with AdminClient(directory, directory.load()) as nodes:
         if not _wait_for_vote(nodes):
             with lock_cluster(directory, caller):
@@ -76,9 +79,10 @@ def _force_admission(nodes: AdminClient, caller: Caller) -> None:
 
 
 def forced_admission_request(nodes: AdminClient) -> tuple[str, LostRequest] | None:
-    """Return a node and the request that forces admission on it, or None if that does not apply.
+    """Return the request that forces admission of the new disks, and the node to send it to.
 
-    It applies only if all nodes respond and no vote can admit the new disks.
+    Admission is forced only if all nodes respond and no vote can admit the new disks. Otherwise,
+    return None.
     """
     responses = nodes.broadcast(CHANGES)
     if nodes.unresponsive(responses) or not (name := admission_coordinator(responses)):
@@ -93,7 +97,10 @@ def are_disks_known(responses: Responses) -> bool:
 
 
 def admission_coordinator(responses: Responses) -> str:
-    """Return a node with the newest topology if too few voters have their disks, otherwise ""."""
+    """Return the node through which to force admission, which is one with the newest topology.
+
+    Return "" if enough voters still have their disks to hold a vote.
+    """
     name = max(responses, key=lambda node: (responses[node].epoch, not responses[node].in_doubt))
     newest = responses[name]
     voters = [

@@ -90,7 +90,8 @@ class AdminClient:
     ) -> dict[str, Response]:
         """Send a command to each node with its own arguments, and return the responses received.
 
-        A rejection is raised, unless `may_refuse` is set, in which case that node is omitted.
+        If a node rejects the command, its error is raised. With `may_refuse`, that node is omitted
+        from the result instead.
         """
         requests = {
             name: ClientAdmin(

@@ -67,7 +67,10 @@ class LogTail:
             yield line[:-1]
 
     def _open_newer(self) -> list[BinaryIO]:
-        """Open all files newer than the current one before any can rotate away, oldest first."""
+        """Open all files that are newer than the current one, oldest first.
+
+        They are all opened up front, so that a rotation cannot remove one before it is read.
+        """
         current = None if self._file is None else os.fstat(self._file.fileno()).st_ino
         newer: list[BinaryIO] = []
         seen: set[int] = set()

@@ -25,7 +25,10 @@ MEMBERSHIP_POLL_INTERVAL_S = 1.0
 def read_events(
     directory: ClusterDirectory, names: Iterable[str], *, containing: bytes = b""
 ) -> Iterator[NodeEvent]:
-    """Return the nodes' events in time order, only from lines that include `containing`."""
+    """Return the nodes' events in time order.
+
+    Only lines that include the text `containing` are parsed.
+    """
 
     def node_events(name: str) -> Iterator[NodeEvent]:
         for line in read_lines(directory.node(name) / EVENT_FILE):

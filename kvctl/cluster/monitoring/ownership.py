@@ -18,10 +18,11 @@ from kvctl_node.topology.initial import configured_members
 
 
 def fetch_ring(config: ClusterConfig, connect: Callable[[], Client]) -> PartitionMap | None:
-    """Return the ring that a node reports, or None if no node responds.
+    """Return the ring that a node reports.
 
-    After a membership change, the ring cannot be computed from the configuration, so this raises
-    `ClusterUnreachableError` or `UnavailableError` instead of returning None.
+    If no node responds, return None so that the caller can compute the ring from the configuration.
+    That is impossible once the membership has changed, so `ClusterUnreachableError` or
+    `UnavailableError` is raised instead.
     """
     try:
         with connect() as client:

@@ -168,7 +168,10 @@ def check_seen(nodes: AdminClient, member: str, liveness: str) -> str:
 
 
 def check_noticed(nodes: AdminClient) -> str:
-    """Check that responding nodes have detected all unreachable peers, so no request waits."""
+    """Check that the responding nodes have detected all of their unreachable peers.
+
+    Once they have, no request waits for such a peer.
+    """
     faults = nodes.broadcast(FAULTS)
     snapshots = nodes.connections.query_status(tuple(faults), timeout_s=_REQUEST_TIMEOUT_S)
     if not snapshots:

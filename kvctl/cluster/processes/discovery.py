@@ -146,7 +146,10 @@ def running_nodes(processes: Mapping[str, ProcessIdentity]) -> list[str]:
 
 
 def _is_still_exiting(process: psutil.Process) -> bool:
-    """Return True if a zombie still has threads, which briefly keep its sockets and locks open."""
+    """Return True if a zombie process still has threads.
+
+    Those threads briefly keep the process's sockets and locks open.
+    """
     if process.pid in _children:
         return True  # `reap` just found that this child has not fully exited
     try:
@@ -185,11 +188,13 @@ def wait_for_state(
 def terminate_processes(
     identities: Sequence[ProcessIdentity], *, grace_s: float = GRACE_S
 ) -> list[ProcessIdentity]:
-    """Send SIGTERM to all processes, then SIGKILL after the grace period, and wait for their exit.
+    """Stop processes with SIGTERM, and wait for them to exit.
 
-    Paused processes are resumed, because a stopped process cannot handle SIGTERM. Returns the
-    processes that needed SIGKILL. Raises `KvctlError` if one survives it because it is stuck in the
-    kernel.
+    Paused processes are resumed, because a stopped process cannot handle SIGTERM. Any process that
+    outlasts the grace period gets SIGKILL.
+
+    Returns the processes that needed SIGKILL. Raises `KvctlError` if a process survives SIGKILL
+    because it is stuck in the kernel.
     """
     for identity in identities:
         send_signal(identity, signal.SIGTERM)
@@ -237,7 +242,10 @@ def _working_directory(pid: int) -> Path | None:
 
 
 def describe_process(process: psutil.Process) -> str:
-    """Describe a process for a message: a node by name and directory, or else by program name."""
+    """Describe a process for use in a message.
+
+    A node is described by its name and directory, and any other process by its program name.
+    """
     options = module_options(process_arguments(process), NODE_MODULE)
     if {"--directory", "--name"} <= options.keys():
         return f"node {options['--name']} of {options['--directory']} (process {process.pid})"

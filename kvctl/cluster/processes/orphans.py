@@ -108,9 +108,10 @@ def stop_orphans(directory: ClusterDirectory) -> str:
 def stop_leftover_processes(
     directory: ClusterDirectory, *, grace_s: float
 ) -> tuple[list[str], list[str]]:
-    """Stop this directory's nodes and background processes, except nodes of a moved cluster.
+    """Stop this directory's nodes and background processes.
 
-    Returns the nodes that were stopped, and those that needed SIGKILL.
+    Nodes whose cluster has moved to another directory are left running. Returns the nodes that were
+    stopped, and those that needed SIGKILL.
     """
     nodes = [node for node, owner in nodes_started_in(directory) if owner in (None, directory)]
     background = [

@@ -139,7 +139,7 @@ def _members(snapshots: Snapshots) -> list[str]:
 
 
 def _is_cut(snapshots: Snapshots, node: str, peer: str) -> bool:
-    """Return True if an injected fault separates two nodes, so their link is not waited for."""
+    """Return True if an injected fault separates two nodes. The readiness wait skips such links."""
     return (
         peer in snapshots[node].transport.cut_peers or node in snapshots[peer].transport.cut_peers
     )

@@ -51,7 +51,11 @@ def read_state(directory: ClusterDirectory) -> AutoscaleState:
 
 
 def untrack_added_node(directory: ClusterDirectory, name: str) -> None:
-    """Drop a removed node from `added`, because a user may reuse its name. Raises `HomeError`."""
+    """Remove a node that has left the cluster from the list of nodes that the autoscaler added.
+
+    Otherwise, if a user later added a node with the same name, the autoscaler would treat it as its
+    own. Raises `HomeError`.
+    """
     state = read_state(directory)
     if name in state.added:
         added = tuple(other for other in state.added if other != name)

@@ -163,10 +163,10 @@ def start_all(state: LockedState, *, timeout_s: float | None) -> tuple[tuple[str
 def find_ports(
     directory: ClusterDirectory, nodes: tuple[NodeSpec, ...], *, reassign: bool = False
 ) -> tuple[NodeSpec, ...]:
-    """Assign free ports to the nodes that have none, or new ports to all nodes if `reassign`.
+    """Assign free ports to the nodes that have none.
 
-    The ports of other clusters in this home are avoided, even if those clusters are down. Raises
-    `PortTakenError`.
+    With `reassign`, all nodes get new ports. The ports of other clusters in this home are avoided,
+    even if those clusters are down. Raises `PortTakenError`.
     """
     reserved = assigned_ports(nodes)
     for other in cluster_directories(directory.home):

@@ -122,7 +122,10 @@ class LockedState:
         self.update_nodes(names, pid=0, started_s=0.0, nonce="")
 
     def record_snapshots(self, snapshots: Snapshots) -> None:
-        """Record each node's ring epoch, and its generation and actor epoch if they are higher."""
+        """Record each node's ring epoch, generation and actor epoch.
+
+        The generation and actor epoch are updated only if they are higher than the recorded values.
+        """
         self.snapshots = snapshots
         changed = {}
         for name, snapshot in snapshots.items():

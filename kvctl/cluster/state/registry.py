@@ -110,7 +110,11 @@ class ClusterRun(msgspec.Struct, frozen=True):
         return self.nodes.get(name, NodeRun())
 
     def for_cluster(self, cluster_id: str) -> ClusterRun:
-        """Return this state, or an empty one if `cluster_id` differs (the name was reused)."""
+        """Return this state if it belongs to the cluster with `cluster_id`.
+
+        Otherwise, it belongs to an earlier cluster with the same name, and an empty state is
+        returned.
+        """
         return self if self.cluster_id == cluster_id else ClusterRun(cluster_id=cluster_id)
 
     def with_nodes(self, changed: Mapping[str, NodeRun]) -> ClusterRun:
@@ -209,7 +213,10 @@ class Registry:
 
 
 def _check_database(path: Path) -> None:
-    """Raise `sqlite3.Error` if the file is not a database. Create it with mode 0600 if missing."""
+    """Raise `sqlite3.Error` if the file is not a database.
+
+    A missing file is created with mode 0600.
+    """
     os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
     connection = sqlite3.connect(path)
     try:
