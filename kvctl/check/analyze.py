@@ -113,7 +113,10 @@ def _require_final_reads(finding: Finding, subhistories: Sequence[Subhistory]) -
 
 
 def _check_elements(subhistories: Sequence[Subhistory]) -> list[Finding]:
-    """Run the checkers that need unique values. They give up if a value was written twice."""
+    """Run the checkers that require every written value to be unique.
+
+    They give up if a value was written twice.
+    """
     findings = [
         check_durability(subhistories),
         check_rejections(subhistories),

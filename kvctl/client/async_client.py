@@ -219,7 +219,10 @@ class AsyncClient(BaseClient):
         return await self._call(lambda: builder.get(key, builder.get_options(**options)))
 
     async def _call(self, build: Callable[[], PendingT]) -> PendingT:
-        """Wait for a free slot, then build and send a request, and return it when it is done."""
+        """Send one request and return it once it is done.
+
+        The request is built only after a slot has become free.
+        """
         event_loop = self._loop.attach()
         if self._slots is None or self._slots[0] is not event_loop:
             self._slots = event_loop, asyncio.Semaphore(self.usual_in_flight)

@@ -110,12 +110,18 @@ class AsyncRequestLoop(RequestLoop):
         return running
 
     def catch_up(self, *, will_wait: bool = False) -> None:
-        """Process connection events, unless the event loop is running turns for other requests."""
+        """Process pending connection events.
+
+        This is skipped if the event loop is already running turns for other requests.
+        """
         if not self._waiters:
             super().catch_up(will_wait=will_wait)
 
     def refresh_topology(self) -> None:
-        """Interrupt the caller instead of blocking. Call this only within `with_topology`."""
+        """Interrupt the caller so that `with_topology` can fetch the topology without blocking.
+
+        Call this only from within `with_topology`.
+        """
         if not self._has_refreshed:
             raise _TopologyNeeded
 
@@ -138,7 +144,10 @@ class AsyncRequestLoop(RequestLoop):
             self._has_refreshed = False
 
     async def wait_until_done(self, pending: Pending, *, shared: bool = False) -> None:
-        """Wait for a submitted request. Cancellation withdraws it, unless it is `shared`."""
+        """Wait for a submitted request to finish.
+
+        If the wait is canceled, the request is withdrawn, unless it is `shared`.
+        """
         if pending.done:
             return
         future: asyncio.Future[None] = self.attach().create_future()
@@ -153,13 +162,16 @@ class AsyncRequestLoop(RequestLoop):
             raise
 
     def reset_after_fork(self) -> None:
-        """Also forget the event loop, without touching it: the parent shares its selector."""
+        """Reset the request loop in a forked child, and forget the event loop.
+
+        The event loop itself is not touched, because the parent shares its selector.
+        """
         self._reset_attachment()
         super().reset_after_fork()
         self._group.poll = self._poll
 
     def close(self) -> None:
-        """Also wake the waiting tasks, which then raise the errors of their requests."""
+        """Close the loop and wake the waiting tasks, each of which raises its request's error."""
         self._detach()
         super().close()
         waiters, self._waiters = self._waiters, {}

@@ -38,8 +38,8 @@ class AsyncScan(ScanState):
     ) -> AsyncIterator[GetResult]:
         """Yield up to `limit` keys that are not deleted.
 
-        If `reread` is given, yield only the keys that have siblings. It reads one key through the
-        given coordinator, and returns the completed request.
+        If `reread` is given, yield only the keys that have siblings. `reread` is a function that
+        reads one key through a given coordinator and returns the completed request.
         """
         cursor: ScanCursor | None = (0, b"")
         count = 0

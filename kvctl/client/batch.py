@@ -468,10 +468,10 @@ class Batch:
         return pending
 
     def _apply_backpressure(self, size: int) -> None:
-        """Run the loop, blocking the caller, until a slot and `size` bytes are free.
+        """Block the caller and run the request loop until a slot and `size` bytes are free.
 
-        A request that exceeds the byte limit is sent alone. If nothing is outstanding, the loop may
-        have been idle for hours, so it first checks for nodes that have restarted.
+        A request that exceeds the byte limit is sent alone. If no request is outstanding, the loop
+        may have been idle for hours, so this method first checks for nodes that have restarted.
         """
         if not self.outstanding:
             self._loop.catch_up()

@@ -25,7 +25,7 @@ class ClientClock:
     """The source of wall-clock timestamps for one client's requests."""
 
     def __init__(self, *, skew_s: float) -> None:
-        """`skew_s` is the maximum clock skew that the cluster tolerates."""
+        """Create a clock. `skew_s` is the maximum clock skew that the cluster tolerates."""
         self.ahead_s = _gettime(time.CLOCK_REALTIME) - monotonic()
         """Offset of wall-clock time from monotonic time."""
         self._tolerance_s = skew_s / 2
@@ -35,10 +35,10 @@ class ClientClock:
         return monotonic() + self.ahead_s
 
     def synchronize(self, wall_ms: int) -> float:
-        """Adopt the time that a node has just reported, and return the correction in seconds.
+        """Adopt the time that a node reported in a rejection, and return the correction in seconds.
 
-        Returns 0.0 if the clock is within tolerance, which means that the rejected request had
-        expired.
+        Returns 0.0 if the clock was already within tolerance. In that case, the request was
+        rejected because it had expired, not because of clock skew.
         """
         offset_s = wall_ms / 1000 - self.wall_s()
         if abs(offset_s) <= self._tolerance_s:

@@ -1,5 +1,7 @@
 """An encrypted connection to one node, and its health.
 
+A connection moves through these states:
+
        open()             handshake done             response timed out
     IDLE ───▶ CONNECTING ───────────────▶ READY ◀──────────────────────▶ (silent)
       ▲            │ refused, bad key       │ closed          any response
@@ -189,7 +191,10 @@ class Connection:
         return replies
 
     def read_monitor(self) -> str:
-        """Return why the socket broke, or "" if it did not. The caller closes a broken socket."""
+        """Return the reason why the socket broke, or "" if it is intact.
+
+        The caller must close a broken socket.
+        """
         failure = ""
         while self.monitor is not None:
             try:

@@ -20,7 +20,7 @@ class Expiry(NamedTuple):
 
 
 def parse_expiry(ttl_s: object, expires_ms: object) -> Expiry:
-    """Validate the one argument that is not None. Raises `InvalidRequestError`."""
+    """Validate whichever of `ttl_s` and `expires_ms` was given. Raises `InvalidRequestError`."""
     if ttl_s is None:
         return Expiry(check_expires_ms(expires_ms), is_relative=False)
     if expires_ms is not None:

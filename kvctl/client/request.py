@@ -78,11 +78,14 @@ ScanCursor = tuple[int, bytes]
 
 
 def plan_attempt(left_s: float, *, writes: bool, skew_s: float) -> tuple[float, float]:
-    """Return (seconds until another node may be tried, seconds until the node's deadline).
+    """Return the two time limits of an attempt, in seconds from now.
 
-    A late response to a read is harmless. Nodes accept a request up to `skew_s` after its deadline,
-    so a put's deadline is set that much before its attempt ends. If too little time is left for
-    that, the attempt gets all of it and there is no retry.
+    The first is when the client may try another node. The second is the deadline sent to the node.
+
+    A late response to a read is harmless, but a put must not be applied late. Nodes accept a
+    request up to `skew_s` after its deadline, so a put's deadline is set that much before its
+    attempt ends. If too little time is left for that margin, the attempt gets all the remaining
+    time and there is no retry.
     """
     share_s = left_s * ATTEMPT_SHARE
     node_s = share_s - skew_s if writes else share_s
@@ -215,10 +218,10 @@ class Pending(msgspec.Struct, eq=False):
         self.update_expiry()
 
     def update_expiry(self) -> None:
-        """Count a put's TTL from its current start time. Call this only between attempts.
+        """Recompute a put's expiry from its TTL and its current start time.
 
-        The expiry is frozen once an attempt may have been applied, because all dots of a request
-        must expire together.
+        Call this only between attempts. The expiry is frozen once an attempt may have been applied,
+        because all dots of a request must expire together.
         """
         request = self.request
         if self.ttl_ms is not None and isinstance(request, ClientPut) and not request.attempt:
@@ -352,7 +355,10 @@ class PendingPage(Pending):
 
 
 def is_retryable(failed: Failed) -> bool:
-    """Return whether a rejection is definite and node-specific, so another node may succeed."""
+    """Return whether a rejected request may succeed on another node.
+
+    It may if the rejection is definite and specific to the node that sent it.
+    """
     return failed.kind in (FailureKind.UNAVAILABLE, FailureKind.OVERLOADED)
 
 
@@ -388,7 +394,7 @@ def _indeterminate_hint(pending: Pending) -> str:
 
 
 def no_response_error(pending: Pending, sent: bool, details: str) -> StoreError:
-    """Return the error for a request that ran out of time or nodes without a response.
+    """Return the error for a request that got no response before it ran out of time or nodes.
 
     `sent` is whether the current attempt was sent. `details` describes the state of each node.
     """

@@ -147,7 +147,7 @@ class RequestLoop:
             self.turn(blocks=False)
 
     def refresh_topology(self) -> None:
-        """Request the current topology, and wait for it unless called from a callback."""
+        """Request the current topology and wait for it. A call from a callback does not wait."""
         self.refresher.refresh(monotonic())
         if not self._running_thread:
             self.refresher.wait_for_topology()
@@ -240,7 +240,10 @@ class RequestLoop:
                     pending.postpone(now - max(self._sweep_at, pending.started_at))
 
     def _run_callbacks(self) -> None:
-        """Run the callbacks last in a turn, so that an exception leaves the loop consistent."""
+        """Run the callbacks of the completed requests.
+
+        This is the last step of a turn, so an exception in a callback leaves the loop consistent.
+        """
         completed = self._completed
         while completed:
             pending = completed.popleft()

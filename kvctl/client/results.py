@@ -284,7 +284,10 @@ class PutResult:
 
     @property
     def context(self) -> str:
-        """The opaque causal context for the next write. It covers this write and its context."""
+        """The opaque causal context for the next write.
+
+        It covers this write and every version that this write's own context covered.
+        """
         token = encode_token(self._context, cluster_id=self._cluster_id, key=self.key)
         return token_to_text(token)
 

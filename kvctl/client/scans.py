@@ -103,7 +103,7 @@ class ScanState:
                 yield result
 
     def _keys_to_reread(self, page: Page) -> list[bytes]:
-        """Return the keys to read again, because another replica may have resolved the conflict."""
+        """Return the keys to reread, because another replica may have resolved their conflict."""
         return [
             key
             for key, _ in page.entries
@@ -132,7 +132,11 @@ class ScanState:
         return partition_of(key, self._config.partitions)
 
     def _page(self, cursor: ScanCursor) -> PageSteps:
-        """Read a page, accepting gaps only after every coordinator has failed to complete one."""
+        """Read one page.
+
+        A page with gaps is accepted only after every coordinator has failed to return a complete
+        one.
+        """
         if self._gaps:
             return (yield from self._partial_page(cursor, self._gaps))
         try:
@@ -164,7 +168,10 @@ class ScanState:
         return page
 
     def _from_largest_side(self, cursor: ScanCursor, page: Page) -> PageSteps:
-        """Retry the page through the nodes its coordinator missed, if they are the larger side."""
+        """Retry the page from the other side of a network partition, if that side is larger.
+
+        The other side consists of the nodes that the page's coordinator could not reach.
+        """
         untried = list(page.unreachable)
         for _ in range(OTHER_COORDINATORS_MAX):
             if len(untried) <= len(page.responded):

@@ -1,11 +1,13 @@
 """The files of a run, in a self-contained directory that can be moved or shared.
 
-plan.json       the settings and seed; `kvctl check --replay DIR` repeats the run
-history.jsonl   every operation and fault; `kvctl check --analyse DIR` checks it again
-history.edn     the history for Jepsen's tools, if requested
-independent/    the history of each key, in KEY/history.edn
-verdict.json    the output of `-o json`
-report.html     the verdict with plots, if `kvctl[report]` is installed
+The directory contains:
+
+    plan.json       the settings and seed; `kvctl check --replay DIR` repeats the run
+    history.jsonl   every operation and fault; `kvctl check --analyse DIR` checks it again
+    history.edn     the history for Jepsen's tools, if requested
+    independent/    the history of each key, in KEY/history.edn
+    verdict.json    the output of `-o json`
+    report.html     the verdict with plots, if `kvctl[report]` is installed
 """
 
 from __future__ import annotations
@@ -55,7 +57,10 @@ class RunDirectory:
         self._plan_path = path / "plan.json"
 
     def create(self, plan: Plan | None) -> None:
-        """Create the directory and save any `plan`. Raise `ConfigError` if a history exists."""
+        """Create the directory, and save `plan` if it is given.
+
+        Raise `ConfigError` if the directory already contains a history.
+        """
         if self.history_path.exists():
             raise ConfigError(
                 f"{self.path} already contains the history of another run",

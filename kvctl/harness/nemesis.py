@@ -99,7 +99,10 @@ class Nemesis:
         self._record(fault, "end", hits=hits)
 
     def _record_skipped_kinds(self) -> None:
-        """Record each kind that was never injected with zero hits, so the run cannot be valid."""
+        """Record a fault with zero hits for each kind of fault that was never injected.
+
+        This prevents the run from being reported as valid.
+        """
         for fault in self._schedule:
             if fault.kind not in self._started_kinds:
                 self._record(fault, "begin")

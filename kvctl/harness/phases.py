@@ -59,7 +59,11 @@ class Trial:
     """One execution of a plan against a target, recorded as a history."""
 
     def __init__(self, plan: Plan, target: Target, recorder: HistoryRecorder) -> None:
-        """Raise `InvalidRequestError` if the target does not support the workload or a fault."""
+        """Prepare a trial.
+
+        Raise `InvalidRequestError` if the target does not support the workload or one of the
+        faults.
+        """
         self._workload = _select_workload(plan, target)
         self._plan = plan
         self._target = target
@@ -186,7 +190,10 @@ class Trial:
         should_stop_load: Callable[[], bool],
         nemesis: Future[None],
     ) -> None:
-        """Wait until the time is up and the nemesis has finished, which is later on a busy host."""
+        """Wait until the workload's time is up and the nemesis has finished.
+
+        On a busy host, the nemesis can finish after the time is up.
+        """
         deadline_s = time.monotonic() + self._plan.seconds
         while not should_stop_load():
             remaining_s = max(0.0, deadline_s - time.monotonic())

@@ -94,7 +94,10 @@ ATTEMPTS_MAX = 20
 
 
 class ListWorkload(Workload):
-    """Appends to lists. A merge starts with the longest sibling and appends missing elements."""
+    """A workload that appends to lists.
+
+    Siblings are merged by starting with the longest one and appending the elements that it lacks.
+    """
 
     name = "append"
     model = "append"

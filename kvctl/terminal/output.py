@@ -227,7 +227,10 @@ class Output:
             print_error(self._rewrite_message(message))
 
     def note_if_table(self, message: str) -> None:
-        """Print a status message only in table format; scripts rely on the exit code instead."""
+        """Print a status message, but only if the output format is `table`.
+
+        Scripts rely on the exit code instead.
+        """
         if self.format is OutputFormat.TABLE:
             self.note(message)
 
@@ -245,8 +248,8 @@ class Output:
     def format_value(self, value: bytes | None, *, terminal: bool | None = None) -> str:
         """Format a value as one line of a listing. A value of None is a tombstone.
 
-        Long values are truncated for a terminal and counted for `note_truncated`. Pass `terminal`
-        to override the check for whether stdout is a terminal.
+        On a terminal, long values are truncated, and `note_truncated` later reports that. Pass
+        `terminal` to override the check for whether stdout is a terminal.
         """
         if value is None:
             return "(deleted)"

@@ -70,7 +70,10 @@ def print_error_lines(text: str) -> None:
 
 
 def wrap_for_stream(stream: TextIO, text: str) -> list[str]:
-    """Wrap text to the width of the stream's terminal. Return a single row if it has none."""
+    """Wrap text to the width of the stream's terminal.
+
+    If the stream is not a terminal, return the text as a single row.
+    """
     if not stream.isatty():
         return [text]
     try:

@@ -188,7 +188,10 @@ class _FragmentBuffer:
         self._scanned = self._brace_depth = self._bracket_depth = self._recovery_end = 0
 
     def _find_object_end(self) -> int:
-        """Return the offset where the object ends or the next one starts, or 0 if not yet known."""
+        """Return the offset at which the current object ends or the next one starts.
+
+        Return 0 if neither is known yet.
+        """
         for token in _TOKEN.finditer(self._bytes, self._scanned):
             if token["closed"] == b"" and self._bytes.find(b"\n", token.end()) < 0:
                 return 0  # The rest of the string has not been read yet.

@@ -40,10 +40,12 @@ class ProblemSummary:
         return self._count
 
     def add(self, number: int, message: str, *, cause: str | None = None) -> bool:
-        """Record a problem on line `number`. Return True if it is the first of a listed cause.
+        """Record a problem on line `number`.
 
-        If `message` has details that vary between lines, pass a `cause` that identifies the kind
-        of problem. Each cause is reported with the message of its earliest line.
+        Return True if this is the first problem with its cause, and the summary lists that cause.
+
+        If `message` has details that vary between lines, pass a `cause` that identifies the kind of
+        problem. Each cause is reported with the message of its earliest line.
         """
         key = message if cause is None else cause
         is_new = key not in self._groups and len(self._groups) < CAUSES_MAX

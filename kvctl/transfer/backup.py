@@ -185,7 +185,10 @@ def _digest(key: bytes) -> bytes:
 
 
 def _without_expired(record: LoadedRecord, saved: BackupObject) -> BackupObject | None:
-    """Drop expired siblings, which the clock still covers. Return None if no value remains."""
+    """Drop the expired siblings, and return None if no value remains.
+
+    The vector clock still covers the dropped siblings.
+    """
     if not saved.expires_ms:
         return saved
     if not (kept := record._replace(expires_ms=saved.expires_ms).unexpired()):
@@ -213,9 +216,9 @@ class Restorer(Loader):
     ) -> int:
         """Restore a backup that `read_manifest` has verified. Return the number of deleted keys.
 
-        With `replace`, keys that are absent from the backup or have expired in it are deleted, but
-        only if every other record was stored. Without it, raise `InvalidRequestError` if the
-        cluster is not empty. Errors from `load` propagate.
+        With `replace`, keys are deleted if they are absent from the backup or have expired in it,
+        but only if every other record was stored. Without `replace`, raise `InvalidRequestError` if
+        the cluster is not empty. Errors from `load` propagate.
         """
         client = self._client
         if not replace and next(client.scan(keys_only=True, limit=1), None) is not None:

@@ -80,7 +80,10 @@ def _lines(stream: io.BufferedReader) -> Iterator[Line]:
 
 
 def _rows(start: TableStart, lines: Iterator[Line], *, is_spaced: bool) -> Iterator[_Row]:
-    """Yield each nonblank row, or its error, with the number of the line where it starts."""
+    """Yield each nonblank row with the number of the line where it starts.
+
+    If a row cannot be parsed, its error is yielded in its place.
+    """
     texts = (text for _, text in chain(start.lines, lines))
     reader = csv.reader(texts, delimiter=start.delimiter, skipinitialspace=is_spaced, strict=True)
     offset = start.lines[0][0]

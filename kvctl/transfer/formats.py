@@ -53,9 +53,10 @@ def read_entries(
 
 
 def _is_table(sample: bytes, *, is_complete: bool) -> bool | None:
-    """Return whether `sample` starts a table rather than JSON, or None if more input is needed.
+    """Return True if `sample` is the start of a table, and False if it is JSON.
 
-    JSON records that follow a few lines of other text, such as log output, are still JSON.
+    Return None if more input is needed to decide. JSON records that follow a few lines of other
+    text, such as log output, still count as JSON.
     """
     if _JSON_START.match(sample):
         return False

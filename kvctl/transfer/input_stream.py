@@ -46,8 +46,9 @@ def read_chunks(stream: IO[bytes], on_idle: Callable[[], None]) -> Iterator[byte
 
 
 def as_utf8(chunks: Iterator[bytes], encoding: str | None, file: str) -> Iterator[bytes]:
-    """Transcode to UTF-8 from `encoding`, or from the Unicode encoding that the input starts in.
+    """Transcode the input to UTF-8.
 
+    A Unicode encoding detected from the first bytes takes precedence over `encoding`.
     UTF-8 input is not validated, so that an invalid byte affects only one record. Raise
     `InvalidRequestError` if the input is not text or cannot be decoded.
     """

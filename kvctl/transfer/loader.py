@@ -87,10 +87,10 @@ class Loader:
     ) -> None:
         """Store the records, and call `on_entry` with the size of each.
 
-        Raise `ClusterUnreachableError` if the nodes stop responding, or `IndeterminateError` if
-        records may have been stored by then. Raise `KeyboardInterrupt` after `interrupt`, and
-        `InvalidRequestError` if the input becomes unreadable. The counts are accurate in every
-        case.
+        If the nodes stop responding, raise `ClusterUnreachableError`, or `IndeterminateError` if
+        some records may already have been stored. Raise `KeyboardInterrupt` after a call to
+        `interrupt`, and `InvalidRequestError` if the input becomes unreadable. The counts are
+        accurate in every case.
         """
         began_s = time.monotonic()
         taken, unreadable = 0, None

@@ -96,7 +96,10 @@ def _every_read(
 
 
 def _describe_read(read: Operation, element: object = None) -> str:
-    """Return a clause such as `process 3 read 2.1`, naming `element` or else the full result."""
+    """Describe a read in a clause such as `process 3 read 2.1`.
+
+    The clause names `element` if it is given, and otherwise the read's full result.
+    """
     return f"process {read.process} read {read.shown if element is None else element}"
 
 

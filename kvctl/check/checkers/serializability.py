@@ -1,5 +1,7 @@
 """The serializability checker for transactions that append to and read lists.
 
+For example, these two transactions have no serial order:
+
     T1  append x 1, read y [1]      x is [1 2], so T1 precedes T2
     T2  append x 2, append y 1      T1 read T2's append, so T2 precedes T1
 
@@ -36,7 +38,7 @@ _FIRST_BARRIER = 1 << 60
 
 
 def check_serializability(history: History, subhistories: Sequence[Subhistory]) -> Finding:
-    """Find lists with inconsistent contents or, if there are none, a dependency cycle."""
+    """Find lists with inconsistent contents. If there are none, look for a dependency cycle."""
     finding = Finding(Guarantee.SERIALIZABILITY)
     if not all(map(_reveals_order, subhistories)):
         finding.gave_up = "transaction order can be inferred only from lists of distinct elements"
@@ -116,7 +118,11 @@ def _observed_appends(subhistory: Subhistory) -> list[Operation]:
 
 
 def _find_inconsistent_reads(subhistory: Subhistory, appends: list[Operation]) -> list[Operation]:
-    """Return two reads that disagree on the order, or one with a duplicate or unknown element."""
+    """Return the reads that show a list to be inconsistent.
+
+    These are either two reads that disagree on the order, or one read that contains a duplicate or
+    unknown element.
+    """
     elements = tuple(op.value for op in appends)
     if any(_length(read) > len(elements) for read in subhistory.reads):
         return [_longest_read(subhistory)]
@@ -129,7 +135,8 @@ def _find_inconsistent_reads(subhistory: Subhistory, appends: list[Operation]) -
 def _find_internal_anomaly(subhistory: Subhistory, appends: list[Operation]) -> list[Operation]:
     """Return the operations that show a step to be out of order within its own transaction.
 
-    A step must directly follow its transaction's previous append, and must not follow a later one.
+    In the list's order, a step must come directly after the transaction's previous append. It must
+    not come after an append that the transaction made later.
     """
     last_by_length = [None, *appends]  # The last append of the list, indexed by list length.
     predecessors = {op.invoked: last_by_length[length] for length, op in enumerate(appends)}
@@ -181,7 +188,10 @@ def _dependency_graph(lists: Mapping[Subhistory, list[Operation]], committed: Se
 
 
 def find_cycle(graph: Graph) -> list[int]:
-    """Return the shortest cycle through one vertex that lies on a cycle, or [] if acyclic."""
+    """Return a short cycle in the graph, or [] if the graph is acyclic.
+
+    The search picks one vertex that lies on a cycle, and returns the shortest cycle through it.
+    """
     try:
         TopologicalSorter(graph).prepare()
     except CycleError as error:

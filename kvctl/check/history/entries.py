@@ -78,7 +78,7 @@ def _as_plain_data(entry: Any) -> Any:
 
 
 def _with_defaults(entry: Any) -> Any:
-    """Return the entry without null fields, and with the fields that Elle lets it omit."""
+    """Remove the entry's null fields, and fill in the fields that are optional in Elle."""
     if not isinstance(entry, dict):
         return entry
     fields = {name: value for name, value in entry.items() if value is not None}
@@ -125,10 +125,11 @@ def _convert_entry(
 
 
 def _with_ordered_times(lines: list[HistoryLine]) -> Iterator[HistoryLine]:
-    """Advance timestamps that lag because a client read the clock before appending its entry.
+    """Advance timestamps that are slightly out of order.
 
-    Such lag cannot make an operation complete before the entries that precede its invocation. A
-    timestamp like that means that the file is out of order, so it is left for `History` to reject.
+    A timestamp can lag because its client read the clock before appending the entry. Such lag
+    cannot make an operation complete before the entries that precede its invocation. If one does,
+    the file itself is out of order, so the timestamp is left unchanged for `History` to reject.
     """
     latest = lines[0].time if lines else 0
     invoked: dict[int | str, int] = {}

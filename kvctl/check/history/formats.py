@@ -83,7 +83,10 @@ def _is_truncated(text: bytes) -> bool:
 
 
 def _edn_entries(text: str) -> tuple[list[Entry], list[Problem]]:
-    """Read up to the first syntax error, after which the boundaries of entries are unknown."""
+    """Read EDN entries up to the first syntax error.
+
+    After an error, it is impossible to tell where the next entry starts.
+    """
     entries: list[Entry] = []
     try:
         for entry in read_edn_entries(text):

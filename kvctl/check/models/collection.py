@@ -71,7 +71,10 @@ class _BitSetCollection(Collection):
         }
 
     def _singleton(self, value: Hashable) -> int:
-        """Return the bit for `value`. An element that was never added gets a bit in no state."""
+        """Return the bit for `value`.
+
+        An element that was never added gets a bit that is not set in any state.
+        """
         return self._bits.get(value, 1 << len(self._bits))
 
     def _observed_state(self, read: Operation) -> int:
@@ -102,7 +105,10 @@ class AppendList(Model):
         return operation.f != "read" or isinstance(operation.value, tuple | None)
 
     def specialize(self, operations: Sequence[Operation]) -> Model:
-        """Fix the order of appends from the longest read, since a list grows only at its end."""
+        """Return a model that takes the order of appends from the longest read.
+
+        This is valid because a list grows only at its end.
+        """
         reads = (op.value or () for op in operations if op.f == "read")
         return AppendList(max(reads, key=len, default=()))
 

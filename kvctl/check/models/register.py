@@ -77,7 +77,7 @@ def _are_compatible(zones: Sequence[_Zone]) -> bool:
 
 
 class Register(Model):
-    """A register with `read`, `write`, `delete`, and `cas`, whose value is [old, new]."""
+    """A register with `read`, `write`, `delete` and `cas`. The value of a `cas` is [old, new]."""
 
     name = "register"
     operation_names = ("read", "write", "delete", "cas")
@@ -111,7 +111,9 @@ class Register(Model):
         return ElementChange(operation, element, operation.saw)
 
     def observes_state(self, operation: Operation) -> bool:
-        """Include a successful compare-and-set, which reveals the old value."""
+        """Return whether the operation reveals the state, as a successful compare-and-set also
+        does.
+        """
         return operation.f in ("read", "cas") and operation.outcome is Outcome.OK
 
     def elements(self, read: Operation) -> tuple[Hashable, ...]:

@@ -104,9 +104,7 @@ class StrayCleanup:
         self._runner.start(self._run())
 
     def enqueue(self, partition: int, key: bytes) -> None:
-        """Queue a record for cleanup if it belongs on other nodes. The record must have no hints
-        left.
-        """
+        """Queue a record that has no hints left for cleanup, if it belongs on other nodes."""
         if not self._ring.receives_writes(partition):
             self._candidates[key] = partition
             self._runner.wake()
