@@ -144,7 +144,7 @@ class ConsensusCoordinator:
 
     @property
     def is_voting(self) -> bool:
-        """Whether this node has a requested or an accepted topology that is still undecided."""
+        """Whether this node has requested or accepted a topology that is still undecided."""
         return self.requested is not None or bool(self.acceptor.vote.document)
 
     @property
@@ -158,7 +158,10 @@ class ConsensusCoordinator:
         return self._reports.has_unadmitted_disk(self.topology_log.newest)
 
     def _maybe_propose(self, now: Instant, reachable: Collection[str]) -> None:
-        """Propose the operator's request, or drive the change if it is this node's turn."""
+        """Propose the topology that an operator requested, if there is one.
+
+        Otherwise, drive the current change if it is this node's turn to do so.
+        """
         if self._waiting_since_s is None:
             self._waiting_since_s = now.monotonic_s + self._rng.random()
         earlier_voters = [
@@ -195,7 +198,11 @@ class ConsensusCoordinator:
         self.next_s = 0.0
 
     def _drive(self, now: Instant) -> None:
-        """Propose an accepted topology again, since it may be decided, or else the next step."""
+        """Propose the next step of the change.
+
+        If this node has already accepted a topology, propose that one again instead, because it may
+        have been decided.
+        """
         newest = self.topology_log.newest
         if self.acceptor.vote.document:
             self._propose(ClusterMap.from_document(self.acceptor.vote.document), now)
@@ -237,7 +244,11 @@ class ConsensusCoordinator:
         self._outbox.send_to_all([name for name in names if name != self.name], message)
 
     def on_peer_epoch(self, peer: str, epoch: int) -> None:
-        """Push the topology to a peer that is behind, or prompt a peer that is ahead to push."""
+        """Reconcile epochs with a peer.
+
+        A peer that is behind is sent this node's topology. A peer that is ahead is prompted to send
+        its own.
+        """
         if epoch < self.topology_log.epoch:
             self.push(peer)
         elif epoch > self.topology_log.epoch:
@@ -382,7 +393,10 @@ class ConsensusCoordinator:
         )
 
     def _respond(self, sender: str, message: PeerMessage, now: Instant) -> None:
-        """Send a response. One to this node is handled inline and counts in the same commit."""
+        """Send a response.
+
+        A response addressed to this node is handled inline, so it takes effect in the same commit.
+        """
         if sender != self.name:
             self._outbox.send(sender, message)
         else:

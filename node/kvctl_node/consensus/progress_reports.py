@@ -73,7 +73,10 @@ class MemberReports:
             self._responses[sender] = status
 
     def forget(self, lost: Iterable[str]) -> None:
-        """Drop the reports of lost members, so that a new disk they reported is not admitted."""
+        """Drop the reports of lost members.
+
+        Otherwise, a new disk that one of them had reported could still be admitted.
+        """
         for name in lost:
             self._latest.pop(name, None)
 

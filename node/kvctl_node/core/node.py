@@ -123,9 +123,10 @@ class Node:
     def _with_timers(
         self, handler: Callable[[str, Any, Instant], None]
     ) -> Callable[[str, Any, Instant], None]:
-        """Wrap `handler` to run the timers in the same turn and to drop expired repair requests.
+        """Wrap `handler` so that expired repair requests are dropped and timers run in the same
+        turn.
 
-        The component that handles the message may have follow-up work that is due immediately.
+        The timers must run because the message may create follow-up work that is due immediately.
         """
         is_expired, service = self._config.timing.is_over, self.parts.replica_service
 
@@ -197,9 +198,12 @@ class Node:
     def turn(self, arrivals: Arrivals, now: Instant) -> Instant:
         """Handle the input, run any due timers, and return the turn's time on the cluster clock.
 
-        A topology committed in the previous turn is activated first. Link changes come next,
-        because they determine which peers are reachable, then peer frames, which complete older
-        requests, and finally new client requests. All handlers see the same time.
+        All handlers see the same time. The input is handled in this order:
+
+        1. A topology committed in the previous turn is activated.
+        2. Link changes are applied, because they determine which peers are reachable.
+        3. Peer frames are handled, because they complete older requests.
+        4. New client requests are started.
         """
         now = self._clock.read(now)
         chain = self._consensus.topology_log

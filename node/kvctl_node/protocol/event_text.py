@@ -50,7 +50,7 @@ def describe_action(kind: str, fields: Mapping[str, Any]) -> str | None:
 
 
 def _pluralize(match: re.Match[str], fields: Mapping[str, Any]) -> str:
-    """Return the template `{count} keys`, or `{count} key` if the count is 1."""
+    """Return the template for a number of keys, which is singular if the count is 1."""
     name, plural = match.groups()
     return f"{{{name}}} {_SINGULAR[plural] if fields.get(name) == 1 else plural}"
 

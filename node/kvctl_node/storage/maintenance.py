@@ -200,9 +200,10 @@ class Maintenance:
         )
 
     def request_compaction(self, through_segment: int) -> bool:
-        """Merge all SSTables up to this segment into one. Return False if they already are.
+        """Request that all SSTables up to this commit log segment be merged into one.
 
-        The request applies to the next slice only, so the caller repeats it while it returns True.
+        Return False if they have already been merged. The request applies to the next slice only,
+        so the caller repeats it until it returns False.
         """
         self._compact_through = through_segment
         return bool(self._requested_run())
@@ -272,17 +273,21 @@ class Maintenance:
     # ------------------------------------------------------------ corruption
 
     def _due_salvage(self) -> SSTable | None:
-        """Return a corrupt SSTable whose holes are still unknown or have been abandoned, if any."""
+        """Return the next corrupt SSTable to salvage, if any.
+
+        An SSTable is due if its holes are still unknown, or if the node has abandoned the data in
+        them.
+        """
         for table in self._tables.quarantined_tables():
             if not table.corrupt_partitions or self._is_abandoned(table):
                 return table
         return None
 
     def _is_abandoned(self, table: SSTable) -> bool:
-        """Return whether a corrupt SSTable's holes are abandoned and it is the oldest such table.
+        """Return whether `table` is the oldest corrupt SSTable whose lost data has been abandoned.
 
-        The oldest is salvaged first, because a hole can hide only those older keys that are
-        readable.
+        The oldest is salvaged first, because a hole can hide the keys of an older SSTable only if
+        those keys are readable.
         """
         return (
             table.corrupt_partitions <= table.abandoned_partitions

@@ -242,9 +242,9 @@ class AntiEntropyScheduler:
             self._start_exchange(ExchangePlan(peer, ExchangeMode.BACKGROUND, "background"), now)
 
     def _stagger(self, peer: str) -> float:
-        """Return a fraction from 0 to 1 that orders the exchange with a returning peer.
+        """Return a fraction from 0 to 1 that staggers the exchange with a peer that has returned.
 
-        The nodes of one data center each start with a different node of another. If they all
+        Each node of one data center thereby starts with a different node of the other. If they all
         started with the same node, they would all send it the same keys.
         """
         dc_by_node = self._ring.dc_by_node
@@ -332,7 +332,10 @@ class AntiEntropyScheduler:
         snapshot.quarantine_kept = self._quarantine.kept_reason or ""
 
     def status_rows(self, sessions: Sequence[int] | None) -> tuple[ComparisonRow, ...]:
-        """Return the status of these sessions, or of the latest with each peer if None."""
+        """Return the status of these sessions.
+
+        If `sessions` is None, return the status of the latest session with each peer.
+        """
         running = {
             exchange.id: exchange.progress(self._last_success_ms.get(peer))
             for peer, exchange in self._running.items()
