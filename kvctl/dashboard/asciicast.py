@@ -1,11 +1,14 @@
 """Export of a dashboard replay as an asciicast, which asciinema plays in a terminal or web page.
 
+A cast has a header line, followed by one line per chunk of output:
+
     {"version": 2, "width": 120, "height": 35, ...}
     [0.0, "o", "..."]                elapsed seconds and terminal output
     [1.25, "o", "..."]
 
 The dashboard plays the recording on a hidden pseudo-terminal, whose output is captured. The cast
-therefore has the same colors and characters, and takes as long to create as to play.
+therefore has the same colors and characters as the dashboard, and takes as long to create as to
+play.
 
 The format follows asciinema's asciicast v2 specification.
 """

@@ -76,7 +76,10 @@ def complete_line(text: str, view: ClusterView, pages: Sequence[str]) -> str:
 
 
 def _strip_cluster_option(words: list[str], view: ClusterView) -> list[str]:
-    """Remove the `-c` option that a pasted command may have, and reject any other cluster."""
+    """Remove the `-c` option from a pasted command.
+
+    Reject the command if the option names a cluster other than the one on display.
+    """
     if words[:1] != ["-c"]:
         return words
     if words[1:2] != [view.cluster]:

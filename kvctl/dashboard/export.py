@@ -32,11 +32,12 @@ def save_screenshot(app: App[None], page_name: str, status: StatusReporter) -> N
 
 
 def write_new_file(stem: str, suffix: str, content: str) -> str:
-    """Write `stem.suffix`, or `stem-2.suffix` and so on if it exists, and return the name.
+    """Write `content` to a new file named `stem.suffix`, and return the file's name.
 
-    The stem is sanitized because it may contain a cluster name from a recording, which must not be
-    able to point to another directory. The file is readable only by its owner because it may
-    contain keys. Raise `HomeError` if the file cannot be created.
+    If that name is taken, try `stem-2.suffix`, and so on. The stem is sanitized because it may
+    contain a cluster name from a recording, which must not be able to point to another directory.
+    The file is readable only by its owner because it may contain keys. Raise `HomeError` if the
+    file cannot be created.
     """
     stem = _UNSAFE_CHARACTERS.sub("_", stem)
     for number in range(1, _NUMBERS_MAX):

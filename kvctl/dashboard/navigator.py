@@ -1,4 +1,4 @@
-"""Page loading, page switching, the history behind Escape, and per-page filters.
+"""Page loading, page switching, per-page filters, and the history that Escape goes back through.
 
 The first frame needs only one page, the header and the footer. The other pages, their modules and
 the prompt take longer to load than that frame, so they are loaded after it is drawn.

@@ -121,6 +121,6 @@ class Painter:
         )
 
     def _paint_if_resized(self, sizes: tuple[Size, ...]) -> None:
-        """Paint again if the last paint changed the sizes that it was computed for."""
+        """Paint again if any size has changed since `sizes` was measured for the last paint."""
         if self._sizes() != sizes:
             self.paint()

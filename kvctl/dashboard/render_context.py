@@ -95,10 +95,10 @@ class RenderContext:
         return not needle or any(needle in text.casefold() for text in texts)
 
     def empty_message(self, default: str, in_replay: str = "") -> str:
-        """Return the text for an empty table.
+        """Return the text to show in an empty table.
 
-        This is `in_replay` during a replay if it is given, a "no matches" message if a filter is
-        set, and otherwise `default`.
+        During a replay, the text is `in_replay`, if given. Otherwise, it is a "no matches" message
+        if a filter is set, and `default` if there is no filter.
         """
         if in_replay and self.kind is FeedKind.REPLAY:
             return in_replay

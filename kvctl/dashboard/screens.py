@@ -78,7 +78,10 @@ def is_typing(app: App[None]) -> bool:
 
 
 async def finish_typing(*fields: Widget) -> None:
-    """Wait for the fields to process their queued keys, which a priority binding overtakes."""
+    """Wait for the text fields to process their queued key presses.
+
+    A priority binding runs ahead of those key presses, so it would otherwise see incomplete text.
+    """
     for field in fields:
         is_done = asyncio.Event()
         if field.call_later(is_done.set):

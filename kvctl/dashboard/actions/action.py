@@ -75,7 +75,10 @@ def abbreviate(text: str) -> str:
 
 
 def predict_quorum_loss(view: ClusterView, action: Action) -> ClusterOutlook | None:
-    """Return the availability after `action` if more ranges would lose a quorum, or else None."""
+    """Return the predicted availability after `action`, if it would cost any range its quorum.
+
+    Return None if no additional range would lose a quorum.
+    """
     before = predict_availability(view)
     after = predict_availability(
         view, without=action.downed_nodes, cut=action.cut_links, quorum=action.quorum

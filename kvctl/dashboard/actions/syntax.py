@@ -26,17 +26,17 @@ class CommandLine(NamedTuple):
     """The options that were given, as command-line words."""
 
     def words(self, arguments: Sequence[str]) -> tuple[str, ...]:
-        """Return the equivalent `kvctl` arguments, with these positional arguments."""
+        """Return this command's `kvctl` arguments, using `arguments` as the positional ones."""
         return command_arguments(self.path, arguments, self.options)
 
     @property
     def duration(self) -> dict[str, float]:
-        """`--for` as a keyword argument for a `Cluster` method, or nothing if it is absent."""
+        """The `--for` option as keyword arguments for a `Cluster` method. Empty if it is unset."""
         for_s = self.values.get("for_")
         return {} if for_s is None else {"for_s": for_s}
 
     def given(self, *names: str) -> dict[str, Any]:
-        """Return the values of those of the named options that are set."""
+        """Return the values of the named options, omitting options that are not set."""
         return {name: self.values[name] for name in names if self.values.get(name)}
 
 

@@ -133,7 +133,7 @@ class Page(Container):
 
     @property
     def awaits_recovery(self) -> bool:
-        """Whether a fault left the last lookup incomplete, so that it should be retried soon."""
+        """Whether the last lookup should be retried soon, because a fault left it incomplete."""
         return False
 
     def reset_lookups(self) -> None:

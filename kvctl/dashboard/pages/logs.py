@@ -171,7 +171,10 @@ def _strip_timestamp(line: LogLine) -> str:
 
 
 def _format_time(line: LogLine) -> str:
-    """Convert the line's UTC timestamp to local time, as in the timeline, or return ""."""
+    """Return the line's UTC timestamp in local time, formatted as in the timeline.
+
+    Return "" if the line has no timestamp.
+    """
     try:
         return format_local_time(round(datetime.fromisoformat(line.at).timestamp() * 1000))
     except ValueError:

@@ -1,4 +1,4 @@
-"""The pages that display surveys, and the notice that replaces a page that an engine lacks."""
+"""The pages that display surveys, and a placeholder for pages that an engine cannot support."""
 
 from __future__ import annotations
 

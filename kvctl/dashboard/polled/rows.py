@@ -83,7 +83,10 @@ def name_columns(view: SurveyedView, title: str = "NODE") -> tuple[Column, Colum
 
 
 def _row(context: RenderContext, name: str, suffix: str, *cells: Cell) -> Row:
-    """Return a row whose key starts with the node's name, followed by a space and `suffix`."""
+    """Return a row that starts with the node's symbol and name, followed by `cells`.
+
+    The row's key is the node's name and `suffix`, separated by a space.
+    """
     index = context.node_indexes[name]
     label = Cell(full_name(context.view, name), f"bold {node_color(index)}")
     key = f"{name} {suffix}".rstrip()

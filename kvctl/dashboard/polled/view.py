@@ -22,9 +22,10 @@ RequestKind = Literal["reads", "writes"]
 
 
 class SurveyedView(ClusterView, frozen=True, kw_only=True, dict=True):
-    """A view whose inherited fields hold only what conditions and quorum predictions need.
+    """A `ClusterView` that is built from surveys.
 
-    `ring` has one entry per token range, so it cannot be used to locate a key.
+    The inherited fields hold only the data needed to compute node conditions and predict quorum
+    loss. `ring` has one entry per token range, so it cannot be used to locate a key.
     """
 
     has_totals: bool = False
@@ -58,7 +59,10 @@ class SurveyedView(ClusterView, frozen=True, kw_only=True, dict=True):
         return self._rates(count, name)
 
     def _rates(self, counter: Callable[[Survey], int | None], name: str) -> list[float | None]:
-        """Return None for an interval in which the counter is unknown or the node restarted."""
+        """Return a counter's per-second rate in each interval between consecutive surveys.
+
+        The rate is None for an interval in which the counter is unknown or the node restarted.
+        """
         rates: list[float | None] = []
         for before, after in pairwise(self.surveys):
             first, last = counter(before), counter(after)

@@ -48,7 +48,10 @@ class TrafficCounts(NamedTuple):
 
 
 class TrafficGenerator:
-    """One run of background traffic. Call `run` in a thread, and the rest from any other."""
+    """One run of background traffic.
+
+    Call `run` in a dedicated thread. The other methods can be called from any other thread.
+    """
 
     def __init__(self, open_engine: Callable[[], Engine]) -> None:
         self.prefix = f"kvctl-traffic:{token_hex(3)}:"
@@ -75,7 +78,10 @@ class TrafficGenerator:
         return len(self._contexts)
 
     def stop(self, *, retry: bool = True) -> None:
-        """Stop the requests and delete the keys. Unless `retry` is set, try only once more."""
+        """Stop sending requests and delete the keys.
+
+        If `retry` is false, make only one more attempt to delete them.
+        """
         if not retry:
             self._last_attempt.set()
         self._stopping.set()

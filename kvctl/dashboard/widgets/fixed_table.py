@@ -223,7 +223,10 @@ class FixedTable(ScrollView, can_focus=True):
         return max(1, self.scrollable_content_region.height - 1)
 
     def _drift_to(self, key: str) -> None:
-        """Move the cursor without user input. The initial selection does not count as drift."""
+        """Move the cursor without user input, and set `cursor_drifted`.
+
+        The flag is not set for the table's initial selection.
+        """
         self.cursor_drifted = self.cursor_drifted or bool(self.cursor_key)
         self._set_cursor(key)
 

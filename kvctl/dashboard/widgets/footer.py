@@ -50,7 +50,7 @@ def footer_lines(
 
 
 def _page_list(pages: Sequence[tuple[str, str]], current: str, width: int) -> Text:
-    """List the pages, naming only the current one unless all the names fit in `width`."""
+    """List the pages. If their names do not all fit in `width`, name only the current page."""
     has_room = len(" ".join(f"{key} {name}" for key, name in pages)) <= width
     return Text(" ").join(
         Text(

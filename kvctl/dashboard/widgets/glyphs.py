@@ -81,7 +81,10 @@ def node_color(index: int) -> str:
 
 
 def column_headings(names: Sequence[str], width: int) -> list[str]:
-    """Return the node names as headings, or every node's symbol if any name is too wide."""
+    """Return the node names as column headings.
+
+    If any name is too wide, use the nodes' symbols for all headings instead.
+    """
     if all(cell_width(stabilize_width(name)) <= width for name in names):
         return list(names)
     return [node_symbol(index) for index in range(len(names))]

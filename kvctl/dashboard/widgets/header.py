@@ -120,7 +120,10 @@ def _ranges_text(context: RenderContext, wide: bool) -> Text:
 
 
 def _rebalance_text(rebalance: RebalanceProgress, wide: bool) -> Text:
-    """Describe a rebalance, counting ranges if the estimate of the remaining keys is already 0."""
+    """Describe the progress of a rebalance.
+
+    The remaining work is given in keys. Once that estimate reaches 0, it is given in ranges.
+    """
     if not rebalance.partitions:
         return Text("topology change" if wide else "changing", "bold")
     eta = format_duration(max(1, round(rebalance.left_ms / 1000))) if rebalance.left_ms else ""

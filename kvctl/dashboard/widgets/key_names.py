@@ -66,8 +66,8 @@ def _split_key(key: str) -> list[tuple[str, str]]:
 def key_hints(*keys: tuple[str, str], action: str = "app.simulate_key", style: str = "") -> Text:
     """Render (key, label) pairs as one line of clickable hints.
 
-    Clicking a key or its label runs `action` with the key's name. The label is drawn in `style`,
-    and stands for the second key of a pair.
+    Clicking a key or its label runs `action` with the key's name. For a pair of keys, such as
+    `left/right`, clicking the label acts as the second key. Labels are drawn in `style`.
     """
     line = Text()
     for key, label in keys:

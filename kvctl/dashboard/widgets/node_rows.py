@@ -184,7 +184,7 @@ def gossip_rows(context: RenderContext, column_width: int) -> list[Row]:
 
 
 def _format_heartbeat_age(age_ms: int) -> str:
-    """Format a heartbeat age, using a constant below one second to avoid repaints."""
+    """Format a heartbeat age. Ages below one second all appear as `<1s`, to avoid repaints."""
     return "<1s" if age_ms < 1000 else format_age(age_ms)
 
 

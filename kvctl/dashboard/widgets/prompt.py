@@ -177,8 +177,8 @@ class PromptLine(Horizontal):
     ) -> None:
         """Prompt for a line, and call `callback` with it.
 
-        If `restore` is given, also call `callback` on every change, and with `restore` if the
-        prompt is canceled.
+        Passing `restore` makes the prompt live: `callback` is also called after every change. If
+        the user cancels a live prompt, `callback` is called with `restore`.
         """
         self._label = label
         entered = self._history.setdefault(label, [])

@@ -15,7 +15,10 @@ SPEED_MIN, SPEED_MAX = 0.25, 64.0
 
 
 def change_speed(feed: ReplayFeed, steps: int) -> None:
-    """Double the speed for each step up, halve it for each step down, within limits."""
+    """Double the playback speed for each positive step, or halve it for each negative step.
+
+    The result is clamped to the supported range.
+    """
     feed.speed = min(max(SPEED_MIN, feed.speed * 2.0**steps), SPEED_MAX)
 
 

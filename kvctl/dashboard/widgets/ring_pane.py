@@ -105,7 +105,7 @@ class RingPane(Widget):
     """Copies of the picture and size for the current line, because Textual's lookups are slow."""
 
     def render_line(self, y: int) -> Strip:
-        """Draw one line of the ring, or of the strip if the pane is too short."""
+        """Draw one line of the ring. In a short pane, the ring is unrolled into a strip."""
         self._frame_picture, self._frame_size = self.picture, self.size
         (width, height), base = self._frame_size, self.visual_style.rich_style
         if self.picture.arcs is None:
@@ -153,7 +153,10 @@ class RingPane(Widget):
         return segments
 
     def _cell(self, arc: Pixels, rim: Pixels) -> Segment:
-        """Draw a cell from the ring positions of its two pixels on the arcs and on the rim."""
+        """Draw one character cell, which consists of two pixels.
+
+        `arc` and `rim` give the pixels' ring positions on the arcs and on the rim.
+        """
         if self._frame_picture.use_symbols:
             for position in arc:
                 if position is not None:

@@ -26,7 +26,10 @@ _UNITS = {"ms": 1e-3, "m": 60, "h": 3600, "k": 1e3, "K": 2**10, "M": 2**20, "G":
 
 
 def sort_value(text: str) -> tuple[float, tuple[str, int, str]]:
-    """Return a cell's sort key: its numeric value, or -1 and its text if it is not a number."""
+    """Return a cell's sort key.
+
+    Numbers sort by value. Any other text sorts before all numbers, in natural order.
+    """
     found = _NUMBER.fullmatch(text.strip())
     if found is None:
         return -1.0, natural_order(text)
@@ -125,7 +128,10 @@ class HeadTable(SortedTable):
 
 
 class TailTable(FixedTable):
-    """A table that follows its last row, and resumes when the user returns to the bottom."""
+    """A table that scrolls to its last row as rows are added.
+
+    It stops following when the user scrolls up, and resumes when the user returns to the bottom.
+    """
 
     follows = True
 

@@ -62,7 +62,10 @@ class StatusBar(WrappedText):
 
 
 def status_lines(message: str, style: str, hint: str, command: str, *, width: int) -> list[Text]:
-    """Lay out a message on one line if it fits, or else put the command unwrapped on a new line."""
+    """Lay out a message and its command, on one line if they fit.
+
+    Otherwise the command goes on a line of its own, and is never wrapped.
+    """
     bracketed = f"[{command}]" if command else ""
     if cell_width(bracketed) > width:
         bracketed = COMMAND_IS_LONG
