@@ -56,7 +56,10 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection(session: pytest.Session) -> None:
-    """Import a different share of the files in each worker, so a fresh clone is compiled once."""
+    """Import a different share of the test files in each worker.
+
+    In a fresh clone, each file is then compiled once instead of once per worker.
+    """
     config = session.config
     worker = getattr(config, "workerinput", None)
     if worker is None or config.option.file_or_dir or config.option.markexpr:

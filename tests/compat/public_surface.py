@@ -125,7 +125,8 @@ def _fixtures() -> Iterator[str]:
 def _python_api(recorded_paths: Iterable[str]) -> Iterator[str]:
     """Describe the exported names and every type that their signatures mention.
 
-    An object that has moved is described under its recorded path, for as long as that imports.
+    An object that has moved is described under its recorded path, provided that it can still be
+    imported from there.
     """
     objects = {}
     for path in (*recorded_paths, *_exported_paths()):
@@ -212,7 +213,10 @@ def _describe(name: str, value) -> Iterator[str]:
 
 
 def _signature(name: str, function) -> Iterator[str]:
-    """Yield one line per parameter: its position unless keyword-only, and `=` if optional."""
+    """Yield one line per parameter.
+
+    The line has the parameter's position, unless it is keyword-only, and `=` if it is optional.
+    """
     parameters = inspect.signature(function).parameters.values()
     for position, parameter in enumerate(p for p in parameters if p.name not in ("self", "cls")):
         slot = "keyword" if parameter.kind is parameter.KEYWORD_ONLY else position

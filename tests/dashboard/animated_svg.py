@@ -68,7 +68,10 @@ def _group(shapes: list[str], visible: Sequence[int], frame_count: int, frame_s:
 
 
 def _shapes(line: Iterable[Segment], y: int) -> Iterator[str]:
-    """Yield a line's text and colored areas. Half blocks are areas, because fonts leave gaps."""
+    """Yield the SVG shapes for a line's text and colored areas.
+
+    Half-block characters are drawn as areas, because fonts would leave gaps between them.
+    """
     halves: list[tuple[str, str]] = []
     for segment in Segment.simplify(line):
         text, style = segment.text, segment.style or Style.null()

@@ -161,7 +161,10 @@ def other_attempts_not_superseded(patch: pytest.MonkeyPatch) -> None:
 
 
 def only_latest_request_id_kept(patch: pytest.MonkeyPatch) -> None:
-    """Discard a request ID at the next put, even if a replica may hold another of its dots."""
+    """Discard a request ID at the next put.
+
+    The bug is that a replica may still hold another dot of that request.
+    """
 
     def with_request(self: IdempotencyLog, applied: IdempotencyRecord, **_: Any) -> IdempotencyLog:
         return IdempotencyLog(0, (applied,))
@@ -307,7 +310,7 @@ def overwrite_ignores_other_replicas(patch: pytest.MonkeyPatch) -> None:
 
 
 def overwrite_stops_reading_too_early(patch: pytest.MonkeyPatch) -> None:
-    """Stop waiting for an overwrite's read responses once R primary replicas are out of reach."""
+    """Stop waiting for an overwrite's read responses as soon as R primaries cannot be reached."""
 
     def suffices(self: ReadResolver, *, sloppy: bool) -> bool:
         return self.quorum.is_reached or (sloppy and self.quorum.is_missed)

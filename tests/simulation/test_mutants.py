@@ -263,7 +263,10 @@ def test_checkers_catch_mutant(case: Case, monkeypatch: pytest.MonkeyPatch) -> N
 def test_client_must_wait_out_dead_forwarder_or_lose_a_later_write(
     waits: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The forwarded put arrives late, and no replica sees the retry. Seeds rarely reach this."""
+    """The forwarded put arrives late, and no replica sees the retry.
+
+    Random seeds rarely produce this situation.
+    """
     if not waits:
         monkeypatch.setattr(clients, "can_outlive_node", lambda _: False)
     run = Simulation(FORWARDS(draw_options(0)))

@@ -29,7 +29,7 @@ STALE = ("0 invoke write a", "0 ok write a", "1 invoke read -", "1 ok read -")
 
 @pytest.fixture(autouse=True)
 def without_reports(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Disable HTML reports, which take a second each, as if `kvctl[report]` were not installed."""
+    """Disable HTML reports, as if `kvctl[report]` were not installed. Each takes a second."""
     monkeypatch.setitem(sys.modules, "matplotlib", None)
 
 

@@ -71,7 +71,10 @@ FORCE_REMOVE = ("node", "rm", "n1", "n3", "--lost")
 
 @pytest.fixture
 def begun(monkeypatch: pytest.MonkeyPatch) -> list[str | None]:
-    """The plan version of each change that was started. A force-removal would lose data."""
+    """A list that collects the plan version of each membership change that is started.
+
+    The mocked cluster reports that a force-removal would lose data.
+    """
     versions: list[str | None] = []
 
     def begin(_: Members, __: object, *, version: str | None, timeout_s: float) -> PlanAnswer:

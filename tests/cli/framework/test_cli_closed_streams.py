@@ -1,4 +1,8 @@
-"""Tests for broken pipes: a closed stderr aborts no work, and no closed stream hides a failure."""
+"""Tests for broken pipes.
+
+A command must finish its work if stderr is closed, and must exit with its failure code whichever
+stream is closed.
+"""
 
 from __future__ import annotations
 

@@ -54,7 +54,10 @@ def contents(client: Client) -> dict[str, dict[bytes | None, int | None]]:
 
 
 def advance_to_soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Advance the loader's clock. The nodes keep the real time, so they hide nothing."""
+    """Advance the loader's clock.
+
+    The nodes keep the real time, so they do not hide the records as expired.
+    """
     monkeypatch.setattr(entries, "time", SimpleNamespace(time=lambda: SOON_MS / 1000 + 1))
 
 

@@ -30,7 +30,7 @@ def fill_record(client: Client, via: str) -> list[bytes]:
 
 
 def test_record_filled_on_five_partitioned_nodes_is_readable_and_repairable() -> None:
-    """The merged record is larger than a multi-message frame, and than three full records."""
+    """The merged record exceeds both the limit of a multi-message frame and three full records."""
     config = ClusterConfig(
         nodes=tuple(map(NodeSpec, NODES)), quorum=QuorumConfig(5, 1, 1), partitions=8, limits=LIMITS
     )

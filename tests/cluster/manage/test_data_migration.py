@@ -29,7 +29,10 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
 
 
 def test_cluster_killed_during_a_partition_migrates_without_data_loss(home: Path) -> None:
-    """The host has rebooted since, so the nodes rebuild, which finishes only after healing."""
+    """The host has rebooted since the cluster was killed, so the nodes rebuild their data.
+
+    The rebuild can finish only after the network partition is healed.
+    """
     messages: list[str] = []
     cluster = Cluster(name="shop", home=home, caller=Caller(notify=messages.append))
     report = cluster.up()

@@ -220,7 +220,10 @@ def put_in_flight_after_stray_cleanup() -> None:
 
 
 def _supersede_in_flight_put(move: RangeMove, via: str, *, then: ClusterMap) -> None:
-    """Read an in-flight put, activate `then`, and check that a later put supersedes the first."""
+    """Check that a later put supersedes a put that was read while still in flight.
+
+    The topology `then` is activated between the read and the later put.
+    """
     move.drop_messages(ReplicaPut, to=move.cluster.hosts)
     request = move.cluster.put_request(KEY, "v", kind=PutKind.BLIND)
     move.cluster.send(via, request)

@@ -115,7 +115,10 @@ def cut_off(cluster, *names):
 
 
 def restore_earlier_generation(cluster, name):
-    """Stop the node and restore its disk from three restarts ago, which only its peers recall."""
+    """Stop the node and restore its disk to the state of three restarts ago.
+
+    Only the node's peers then remember its later generations.
+    """
     host = cluster.hosts[name]
     backup = host.storage.image()
     for _ in range(3):

@@ -304,7 +304,7 @@ def test_uncounted_conflicts_are_found_during_tree_build(cluster):
 
 
 def test_only_conflicts_visible_to_readers_are_counted(cluster):
-    """Two tombstones read as a deleted key, and both dots of a retried write are one write."""
+    """Readers see no conflict between two tombstones, or between two dots of a retried write."""
     for kind in (PutKind.OVERWRITE, PutKind.BLIND):
         cluster.put("n1", "deleted twice", None, kind=kind, w=3)
         cluster.put("n1", "in conflict", "v", kind=kind, w=3)

@@ -112,7 +112,10 @@ def test_first_start_does_not_rebuild(cluster):
 
 
 def test_blocking_read_stays_monotonic_after_disk_loss():
-    """With W=3, any one replica has every acknowledged write, but not every value that was read."""
+    """With W=3, every replica has every acknowledged write.
+
+    A replica may still lack an unacknowledged value that a read has returned.
+    """
     cluster = SimulatedCluster(3, r=2, w=3)
     assert isinstance(cluster.put("n1", "k", "old"), PutDone)
     cluster.cut.add(("n1", "n3"))

@@ -157,7 +157,10 @@ def test_rolled_back_disk_votes_under_new_uuid(is_killed: bool) -> None:
 
 
 def test_backup_from_before_join_is_not_authoritative():
-    """By the backup's topology nothing is missing; only the current topology reveals the loss."""
+    """Under the backup's own topology, no data is missing.
+
+    Only the current topology reveals the loss.
+    """
     cluster = make_gc_cluster(3)
     keys = [f"k{number}" for number in range(20)]
     for key in keys:
@@ -269,7 +272,10 @@ def test_lost_scrub_response_is_requested_again():
 @pytest.mark.slow
 @pytest.mark.parametrize("founders", [1, 2])
 def test_stale_disks_of_all_founders_do_not_form_separate_cluster(founders: int) -> None:
-    """Among themselves they would find no later topology, and would then ignore other nodes."""
+    """If they consulted only each other, the founders would find no later topology.
+
+    They would then ignore all other nodes.
+    """
     cluster = make_gc_cluster(founders, r=founders, w=founders)
     cluster.put("n1", "k", "old")
     images = backup_disks(cluster, *cluster.hosts)

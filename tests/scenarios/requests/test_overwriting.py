@@ -165,7 +165,7 @@ def test_retry_is_acknowledged_if_sibling_is_newer(cluster):
 
 @pytest.mark.parametrize("attempt", [0, 1], ids=["in its second round", "as a retry"])
 def test_retry_is_acknowledged_if_put_superseded_read_quorum(attempt):
-    """A version that the read quorum lacked may remain, regardless of its age."""
+    """A version that was not in the read quorum may survive as a sibling, however old it is."""
     cluster = SimulatedCluster(3)
     cluster.isolate(["n3"])
     cluster.put("n3", "k", "hidden", kind=PutKind.BLIND, w=1)

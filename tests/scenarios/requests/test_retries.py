@@ -137,7 +137,10 @@ def test_superseded_retried_put_is_not_resurrected(cluster, overwrites):
 @pytest.mark.slow
 @pytest.mark.parametrize("overwrites", [0, 400])
 def test_put_superseded_without_knowledge_of_retry_is_not_resurrected(overwrites):
-    """n1 and its fallbacks supersede the put while the others get the retry. Hints are dropped."""
+    """n1 and its fallback nodes supersede the put, while the other nodes receive its retry.
+
+    Hints are dropped.
+    """
     cluster = SimulatedCluster(5, mode="sloppy", timing=TIMING)
     key = next(key for key in map(str, range(99)) if "n1" in cluster.primary_records(key))
     others = [name for name in cluster.primary_records(key) if name != "n1"]
@@ -153,7 +156,10 @@ def test_put_superseded_without_knowledge_of_retry_is_not_resurrected(overwrites
 
 
 def test_put_in_flight_at_crash_is_remembered_beyond_log_limit():
-    """n1 restarts while partitioned and supersedes the put, which the others got as a retry."""
+    """n1 restarts while partitioned, and then supersedes the put.
+
+    The other nodes have received the same put as a retry.
+    """
     cluster = SimulatedCluster(3, r=1, w=1, limits=LimitsConfig(recent_requests_max=2))
     cluster.isolate(["n1"])
     cluster.send("n1", cluster.put_request("k", "old", **FIRST, w=2))

@@ -172,7 +172,11 @@ def plan_move(run: ScriptedRun, placement: ReplicaPlacement) -> ClusterMap:
 
 
 def two_former_replicas_lose_their_disks() -> None:
-    """Each disk loss is tolerable when it happens, but the two nodes form a former quorum."""
+    """Two former replicas lose their disks, one after the other.
+
+    Each loss is tolerable when it happens, but together the nodes are a quorum of an old replica
+    set.
+    """
     run = ScriptedRun(5, uniform_placement(("n1", "n2", "n3")))
     run.request_topology("n1", plan_move(run, uniform_placement(("n1", "n4", "n5"))))
     run.run_until(Phase.STABLE, 7)

@@ -111,10 +111,11 @@ class ConsensusNemesis:
             self._destroy_disk(host)
 
     def _can_lose_disk(self, victim: ConsensusHost) -> bool:
-        """Return True if the other disks form a quorum in every topology that may need a successor.
+        """Return True if consensus can still make progress after `victim` loses its disk.
 
-        These are the topologies that any node knows or has accepted, and the results of any changes
-        in progress.
+        The other disks must form a quorum in every topology that may need a successor. These are
+        the topologies that any node knows or has accepted, and the results of any changes in
+        progress.
         """
         world = self.world
         intact = {

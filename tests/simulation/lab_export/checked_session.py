@@ -20,7 +20,10 @@ class CheckedCluster(CheckedHosts, SteppedCluster):
         self.oracle.is_calm = True
 
     def build_retry(self, client: str) -> ClientPut | ClientGet | None:
-        """Reject early retries: the oracle assumes that clients wait out an unresponsive node."""
+        """Build a retry, but reject the step if it comes too early.
+
+        The oracle assumes that a client waits for its attempt on an unresponsive node to expire.
+        """
         previous = self.log.last_request(client)
         if previous is not None:
             is_early = (
@@ -39,8 +42,9 @@ class CheckedCluster(CheckedHosts, SteppedCluster):
             raise Violation(7 if key else 17, key, f"{problem} {seconds} s after healing")
 
     def _may_converge(self) -> bool:
-        """Return True if all faults are healed. Without this check, shrinking would drop the
-        healing steps.
+        """Return True if all faults are healed.
+
+        Without this check, shrinking would drop the healing steps.
         """
         hosts = [host for host in self.hosts.values() if not host.retired]
         is_healthy = all(

@@ -176,7 +176,10 @@ class _Replay:
                 self._plan(arrives_s + jitter * (arrives_s - delivery.sent_s), "deliver", message)
 
     def _match_delivery(self, flight: InFlightMessage) -> Delivery:
-        """Consume the best recorded match: same content if possible, then nearest send time."""
+        """Remove and return the recorded delivery that best matches a message.
+
+        Deliveries with the same content are preferred. Ties go to the nearest send time.
+        """
         label, now_s = flight.label, self._now_s
         unmatched = self._deliveries.get(
             MessageClass(flight.sender, flight.receiver, label.kind.word, label.key), []

@@ -1,4 +1,7 @@
-"""A record of each node's cluster clock, which bounds the time at which it evaluated an expiry."""
+"""A record of each node's cluster clock readings.
+
+The readings bound the time that a node used when it decided whether a value had expired.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +19,10 @@ class ClusterTimes:
         self._correction_ms: dict[str, int] = {}
 
     def on_turn(self, name: str, clock: ClusterClock, now_s: float) -> None:
-        """Record a turn. It may have changed the correction after it read the clock."""
+        """Record a node's clock for one turn.
+
+        The turn may have changed the clock's correction after reading the clock.
+        """
         corrections_ms = {self._correction_ms.get(name, 0), clock.correction_ms}
         self._readings[name] += [(now_s, clock.wall_ms + by_ms) for by_ms in corrections_ms]
         self._correction_ms[name] = clock.correction_ms

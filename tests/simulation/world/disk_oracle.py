@@ -194,7 +194,10 @@ class DiskOracle:
     def _under_replicated_sets(
         self, position: Position, stored: StoredObject
     ) -> list[tuple[ReplicaSet, list[str]]]:
-        """Return the replica sets in which fewer than W nodes have `stored`, with those nodes."""
+        """Return the replica sets in which fewer than W nodes have `stored`.
+
+        Each set is paired with the nodes that do have it.
+        """
         if self._oracle.prunes_clocks:
             return []
         ring, partition = self._world.ring_at(self._name), position.partition
@@ -349,7 +352,10 @@ class DiskOracle:
         return (target,) if target in row else row
 
     def _covers(self, node: str, position: Position, stored: StoredObject) -> bool:
-        """Return True if the node's disk covers `stored`, or may have before it lost data."""
+        """Return True if the record on the node's disk covers `stored`.
+
+        Also return True if it may have done so before the node lost data.
+        """
         oracle = self._oracle
         if node in oracle.destroyed:
             return True

@@ -41,9 +41,10 @@ def _evictable(recent: IdempotencyLog) -> list[IdempotencyRecord]:
 
 
 def is_retry_of_evicted(retry: Version, first: Version) -> bool:
-    """Return True if `retry` reached a node that missed `first`, and the cap evicted `first`'s ID.
+    """Return True if `retry` is a second dot of a write whose request ID the cap evicted.
 
-    A node that evicted the ID itself has a floor that tells it not to apply the retry.
+    `first` is the write's first dot, and the retry must have reached a node that missed it. A node
+    that evicted the ID itself has a floor that tells it not to apply the retry.
     """
     node, _ = split_actor(retry.dot.actor)
     missed_first = first.dot not in retry.known_attempts and node not in first.evicted_by

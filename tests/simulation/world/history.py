@@ -123,7 +123,10 @@ class Version:
     """`attempt` and `basis` are copied from the sibling."""
 
     def is_superseded_with(self, other: Version) -> bool:
-        """Return True if superseding `other`, a dot of the same request, also supersedes `self`."""
+        """Return True if this version is superseded whenever `other` is.
+
+        `other` is another dot of the same request.
+        """
         is_tied = self.attempt < other.attempt or self.basis in (0, other.basis)
         return self.replaces is None and is_tied
 
@@ -167,7 +170,10 @@ class KeyHistory:
         return superseded
 
     def with_other_attempts(self, dots: set[Dot]) -> set[Dot]:
-        """Return `dots` plus the other attempts of their requests that are superseded with them."""
+        """Extend `dots` with the dots that are superseded together with them.
+
+        Those are the dots that other attempts of the same requests created.
+        """
         versions = [self.versions[dot] for dot in dots if dot in self.versions]
         return dots | {
             dot

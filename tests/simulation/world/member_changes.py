@@ -136,7 +136,10 @@ class MemberChanges:
     # ------------------------------------------------------------ Cleanup
 
     def _retire(self) -> None:
-        """Permanently stop decommissioned nodes and, when winding down, hosts that never joined."""
+        """Permanently stop the decommissioned nodes.
+
+        At the end of the run, also stop the hosts that never joined.
+        """
         running = self._cluster.running()
         logs = [self._cluster.node(name).parts.consensus.topology_log for name in running]
         if all(log.is_provisional for log in logs):

@@ -111,7 +111,10 @@ class TopologyOracle:
     def _missing_writes(
         self, history: KeyHistory, names: Sequence[str]
     ) -> Iterator[tuple[Write, list[str]]]:
-        """Yield each write that reads must see, with the nodes that lack it and any successor."""
+        """Yield each write that reads must see, together with the nodes that are missing it.
+
+        A node is missing a write if it has neither that write nor one that superseded it.
+        """
         disks = self._oracle.disks
         known = {
             name: history.accounted_for(sibling_dots_of(disks[name].content_of(history.key)))

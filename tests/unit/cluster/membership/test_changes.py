@@ -144,7 +144,10 @@ def test_decommissioned_node_is_kept_until_a_majority_knows() -> None:
 
 
 def test_non_member_is_kept_during_a_topology_vote() -> None:
-    """The next topology may include the node. A lagging node's vote is already decided."""
+    """The next topology may include the node.
+
+    A vote that only a lagging node reports does not count, because it is already decided.
+    """
     majority = {name: changes_response(name, epoch=5) for name in ("n1", "n2")}
     voting = majority | {"n3": changes_response("n3", epoch=5, voting=True)}
     assert list(removable_nodes(NAMES, voting)) == []

@@ -21,7 +21,10 @@ CONFIG = ClusterConfig((), QuorumConfig(n=2, r=1, w=2))
 
 
 def fake_admin_client(answers: dict[str, ChangesAnswer], *, describes: bool = True) -> Any:
-    """Return an admin client that gets these responses, and the ring if `describes` is set."""
+    """Return an admin client whose queries receive the responses in `answers`.
+
+    If `describes` is set, the client can also fetch the ring.
+    """
     description = Description(0, "", "shop", RING.to_document(), (2, 1, 1, "sloppy"), {})
     connections = SimpleNamespace(
         query=lambda names, **_: dict.fromkeys(names, description if describes else None)

@@ -224,7 +224,10 @@ test_retried_request_acts_as_one_write = pytest.mark.slow(RetryingClients.TestCa
 @pytest.mark.parametrize("existed", [False, True])
 @pytest.mark.parametrize("ended", [0, 1])
 def test_superseded_retry_is_not_resurrected(existed: bool, ended: int) -> None:
-    """The first attempt reaches only x and the retry only y; a delete supersedes one of them."""
+    """The first attempt reaches only replica x, and the retry reaches only replica y.
+
+    A delete then supersedes one of the two attempts.
+    """
     shared = ReplicaRecord()
     if existed:
         shared, _, _ = put(shared, "z#1", Request(1, None), 0, 1)

@@ -31,7 +31,7 @@ HOUR_NS = 3_600_000_000_000
 
 @pytest.fixture(autouse=True)
 def _small_tolerance(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Scale the tolerance down, because a test does in milliseconds what takes a person seconds."""
+    """Scale the tolerance down, because tests act in milliseconds where a person takes seconds."""
     monkeypatch.setattr(commit_marker, "_TOLERANCE_NS", TOLERANCE_NS)
 
 

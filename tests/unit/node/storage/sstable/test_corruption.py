@@ -115,7 +115,7 @@ def block_first_keys(table: SSTable) -> list[bytes]:
 
 @pytest.mark.parametrize("removed", [0, 2, -1])
 def test_missing_block_is_detected_by_get_and_scan(tmp_path: Path, removed: int) -> None:
-    """Only the preceding block's pointer to its successor reveals a gap between intact blocks."""
+    """All remaining blocks are intact, so only the previous block's pointer reveals the gap."""
     table = make_table(tmp_path)
     blocks = block_first_keys(table)
     assert len(blocks) >= 5
