@@ -124,7 +124,10 @@ def _measure_baseline(client: Client, config: WorkerConfig) -> Baseline:
 
 
 def _measure(client: Client, config: WorkerConfig, clients: int) -> list[Measurement]:
-    """Run the workload in this process for a single client, or else in one process per client."""
+    """Run the workload and return each client's measurement.
+
+    A single client runs in this process. With several clients, each gets its own process.
+    """
     if clients == 1:
         workload = WorkloadClient(client, config.options, 1)
         workload.preload()

@@ -150,7 +150,10 @@ class WorkloadClient:
         self._may_miss_when_degraded = quorum.mode == "sloppy"
 
     def preload(self) -> None:
-        """Write every key once, unless the workload is blind puts. Raise the first failure."""
+        """Write every key once, and raise the error of the first write that fails.
+
+        A workload of blind puts needs no preloading.
+        """
         if self._options.workload == "put" and self._is_blind:
             return
         try:
@@ -207,7 +210,10 @@ class WorkloadClient:
                     yield owned.key
 
     def _writes(self) -> Iterator[tuple[bytes, bytes]]:
-        """Yield new keys for blind puts, or else cycle through the idle keys with new values."""
+        """Yield the next writes.
+
+        Blind puts each use a new key. Overwrites cycle through the idle keys with new values.
+        """
         if self._is_blind:
             value = bytes(VALUE_BYTES_MIN) + self._padding
             yield from ((b"%sb%d" % (self._prefix, index), value) for index in count())

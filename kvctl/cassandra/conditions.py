@@ -26,10 +26,10 @@ Condition = Callable[[ClusterSnapshot], str]
 
 
 def wait_for(inspector: Inspector, text: str, *, timeout_s: float) -> float:
-    """Poll until the condition holds, even if no node is up at first, and return the seconds.
+    """Poll until the condition holds, and return the elapsed time in seconds.
 
-    Raises `InvalidRequestError` for an invalid condition, and `WaitTimeoutError` with the reason
-    that it was unmet.
+    Polling continues even if no node is up at first. Raises `InvalidRequestError` for an invalid
+    condition. On timeout, raises `WaitTimeoutError` with the reason that the condition was unmet.
     """
     condition = _parse(text)
     started_s = time.monotonic()
@@ -116,7 +116,7 @@ def check_noticed(snapshot: ClusterSnapshot) -> str:
 
 
 def check_seen(text: str, snapshot: ClusterSnapshot) -> str:
-    """Check that every other responding node has the state that `text` gives for a member."""
+    """Check that all other responding nodes see a member in the state that `text` names."""
     require_table(snapshot, "gossip")
     parse_condition(text, tuple(snapshot.nodes))
     member, liveness = parse_seen(text) or ("", "")

@@ -103,7 +103,10 @@ class Connection:
         return self.name_at(host.endpoint.address, host.endpoint.port)
 
     def name_at(self, address: str, port: int) -> str:
-        """Return a node's name, which by default is its address, with the port if it is shared."""
+        """Return the name of the node at an address and port.
+
+        By default, the name is the address. The port is added if several nodes share that address.
+        """
         if name := self._namer(address, port):
             return name
         endpoints = (host.endpoint for host in self.metadata.all_hosts())
@@ -111,7 +114,10 @@ class Connection:
         return join_address(address, port) if is_shared else address
 
     def wait_for_pools(self, hosts: Iterable[Host], timeout_s: float) -> None:
-        """Wait until each host is connected or known to be down. A new session has only one."""
+        """Wait until each host is connected or known to be down.
+
+        A new session may be connected to only one host at first.
+        """
         session, deadline = self.session, time.monotonic() + timeout_s
         for host in hosts:
             while host.is_up is not False and host not in session.get_pool_state():
@@ -141,7 +147,10 @@ class Connection:
         return NetworkTopologyStrategy(schema.default_factors(self.metadata))
 
     def config(self, name: str) -> ClusterConfig:
-        """Describe the nodes, replication and limits. The other sections do not apply."""
+        """Return a configuration that describes the nodes, replication and limits.
+
+        The configuration's other sections do not apply to Cassandra.
+        """
         hosts, n = self.hosts(), self.replication_factor
         dcs = sorted({host.datacenter for host in hosts.values() if host.datacenter})
         factors = getattr(self.strategy, "dc_replication_factors", {})

@@ -139,7 +139,10 @@ class CassandraEngine(Engine):
         return explain_trace(result)
 
     def check_target(self, options: RequestOptions) -> Target:
-        """Return a target without process faults, which need a cluster that kvctl started."""
+        """Return a target for `kvctl check`.
+
+        It has no process faults, because those need a cluster that kvctl started.
+        """
         target = open_target(self._options.cluster or "", options)
         target.fault_kinds &= {FaultKind.CLOCK}
         return target
@@ -158,7 +161,10 @@ class CassandraEngine(Engine):
         return None
 
     def snapshot(self, timeout_s: float = 0.0) -> ClusterSnapshot:
-        """Return a snapshot without repairs and request counts. Nodes get at least two seconds."""
+        """Return a snapshot without repairs and request counts.
+
+        Nodes get at least two seconds to respond, even if `timeout_s` is shorter.
+        """
         inspector = self.inspector()
         from kvctl.cassandra.inspection import TIMEOUT_S
 

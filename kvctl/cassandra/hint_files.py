@@ -22,7 +22,10 @@ HintsDirectory = Callable[[str], Path]
 
 
 def with_unlisted_hints(node: NodeReport) -> tuple[PendingHints, ...] | None:
-    """Return a node's listed hints, and an unknown amount for each other unreachable peer."""
+    """Return a node's pending hints, including those that CQL may not list.
+
+    Each suspect or down peer that has no listed hints gets an entry with unknown counts.
+    """
     if node.hints is None:
         return None
     listed = {hints.target for hints in node.hints}

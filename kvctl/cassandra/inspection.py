@@ -146,7 +146,11 @@ class Inspector:
     def _query(
         self, hosts: Mapping[str, Host], queries: Mapping[str, str], timeout_s: float
     ) -> tuple[dict[str, Tables], dict[str, str]]:
-        """Return the tables of the nodes that responded, and the problem of each other node."""
+        """Query the nodes concurrently.
+
+        Return the tables of the nodes that responded, and a description of the problem for the
+        rest.
+        """
         session = self._connection.session
         self._connection.wait_for_pools(hosts.values(), timeout_s)
         connected = session.get_pool_state()

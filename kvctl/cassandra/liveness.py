@@ -68,7 +68,10 @@ def probe_links(
 def _keys_by_replicas(
     connection: Connection, hosts: Mapping[str, Any]
 ) -> dict[frozenset[str], UUID]:
-    """Return a key for each of many replica sets. Real session IDs are never this small."""
+    """Generate probe keys, and return one for each replica set that they fall in.
+
+    The keys are tiny UUIDs, which cannot collide with real trace session IDs.
+    """
     names = {host: name for name, host in hosts.items()}
     keys = (UUID(int=number) for number in range(_KEYS_PER_NODE * len(hosts)))
     return {

@@ -103,7 +103,10 @@ def pending_hints(snapshot: ClusterSnapshot) -> HintFilesDocument:
 
 
 def require_table(snapshot: ClusterSnapshot, field: str) -> None:
-    """Raise unless at least one node has reported the `gossip` or `hints` field."""
+    """Raise an error unless at least one node has reported `field`.
+
+    `field` is either "gossip" or "hints".
+    """
     nodes = snapshot.nodes.values()
     if not any(node.responded for node in nodes):
         raise ClusterUnreachableError(

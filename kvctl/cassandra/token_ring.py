@@ -23,7 +23,7 @@ _RING_SIZES = {"Murmur3Partitioner": 2**64, "RandomPartitioner": 2**127}
 
 
 class TokenRange(NamedTuple):
-    """The tokens after the previous range's `end`, up to and including this one's."""
+    """A range of tokens, from the previous range's `end` (exclusive) to its own (inclusive)."""
 
     end: int
     fraction: float

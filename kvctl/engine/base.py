@@ -73,7 +73,7 @@ class Engine(ABC):
         """The current node names, data centers, default quorums and size limits."""
 
     def manager(self, *, may_be_new: bool = False) -> ClusterManager:
-        """Return the manager of kvctl's own node processes, for features that only they have.
+        """Return the manager of the cluster's processes, for features of the built-in engine only.
 
         Raises `ClusterNotFoundError` if the cluster does not exist, unless `may_be_new` is true.
         """
@@ -91,7 +91,10 @@ class Engine(ABC):
         raise self._missing(Capability.KEY_VALUE)
 
     def explain_read(self, result: GetResult) -> Sequence[str] | None:
-        """Return the sentences for `get --explain`, or None to use a kvctl coordinator's report."""
+        """Return the sentences that `get --explain` prints.
+
+        None means that the explanation is built from the report of the kvctl coordinator.
+        """
         return None
 
     def bench(
@@ -101,7 +104,10 @@ class Engine(ABC):
         raise self._missing(Capability.BENCH)
 
     def check_target(self, options: RequestOptions) -> Target | None:
-        """Connect `kvctl check` to the cluster, or return None if it consists of kvctl nodes."""
+        """Return the target through which `kvctl check` tests this cluster.
+
+        Return None for a cluster of kvctl's own nodes.
+        """
         return None
 
     # ------------------------------------------------------------------ inspection
@@ -126,7 +132,10 @@ class Engine(ABC):
         raise self._missing(Capability.DASHBOARD)
 
     def wait(self, condition: str, *, timeout_s: float) -> float:
-        """Wait for a `kvctl wait` condition and return the seconds, or raise `WaitTimeoutError`."""
+        """Wait for a `kvctl wait` condition, and return the elapsed time in seconds.
+
+        Raises `WaitTimeoutError` if the condition is not met in time.
+        """
         raise self._missing(Capability.WAIT)
 
     def logs(self, *nodes: str) -> NodeLogs:
@@ -168,7 +177,7 @@ class Engine(ABC):
         raise self.unsupported("deleting all data")
 
     def start(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
-        """Start nodes. Like the methods below, return the nodes whose state changed."""
+        """Start nodes, and return those whose state changed, as all the lifecycle methods do."""
         raise self._missing(Capability.NODE_CONTROL)
 
     def stop(self, *nodes: str, for_s: float | None = None, grace_s: float) -> tuple[str, ...]:

@@ -14,8 +14,9 @@ class UnsupportedError(InvalidRequestError):
 class Capability(Enum):
     """A feature that a command or option needs. The value completes "X does not support ...".
 
-    Each docstring lists the `Engine` members that the capability requires. A capability without any
-    enables options, whose values the engine receives as arguments.
+    Each member's docstring lists the `Engine` members that the capability requires. Some
+    capabilities require none: they enable command options, whose values the engine receives as
+    arguments.
     """
 
     KEY_VALUE = "reading and writing keys"

@@ -98,7 +98,10 @@ class NodeReport(NamedTuple):
 
 
 class RangeReplicas(NamedTuple):
-    """A token range's part of the ring, from 0 to 1, and its replicas with the owner first."""
+    """A token range's position on the ring, from 0 to 1, and its replicas.
+
+    The node that owns the range is listed first.
+    """
 
     fraction: float
     replicas: tuple[str, ...]

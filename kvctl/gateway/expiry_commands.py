@@ -59,7 +59,10 @@ def _now_ms() -> int:
 
 
 def _parse_time(command: bytes, text: bytes, form: _TimeFormat, *, positive: bool) -> int:
-    """Return a time argument as a Unix time in milliseconds. Raise `InvalidRequestError`."""
+    """Convert a time argument to a Unix time in milliseconds.
+
+    Raise `InvalidRequestError` if the argument is invalid.
+    """
     if not _INTEGER.fullmatch(text) or not _INT64_MIN <= int(text) <= _INT64_MAX:
         raise InvalidRequestError("value is not an integer or out of range")
     amount_ms = int(text) * form.unit_ms
@@ -70,7 +73,10 @@ def _parse_time(command: bytes, text: bytes, form: _TimeFormat, *, positive: boo
 
 
 def parse_set_options(options: list[bytes]) -> int:
-    """Return the expiry in the nonempty options of SET. Raise `InvalidRequestError`."""
+    """Parse the options of SET, which must not be empty, and return the expiry that they give.
+
+    Raise `InvalidRequestError` if they are invalid.
+    """
     form, text = None, b""
     words = iter(options)
     for word in words:
@@ -94,7 +100,7 @@ def _setex(
 
 
 def _parse_conditions(options: list[bytes]) -> set[bytes]:
-    """Return the options of EXPIRE in upper case. Raise `InvalidRequestError`."""
+    """Return the options of EXPIRE in upper case, or raise `InvalidRequestError`."""
     for option in options:
         if option.upper() not in _CONDITIONS:
             label = option[:64].decode("ascii", "replace")
@@ -136,7 +142,10 @@ def _change_expiry(
     key: bytes,
     change: Callable[[bytes, int | None], Rewrite | None],
 ) -> None:
-    """Apply `change` to a key's only value and its expiry. Reply with 1 if that wrote the key."""
+    """Rewrite a key with the result of `change(value, expires_ms)`.
+
+    `change` is called only if the key has exactly one value. The reply is 1 if the key was written.
+    """
 
     def decide(result: GetResult) -> Rewrite | None:
         versions = result.siblings

@@ -1,5 +1,7 @@
 """Per-key ordering and coalescing of the operations from all connections.
 
+In this example, five operations on one key become three requests:
+
     SET a 1   SET a 2   GET a   GET a   SET a 3        one key, in order of arrival
     └──── 1 put: 2 ──┘  └─ 1 get ──┘   └ 1 put ┘       each starts when the previous one ends
 
@@ -123,10 +125,11 @@ class KeyScheduler:
         decide: Callable[[GetResult], Rewrite | None],
         callback: OutcomeCallback,
     ) -> None:
-        """Queue a read, followed by the write that `decide` returns, with the read's context.
+        """Queue a read-modify-write of a key.
 
-        If `decide` returns None, nothing is written and the outcome is the result of the read.
-        Raise `InvalidRequestError` if the key is invalid.
+        `decide` receives the result of the read and returns the write, which is sent with the
+        read's causal context. If `decide` returns None, nothing is written and the outcome is the
+        result of the read. Raise `InvalidRequestError` if the key is invalid.
         """
         self._batch.check(key, None)
         self._activate_or_queue(
@@ -228,7 +231,10 @@ class KeyScheduler:
             self._activate(key, request)
 
     def _activate(self, key: bytes, request: _KeyRequest) -> None:
-        """Leave a request for the next `submit`, since a completion callback must not block."""
+        """Make a request the key's active one, to be sent by the next `submit`.
+
+        It is not sent immediately, because this runs in completion callbacks, which must not block.
+        """
         self._active[key] = request
         self._unsent.append(key)
 
@@ -237,7 +243,10 @@ class KeyScheduler:
         self._complete(pending.key, pending.result() if error is None else error)
 
     def _on_update_read(self, pending: Pending) -> None:
-        """Replace an update's read with its write, ahead of the key's waiting requests."""
+        """Handle the response to an update's read.
+
+        The update's write, if any, goes ahead of the other requests that are waiting for the key.
+        """
         read = self._active[pending.key]
         assert read.update is not None
         if pending.error is not None or (write := read.update.decide(pending.result())) is None:

@@ -1,5 +1,7 @@
 r"""Encoding of replies in the Redis serialization protocol (RESP).
 
+These are a status, an error, an integer, a bulk string, an array and null:
+
     +OK\r\n   -ERR why\r\n   :3\r\n   $5\r\nalice\r\n   *2\r\n...   $-1\r\n (null)
 
 A client that sent `HELLO 3` receives `_\r\n` for null, and native maps instead of flat arrays.

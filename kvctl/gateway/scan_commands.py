@@ -170,9 +170,10 @@ def _scan_page(
     keys: list[bytes],
     next_cursor: ScanCursor | None,
 ) -> bool:
-    """Accumulate keys, and reply once complete token ranges hold at least `count` of them.
+    """Collect a page of keys, and reply once there are at least `count` of them.
 
-    Return True if the scan should continue.
+    Only keys from fully scanned token ranges count toward `count`. Return True if the scan should
+    continue.
     """
     collected += keys
     if next_cursor is None:

@@ -104,7 +104,10 @@ class RedisSession:
             start()
 
     def _expire_idle_multi(self, multi: RejectedMulti) -> None:
-        """Reject a MULTI if the client has gone idle. Held-back commands count as activity."""
+        """Send the pending rejection of a MULTI command if the client has gone idle.
+
+        A client is not idle while some of its commands are still held back.
+        """
         if self.commands is not None:
             multi.idle_since = monotonic()
         elif multi.is_client_waiting and (self.closing or not self.parser.has_partial_command):
@@ -169,8 +172,9 @@ class ReplySlot(msgspec.Struct, eq=False):
 
 
 def _combine_failures(failures: Sequence[StoreError], *, is_partly_stored: bool) -> StoreError:
-    """Return the error for a multi-key command, which is indeterminate if any write may have
-    applied.
+    """Combine the failures of a multi-key command into one error.
+
+    The error is indeterminate if any of the writes may have been applied.
     """
     indeterminate = next(
         (cause for cause in failures if isinstance(cause, IndeterminateError)), None

@@ -193,7 +193,10 @@ class StoreClient:
 
     @property
     def usual_in_flight(self) -> int:
-        """The default in-flight limit of a one-node cluster, since the store's size is unknown."""
+        """The default in-flight limit.
+
+        The store's size is unknown, so this is the limit for a one-node kvctl cluster.
+        """
         return default_in_flight(1)
 
     def scan(
@@ -213,7 +216,10 @@ class StoreClient:
                 yield record
 
     def describe(self) -> Target:
-        """Return the target, which has the `quorum` of a cluster description but no topology."""
+        """Return the target in place of a cluster description.
+
+        Like a description, it has a `quorum`, but it has no topology.
+        """
         return self.target
 
 

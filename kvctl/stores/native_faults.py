@@ -101,7 +101,7 @@ class TemporaryNodes:
             self._names.clear()
 
     def _begin_decommission(self) -> int:
-        """Start to decommission the nodes. Return the number of replicas to move, or 0 if none."""
+        """Start to decommission the temporary nodes, and return the number of replicas to move."""
         config = self._members.config
         present = [spec.name for spec in config.nodes if spec.name in self._names]
         if not present:
@@ -138,7 +138,7 @@ def _simulate(cluster: ClusterManager, fault: PlannedFault) -> FaultLifecycle:
 
 
 def _set_host_fault(cluster: ClusterManager, node: str, fault: MachineFault) -> int:
-    """Replace the node's host fault, and return the hits of the previous one."""
+    """Replace the node's host fault, and return how many times the previous fault was hit."""
     with cluster.admin_client() as nodes:
         return nodes.query_one(node, MACHINE_FAULT, fault).hits
 

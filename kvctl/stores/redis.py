@@ -104,7 +104,10 @@ class NoValueError(StoreError):
 
 
 class RedisStore(Store):
-    """One client. Workloads write each value once, so a value serves as its own context."""
+    """One client's connection to Redis.
+
+    Workloads never write the same value twice, so the value that was read serves as the context.
+    """
 
     def __init__(self, url: StoreUrl, *, is_cluster: bool) -> None:
         self._url = url
@@ -142,7 +145,10 @@ class RedisStore(Store):
                     yield StoreRecord(key, values, None if expires_ms == NO_TTL else expires_ms)
 
     def _expire_time(self, key: bytes) -> int:
-        """Return the reply to PEXPIRETIME, which is derived from PTTL before Redis 7."""
+        """Return the key's expiry time, as PEXPIRETIME reports it.
+
+        Servers before Redis 7 lack that command, so the time is then derived from PTTL.
+        """
         if self._has_pexpiretime:
             try:
                 return int(self._execute("PEXPIRETIME", key, writes=False))

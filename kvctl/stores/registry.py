@@ -45,7 +45,10 @@ def _require_library(name: str) -> None:
 
 
 def require_cassandra_driver() -> None:
-    """Import the optional driver, which selects its event loop. Raise `InvalidRequestError`."""
+    """Import the optional Cassandra driver, which selects its event loop on import.
+
+    Raise `InvalidRequestError` if the driver is not available.
+    """
     _require_library("cassandra")
     from cassandra import DependencyException  # noqa: PLC0415
 

@@ -70,10 +70,11 @@ class Target(ABC):
         return self.open_store()
 
     def divergent_keys(self, keys: Sequence[str]) -> Sequence[str]:
-        """Return the keys whose replicas differ, if the final reads cannot reveal that.
+        """Return the keys whose replicas differ.
 
-        A run calls this after `wait_for_convergence` and before the final reads, which may repair
-        the replicas. Raise `StoreError` if the replicas cannot be compared.
+        Only a store whose final reads cannot reveal divergence needs to override this. A run calls
+        it after `wait_for_convergence` and before the final reads, which may repair the replicas.
+        Raise `StoreError` if the replicas cannot be compared.
         """
         return ()
 

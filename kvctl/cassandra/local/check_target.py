@@ -53,7 +53,11 @@ class LocalCassandraTarget(CassandraTarget):
                 yield from super().fault_lifecycle(fault)
 
     def wait_for_convergence(self, timeout_s: float) -> None:
-        """Also wait for restarted nodes, and for the open hint files that CQL does not list."""
+        """Wait until the cluster has converged.
+
+        Unlike the base class, this waits for restarted nodes, and for the delivery of open hint
+        files, which CQL does not list.
+        """
         deadline_s = time.monotonic() + timeout_s
 
         def left_s() -> float:

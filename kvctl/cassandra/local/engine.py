@@ -98,7 +98,10 @@ class LocalCassandraEngine(CassandraEngine):
 
     @property
     def url(self) -> StoreUrl:
-        """The nodes that accept clients, because a paused contact point would delay connecting."""
+        """The cluster's URL, with the nodes that accept clients as its contact points.
+
+        Other nodes are left out, because a paused contact point would delay connecting.
+        """
         cluster = self._load()
         return parse_url(cluster_url(cluster, serving_nodes(cluster)))
 
@@ -119,7 +122,10 @@ class LocalCassandraEngine(CassandraEngine):
         return super().connect(timeout_s=timeout_s, dc=dc, level=level)
 
     def check_target(self, options: RequestOptions) -> Target:
-        """Raise `UndecidedError` if a node is not up, because the run could never converge."""
+        """Return a target for `kvctl check`.
+
+        Raise `UndecidedError` if a node is not up, because the run could never converge.
+        """
         require_cassandra_driver()
         from kvctl.cassandra.local.check_target import LocalCassandraTarget  # noqa: PLC0415 - needs the driver
 

@@ -38,7 +38,10 @@ class ProxiedNetwork:
         self._log = cluster.directory.path / "proxy.log"
 
     def connect_nodes(self, launch: Launch | None = None) -> None:
-        """Route the current nodes, and start the proxy if necessary. Raises `NodeStartError`."""
+        """Add a proxy route for each node, and start the proxy if it is not running.
+
+        Raises `NodeStartError` on failure.
+        """
         config = self._cluster.config
         with self._edit() as plan:
             plan.listen_host = self._cluster.state.listen_host
@@ -81,7 +84,7 @@ class ProxiedNetwork:
         return Injected(fault, tuple(filter(fault.touches, config.names)), (), self._undo)
 
     def _undo(self, fault_id: str) -> None:
-        """Heal a fault unless it has been healed, or its cluster deleted, in the meantime."""
+        """Heal a fault. Do nothing if it was already healed or its cluster has been deleted."""
         with suppress(ClusterNotFoundError, InvalidRequestError):
             self.heal(fault_id)
 
@@ -108,7 +111,7 @@ class ProxiedNetwork:
         return Healed([fault for fault in active if fault.id in healed], ())
 
     def _with_new_nodes(self, plan: NetworkPlan, fault: LinkFault) -> LinkFault:
-        """Extend a fault to the nodes that its selector has come to match."""
+        """Extend a fault to any new nodes that match its selector."""
         config = self._cluster.config
         names = {*config.names, *(name for link in fault.links for name in link)}
         with suppress(InvalidRequestError):  # one side has no nodes left

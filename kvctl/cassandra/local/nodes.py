@@ -103,7 +103,7 @@ def launch_nodes(
 
 
 def settle_joins(cluster: LocalCluster) -> None:
-    """Record that the running nodes that have finished streaming are ordinary members."""
+    """Mark each joining node as an ordinary member once it has finished streaming."""
     for name in node_processes(cluster.directory).keys() & cluster.state.nodes.keys():
         if cluster.state.nodes[name].join is not JoinMode.MEMBER and is_serving(cluster, name):
             cluster.state.nodes[name].join = JoinMode.MEMBER
@@ -187,7 +187,10 @@ def delete_data(cluster: LocalCluster, name: str) -> None:
 
 
 def schedule(cluster: LocalCluster, action: str, after_s: float) -> ScheduledAction:
-    """Start a timer for an action, which runs only if the caller records it in the state."""
+    """Start a timer for an action.
+
+    The caller must record the action in the cluster's state, or else the timer does nothing.
+    """
     scheduled = ScheduledAction(secrets.token_hex(8), action, round((time.time() + after_s) * 1000))
     words = ("timer", scheduled.id, str(scheduled.due_ms))
     command = python_command(cluster.directory, TIMER, "tasks", *words)
@@ -196,7 +199,10 @@ def schedule(cluster: LocalCluster, action: str, after_s: float) -> ScheduledAct
 
 
 def undo_later(cluster: LocalCluster, names: Names, action: str, for_s: float | None) -> Names:
-    """Schedule `action` for the nodes unless `for_s` is None, and return the nodes."""
+    """Schedule `action` to run on the nodes after `for_s` seconds, and return the nodes.
+
+    If `for_s` is None, nothing is scheduled.
+    """
     if for_s is not None and names:
         scheduled = schedule(cluster, action, for_s)
         for name in names:

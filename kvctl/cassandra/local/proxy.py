@@ -96,7 +96,10 @@ class Proxy:
         return any(fault.cuts for fault in self._faults.get(link, ()))
 
     def _delay_s(self, link: Link | None) -> float | None:
-        """Count a chunk against a link's faults, and return its delay, or None to drop it."""
+        """Apply a link's faults to one chunk of data, and count it as a hit on each of them.
+
+        Return the chunk's delay in seconds, or None if the chunk must be dropped.
+        """
         faults = self._faults.get(link, []) if link else []
         cuts = [fault for fault in faults if fault.cuts]
         self.hits.update(fault.id for fault in cuts or faults)

@@ -29,10 +29,13 @@ _STREAMING_FAILED = "Not starting client transports"
 def wait_until_ready(
     cluster: LocalCluster, starting: Mapping[str, ProcessIdentity], timeout_s: float
 ) -> None:
-    """Wait until nodes accept clients, and they and their running peers see each other as up.
+    """Wait until the `starting` nodes are ready.
+
+    A node is ready when it accepts clients, sees its running peers as up, and is seen as up by
+    them.
 
     Startup time depends heavily on the host's load, so the timeout restarts whenever a node logs
-    something. Raises `NodeStartError` as soon as a node exits, and `WaitTimeoutError`.
+    something. Raises `NodeStartError` as soon as a node exits, or `WaitTimeoutError` on timeout.
     """
     started_s = progress_s = time.monotonic()
     logged = 0

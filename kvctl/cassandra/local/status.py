@@ -1,4 +1,4 @@
-"""Health checks that combine what CQL shows with what only this host knows: the processes."""
+"""Health checks that combine the nodes' status over CQL with the state of their local processes."""
 
 from __future__ import annotations
 

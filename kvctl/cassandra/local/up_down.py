@@ -138,7 +138,10 @@ def _new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str
 
 
 def _create(directory: CassandraDirectory, config: ClusterConfig, *, ephemeral: bool) -> None:
-    """Write a new cluster's files. The cluster exists once the last one, `cluster.json`, does."""
+    """Write a new cluster's files.
+
+    `cluster.json` is written last, because the cluster counts as existing once that file exists.
+    """
     if any(directory.path.glob("nodes/*/*")):
         raise HomeError(
             f"{directory.path} contains node data, but cluster.json is missing",

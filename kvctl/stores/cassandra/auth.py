@@ -33,7 +33,7 @@ CQLSHRC_SECTIONS = ("authentication", "auth_provider")
 
 
 def load_credentials(url: StoreUrl) -> tuple[str, str] | None:
-    """Return the username and password, or None without a username.
+    """Return the username and password, or None if no username is configured.
 
     Raise `InvalidRequestError` if a file is malformed or other users can read the credentials file.
     """
@@ -65,7 +65,10 @@ def _login_sections() -> list[SectionProxy]:
 
 
 def load_tls_context(url: StoreUrl) -> ssl.SSLContext | None:
-    """Return the TLS context, or None if TLS is off. Raise `InvalidRequestError`."""
+    """Return the TLS context, or None if TLS is off.
+
+    Raise `InvalidRequestError` if the TLS settings are invalid.
+    """
     path = _cqlshrc_path()
     cqlshrc = _read_config(path)
     authority = os.environ.get("SSL_CERTFILE", "")

@@ -74,7 +74,7 @@ def open_session(
     all_dcs: bool = False,
     connect_timeout_s: float = CONNECT_TIMEOUT_S,
 ) -> Session:
-    """Connect and return a session. Shut down its `cluster` to close it.
+    """Connect and return a session. To close the session, shut down its `cluster`.
 
     With `all_dcs`, the session also connects to the nodes of other data centers.
 
@@ -156,7 +156,10 @@ class AllDataCentersPolicy(DCAwareRoundRobinPolicy):  # type: ignore[misc]  # th
 
 
 def routing_policy(dc: str, *, all_dcs: bool = False) -> RandomReplicaPolicy:
-    """Return the routing policy for a data center, or for that of the contact point if empty."""
+    """Return a policy that routes requests to data center `dc`.
+
+    If `dc` is empty, the policy uses the data center of the contact point.
+    """
     return RandomReplicaPolicy((AllDataCentersPolicy if all_dcs else DCAwareRoundRobinPolicy)(dc))
 
 
@@ -188,7 +191,10 @@ _NOT_APPLIED = (OverloadedErrorMessage, IsBootstrappingErrorMessage)
 
 
 class NextHostRetryPolicy(RetryPolicy):  # type: ignore[misc]  # the driver has no types
-    """Retry on the next host: once after a timeout, and on every host after a connection error."""
+    """A policy that retries a failed request on the next host.
+
+    A timeout is retried once. A connection error is retried until every host has been tried.
+    """
 
     def on_read_timeout(self, *_: Any, retry_num: int, **kwargs: Any) -> Any:
         return (self.RETHROW if retry_num else self.RETRY_NEXT_HOST), None

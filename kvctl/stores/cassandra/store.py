@@ -159,5 +159,8 @@ class CassandraStore(Store):
 
 
 def _to_read_result(rows: Iterable[tuple[bytes | None]] | None) -> ReadResult:
-    """Convert a response. A write has no rows, and only other programs create null values."""
+    """Convert the rows of a response to a `ReadResult`.
+
+    The response to a write has no rows. A null value can only have been written by another program.
+    """
     return ReadResult(tuple(value for (value,) in rows or () if value is not None))

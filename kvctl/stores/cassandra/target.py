@@ -77,7 +77,10 @@ class CassandraTarget(ExternalTarget):
         return CassandraStore(self.session, self._statements, self._hosts, clock)
 
     def open_cleanup_store(self) -> Store:
-        """Return a store whose deletes also supersede the writes of a clock that ran ahead."""
+        """Return a store for deleting a finished run's keys.
+
+        Its deletes supersede even the writes of a client whose clock ran ahead.
+        """
         clock = HostClock()
         clock.skew_us = self._greatest_skew_us
         return CassandraStore(self.session, self._statements, self._hosts, clock)
@@ -117,7 +120,10 @@ class CassandraTarget(ExternalTarget):
         yield clock.skewed_writes
 
     def wait_for_convergence(self, timeout_s: float) -> None:
-        """Wait until hints for missed writes have been flushed to disk, then until delivery."""
+        """Wait until the servers have delivered the hints for all missed writes.
+
+        First allow time for the servers to flush those hints to disk.
+        """
         settings = self._read_virtual_table("settings", "name, value")
         for name, default in HINT_SETTINGS.items():
             time.sleep(parse_duration(settings.get(name, default), option=name))
@@ -206,7 +212,7 @@ def resolve_levels(options: RequestOptions, replicas: int) -> Levels:
 
 
 def level_for_quorum(option: str, count: Quorum, replicas: int) -> str:
-    """Return the consistency level with the given name, or that waits for `count` replicas."""
+    """Return the consistency level for `count`, which is a level name or a number of replicas."""
     if isinstance(count, str):
         return count.upper()
     names = {1: "ONE", 2: "TWO", 3: "THREE"}
