@@ -110,7 +110,7 @@ def _describe_causes(view: ClusterView, name: str, can_act: bool) -> Iterator[st
         others = {endpoint for link in fault.links if name in link for endpoint in link} - {name}
         if fault.cuts and others:
             cause = f"Fault {fault.id} cuts links between {name} and {format_names(others)}."
-            yield cause + f" Type `:heal {fault.id}` to remove it." * can_act
+            yield cause + f" Type `:heal {fault.id}` to remove the fault." * can_act
 
 
 def _describe_failure_detection(view: ClusterView, name: str) -> str:
@@ -119,7 +119,7 @@ def _describe_failure_detection(view: ClusterView, name: str) -> str:
     if down:
         uses_fallbacks = view.quorum.mode == "sloppy" and len(view.nodes) > view.quorum.n
         handoff = (
-            "Fallback nodes accept the writes that it misses and store them as hints."
+            "Fallback nodes accept writes on its behalf and store them as hints."
             if uses_fallbacks
             else "The remaining replicas store hints for the writes that it misses."
         )
@@ -155,7 +155,7 @@ def explain_versions(view: ClusterView) -> Explanation | None:
         "Why do some nodes show a version number?",
         (
             f"{describe_outdated_nodes(others)}, but this dashboard is version {VERSION}.",
-            "Upgrading kvctl does not affect a running node until you restart it.",
+            "After a kvctl upgrade, each node keeps running the old version until it is restarted.",
             "Run `kvctl restart --all --rolling` to restart the nodes one at a time.",
         ),
     )
@@ -204,7 +204,7 @@ def _describe_siblings(conflict: KeyConflict) -> Iterator[str]:
         truncate_middle(stabilize_width(conflict.key), KEY_WIDTH),
         conflict.versions[0].dot,
     )
-    yield "A key's vector clock counts the writes to that key that each node has coordinated."
+    yield "A vector clock records how many writes to a key each node has coordinated."
     yield (
         f"A version of {key} is identified by its coordinator and a counter, such as "
         f"{node}:{count}."
@@ -256,7 +256,7 @@ def _describe_differences(diff: LevelDiff | None) -> Iterator[str]:
     if diff is None or diff.problem:
         return
     if diff.position.level is TreeLevel.ROOT and not diff.differing:
-        yield "The root hashes match, so the nodes are in sync. This took one small request."
+        yield "The root hashes match, so one small request confirmed that the nodes are in sync."
     leaf = diff.leaf or diff
     for key in [entry for entry in leaf.keys if not entry.is_equal][:KEYS_NAMED_MAX]:
         first, second = (

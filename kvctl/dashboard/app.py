@@ -383,14 +383,14 @@ class KvctlApp(App[None]):
 
     def action_renamed(self, before: str, now: str, what: str) -> None:
         """Show the new binding for a key that has been remapped."""
-        self.status.show(f"{before} has been remapped; press {now} to {what}", DIM)
+        self.status.show(f"the {before} key has been remapped; press {now} to {what}", DIM)
 
     def action_tell_of_k(self) -> None:
         """Show a one-time notice that `k` moves the cursor up and that `K` kills a node."""
         if not self._k_notice_shown and not self.actions.is_read_only:
             self._k_notice_shown = True
             self.status.show(
-                "k has been remapped to move the cursor up; press K to kill a node", DIM
+                "the k key moves the cursor up; press K (uppercase) to kill a node", DIM
             )
         raise SkipAction
 

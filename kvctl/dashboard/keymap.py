@@ -12,11 +12,11 @@ from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.widgets.key_names import Key, cluster_key, to_bindings
 
 GLOBAL_KEYS = (
-    Key("?", "help", "help", about="Explain the current page and its keys."),
+    Key("?", "help", "help", about="Show help and key bindings for the current page."),
     Key("q", "quit", "quit", about="Quit the dashboard. The cluster keeps running."),
     Key("enter", "menu", "open", about="Open a menu of actions for the selected row."),
-    Key(":", "command", "command", priority=True, about="Type a command, such as `kill n2`."),
-    Key("/", "filter", "filter", priority=True, about="Show only the rows that contain some text."),
+    Key(":", "command", "command", priority=True, about="Enter a command, such as `kill n2`."),
+    Key("/", "filter", "filter", priority=True, about="Filter the rows by the text that you type."),
     Key("esc", "back", "step_back", about="Clear the filter, or return to the previous page."),
     Key("b", "keys", "browse", priority=True, about="Browse, inspect and edit the stored keys."),
     Key("j/k", "down/up", about="Move the cursor down or up, like the arrow keys."),
@@ -24,16 +24,23 @@ GLOBAL_KEYS = (
     Key("o", "sort", about="Sort the table by the next column."),
     Key("s", "screenshot", "export_screen", about="Save the screen as an SVG file."),
     cluster_key("K", "kill", "to_node('kill')", "Crash the selected node with SIGKILL."),
-    cluster_key("R", "restart", "to_node('restart')", "Restart or start the selected node."),
-    cluster_key("P", "pause", "to_node('pause')", "Pause the selected node, or resume it."),
+    cluster_key(
+        "R",
+        "restart",
+        "to_node('restart')",
+        "Restart the selected node, or start it if it is down.",
+    ),
+    cluster_key("P", "pause", "to_node('pause')", "Pause or resume the selected node."),
     cluster_key("X", "partition", "partition", "Preview and apply a network partition."),
-    cluster_key("L", "link", "link", "Add latency or message loss to links.", priority=True),
-    cluster_key("T", "traffic", "traffic", "Start or stop light background traffic."),
+    cluster_key(
+        "L", "link", "link", "Add latency or message loss to network links.", priority=True
+    ),
+    cluster_key("T", "traffic", "traffic", "Start or stop a light background workload."),
     cluster_key("H", "heal", "act('heal')", "Remove all network faults."),
     cluster_key(
         "F", "repair", "to_node('repair')", "Run anti-entropy repair on the selected node."
     ),
-    cluster_key("A", "add node", "add_node", "Add a node and stream its ranges to it."),
+    cluster_key("A", "add node", "add_node", "Add a node and stream its share of the data to it."),
     cluster_key("D", "remove node", "to_node('node rm')", "Decommission the selected node."),
     cluster_key("W", "wipe disk", "to_node('wipe')", "Erase the selected node's data."),
     cluster_key("U", "undo", "undo", "Undo the last change, such as a kill or a partition."),
@@ -52,7 +59,7 @@ _REMAPPED = (
     ("r", "R", "restart or start a node"),
     ("p", "P", "pause or resume a node"),
     ("a", "A", "add a node"),
-    ("h", "Enter on the hints page", "pause or resume hint delivery"),
+    ("h", "Enter while on the hints page", "pause or resume hint delivery"),
 )
 """The version 0.2 keys that have been remapped, as (old key, new key, description).
 

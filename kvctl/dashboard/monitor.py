@@ -102,7 +102,7 @@ class FeedMonitor:
             self._status.show(message, WARN, command=("restart", "--all"), sticky=True)
         elif self._reported_skew and not others:
             self._reported_skew = set()
-            self._status.show(f"no nodes are running a version other than {VERSION}", OK)
+            self._status.show(f"all running nodes are on version {VERSION}", OK)
 
     def _report_recreation(self) -> None:
         for callback in self._recreation_callbacks:

@@ -73,7 +73,7 @@ def input_note(stdin: bytes) -> str:
     first, *rest = stdin.decode().splitlines()
     if not rest:
         return f"standard input: {first}"
-    return f"standard input: {len(rest) + 1} lines, starting with {first}"
+    return f"standard input: {len(rest) + 1} lines; the first is {first}"
 
 
 def _summary(document: Any, show: Sequence[str]) -> list[str]:

@@ -37,7 +37,7 @@ from kvctl_node.errors import InvalidRequestError
 
 STDIN = "-"
 DEFAULT_RUNS = 300
-Seed = Annotated[int, "Random seed; the same seed gives the same run.", Between(0, 10**18)]
+Seed = Annotated[int, "Random seed. Use the same seed to reproduce a run.", Between(0, 10**18)]
 _MESSAGE_COLUMNS: Columns = {
     "FROM": "sender",
     "TO": "receiver",
@@ -76,7 +76,7 @@ def open_lab(
 
     Examples:
       kvctl lab -n 5                            open the lab with five nodes
-      kvctl lab hint                            step through an example with the right arrow
+      kvctl lab hint                            open an example (right arrow key to step)
       kvctl lab run.lab                         resume a saved run
       kvctl lab --script run.lab                run a script and print its events
       kvctl lab --script run.lab -o mermaid     print a sequence diagram

@@ -141,7 +141,7 @@ def test_view_follows_the_cluster_and_repaints_only_on_changes() -> None:
         await dashboard.press("escape")
         await dashboard.observe(*(node_response(name, now_ms[0] + 1) for name in ("n1", "n2")))
         assert "v0.2.0" not in dashboard.text
-        assert "no nodes are running a version other than" in dashboard.notice
+        assert "all running nodes are on version" in dashboard.notice
 
         await dashboard.play(("K", ("kill", "n1"), "killed n1"))
         await dashboard.observe(cluster_observation(cluster_id="b"), *all_up()[1:])

@@ -163,8 +163,8 @@ def _parse_header(path: Path, line: bytes) -> RecordingHeader:
         raise FeedError(f"{path} is not a dashboard recording: its format is {header.format!r}")
     if header.version > FORMAT_VERSION:
         raise NewerFormatError(
-            f"{path} uses recording format version {header.version}, but this kvctl supports only "
-            f"versions up to {FORMAT_VERSION}",
+            f"{path} uses recording format version {header.version}, but this release "
+            f"supports only versions up to {FORMAT_VERSION}",
             hint="upgrade kvctl to replay this recording",
         )
     return header

@@ -29,7 +29,7 @@ _LEAF_COST_BYTES_MAX = 3000
 _QUORUM_BY_LEVEL = {
     "": "A write waits for W={w} of the replicas, and a read waits for R={r}.",
     "quorum": "A write waits for W={w} of the replicas, and a read waits for R={r}. "
-    "Replicas in any data center count.",
+    "Replicas in any data center count toward these quorums.",
     "local": "Reads and writes wait for a majority of the replicas in one data center.",
     "each": "A write waits for a majority of the replicas in every data center, and a read waits "
     "for a majority in one data center.",
@@ -50,7 +50,7 @@ def explain_placement(
     yield f"2. The token falls in range {partition}, one of {ring.partitions} equal token ranges."
     yield f"3. The preference list for range {partition} is {', '.join(primaries)}{others}."
     yield f"   The key is stored on the first N={ring.n} nodes on the list (its primary replicas)."
-    yield "4. Ranges are assigned in advance so that each node gets its share (see `kvctl ring`)."
+    yield "4. Ranges are assigned in advance to give each node a fair share (see `kvctl ring`)."
     yield (
         "   The replicas of a range are on different nodes, and in different zones if there are "
         "enough zones."
@@ -116,7 +116,7 @@ def explain_gossip(
     window = format_duration(suspect_after_ms / 1000)
     yield "Each node increments its own heartbeat and gossips the latest heartbeats of its peers."
     yield "Each row shows the cluster as one node sees it, which may differ from the actual state."
-    yield "The time after a state is the age of the last heartbeat."
+    yield "The time shown after a peer's state is the age of that peer's last heartbeat."
     yield f"A peer is suspect if it does not respond or its heartbeat is more than {window} old."
     yield (
         f"A peer is down when two nodes have received no heartbeat from it for {window}, "
@@ -135,9 +135,9 @@ def explain_gossip(
             else:
                 yield f"The remaining replicas store hints for writes missed by {subjects}."
         elif len(viewers) == 1:
-            yield f"Only {statement}, and it takes two nodes to mark a peer down."
+            yield f"Only {statement}; two nodes must agree before a peer is marked down."
         else:
-            yield f"{statement} because they receive no response."
+            yield f"{statement} because their pings go unanswered."
             yield (
                 f"A suspect node is marked down once two nodes have received no heartbeat from it "
                 f"for {window} (the `timing.suspect_after_ms` setting)."
@@ -147,7 +147,7 @@ def explain_gossip(
     unnoticed = sorted(set(silent) - suspected)
     if unnoticed:
         yield f"{join_with_and(unnoticed)} did not respond to this command."
-        yield f"The other nodes have not detected the failure yet, which can take {window}."
+        yield f"The other nodes have not detected the failure yet; detection can take {window}."
     elif not suspicions:
         yield "No node in this cluster considers a peer suspect or down."
 
@@ -185,7 +185,7 @@ def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator
         )
     if others:
         keys = pluralize(others, "other key")
-        yield f"{keys} listed above also got siblings in one of these ways."
+        yield f"{keys} listed above also acquired siblings in one of these ways."
     if dots:
         yield "Run `kvctl resolve KEY` to resolve the siblings of a key."
         yield "`kvctl put` also replaces all the siblings that it can read."
@@ -195,8 +195,8 @@ def explain_siblings(dots: Mapping[str, Sequence[str]], others: int) -> Iterator
 
 def explain_hints(document: HintsDocument) -> Iterator[str]:
     """Explain hinted handoff and describe each pending hint queue."""
-    yield "A hint is a write that one node (the holder) stores for an unreachable replica."
-    yield "The holder delivers the hint as soon as the replica responds again, and then deletes it."
+    yield "A hint is a write that one node stores on behalf of an unreachable replica."
+    yield "The node that stores a hint delivers it when the replica is back, then deletes the hint."
     for queue in document.queues:
         age = format_duration(max(queue.oldest_ms, 1) / 1000)
         ages = f"{age} old" if queue.count == 1 else f"up to {age} old"
@@ -225,8 +225,8 @@ def explain_exchanges(rows: Sequence[ComparisonRow]) -> Iterator[str]:
             yield _describe_traffic(row)
     if any(_is_mostly_hashes(row) for row in rows):
         yield (
-            "Finding one differing leaf takes about 2 kB of hashes, however little data it "
-            "holds, so the savings grow with the amount of data stored."
+            "Finding one differing leaf takes about 2 kB of hashes, even if the leaf holds little "
+            "data, so the savings grow with the amount of data stored."
         )
 
 
@@ -254,7 +254,9 @@ def _describe_differences(row: ComparisonRow) -> Iterator[str]:
     elif not row.keys_repaired:
         yield f"{pair} differed on {keys}, but a concurrent repair synchronized them first."
     else:
-        yield f"{pair} differed on {keys} in {leaves} and repaired {row.keys_repaired:,}."
+        yield (
+            f"{pair} differed on {keys} in {leaves} and repaired {row.keys_repaired:,} of the keys."
+        )
         if row.keys_repaired < row.keys_differing:
             yield "A concurrent repair had already fixed the remaining keys."
 

@@ -75,7 +75,7 @@ def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str,
     announcements: tuple[str, ...] = ()
     if options.dc_replicas and not options.dc:
         raise ContradictionError(
-            "--replicas requires --dc when it sets a replication factor for each data center",
+            "per-data-center replication factors in --replicas require --dc",
             hint="add --dc with the number of nodes in each data center, as in `--dc a=3,b=3`",
         )
     if base is None and options.dc:

@@ -168,7 +168,7 @@ def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action
         return ActionResult(
             f"{past_tense} {format_names(changed)}",
             _process_action(inverse, changed) if inverse else None,
-            irreversible_reason="" if inverse else "restarts are not reversible",
+            irreversible_reason="" if inverse else "a restart cannot be reversed",
             processes=dict.fromkeys(changed, process),
         )
 
@@ -233,7 +233,7 @@ def _write(line: CommandLine, value: str | None) -> Action:
             f"{holder} stored a hint for {primary}" for holder, primary in result.hinted.items()
         ]
         message += f"; {', '.join(hints)}" if hints else ""
-        return ActionResult(message, irreversible_reason="the previous value is not retained")
+        return ActionResult(message, irreversible_reason="the previous value was not saved")
 
     return Action(line.words([key] if value is None else [key, value]), perform)
 
@@ -405,9 +405,9 @@ COMMANDS: dict[str, DashboardCommand] = {
     "events": _page_command("events", "timeline"),
     "faults": _page_command("faults", "timeline"),
     "metrics": _page_command("metrics", "load"),
-    "logs": ViewCommand("logs [NODE]", "show the logs of one or all nodes", _logs, _node_names),
+    "logs": ViewCommand("logs [NODE]", "show logs for one node or all nodes", _logs, _node_names),
     "help": ViewCommand("help", "list key bindings and commands", lambda *_: "app.help"),
-    "quit": ViewCommand("quit", "quit; the cluster keeps running", lambda *_: "app.quit"),
+    "quit": ViewCommand("quit", "quit and leave the cluster running", lambda *_: "app.quit"),
 }
 
 

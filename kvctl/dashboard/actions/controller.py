@@ -120,7 +120,7 @@ class ClusterActionRunner:
                 self.submit(result.undo, undoes=True)
                 return
             self._undo_stack.pop()
-            hint = "press U again to undo the change before it" if self._undo_stack else ""
+            hint = "press U again to undo the previous change" if self._undo_stack else ""
             message = f"cannot undo the last change: {result.irreversible_reason}"
             self._status.show(message, DIM, hint, action.words)
 

@@ -84,7 +84,7 @@ def restore_siblings(cluster: Cluster, key: str, resolution: Resolution) -> None
     with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
         if client.get(key).context != resolution.result.context:
             raise ChangedMeanwhileError(
-                f"key {key!r} has changed since it was resolved; nothing was undone"
+                f"key {key!r} has changed since its siblings were resolved; nothing was undone"
             )
         for value, expires_ms in others:
             write(client, key, value, expires_ms, blind=True)

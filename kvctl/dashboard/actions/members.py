@@ -56,7 +56,7 @@ def change_members(leaving: str = "", *, dc: str = "") -> Action:
 
         words = command_arguments(command, names, [*options, "--commit", plan.version])
         follow_up = Action(words, commit, preview=_describe_plan(plan), confirmation_text=leaving)
-        return ActionResult("rebalance plan is ready", follow_up=follow_up)
+        return ActionResult("the rebalance plan is ready", follow_up=follow_up)
 
     return Action(command_arguments(command, names, [*options, "--plan"]), plan)
 

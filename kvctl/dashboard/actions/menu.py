@@ -89,7 +89,7 @@ def operation_menu(operation: OperationObservation, context: RenderContext) -> M
         f"Counted toward the quorum: {format_names(operation.answered) or 'none'}.",
     ]
     if others := set(operation.asked).difference(operation.answered):
-        lines.append(f"Contacted, but not counted toward the quorum: {format_names(others)}.")
+        lines.append(f"Contacted but not counted toward the quorum: {format_names(others)}.")
     lines += [
         f"{node} was the fallback node for {primary}." for node, primary in operation.hinted.items()
     ]

@@ -90,7 +90,7 @@ def resolve_all(actions: Mapping[str, Action]) -> Action:
     """Combine per-key actions, given by key, into a single action with one preview."""
     if len(actions) == 1:
         return next(iter(actions.values()))
-    preview = [f"{len(actions)} keys will be resolved:"]
+    preview = [f"The siblings of {len(actions)} keys will be resolved:"]
     for key, action in list(actions.items())[:PREVIEW_LINES_MAX]:
         writes = [
             line.strip()
@@ -100,7 +100,7 @@ def resolve_all(actions: Mapping[str, Action]) -> Action:
         preview.append(f"{abbreviate(key)}  {abbreviate(', '.join(writes))}")
     if len(actions) > PREVIEW_LINES_MAX:
         preview.append(f"and {pluralize(len(actions) - PREVIEW_LINES_MAX, 'more key')}")
-    return _batch(list(actions.values()), "resolved", preview)
+    return _batch(list(actions.values()), "resolved the siblings of", preview)
 
 
 def _batch(actions: Sequence[Action], verb: str, preview: Sequence[str] = ()) -> Action:
@@ -155,6 +155,8 @@ def _resolution_action(
 
         # The undo action has no equivalent command.
         holders = ", ".join(resolution.result.acked)
-        return ActionResult(f"resolved {key} (acknowledged by {holders})", Action((), undo))
+        return ActionResult(
+            f"resolved the siblings of {key} (acknowledged by {holders})", Action((), undo)
+        )
 
     return Action(words, perform, preview=tuple(preview))

@@ -67,7 +67,7 @@ class Shortcuts:
 
     def _plan_fault(self, dialog_class: type[PartitionDialog | LinkDialog]) -> AwaitMount | None:
         if not self._monitor.view.nodes:
-            self._status.show("no nodes discovered yet", DIM)
+            self._status.show("no nodes have been discovered yet", DIM)
             return None
 
         def on_command(words: Sequence[str] | None) -> None:

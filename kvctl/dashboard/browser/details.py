@@ -82,7 +82,10 @@ def _history(events: Sequence[NodeEvent]) -> Iterator[Text]:
         (event.at_ms, text) for event in events if (text := describe_replication_event(event))
     ]
     if not entries:
-        yield _field("History", Text("no events; under load, nodes record only a sample", DIM))
+        yield _field(
+            "History",
+            Text("no events for this key (under load, only a sample of events is recorded)", DIM),
+        )
         return
     shown = sorted(entries, key=lambda entry: entry[0])[-HISTORY_MAX:]
     omitted = f"the last {len(shown)} of {len(entries)} events" if len(shown) < len(entries) else ""

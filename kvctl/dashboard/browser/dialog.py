@@ -250,12 +250,12 @@ class KeyBrowser(Dialog[None]):
             else:
                 await self._open(seen.text)
         except StoreError as error:
-            self._report(f"{message}, but cannot read it back: {error.message}", WARN)
+            self._report(f"{message}, but reading the key back failed: {error.message}", WARN)
             return
         self._redraw()
         self._table.move_to(seen.text)
         if written.siblings > 1:
-            self._report(f"{message}; a concurrent write remains as a sibling", WARN)
+            self._report(f"{message}; a concurrent write was kept as a sibling", WARN)
         else:
             self._report(message, OK)
 

@@ -25,8 +25,8 @@ from kvctl.dashboard.widgets.glyphs import (
 from kvctl.dashboard.widgets.key_names import Key, key_hints
 
 OTHER_KEYS = (
-    Key("O", "", about="Reverse the sort order. You can also click a heading."),
-    Key("tab", "", about="Focus the next panel."),
+    Key("O", "", about="Reverse the sort order (or click a column heading)."),
+    Key("tab", "", about="Move the focus to the next panel."),
     Key("ctrl+p", "", about="Search all pages and commands."),
     Key("ctrl+z", "", about="Suspend the dashboard. Run `fg` to resume it."),
 )

@@ -36,13 +36,13 @@ class Field(NamedTuple):
     example: str
 
 
-LINKS = Field("links", "Links", "n1>n2 one way, n1<>n2 both, * any node")
+LINKS = Field("links", "Links", "n1>n2 (one way), n1<>n2 (both), * (any node)")
 OPTIONS = (
-    Field("delay", "Delay", "latency per message, such as 200ms"),
-    Field("jitter", "Jitter", "variation in the delay, such as 50ms"),
-    Field("loss", "Loss", "messages to drop, such as 10%"),
-    Field("dup", "Duplicate", "messages to deliver twice, such as 5%"),
-    Field("for", "Duration", "such as 30s; until healed if empty"),
+    Field("delay", "Delay", "latency to add to each message, e.g. 200ms"),
+    Field("jitter", "Jitter", "random variation in the delay, e.g. 50ms"),
+    Field("loss", "Loss", "percentage of messages to drop, e.g. 10%"),
+    Field("dup", "Duplicate", "percentage of messages to duplicate, e.g. 5%"),
+    Field("for", "Duration", "e.g. 30s; leave empty to last until healed"),
 )
 DEFAULT_DELAY = "200ms"
 
@@ -54,7 +54,7 @@ class LinkDialog(Dialog[Sequence[str]]):
     LinkDialog > VerticalScroll { width: 78; max-width: 100%; border: solid $warning; }
     LinkDialog Horizontal { height: 1; }
     LinkDialog Horizontal WrappedText { width: auto; }
-    LinkDialog Horizontal TextField { width: 20; margin-right: 2; background: $panel; }
+    LinkDialog Horizontal TextField { width: 16; margin-right: 2; background: $panel; }
     LinkDialog #link-links, LinkDialog #preview, LinkDialog #dialog-keys { margin-top: 1; }
     """
     BINDINGS: ClassVar[list[BindingType]] = [

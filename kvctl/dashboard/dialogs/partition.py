@@ -248,7 +248,7 @@ class PartitionDialog(Dialog[Sequence[str]]):
         text.append(f"{outlook.full} ranges ok, ", OK if outlook.full else DIM)
         text.append(f"{outlook.degraded} degraded, ", WARN if outlook.degraded else DIM)
         text.append(f"{outlook.no_write} with no write quorum", BAD if outlook.no_write else DIM)
-        placeholder = "no additional links to cut" if view.faults else "no links to cut"
+        placeholder = "no additional links would be cut" if view.faults else "no links would be cut"
         lines = [Text(row, "bold") for row in command or [placeholder]]
         lines.append(text)
         for side in outlook.sides[:SIDES_SHOWN_MAX]:

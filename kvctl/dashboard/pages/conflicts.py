@@ -60,11 +60,15 @@ class ConflictsPage(Page):
     KEYS = (
         Key("left/right", "sibling", "choose({})", about="Select the previous or next sibling."),
         cluster_key("t", "keep", "take", "Keep the selected sibling and discard the others."),
-        cluster_key("m", "merge", "merge", "Merge the siblings, keeping every distinct line."),
+        cluster_key(
+            "m", "merge", "merge", "Merge the siblings' values, keeping every distinct line."
+        ),
         cluster_key("e", "edit", "edit", "Write a new value that replaces all the siblings."),
-        cluster_key("v", "mark", "mark", "Mark a key, so that t or m resolves several keys."),
+        cluster_key(
+            "v", "mark", "mark", "Mark a key. Press t or m to resolve all marked conflicts."
+        ),
         cluster_key("V", "mark all", "mark_all", "Mark or unmark all the listed keys."),
-        Key("l", "rescan", "look", about="Scan for keys with siblings again."),
+        Key("l", "rescan", "look", about="Repeat the scan for keys with siblings."),
     )
 
     DEFAULT_CSS = f"""
@@ -193,9 +197,9 @@ class ConflictsPage(Page):
         """Show a banner above the list if it may be incomplete or out of date."""
         problem = Text()
         if self._failure:
-            problem = Text(f"scan failed, retrying: {self._failure}", BAD)
+            problem = Text(f"the scan failed and will be retried: {self._failure}", BAD)
         elif scan and scan.gaps:
-            problem = Text(f"partial list: {scan.gaps}; keys may be missing or stale", WARN)
+            problem = Text(f"partial list: {scan.gaps}; some keys may be missing or stale", WARN)
         banner = self.query_one("#scan-problem", WrappedText)
         banner.display = bool(problem)
         banner.show(problem)
@@ -303,7 +307,7 @@ class ConflictsPage(Page):
                 conflict, conflict.versions[self._selected_index(conflict)].dot
             )
 
-        self._resolve_selection(take, "cannot determine the newest sibling")
+        self._resolve_selection(take, "cannot determine which sibling is newest")
 
     def action_merge(self) -> None:
         """Merge the siblings line by line, for the marked keys or the key under the cursor."""

@@ -56,7 +56,9 @@ class HintsPage(Page):
     NAME = "hints"
     SUMMARY = "hinted handoff queues"
     KEYS = (
-        cluster_key("f", "deliver now", "push", "Deliver the selected holder's hints immediately."),
+        cluster_key(
+            "f", "deliver now", "push", "Deliver the hints stored on the selected node now."
+        ),
     )
     SCOPED_CSS = False
     DEFAULT_CSS = """
@@ -114,7 +116,7 @@ class HintsPage(Page):
             self.show_message("no hints to deliver")
         elif queue.latest.held:
             self.show_message(
-                "hint delivery is paused", "press Enter and then r to resume delivery"
+                "hint delivery is paused", "press Enter, then press r to resume delivery"
             )
         else:
             self.host.submit_command("handoff", queue.holder)
@@ -200,7 +202,7 @@ def _describe_queue(context: RenderContext, queue: HintQueueView) -> str:
         return f"{summary}, but hint delivery is paused."
     if holder not in serving_nodes(context.view):
         return f"{summary}, but {holder} is not responding."
-    return f"{summary}, and delivers hints whenever it can reach {latest.target}."
+    return f"{summary} and delivers hints whenever it can reach {latest.target}."
 
 
 def _target_condition(context: RenderContext, target: str) -> Condition:

@@ -165,11 +165,31 @@ class MerklePage(Page):
     NAME = "merkle"
     SUMMARY = "anti-entropy status and Merkle trees"
     KEYS = (
-        cluster_key("F", "repair", "repair", "Repair the pair's first node against all its peers."),
-        cluster_key("m", "compare", "compare", "Compare the pair's trees without repairing them."),
-        Key("enter", "drill down", "descend", about="Open the selected pair or subtree."),
+        cluster_key(
+            "F",
+            "repair",
+            "repair",
+            "Repair the first node in the selected pair against all other replicas.",
+        ),
+        cluster_key(
+            "m",
+            "compare",
+            "compare",
+            "Compare the Merkle trees of the selected pair without repairing any data.",
+        ),
+        Key(
+            "enter",
+            "drill down",
+            "descend",
+            about="Drill down into the selected node pair or subtree.",
+        ),
         Key("backspace", "go up", "ascend", about="Return to the parent subtree."),
-        cluster_key("R", "", "repair", "Same as F. To restart a node, use another page."),
+        cluster_key(
+            "R",
+            "",
+            "repair",
+            "Run a repair, as F does. To restart a node, press R on another page.",
+        ),
     )
     DEFAULT_CSS = """
     MerklePage #pairs { height: auto; max-height: 50%; }

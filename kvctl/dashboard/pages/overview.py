@@ -153,7 +153,7 @@ class OverviewPage(Page):
     SUMMARY = "ring, nodes, gossip and recent requests"
     KEYS = (
         # `keymap` binds these keys for all pages.
-        Key("w", "locate", about="Show which nodes store a key that you type."),
+        Key("w", "locate", about="Enter a key to see which nodes store it."),
         cluster_key("c", "quorum", "", "Change R, W or the quorum mode without a restart."),
     )
     SCOPED_CSS = False

@@ -61,12 +61,16 @@ class TimelinePage(Page):
     """The page that lists events with one column per node."""
 
     NAME = "timeline"
-    SUMMARY = "events as a space-time diagram"
+    SUMMARY = "cluster events in a space-time diagram"
     KEYS = (
-        Key("up/down", "select", about="Select an event to see its clock and possible causes."),
-        Key("end", "follow", about="Jump to the newest event and keep following."),
+        Key(
+            "up/down",
+            "select",
+            about="Select an event to see its vector clock and possible causes.",
+        ),
+        Key("end", "follow", about="Jump to the newest event and follow new events."),
         Key("f", "show all", "fold", about="Show or hide routine and repeated events."),
-        Key("E", "export", "export", about="Save the events as text, SVG and a ShiViz log."),
+        Key("E", "export", "export", about="Export the events as text, SVG and ShiViz log files."),
     )
     DEFAULT_CSS = """
     TimelinePage #events { height: 1fr; }
@@ -163,7 +167,7 @@ class TimelinePage(Page):
             heading, (f"  generation {event.generation}, event {event.seq}", DIM)
         )
         if not self.table.follows:
-            heading.append("  paused (press End to follow)", WARN)
+            heading.append("  paused (press End to resume)", WARN)
         text = Text.assemble(("CLOCK ", DIM), format_trace_clock(event.clock) or "unknown")
         causes = self._causal_index.direct_causes(event) if own_count(event) else []
         if causes:

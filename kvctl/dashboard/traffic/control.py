@@ -70,7 +70,9 @@ class TrafficControl:
             self._status.show("started background traffic", OK, "press T to stop it")
             self._app.run_worker(self._display(generator, thread), name="traffic")
         elif self._running[0].is_stopping:
-            self._status.show("the keys of the previous traffic are still being deleted", DIM)
+            self._status.show(
+                "still deleting the keys from the previous background traffic run", DIM
+            )
         else:
             self._running[0].stop()
             self._status.show("stopping background traffic...", DIM)
@@ -113,7 +115,7 @@ def traffic_text(generator: TrafficGenerator) -> Text:
     line.append("  ")
     if generator.is_stopping:
         keys = pluralize(generator.keys_left, "key")
-        return line.append(f"deleting {keys} (waits for replicas)", WARN)
+        return line.append(f"deleting {keys} (waiting for replicas)", WARN)
     for outcome in recent:
         line.append(*_MARKS[outcome])
     line.append("  ").append_text(key_hints(("T", "stop"), style=DIM))

@@ -38,7 +38,7 @@ def resolution_lines(conflict: KeyConflict, selected: int) -> list[Text]:
     choices = [("t", f"keep {version.dot[0]}:{version.dot[1]}", summarize_value(version))]
     if all(sibling.is_complete_text for sibling in conflict.versions):
         merged = merged_text(conflict)[:PREVIEW_LENGTH_MAX]
-        choices += [("m", "merge lines", merged), ("e", "edit", "a value that you type")]
+        choices += [("m", "merge lines", merged), ("e", "edit", "enter a new value")]
     return [
         Text(),
         Text("No sibling has seen the others' writes. To resolve the conflict, press:", DIM),

@@ -35,7 +35,7 @@ def owner_legend(node_indexes: Mapping[str, int], width: int, *, use_symbols: bo
         line.append(f" {swatch}{stabilize_width(name)}", node_color(index))
     if cell_width(line.plain) <= width:
         return line
-    return Text(f"owner {'symbols' if use_symbols else 'colors'} as in the node table", DIM)
+    return Text(f"owner {'symbols' if use_symbols else 'colors'} match the node table", DIM)
 
 
 def rim_legend(states: Collection[Rim], *, use_symbols: bool, title: str = "") -> Text:

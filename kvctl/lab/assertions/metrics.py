@@ -123,7 +123,7 @@ def _convergence_blocker(cluster: TracedCluster, key: bytes) -> str:
         return f"{waiting[0].name} is still in flight"
     for host in cluster.hosts.values():
         if key in host.storage.hints.by_key():
-            return f"{host.name} still holds a hint"
+            return f"{host.name} still has an undelivered hint"
         if host.node is not None and host.node.parts.authority.rebuilding:
             return f"{host.name} is still rebuilding (try `settle 10s`)"
     records = _primary_records(cluster, key)
@@ -219,11 +219,13 @@ def _late_hints(cluster: TracedCluster, name: str, _: str) -> MetricValue:
             late += sum(_last_written_ms(cluster, key) < wiped_ms for key in keys)
     if not late:
         reason = (
-            "has received no hints from before the wipe" if wiped_ms else "has its original disk"
+            "has received no hints created before its disk was wiped"
+            if wiped_ms
+            else "has not had its disk wiped"
         )
         return MetricValue(0, f"{name} {reason}")
     return MetricValue(
-        late, f"{name} received {pluralize(late, 'hint')} from before its disk was wiped"
+        late, f"{name} received {pluralize(late, 'hint')} created before its disk was wiped"
     )
 
 
@@ -256,12 +258,12 @@ METRICS: Final[dict[str, AssertionMetric]] = {
         ),
         AssertionMetric(
             "old(KEY)",
-            "stale reads: reads that missed a previously acknowledged write",
+            "stale reads, which missed a previously acknowledged write",
             _violations(Guarantee.RECENCY),
         ),
         AssertionMetric(
             "backwards(KEY)",
-            "non-monotonic reads: reads that returned an older value than the client had read",
+            "non-monotonic reads, which returned an older value than the client's earlier read",
             _violations(Guarantee.MONOTONIC_READS),
         ),
         AssertionMetric("clients(KEY)", "clients that wrote the key", _clients),
@@ -274,7 +276,7 @@ METRICS: Final[dict[str, AssertionMetric]] = {
         ),
         AssertionMetric(
             "late-hints(NODE)",
-            "hints delivered to the node after a disk wipe, for writes made before the wipe",
+            "hints created before the node's disk was wiped and delivered afterward",
             _late_hints,
         ),
     )

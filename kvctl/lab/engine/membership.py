@@ -46,7 +46,8 @@ class LabMembership:
     ) -> PlanAnswer:
         if version is not None and version != self.plan(wanted).version:
             raise ContradictionError(
-                f"plan {version!r} is out of date", hint="review the current plan with --plan"
+                f"topology change plan {version!r} is out of date",
+                hint="use --plan to review the current plan",
             )
         return self._take(wanted, plan_only=False)
 

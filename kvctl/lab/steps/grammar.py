@@ -69,7 +69,7 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind(f"del KEY {_WRITE}", "Send a delete request from a client.", handlers.write),
         StepKind(
             f"retry {_REQUEST}",
-            "Resend a client's last request, as after a timeout.",
+            "Resend a client's last request, as a client would after a timeout.",
             handlers.retry,
         ),
         StepKind(
@@ -92,7 +92,9 @@ STEPS: Final[dict[str, StepKind]] = {
             ),
         ),
         StepKind(
-            f"delay {_MESSAGE} TIME", "Deliver a message automatically after TIME.", handlers.delay
+            f"delay {_MESSAGE} TIME",
+            "Delay a message by TIME, then deliver it automatically.",
+            handlers.delay,
         ),
         StepKind(
             "settle [TIME]",
@@ -138,12 +140,12 @@ STEPS: Final[dict[str, StepKind]] = {
         ),
         StepKind(
             "clock NODE [TIME] [--behind]",
-            "Set a node's clock ahead or behind by TIME; omit TIME to reset it.",
+            "Skew a node's clock by TIME; omit TIME to reset the clock.",
             handlers.clock,
         ),
         StepKind(
             "slow NODE [TIME]",
-            "Make each event loop iteration of a node take TIME; omit TIME to reset.",
+            "Make each iteration of a node's event loop take TIME; omit TIME for normal speed.",
             handlers.slow,
         ),
         StepKind(
@@ -153,19 +155,19 @@ STEPS: Final[dict[str, StepKind]] = {
         ),
         StepKind(
             "heal [ID]",
-            "Restore all cut links, or only the links of the fault with this ID.",
+            "Restore all cut links, or only those cut by the fault with the given ID.",
             handlers.heal,
         ),
         StepKind(
             "hold GROUP...",
-            "Hold the messages in each GROUP for manual delivery.",
+            "Hold messages in the given groups until you deliver them manually.",
             lambda cluster, args: cluster.set_auto_delivery(
                 handlers.parse_groups(args), enabled=False
             ),
         ),
         StepKind(
             "pass GROUP...",
-            "Deliver the messages in each GROUP automatically.",
+            "Deliver messages in the given groups automatically.",
             lambda cluster, args: cluster.set_auto_delivery(
                 handlers.parse_groups(args), enabled=True
             ),
@@ -174,7 +176,7 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind("repair NODE NODE", "Run anti-entropy repair between two nodes.", handlers.repair),
         StepKind(
             "merkle NODE NODE",
-            "Compare the Merkle trees of two nodes without repairing.",
+            "Compare the Merkle trees of two nodes without repairing any data.",
             handlers.merkle,
         ),
         StepKind(
@@ -200,7 +202,9 @@ STEPS: Final[dict[str, StepKind]] = {
         StepKind(
             "expect CLAIM...", "Check an assertion, such as `siblings(cart) > 1`.", handlers.expect
         ),
-        StepKind("scan [PREFIX]", "Send a scan request from a client to list keys.", handlers.scan),
+        StepKind(
+            "scan [PREFIX]", "List keys by sending a scan request from a client.", handlers.scan
+        ),
         StepKind(
             "bench [--workload WORKLOAD] [--in-flight N] [--keys N] [--time TIME]",
             "Run a read/write workload and verify every response.",
@@ -219,7 +223,7 @@ STEPS: Final[dict[str, StepKind]] = {
         ),
         StepKind(
             "capacity NODE=NUMBER... [--plan]",
-            "Change the capacity of nodes, which sets their share of the ring.",
+            "Change node capacities, which determine each node's share of the ring.",
             handlers.capacity,
         ),
         StepKind(

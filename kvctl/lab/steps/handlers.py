@@ -84,7 +84,8 @@ def retry(cluster: SteppedCluster, args: ParsedArgs) -> None:
     request = cluster.build_retry(client)
     if request is None:
         raise StepError(
-            f"{client} has no request to retry", hint="send one first, such as `put cart apples`"
+            f"{client} has no request to retry",
+            hint="send a request first, such as `put cart apples`",
         )
     _submit(cluster, args, client, request)
 
@@ -154,7 +155,7 @@ def restart(cluster: SteppedCluster, args: ParsedArgs) -> None:
 def pause(cluster: SteppedCluster, args: ParsedArgs) -> None:
     name = cluster.require_running(args.positional[0])
     cluster.pause(name)
-    cluster.note(name, "is paused and queues incoming messages")
+    cluster.note(name, "is paused; its incoming messages will be queued")
 
 
 def resume(cluster: SteppedCluster, args: ParsedArgs) -> None:
@@ -172,7 +173,7 @@ def wipe(cluster: SteppedCluster, args: ParsedArgs) -> None:
 def restore(cluster: SteppedCluster, args: ParsedArgs) -> None:
     name = cluster.require_stopped(args.positional[0])
     if name not in cluster.backups:
-        raise StepError(f"{name} has no backup", hint=f"take one first with `backup {name}`")
+        raise StepError(f"{name} has no backup", hint=f"create a backup first with `backup {name}`")
     cluster.restore(name, cluster.backups[name])
     cluster.note(name, "was restored from its backup")
 

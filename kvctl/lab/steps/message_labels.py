@@ -97,7 +97,7 @@ KINDS: Final[dict[type, MessageKind]] = {
     repairs.HandoffAck: MessageKind(
         "taken", HINTS, "sent {to} an acknowledgment of the hinted write{for_key}"
     ),
-    repairs.HomeCopies: MessageKind("home", HINTS, "offered its data{for_key} to {to} for handoff"),
+    repairs.HomeCopies: MessageKind("home", HINTS, "offered to transfer its data{for_key} to {to}"),
     repairs.HomeHeld: MessageKind("held", HINTS, "sent {to} a handoff response{for_key}"),
     repairs.MerkleQuery: MessageKind("hashes", MERKLE, "sent {to} a Merkle tree query ({text})"),
     repairs.MerkleReply: MessageKind(
@@ -189,7 +189,7 @@ def format_reply(reply: ClientReply) -> str:
         case PutDone():
             summary = f"stored on {join_names(reply.acked)}"
             hints = [
-                f"{holder} holds a hint for {target}" for holder, target in reply.hinted.items()
+                f"{holder} stored a hint for {target}" for holder, target in reply.hinted.items()
             ]
             return f"OK ({', '.join([summary, *hints])})"
         case GetDone():

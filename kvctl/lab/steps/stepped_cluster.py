@@ -89,7 +89,7 @@ class SteppedCluster(TracedCluster):
         """Return the name of a running node, or raise `StepError` if all nodes are down."""
         for name in self.running():
             return name
-        raise StepError("no nodes are running", hint="start one with `restart NODE`")
+        raise StepError("no nodes are running", hint="start a node with `restart NODE`")
 
     def pick_coordinator(self, key: bytes, via: str) -> str:
         """Return the node that should receive a client's request for `key`.
@@ -133,7 +133,7 @@ class SteppedCluster(TracedCluster):
         if not self.run_until(lambda: request_id in self.replies, seconds):
             raise StepError(
                 "a node required for this step is paused or too slow to respond",
-                hint="use `resume NODE` to unpause it, or `slow NODE` to reset its speed",
+                hint="use `resume NODE` to resume the node, or `slow NODE` to reset its speed",
             )
         return self.replies[request_id]
 
@@ -483,7 +483,7 @@ class SteppedCluster(TracedCluster):
             if name in self.ring.members and name not in change.leaving:
                 return name
         raise InvalidRequestError(
-            "the change requires a running node that will remain in the cluster"
+            "the membership change requires a running node that will remain in the cluster"
         )
 
     def _admit_new_disks(self) -> None:
@@ -495,7 +495,8 @@ class SteppedCluster(TracedCluster):
         if forced := forced_admission_request(nodes):
             via, request = forced
             self.note(
-                "", "new disks were admitted without consensus because too many nodes lost theirs"
+                "",
+                "wiped nodes rejoined without consensus because too many nodes lost their disks",
             )
             self.command(via, LOST, **asdict(request))
             self.run_until(lambda: are_disks_known(nodes.broadcast(CHANGES)), CONSENSUS_TIMEOUT_S)

@@ -102,13 +102,21 @@ class LabApp(KvctlApp):
 
     async def action_link(self) -> None:
         hint = "select a message on page 9, then press l to delay it or x to drop it"
-        self.status.show("the lab delays and drops individual messages", DIM, hint)
+        self.status.show("the link fault dialog is not available in the lab", DIM, hint)
 
     def action_traffic(self) -> None:
-        self.status.show("the lab has no background traffic", DIM, "type `:fill 50` or `:bench`")
+        self.status.show(
+            "background traffic is not available in the lab",
+            DIM,
+            "type `:fill 50` to write 50 keys, or `:bench` to run a workload",
+        )
 
     async def action_browse(self) -> None:
-        self.status.show("the lab has no key browser", DIM, "page 9 shows each node's keys")
+        self.status.show(
+            "the key browser is not available in the lab",
+            DIM,
+            "press 9 to see the keys on each node",
+        )
 
     def action_seek(self, steps: int) -> None:
         """Undo one step if `steps` is negative, otherwise redo one."""

@@ -63,26 +63,44 @@ class LabPage(Page):
     KEYS = (
         cluster_key("d", "deliver", "on_message('deliver')", "Deliver the selected message."),
         cluster_key("a", "all", "app.step('deliver all')", "Deliver all the messages in flight."),
-        cluster_key("x", "drop", "on_message('drop')", "Lose the selected message."),
+        cluster_key("x", "drop", "on_message('drop')", "Drop the selected message."),
         cluster_key("t", "time", "app.step('time')", "Advance the simulated clock."),
         cluster_key(
-            "p", "put", "app.type_step('put ')", "Type a key and value to write.", priority=True
+            "p",
+            "put",
+            "app.type_step('put ')",
+            "Write a key (prompts for the key and value).",
+            priority=True,
         ),
-        cluster_key("r", "get", "app.type_step('get ')", "Type a key to read.", priority=True),
-        Key("left/right", "undo/redo", about="Undo the last step, or redo it."),
+        cluster_key(
+            "r", "get", "app.type_step('get ')", "Read a key (prompts for the key).", priority=True
+        ),
+        Key("left/right", "undo/redo", about="Undo (left) or redo (right) a step."),
         cluster_key(
             "y",
             "duplicate",
             "on_message('duplicate')",
-            "Put a copy of the selected message in flight.",
-        ),
-        cluster_key("l", "delay", "delay", "Type a delay for the selected message."),
-        cluster_key("e", "settle", "app.step('settle')", "Run the cluster until it converges."),
-        cluster_key(
-            "K", "crash", "app.type_step('crash ')", "Type a node to crash.", priority=True
+            "Duplicate the selected message.",
         ),
         cluster_key(
-            "R", "restart", "app.type_step('restart ')", "Type a node to restart.", priority=True
+            "l", "delay", "delay", "Delay the selected message (prompts for the duration)."
+        ),
+        cluster_key(
+            "e", "settle", "app.step('settle')", "Deliver messages until none are left in flight."
+        ),
+        cluster_key(
+            "K",
+            "crash",
+            "app.type_step('crash ')",
+            "Crash a node (prompts for its name).",
+            priority=True,
+        ),
+        cluster_key(
+            "R",
+            "restart",
+            "app.type_step('restart ')",
+            "Restart a node (prompts for its name).",
+            priority=True,
         ),
         Key(
             "shift+up/shift+down",

@@ -18,8 +18,8 @@ HINT = ("hint", "Show the next hint.")
 AFTER_SOLVING = "Press n for the next puzzle, or q to quit."
 AFTER_LAST = "This is the last puzzle. Press q to quit."
 INSTRUCTIONS = (
-    "Use the keys below, or type a step such as `:get cart --via n2`, `:wipe n1`, `:cut n1 n2` "
-    "or `:settle 10s`."
+    "Use the shortcuts below, or type a step such as `:get cart --via n2`, `:wipe n1`, "
+    "`:cut n1 n2` or `:settle 10s`."
 )
 
 

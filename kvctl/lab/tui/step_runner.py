@@ -114,10 +114,14 @@ class StepRunner:
             case ("repair", name):
                 self._app.open_command_prompt(f"repair {name} ")
             case ("handoff", *_):
-                self._app.status.show("hints are delivered as time advances", DIM, "type `:time`")
+                self._app.status.show(
+                    "the lab delivers hints only as time advances",
+                    DIM,
+                    "type `:time` to advance the clock",
+                )
             case () | ("resolve", *_):
-                hint = "type `:put KEY VALUE` to overwrite the siblings"
-                self._app.status.show("the lab resolves siblings with a write", DIM, hint)
+                hint = "type `:put KEY VALUE` to replace the siblings with a new value"
+                self._app.status.show("write the key again to resolve its siblings", DIM, hint)
             case words:
                 self.try_take(" ".join(quote_arg(word) for word in words if word != "--drop"))
 

@@ -142,9 +142,7 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
                 f"the number of messages to affect cannot be negative: {self.first}"
             )
         if self.drop and self.is_selective:
-            raise InvalidRequestError(
-                "a fault that cuts a link cannot be limited to specific messages"
-            )
+            raise InvalidRequestError("--drop cannot be combined with --messages or --first")
 
     def touches(self, node: str) -> bool:
         """Return whether `node` is at either end of any of the fault's links."""

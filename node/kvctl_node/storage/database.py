@@ -164,7 +164,10 @@ class Database:
         if check_result != "ok":
             raise CorruptRecordError(f"{self.path} is corrupt: {check_result.splitlines()[-1]}")
         if write_version > _WRITE_VERSION:
-            raise CorruptRecordError(f"{self.path} is corrupt: its header marks it as read-only")
+            raise CorruptRecordError(
+                f"{self.path} is corrupt: its header marks the file as read-only, "
+                "but kvctl never writes such a header"
+            )
         if is_new:
             schema = adapt_table_sql(_SCHEMA)
             self.connection.executescript(

@@ -175,9 +175,15 @@ PAIR = ComparisonRow(
             2,
             3,
             1,
-            "repaired 1. A concurrent repair had already fixed the remaining keys.",
+            "repaired 1 of the keys. A concurrent repair had already fixed the remaining keys.",
         ),
-        ("repaired", 2, 3, 3, "repaired 3. n1 and n2 exchanged 90 bytes of hashes, keys and rec"),
+        (
+            "repaired",
+            2,
+            3,
+            3,
+            "repaired 3 of the keys. n1 and n2 exchanged 90 bytes of hashes, keys and rec",
+        ),
     ],
 )
 def test_exchange_explanation_distinguishes_own_and_concurrent_repairs(

@@ -59,7 +59,7 @@ def test_node_keys_act_show_their_command_and_can_be_undone(tmp_path: Path) -> N
             ("K", ("kill", "n2"), "killed n2"),
             ("R", ("start", "n2"), "started n2  [kvctl start n2]"),
             ("R", ("restart", "n2"), "restarted n2"),
-            ("U", None, "cannot undo the last change: restarts are not reversible"),
+            ("U", None, "cannot undo the last change: a restart cannot be reversed"),
             ("U", ("kill", "n2"), "killed n2"),
             ("H", ("heal", ""), "healed 1 fault"),
         )

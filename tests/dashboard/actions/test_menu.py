@@ -28,9 +28,9 @@ def test_enter_opens_an_action_menu_that_accepts_letters_and_clicks() -> None:
             await dashboard.press(key)
             assert table.cursor_key == node, "vi keys should move the cursor"
         assert (
-            dashboard.notice == "k has been remapped to move the cursor up; press K to kill a node"
+            dashboard.notice == "the k key moves the cursor up; press K (uppercase) to kill a node"
         )
-        await dashboard.play(*((key, None, f"{key} has been remapped") for key in "xurpah"))
+        await dashboard.play(*((key, None, f"{key} key has been remapped") for key in "xurpah"))
 
         await dashboard.press("j", "enter")
         assert "K    kill n2                         kvctl kill n2" in dashboard.text

@@ -47,7 +47,7 @@ def test_resolve_previews_detects_concurrent_changes_and_keeps_edits() -> None:
         joined = ("put", "cart:7", b"apple\nbread\nmilk\n")
         restores = [("put", "cart:7", value) for value in CART_SIBLINGS.values()]
         await dashboard.play(
-            ("enter", joined, "resolved cart:7 (acknowledged by n1, n2)"),
+            ("enter", joined, "resolved the siblings of cart:7 (acknowledged by n1, n2)"),
             ("right t enter", MILK, "kvctl resolve cart:7 --pick n2:2"),
             ("U", restores, "restored 2 siblings of cart:7"),
         )
@@ -62,9 +62,11 @@ def test_resolve_previews_detects_concurrent_changes_and_keeps_edits() -> None:
         assert "qapple" in dashboard.text, "the edit must be preserved"
         dashboard.cluster.stored = dict(CART_SIBLINGS)
         edited = ("put", "cart:7", b"qapple\nbread\nmilk\n")
-        await dashboard.play(("escape e ctrl+s", edited, "resolved cart:7"))
+        await dashboard.play(("escape e ctrl+s", edited, "resolved the siblings of cart:7"))
         dashboard.cluster.stored = {("n3", 2): None, ("n5", 1): b"Ada"}
-        await dashboard.play(("down t enter", ("put", "user:1", None), "resolved user:1"))
+        await dashboard.play(
+            ("down t enter", ("put", "user:1", None), "resolved the siblings of user:1")
+        )
 
         reader.queries.clear()
         for conflicts, scans in ((0, 1), (0, 1), (1, 2)):
@@ -98,7 +100,9 @@ def test_available_resolutions_depend_on_the_listed_siblings() -> None:
         await dashboard.press("V", "t")
         assert r"cart:7  keep  n2:2  apple\nmilk\n" in dashboard.text
         assert "user:1  keep  n3:2  (deleted)" in dashboard.text
-        await dashboard.play(("enter", MILK, "resolved 1 of 2 keys; skipped 1 that changed"))
+        await dashboard.play(
+            ("enter", MILK, "resolved the siblings of 1 of 2 keys; skipped 1 that changed")
+        )
         await dashboard.press("escape")
 
         await show(with_write_times(CART, NOW_MS - 2000, 0), DELETED_USER)
@@ -114,7 +118,7 @@ def test_available_resolutions_depend_on_the_listed_siblings() -> None:
         await dashboard.play(
             ("m", None, "binary values cannot be merged"),
             ("e", None, "a sibling is binary or too long"),
-            ("t enter", ("put", "blob", b"\xff"), "resolved blob"),
+            ("t enter", ("put", "blob", b"\xff"), "resolved the siblings of blob"),
         )
 
         await show(*(replace(CART, key=f"k{number:02}") for number in range(99)))

@@ -72,7 +72,7 @@ def test_dashboard_action_keys_take_or_suggest_a_lab_step() -> None:
         await lab.press("3")
         await lab.look_up()
         await lab.press("t")
-        assert "resolves siblings with a write" in lab.notice
+        assert "write the key again to resolve its siblings" in lab.notice
         await lab.press("5", "R")
         await lab.type("n2")
         await lab.press("1", "c", "enter", "A")

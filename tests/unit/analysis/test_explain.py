@@ -53,7 +53,7 @@ def test_outage_explanation_names_observers_time_and_process_status() -> None:
     assert "(30s ago): gone quiet." in explanation
     assert "The last heartbeat from n3 was seen at" in explanation and "(31s ago)." in explanation
     assert "The n3 process has exited." in explanation
-    assert "Fallback nodes accept the writes that it misses" in explanation
+    assert "Fallback nodes accept writes on its behalf" in explanation
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,9 @@ def test_suspect_explanation_names_the_fault_and_the_down_criterion() -> None:
     )
     explanation = outage_explanation(view, "n2")
     assert "n1,n3,n4 lost contact with n2 before the dashboard was opened." in explanation
-    assert "Fault f1 cuts links between n2 and n1. Type `:heal f1` to remove it." in explanation
+    assert (
+        "Fault f1 cuts links between n2 and n1. Type `:heal f1` to remove the fault." in explanation
+    )
     assert "marked down when two nodes have received no heartbeat" in explanation
 
 

@@ -219,7 +219,7 @@ def test_everything_that_a_command_did_not_print_is_a_comment(
         "$ kvctl heal",
         "healed",
     ]
-    assert "# standard input: 3 lines, starting with record 1" in lines
+    assert "# standard input: 3 lines; the first is record 1" in lines
     assert "#   acked  1" in lines
 
 

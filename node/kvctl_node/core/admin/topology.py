@@ -293,7 +293,7 @@ def _build_joining_server(current: ClusterMap, new: NewMember, *, is_plan: bool)
         raise InvalidRequestError(f"{new.name} is already a member of the cluster")
     if new.uuid in current.removed:
         raise InvalidRequestError(
-            f"the disk of {new.name} belongs to a node that was removed from the cluster",
+            f"the data directory of {new.name} belongs to a node that was removed from the cluster",
             f"run `kvctl wipe {new.name}` to erase it",
         )
     if not new.uuid and not is_plan:
