@@ -161,9 +161,10 @@ def _has_quorum(
 def ring_availability(
     ring: PartitionMap, quorum: QuorumConfig, sides: Sides, rebuilding: RebuildingRanges = ()
 ) -> tuple[RangeAvailability, ...]:
-    """Return each range's best availability across `sides`, for clients that reach all of them.
+    """Return the availability of each range for clients that can reach every side.
 
-    The result is cached because it is requested several times per second and rarely changes.
+    Each range gets the best availability that any of `sides` offers. The result is cached because
+    it is requested several times per second and rarely changes.
     """
     cache: dict[tuple[frozenset[str], frozenset[str]], RangeAvailability] = {}
     ranges = []
@@ -313,7 +314,10 @@ def _describe_share(count: int, total: int, noun: str) -> str:
 
 
 def _format_percent(count: int, total: int) -> str:
-    """Format a rounded percentage, reserving 0% for none and 100% for all."""
+    """Format a rounded percentage.
+
+    Rounding never produces 0% or 100%; those appear only when they are exact.
+    """
     share = round(100 * count / total)
     if count:
         share = max(share, 1)

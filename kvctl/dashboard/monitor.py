@@ -94,7 +94,10 @@ class FeedMonitor:
             self._report_version_skew()
 
     def _report_version_skew(self) -> None:
-        """Warn when more nodes are found to run a different version, and report when none do."""
+        """Warn when another node is found to run a different kvctl version.
+
+        Also tell the user once all running nodes are on this version again.
+        """
         others = other_versions(self.view)
         if others.keys() - self._reported_skew:
             self._reported_skew |= others.keys()

@@ -216,8 +216,8 @@ class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
     def conflicts(self) -> int:
         """The number of keys with siblings.
 
-        Every replica of a key counts it, so this sums the highest count reported for each replica
-        set.
+        A key is counted by each of its replicas. To avoid counting it several times, this takes the
+        highest count within each replica set and adds those up.
         """
         snapshots = [node.snapshot for node in self.nodes.values() if node.answers]
         snapshots = snapshots or [node.snapshot for node in self.nodes.values()]

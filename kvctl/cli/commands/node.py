@@ -282,10 +282,10 @@ def _run_change(run: Invocation, build_change: ChangeBuilder, options: ApplyOpti
 
 
 def _confirm_data_loss(run: Invocation, change: MembershipChange, options: ApplyOptions) -> bool:
-    """Return True if the user accepts the data loss, prompting for it on a terminal.
+    """Return True if the change may proceed even though it loses data.
 
-    Without a prompt, raises `ContradictionError` unless `--force` was given or the change adds a
-    replacement node.
+    On a terminal, ask the user to confirm. When there is no prompt, the change proceeds only if
+    `--force` was given or it adds a replacement node; otherwise this raises `ContradictionError`.
     """
     if options.commit is None and run.out.is_terminal and sys.stdin.isatty():
         run.out.warn(

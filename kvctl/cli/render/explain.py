@@ -231,7 +231,11 @@ def explain_exchanges(rows: Sequence[ComparisonRow]) -> Iterator[str]:
 
 
 def _is_mostly_hashes(row: ComparisonRow) -> bool:
-    """Return True if finding a few small keys cost more than a tenth of a full copy."""
+    """Return True if an exchange spent most of its traffic on hashes.
+
+    That is the case if it found only a few small keys, yet transferred more than a tenth of the
+    bytes of a full copy.
+    """
     few = 0 < row.keys_differing <= _FEW_KEYS
     small = row.bytes <= _LEAF_COST_BYTES_MAX * row.leaves_differing
     return few and small and row.bytes > row.full_copy_bytes / 10

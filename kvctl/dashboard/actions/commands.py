@@ -84,7 +84,8 @@ DashboardCommand = ClusterCommand | ViewCommand
 def resolve_command(view: ClusterView, name: str, *args: str) -> ResolvedCommand:
     """Build the action for a command. Raise `InvalidRequestError` if its arguments are invalid.
 
-    If the arguments are exactly the command's key and value, they are never read as options.
+    If a command receives just its key and value, they are taken literally, even if they start with
+    a dash.
     """
     if len(args) == _OPERAND_COUNTS.get(name):
         args = ("--", *args)
@@ -323,7 +324,10 @@ def _merkle(view: ClusterView, line: CommandLine) -> Action:
 
 
 def _repair(view: ClusterView, line: CommandLine) -> Action:
-    """Build an action that repairs nodes against their peers, or all nodes if none are given."""
+    """Build an action that runs anti-entropy repair between the given nodes and their peers.
+
+    If no nodes are given, the action repairs the entire cluster.
+    """
     names = _expand_nodes(view, line.values["nodes"])
 
     def perform(cluster: Cluster) -> ActionResult:

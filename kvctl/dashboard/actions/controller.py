@@ -78,8 +78,10 @@ class ClusterActionRunner:
     ) -> None:
         """Create the runner.
 
-        With `read_only`, only read requests are allowed, and without `open_cluster`, no actions
-        are. `usage_marker` is a file that is created after the first change. A tip for new users is
+        If `read_only` is set, only read requests are allowed. If `open_cluster` is None, no actions
+        are allowed at all.
+
+        `usage_marker` is a file that is created after the first change. A tip for new users is
         shown at startup until that file exists.
         """
         self._app = app

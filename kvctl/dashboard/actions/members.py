@@ -22,9 +22,10 @@ if TYPE_CHECKING:
 
 
 def change_members(leaving: str = "", *, dc: str = "") -> Action:
-    """Build an action that plans to decommission `leaving`, or to add a node if it is "".
+    """Build an action that plans a membership change.
 
-    `dc` is the data center of the new node, if the cluster has several.
+    The change decommissions the node `leaving`. If `leaving` is "", it adds a node instead, and
+    `dc` is the new node's data center if the cluster has several.
     """
     command, names = ("node rm", [leaving]) if leaving else ("node add", [])
     options = ["--dc", dc] if dc else []

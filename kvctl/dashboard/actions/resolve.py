@@ -87,7 +87,10 @@ def keep_newest(conflict: KeyConflict) -> Action | None:
 
 
 def resolve_all(actions: Mapping[str, Action]) -> Action:
-    """Combine per-key actions, given by key, into a single action with one preview."""
+    """Combine the actions for several keys into a single action with one preview.
+
+    `actions` maps each key to its action.
+    """
     if len(actions) == 1:
         return next(iter(actions.values()))
     preview = [f"The siblings of {len(actions)} keys will be resolved:"]

@@ -115,7 +115,7 @@ class KeyBrowser(Dialog[None]):
         self._thread.shutdown(wait=False)
 
     def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
-        """Leave all keys except Escape to the prompt while it is open."""
+        """Disable all key bindings except Escape while the prompt is open."""
         return action == "back" or not is_typing(self.app)
 
     # ------------------------------------------------------------ drawing
@@ -203,7 +203,11 @@ class KeyBrowser(Dialog[None]):
             self._page = self._listing.page(self._page.number)
 
     async def _current_versions(self, key: str) -> GetResult:
-        """Return the versions of the open key as displayed, or read any other key."""
+        """Return the versions of `key`.
+
+        If the key is open in the details view, return the versions on display. Otherwise read the
+        key from the cluster.
+        """
         details = self._details
         if details is not None and details.key == key and isinstance(details.result, GetResult):
             return details.result

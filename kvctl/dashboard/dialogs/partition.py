@@ -127,7 +127,11 @@ class PlanPane(Widget, can_focus=True):
         pane.scroll_to_region(region, animate=False, x_axis=False)
 
     def action_across(self, by: int) -> None:
-        """Move the node to an adjacent group, or the cursor to an adjacent link."""
+        """Handle a left or right key.
+
+        In the group columns, move the node to the adjacent group. In the link columns, move the
+        cursor to the adjacent link.
+        """
         if self.column == GROUP_COLUMN:
             self.plan = self.plan.with_group_shifted(self.node, by)
         else:

@@ -103,7 +103,10 @@ class ConflictsPage(Page):
     # ------------------------------------------------------------ scanning and display
 
     def lookup(self, view: ClusterView) -> Lookup | None:
-        """Scan when a node's conflict count changes, and periodically otherwise."""
+        """Return a scan for conflicts if one is due.
+
+        A scan is due periodically, and whenever a node's conflict count changes.
+        """
         counts = tuple(node.snapshot.conflicts for node in view.nodes.values())
         interval_ms = RETRY_AFTER_MS if self.awaits_recovery else RESCAN_INTERVAL_MS
         if not self.claim_lookup(counts, view.at_ms, interval_ms):

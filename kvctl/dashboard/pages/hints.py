@@ -206,7 +206,10 @@ def _describe_queue(context: RenderContext, queue: HintQueueView) -> str:
 
 
 def _target_condition(context: RenderContext, target: str) -> Condition:
-    """Return the condition of a node, or the one shared by a data center's nodes (`@b`)."""
+    """Return the condition of a hint queue's target.
+
+    If the target is a data center, such as `@b`, return the condition that its nodes share.
+    """
     names = context.view.data_centers.get(target[1:], ()) if target.startswith("@") else [target]
     conditions = {context.conditions.get(name, Condition.UNKNOWN) for name in names}
     return conditions.pop() if len(conditions) == 1 else Condition.UNKNOWN

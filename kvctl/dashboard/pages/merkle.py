@@ -292,7 +292,7 @@ class MerklePage(Page):
             self._navigate_to(below)
 
     def action_ascend(self) -> None:
-        """Go up one level, or return to the list of pairs from the root."""
+        """Go up one level in the tree. At the root, return to the list of pairs instead."""
         position = self.position
         above = None if position is None else position.ascend()
         if position is None or above is None:
@@ -402,7 +402,11 @@ def _key_row(diff: KeyDiff) -> Row:
 
 
 def _row(key: str, name: str, equal_label: str, *cells: Cell) -> Row:
-    """Build a row with a cell per node. A non-empty `equal_label` dims the row and is its state."""
+    """Build a row that compares a subtree or key, with one cell per node.
+
+    If both nodes agree, pass the text for the state column as `equal_label`, and the row is dimmed.
+    If `equal_label` is empty, the state is "differs".
+    """
     if equal_label:
         return Row(
             key,

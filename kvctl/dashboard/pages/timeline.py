@@ -111,7 +111,11 @@ class TimelinePage(Page):
 
     @property
     def selected_node(self) -> str:
-        """The subject of the selected liveness event, or else the node that reported the event."""
+        """The node that the selected event refers to.
+
+        For a liveness event, this is the node that went up or down. For any other event, it is the
+        node that reported the event.
+        """
         return "" if self.event is None else liveness_subject(self.event) or self.event.node
 
     def menu(self, context: RenderContext) -> Menu | None:

@@ -1,6 +1,8 @@
 """Starting and stopping the background traffic, and the line that counts its requests.
 
-traffic  412 ok  7 failed  1 unknown  ✓✓✓✓✓✗✓✗?✓  T stop  kvctl-traffic:9f31c2:*
+The line looks like this:
+
+    traffic  412 ok  7 failed  1 unknown  ✓✓✓✓✓✗✓✗?✓  T stop  kvctl-traffic:9f31c2:*
 """
 
 from __future__ import annotations
