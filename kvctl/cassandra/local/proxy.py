@@ -96,7 +96,7 @@ class Proxy:
         return any(fault.cuts for fault in self._faults.get(link, ()))
 
     def _delay_s(self, link: Link | None) -> float | None:
-        """Apply a link's faults to one chunk of data, and count it as a hit on each of them.
+        """Apply a link's faults to one chunk of data, and update their hit counts.
 
         Return the chunk's delay in seconds, or None if the chunk must be dropped.
         """
