@@ -98,7 +98,10 @@ class FakeCluster:
     def get(self, key: str) -> SimpleNamespace:
         self._wait_or_raise()
         self.reads.append(key)
-        versions = [SimpleNamespace(dot=dot, value=value) for dot, value in self.stored.items()]
+        versions = [
+            SimpleNamespace(dot=dot, value=value, expires_ms=None)
+            for dot, value in self.stored.items()
+        ]
         return SimpleNamespace(found=True, siblings=versions, context="seen")
 
     def put(self, key: str, value: bytes | None, **_: object) -> SimpleNamespace:
