@@ -6,18 +6,19 @@ not depend on its position or on the number of keys. Visited pages are cached fo
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from functools import cached_property
 from itertools import islice
-from typing import NamedTuple
+from typing import NamedTuple, cast
 
 from kvctl.cli.commands.logs import mentions_key
 from kvctl.client import GetResult, PutResult, ScanGaps
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S
 from kvctl.engine.base import Engine
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.protocols import KeyValueClient
+from kvctl.engine.protocols import ExpiringClient, KeyValueClient
 from kvctl.errors import KvctlError
 from kvctl.schemas.cluster import PlaceDocument
 from kvctl_node.errors import StoreError
@@ -90,7 +91,7 @@ class KeyListing:
 
     def _fetch_page(self) -> None:
         if self._has_failed:  # A failed iterator would look like the end of the keys.
-            raise KvctlError("the scan was interrupted", hint="press r to start it again")
+            raise KvctlError("the scan was interrupted", hint="press r to restart the scan")
         self._has_failed = True
         entries = [*self._next, *islice(self._entries, PAGE_KEYS + 1 - len(self._next))]
         self._has_failed = False
@@ -138,12 +139,22 @@ class KeyStore:
     def write(self, seen: GetResult, value: bytes | None) -> PutResult:
         """Replace the versions in `seen` with `value`, or delete them if it is None.
 
-        A version that was written after `seen` was read remains as a sibling.
+        A version that was written after `seen` was read remains as a sibling. If `seen` has only
+        one version, `value` inherits its expiry.
         """
         context = seen.context if self._supports(Capability.SIBLINGS) else None
         if value is None:
             return self._client.delete(seen.key, context=context)
-        return self._client.put(seen.key, value, context=context)
+        expires_ms = seen.siblings[0].expires_ms if len(seen.siblings) == 1 else None
+        if expires_ms is None:
+            return self._client.put(seen.key, value, context=context)
+        if expires_ms <= time.time() * 1000:
+            raise KvctlError(
+                "the value has expired; nothing was written",
+                hint="press r to reload, then e to recover your text",
+            )
+        client = cast(ExpiringClient, self._client)
+        return client.put(seen.key, value, context=context, expires_ms=expires_ms)
 
     def details(self, key: str) -> KeyDetails:
         """Describe a key. Its replicas and history are available even without a read quorum."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -12,6 +13,7 @@ from kvctl.api import Cluster
 from kvctl.client import Client, GetResult
 from kvctl.cluster.environment import cluster_environment
 from kvctl.dashboard.app import KvctlApp
+from kvctl.dashboard.browser import store
 from kvctl.dashboard.browser.store import PAGE_KEYS, KeyListing
 from kvctl.dashboard.traffic import generator
 from kvctl.engine.registry import EngineOptions, open_engine
@@ -124,6 +126,30 @@ def test_a_key_is_inspected_written_and_deleted(cluster: Cluster, client: Client
         await press_until(dashboard, "D", "kvctl del cat")
         await press_until(dashboard, "y", "deleted cat")
         assert not client.get("cat").found
+
+    run_on(cluster, scenario)
+
+
+def test_an_edit_keeps_the_expiry(
+    cluster: Cluster, client: Client, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    expires_ms = 4_000_000_000_000
+    client.put("session", "v", expires_ms=expires_ms)
+
+    def stored() -> list[tuple[bytes | None, int | None]]:
+        return [(version.value, version.expires_ms) for version in client.get("session").siblings]
+
+    async def scenario(dashboard: Dashboard) -> None:
+        await press_until(dashboard, "b slash s e enter", "1 key")
+        await press_until(dashboard, "e", "Edit the value of session")
+        await press_until(dashboard, "x ctrl+s", "wrote session")
+        assert stored() == [(b"xv", expires_ms)]
+
+        await press_until(dashboard, "e", "Edit the value of session")
+        monkeypatch.setattr(store, "time", SimpleNamespace(time=lambda: expires_ms / 1000))
+        await press_until(dashboard, "y ctrl+s", "the value has expired")
+        assert stored() == [(b"xv", expires_ms)]
+        await press_until(dashboard, "r e", "yxv")
 
     run_on(cluster, scenario)
 
