@@ -29,6 +29,7 @@ PAGE_KEYS_DEFAULT: Final = 100
 PAGE_KEYS_MAX: Final = 1000
 
 _CONDITIONAL_HEADERS: Final = ("If-Match", "If-None-Match", "If-Unmodified-Since")
+_SUPPORTED_ENCODINGS: Final = {"Content-Encoding": "identity", "Transfer-Encoding": "chunked"}
 _RANGE_BYTES: Final = 4
 """The size of the token range index at the start of a cursor."""
 
@@ -100,10 +101,11 @@ def decode_cursor(text: str, config: ClusterConfig) -> ScanCursor:
 
 async def read_value(request: web.BaseRequest, bytes_max: int, timeout_s: float) -> bytes:
     """Read the body, and raise a `StoreError` as soon as it is too large, late or malformed."""
-    if request.headers.get("Content-Encoding", "identity").lower() != "identity":
-        raise HttpError(
-            415, "usage", "Content-Encoding is not supported", hint="send the value as it is"
-        )
+    for name, supported in _SUPPORTED_ENCODINGS.items():
+        for encoding in request.headers.getall(name, []):
+            if encoding.lower() != supported:
+                message = f"{name} {encoding!r} is not supported"
+                raise HttpError(415, "usage", message, hint="send the value as it is")
     if "Content-Range" in request.headers:
         raise InvalidRequestError("Content-Range is not supported", hint="send the entire value")
     _check_size(request.content_length or 0, bytes_max)

@@ -41,7 +41,7 @@ _ERRORS: Final = {
     403: "The request came from a web page, or its `Host` is not a loopback name.",
     408: "The request body did not arrive in time. The write was not applied.",
     413: "The key, value or headers are too large. The request was not applied.",
-    415: "The body has a `Content-Encoding`. The write was not applied.",
+    415: "The body has an unsupported content or transfer encoding. The write was not applied.",
     503: "Too few nodes are reachable, or a limit was reached. The request was not applied.",
     504: "The outcome is unknown: the write may have been applied, or may be applied later.",
 }

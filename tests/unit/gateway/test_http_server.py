@@ -168,6 +168,18 @@ def test_bad_input_is_rejected(
     assert (reply.status, reply.body["error"]["code"]) == (status, 2)
 
 
+@pytest.mark.parametrize(
+    "headers",
+    [
+        "Transfer-Encoding: gzip, chunked",
+        "Transfer-Encoding: chunked\r\nContent-Encoding: identity\r\nContent-Encoding: gzip",
+    ],
+)
+def test_a_compressed_body_is_not_stored_as_the_value(rejecting: Gateway, headers: str) -> None:
+    reply = rejecting.send(f"{PUT}{headers}\r\n\r\n3\r\nabc\r\n0\r\n\r\n")
+    assert reply is not None and reply.status == 415
+
+
 def test_a_chunked_body_is_cut_off_at_the_limit(rejecting: Gateway) -> None:
     reply = rejecting.send(f"{PUT}Transfer-Encoding: chunked\r\n\r\nffff\r\n{'x' * 101}")
     assert reply is not None and reply.status == 413
