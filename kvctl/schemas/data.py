@@ -129,15 +129,18 @@ class RecordContent(Document, kw_only=True):
     """The content of a record: either a single value or a list of siblings."""
 
     value: str | UnsetType | None = UNSET
-    """The value, encoded as specified by `enc`. Omitted if the key has siblings."""
+    """The value, encoded as specified by `enc`. Omitted if the key has siblings or expires."""
+    expiring_value: str | UnsetType = UNSET
+    """Present instead of `value` if the value expires, so that older releases reject the record."""
     enc: Literal["utf-8", "base64"] | UnsetType = UNSET
     """Encoding of `value`: `utf-8` for text, or `base64` for binary data."""
     expires_ms: int | UnsetType = UNSET
-    """Time at which `value` expires, in milliseconds since the Unix epoch. Omitted if it never
-    does."""
+    """Time at which `expiring_value` expires, in milliseconds since the Unix epoch."""
     siblings: list[VersionDocument] | UnsetType = UNSET
     """The key's concurrent versions. Present instead of `value` and `enc` if there is more than
     one."""
+    expiring_siblings: list[VersionDocument] | UnsetType = UNSET
+    """Present instead of `siblings` if any of the versions expires."""
 
 
 class RecordDocument(RecordContent, kw_only=True):

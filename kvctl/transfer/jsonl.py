@@ -1,13 +1,15 @@
 """The JSON Lines format of `load` and `dump`, which preserves every byte of a value.
 
     {"key":"user:1","value":"alice","enc":"utf-8"}
-    {"key":"session:9","value":"x","enc":"utf-8","expires_ms":1798761600000}
+    {"key":"session:9","expiring_value":"x","enc":"utf-8","expires_ms":1798761600000}
     {"key":"photo","value":"/9j/4AAQ...","enc":"base64"}
     {"key":"cart:7","siblings":[{"value":"a","enc":"utf-8","deleted":false,...},{...}]}
     {"key_base64":"/wA=","value":"a","enc":"utf-8"}
 
 The last form is for external stores, whose keys may not be UTF-8. It omits `key` so that a reader
-without support for binary keys rejects the record.
+without support for binary keys rejects the record. Likewise, a record with an expiry has
+`expiring_value` or `expiring_siblings` in place of `value` or `siblings`, because releases up to
+0.3.0 would ignore `expires_ms` and store it permanently. `load` accepts either name.
 
 `load` also reads the `-o jsonl` output of `get`, `scan` and `conflicts`, which has the same fields.
 It ignores unknown fields, with one warning per name. Records do not have to be one per line (see
@@ -73,6 +75,8 @@ class _RecordLine(_Content):
     key: msgspec.Raw = _NULL
     key_base64: str | None = None
     siblings: list[_VersionLine] | None = None
+    expiring_value: msgspec.Raw = _NULL
+    expiring_siblings: list[_VersionLine] | None = None
 
 
 class _StrictRecordLine(_RecordLine, forbid_unknown_fields=True):
@@ -161,10 +165,10 @@ def key_text(raw: msgspec.Raw) -> str:
 
 
 def value_text(raw: bytes | msgspec.Raw) -> str | None:
-    """Return the content of a JSON string, None for null, or the JSON text of anything else.
+    """Convert a JSON value to the text to store.
 
-    Text that spans several lines is compacted into one. Raise `InvalidRequestError` if it is
-    invalid.
+    A string yields its content, and null yields None. Any other value yields its JSON text,
+    compacted to one line. Raise `InvalidRequestError` if the JSON is invalid.
     """
     text = bytes(raw)
     if text.startswith(b'"'):
@@ -179,7 +183,7 @@ def value_text(raw: bytes | msgspec.Raw) -> str | None:
 
 
 def line_too_long() -> InvalidRequestError:
-    """Return the error for a text that `read_lines` replaced with None."""
+    """Return the error for an oversized record, for which `read_lines` yields None."""
     return InvalidRequestError(f"the line is longer than {LINE_BYTES_MAX} bytes")
 
 
@@ -209,7 +213,25 @@ def _decode_record(line: bytes, ignored: set[str]) -> tuple[str, _RecordLine]:
     else:
         raise InvalidRequestError("invalid record: missing field `key`", hint=_key_hint(line))
     ignored.update(unknown)
+    if record.expiring_value != _NULL or record.expiring_siblings is not None:
+        _move_expiring_fields(key, record)
     return key, record
+
+
+def _move_expiring_fields(key: str, record: _RecordLine) -> None:
+    """Move the content of a record with an expiry to `value` and `siblings`."""
+    if record.value != _NULL or record.siblings is not None:
+        raise RefusedRecordError(
+            key,
+            "`expiring_value` and `expiring_siblings` cannot be used with `value` or `siblings`",
+        )
+    if record.expiring_value != _NULL and record.expires_ms is None:
+        raise RefusedRecordError(
+            key,
+            "the record has `expiring_value` but no `expires_ms`",
+            "rename the field to `value` to store it permanently",
+        )
+    record.value, record.siblings = record.expiring_value, record.expiring_siblings
 
 
 def _key_hint(line: bytes) -> str:
@@ -272,11 +294,17 @@ def record_document(result: GetResult) -> dict[str, Any]:
         key = {"key_base64": base64.b64encode(result.key).decode("ascii")}
     if len(siblings) == 1:
         [only] = siblings
-        expiry = {"expires_ms": only["expires_ms"]} if "expires_ms" in only else {}
-        return {**key, "value": only["value"], "enc": only["enc"], **expiry}
-    return {**key, "siblings": siblings}
+        if "expires_ms" not in only:
+            return {**key, "value": only["value"], "enc": only["enc"]}
+        expiry = {"expires_ms": only["expires_ms"]}
+        return {**key, "expiring_value": only["value"], "enc": only["enc"], **expiry}
+    has_expiry = any("expires_ms" in sibling for sibling in siblings)
+    return {**key, "expiring_siblings" if has_expiry else "siblings": siblings}
 
 
 def read_lines(stream: IO[bytes]) -> Iterator[Fragment]:
-    """Yield each JSON text with its line number, or None in place of one that is too long."""
+    """Yield each JSON text with its line number.
+
+    If a text is too long, None is yielded in its place.
+    """
     return split_json_stream(stream, bytes_max=LINE_BYTES_MAX, require_complete=True)

@@ -45,6 +45,33 @@ def test_a_dumped_line_parses_to_the_same_key_and_versions(
     assert parse_record(line) == (key, tuple(versions), ())
 
 
+@pytest.mark.parametrize(
+    ("values", "expires_ms"), [((b"\xff",), (5,)), ((b"a", None, b"b"), (None, None, 5))]
+)
+def test_an_expiring_record_has_no_field_that_an_older_release_would_store_permanently(
+    values: tuple[bytes | None, ...], expires_ms: tuple[int | None, ...]
+) -> None:
+    content = encode_object(stored_object(*values, expires_ms=expires_ms))
+    document = record_document(GetResult(b"k", content, cluster_id="c"))
+    assert not document.keys() & {"value", "siblings"}
+    ignored: set[str] = set()
+    assert parse_record(msgspec.json.encode(document), ignored) == ("k", values, expires_ms)
+    assert not ignored
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        b'"expiring_value":"v"',
+        b'"expiring_value":"v","value":"w","expires_ms":5',
+        b'"expiring_siblings":[{"value":"v","expires_ms":5}],"siblings":[{"value":"w"}]',
+    ],
+)
+def test_an_inconsistent_expiring_record_is_rejected(fields: bytes) -> None:
+    with pytest.raises(InvalidRequestError, match="expiring_"):
+        parse_record(b'{"key":"k",%b}' % fields)
+
+
 def test_dump_has_the_documented_fields_and_round_trips_siblings(
     kvctl: Command, store: FakeClient
 ) -> None:
