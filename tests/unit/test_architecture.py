@@ -52,6 +52,7 @@ IMPURE_FOR_KVCTL = (
 )
 NODE_LAYERS = (
     "__main__",
+    "launcher",
     "server",
     "runtime",
     "core",
@@ -182,7 +183,7 @@ def core_sources() -> list[Path]:
     return [
         path
         for path in sources("kvctl_node")
-        if module_parts(path)[1] not in (*outside, "server", "__main__")
+        if module_parts(path)[1] not in (*outside, "server", "launcher", "__main__")
         and module_name(path) not in FILE_LOADERS
     ]
 

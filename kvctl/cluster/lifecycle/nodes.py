@@ -38,7 +38,7 @@ from kvctl.cluster.processes.discovery import (
 from kvctl.cluster.processes.orphans import stop_displaced
 from kvctl.cluster.processes.ports import check_ports
 from kvctl.cluster.processes.readiness import wait_until_ready
-from kvctl.cluster.processes.spawn import spawn_node
+from kvctl.cluster.processes.spawn import fork_nodes, spawn_node
 from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.registry import RUNNING, STOPPED
@@ -100,9 +100,14 @@ def _start_missing(
     check_ports([state.config.node(name) for name in down])
     state.record_desired_state(names, RUNNING)
     try:
+        cluster_id, node_runs = (
+            state.config.cluster_id,
+            {name: state.run.node(name) for name in down},
+        )
+        processes.update(fork_nodes(state.directory, cluster_id, node_runs))
         for name in down:
-            node_run = state.run.node(name)
-            processes[name] = spawn_node(state.directory, name, state.config.cluster_id, node_run)
+            if name not in processes:
+                processes[name] = spawn_node(state.directory, name, cluster_id, node_runs[name])
     except KvctlError:
         # A node that could not be spawned did not crash, so record it as stopped, not dead.
         state.record_desired_state([name for name in down if name not in processes], STOPPED)

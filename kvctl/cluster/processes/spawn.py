@@ -3,14 +3,18 @@
 A node runs as `python -m kvctl_node` in its own session, so it receives no signals from the
 terminal and outlives the command that started it. `-P` keeps the working directory, which is the
 cluster directory, off the module path. `readiness` waits until the node is serving.
+
+On Linux, large numbers of nodes are forked from `kvctl_node.launcher`, with the same command lines.
 """
 
 from __future__ import annotations
 
+import json
 import os
 import secrets
 import subprocess
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 
 import msgspec
@@ -31,6 +35,10 @@ from kvctl.gateway.kinds import GATEWAYS
 from kvctl.paths import ClusterDirectory, make_private_directory
 from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE, ExitRecord, read_exit_record
 
+FORKED_NODES_MIN = 8
+"""The smallest number of nodes to fork. Forking saves about 0.3 s of CPU time per node."""
+_LAUNCHER_MODULE = "kvctl_node.launcher"
+_LAUNCHER_TIMEOUT_S = 120.0
 _EXIT_MESSAGE_CHARS_MAX = 400
 _HINT_PREFIX = "hint: "
 
@@ -42,18 +50,7 @@ def spawn_node(
 
     Raises `NodeStartError` if the process cannot be started.
     """
-    make_private_directory(directory.node(name))
-    _recycle_exit_record(directory, name)
-    nonce = secrets.token_hex(16)
-    arguments = [
-        *("--directory", str(directory.path)),
-        *("--name", name),
-        *("--nonce", nonce),
-        *("--cluster-id", cluster_id),
-        *CURRENT_RELEASE.arguments,
-        *("--known-generation", str(node_run.generation)),
-        *("--known-actor-epoch", str(node_run.actor_epoch)),
-    ]
+    nonce, arguments = _prepare_node(directory, name, cluster_id, node_run)
     pid = spawn_detached(
         NODE_MODULE,
         arguments,
@@ -62,6 +59,69 @@ def spawn_node(
         description=name,
     )
     return ProcessIdentity(pid, start_time_s(pid), nonce)
+
+
+def fork_nodes(
+    directory: ClusterDirectory, cluster_id: str, node_runs: Mapping[str, NodeRun]
+) -> dict[str, ProcessIdentity]:
+    """Start nodes through the launcher if that is faster, and return the nodes that it started.
+
+    The caller starts the rest with `spawn_node`, which reports whatever made the launcher fail.
+    Raises `NodeStartError`.
+    """
+    if sys.platform != "linux" or len(node_runs) < FORKED_NODES_MIN:
+        return {}
+    nonces, requests = {}, []
+    for name, node_run in node_runs.items():
+        nonces[name], arguments = _prepare_node(directory, name, cluster_id, node_run)
+        requests.append((name, str(directory.stderr_path(name)), _command(NODE_MODULE, arguments)))
+    padding = "-" * max(len(os.fsencode(" ".join(command))) for *_, command in requests)
+    try:
+        launcher = subprocess.run(
+            _command(_LAUNCHER_MODULE, [str(directory.path), padding]),
+            input=json.dumps(requests),
+            capture_output=True,
+            text=True,
+            errors="replace",
+            cwd=directory.path,
+            start_new_session=True,
+            timeout=_LAUNCHER_TIMEOUT_S,
+            check=False,
+        )
+    except OSError:
+        return {}
+    except subprocess.TimeoutExpired as error:
+        raise NodeStartError(
+            f"the node processes did not start within {_LAUNCHER_TIMEOUT_S:g} s",
+            hint="check the load on this machine, then run the command again",
+        ) from error
+    return {
+        name: ProcessIdentity(int(pid), start_time_s(int(pid)), nonces[name])
+        for name, _, pid in (line.partition(" ") for line in launcher.stdout.splitlines())
+        if name in nonces
+    }
+
+
+def _command(module: str, arguments: list[str]) -> list[str]:
+    return [sys.executable, "-P", "-m", module, *arguments]
+
+
+def _prepare_node(
+    directory: ClusterDirectory, name: str, cluster_id: str, node_run: NodeRun
+) -> tuple[str, list[str]]:
+    """Prepare a node's directory for a start, and return the nonce and the node's arguments."""
+    make_private_directory(directory.node(name))
+    _recycle_exit_record(directory, name)
+    nonce = secrets.token_hex(16)
+    return nonce, [
+        *("--directory", str(directory.path)),
+        *("--name", name),
+        *("--nonce", nonce),
+        *("--cluster-id", cluster_id),
+        *CURRENT_RELEASE.arguments,
+        *("--known-generation", str(node_run.generation)),
+        *("--known-actor-epoch", str(node_run.actor_epoch)),
+    ]
 
 
 def _recycle_exit_record(directory: ClusterDirectory, name: str) -> None:
@@ -145,7 +205,7 @@ def spawn_detached(
         # stays small.
         with stderr_path.open("wb") as stderr:
             child = subprocess.Popen(
-                [sys.executable, "-P", "-m", module, *arguments],
+                _command(module, arguments),
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=stderr,

@@ -1,0 +1,48 @@
+"""Tests for nodes that are forked from the launcher."""
+
+from __future__ import annotations
+
+import os
+import sys
+
+import psutil
+import pytest
+
+import kvctl
+from kvctl.cluster.config.up_options import UpOptions
+from kvctl.cluster.processes import spawn
+from kvctl.cluster.processes.discovery import find_nodes
+from tests.cluster.fast_timing import fast_config
+
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the launcher requires Linux")
+
+
+@pytest.mark.parametrize("launcher", ["works", "cannot rename", "fails"])
+def test_nodes_start_and_are_found_by_command_line(
+    launcher: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    build_command = spawn._command
+
+    def command(module: str, arguments: list[str]) -> list[str]:
+        if module.endswith("launcher") and launcher != "works":
+            arguments = arguments[:1] if launcher == "cannot rename" else []
+        return build_command(module, arguments)
+
+    monkeypatch.setattr(spawn, "FORKED_NODES_MIN", 2)
+    monkeypatch.setattr(spawn, "_command", command)
+    with kvctl.Cluster(config=fast_config(UpOptions(nodes=2))) as cluster:
+        found = [node for node in find_nodes() if node.directory == cluster.directory.path]
+        assert sorted(node.name for node in found) == ["n1", "n2"]
+        for node in found:
+            process = psutil.Process(node.identity.pid)
+            assert os.getsid(process.pid) == process.pid
+            assert (process.pid in spawn_children()) == (launcher == "fails")
+            assert (process.cmdline()[-1] == "") == (launcher == "works"), "padding is left over"
+        cluster.client().put("k", "v", w=2)
+        cluster.kill("n1")
+        assert len(cluster.running_pids()) == 1
+
+
+def spawn_children() -> set[int]:
+    """Return the processes that were spawned directly instead of forked from the launcher."""
+    return {child.pid for child in psutil.Process().children()}
