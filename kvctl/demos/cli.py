@@ -50,7 +50,9 @@ def demo(
     dashboard: Annotated[bool, "Run the demo step by step in the dashboard."] = False,
     lab: InLab = False,
     show: Annotated[bool, "Print the demo's scenario file instead of running it."] = False,
-    all_: Annotated[bool, "Run all demos in the recommended order."] = False,
+    all_: Annotated[
+        bool, "Run all demos in the recommended order, except those that require Java."
+    ] = False,
 ) -> ExitCode:
     """Run a guided failure demo, or list the demos.
 
@@ -62,7 +64,7 @@ def demo(
       kvctl demo                         list the demos
       kvctl demo partition --step        pause before each step
       kvctl demo partition --dashboard   watch the cluster as the demo runs
-      kvctl demo partition --lab         simulate it, with undo and room to experiment
+      kvctl demo partition --lab         run it in the lab, where you can undo steps
       kvctl demo --all --step            take the 30-minute course, with quizzes
       kvctl demo partition --show        print the scenario file
       kvctl demo partition -c default    use an existing cluster
@@ -156,6 +158,12 @@ def _run_scenario(
         raise InvalidRequestError(
             "--lab cannot be combined with --step, --dashboard, --timing or -c",
             hint="omit those options; the lab simulates its own cluster and clock",
+        )
+    if scenario.other_engines and (in_lab or on_dashboard or cluster):
+        raise InvalidRequestError(
+            f"scenario {scenario.name!r} runs on more than one engine, "
+            "so it cannot use --lab, --dashboard or -c",
+            hint="omit those options to run it on temporary clusters",
         )
     try:
         result = (

@@ -11,15 +11,15 @@ changes to nodes and links.
 from __future__ import annotations
 
 import secrets
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
-from typing import Literal
+from typing import Any, Literal
 
 import msgspec
 
 from kvctl.api import Cluster
-from kvctl.demos.executor import temporary_env
+from kvctl.demos.executor import CommandResult, Execute, run_in_process, temporary_env
 from kvctl.demos.scenario import Scenario
 from kvctl.errors import ContradictionError
 from kvctl.paths import open_cluster
@@ -65,6 +65,25 @@ def temporary_fixture(
         yield ClusterFixture(
             cluster.name, {key: key for key in scenario.keys}, sentences, needs_cleanup=False
         )
+
+
+@contextmanager
+def engine_cluster(scenario: Scenario, engine: str, *, timeout_s: float) -> Iterator[Execute]:
+    """Start a temporary cluster of another engine, and yield a function that runs commands on it.
+
+    The cluster has the scenario's node count and replication factor.
+    """
+    spec = scenario.cluster
+    size: dict[str, Any] = (
+        {"dc": spec.dc} if spec.dc else {"nodes": spec.nodes, "replicas": spec.replicas}
+    )
+    with Cluster(engine=engine, timeout_s=timeout_s, **size) as cluster:
+
+        def execute(arguments: Sequence[str], stdin: bytes) -> CommandResult:
+            with temporary_home(str(cluster.home)):
+                return run_in_process(cluster.name, arguments, stdin)
+
+        yield execute
 
 
 def existing_fixture(scenario: Scenario, name: str) -> ClusterFixture:

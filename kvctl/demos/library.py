@@ -12,7 +12,7 @@ COURSE = (
     *("clocks", "quorums", "partition", "strict-vs-sloppy", "handoff"),
     *("deletes", "merkle", "two-observers", "truncation", "grow", "replace", "data-centers"),
 )
-"""All bundled scenarios in teaching order, so that each builds on the previous ones."""
+"""The bundled scenarios that need no Java, in teaching order."""
 _FOLDER = Path(__file__).parent / "scenarios"
 
 

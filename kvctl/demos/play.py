@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import partial
 
 from kvctl.demos.console_reporter import ConsoleReporter
 from kvctl.demos.executor import run_in_process
-from kvctl.demos.fixture import ClusterFixture, Timing, existing_fixture, temporary_fixture
+from kvctl.demos.fixture import (
+    ClusterFixture,
+    Timing,
+    engine_cluster,
+    existing_fixture,
+    temporary_fixture,
+)
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import Scenario
 from kvctl.schemas.demos import Result
@@ -37,13 +43,23 @@ def run_scenario(
         if cluster is None
         else nullcontext(existing_fixture(scenario, cluster))
     )
-    with fixture_context as fixture:
+    with ExitStack() as clusters:
+        by_engine = {}
+        for engine in scenario.other_engines:  # first, so that a missing Java fails immediately
+            out.note(f"starting a temporary {engine} cluster")
+            cluster_context = engine_cluster(scenario, engine, timeout_s=start_timeout_s)
+            by_engine[engine] = clusters.enter_context(cluster_context)
+        fixture = clusters.enter_context(fixture_context)
         if on_dashboard:
             from kvctl.demos.dashboard_reporter import run_on_dashboard  # noqa: PLC0415 - Textual takes half a second
 
             return run_on_dashboard(scenario, out, fixture)
         runner = partial(
-            ScenarioRunner, scenario, partial(run_in_process, fixture.cluster), keys=fixture.keys
+            ScenarioRunner,
+            scenario,
+            partial(run_in_process, fixture.cluster),
+            keys=fixture.keys,
+            by_engine=by_engine,
         )
         return _run_on_console(
             scenario,

@@ -13,7 +13,7 @@ its checks pass, and fails when that time is up.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from kvctl.demos.assertions import evaluate_check
@@ -90,14 +90,17 @@ class ScenarioRunner:
         clock: Callable[[], float] = time.monotonic,
         pause: Callable[[float], None] = time.sleep,
         simulated: bool = False,
+        by_engine: Mapping[str, Execute] | None = None,
     ) -> None:
         """Create a runner.
 
         `keys` maps the scenario's key variables to actual keys. `clock` returns monotonic seconds,
         and `pause` sleeps between retries. Set `simulated` if the lab executes the commands.
+        `by_engine` executes the steps that name an engine.
         """
         self._scenario = scenario
         self._execute = execute
+        self._by_engine = by_engine or {}
         self._reporter = reporter
         self._variables = Variables(keys)
         self._clock = clock
@@ -197,7 +200,8 @@ class ScenarioRunner:
 
     def _attempt(self, number: int, step: Step, arguments: Sequence[str], stdin: bytes) -> _Attempt:
         """Run the command once and check its output."""
-        outcome = self._execute(arguments, stdin)
+        execute = self._execute if step.engine is None else self._by_engine[step.engine]
+        outcome = execute(arguments, stdin)
         document = outcome.document(arguments)
         results = [_check_exit_code(number, step, arguments, outcome)]
         bindings: dict[str, Any] = {}

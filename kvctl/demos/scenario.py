@@ -105,6 +105,8 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Selectors for JSON fields to summarize in place of the output. `[]` hides the output."""
     input: Lines | None = None
     """Lines to send to the command's standard input."""
+    engine: str | None = None
+    """Set to `cassandra` to run the command on a second temporary cluster, of Cassandra nodes."""
 
     @property
     def arguments(self) -> list[str]:
@@ -129,6 +131,11 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def validate(self, known: set[str]) -> None:
         """Add the step's variables to `known`, or raise `ConfigError` if the step is invalid."""
+        if self.engine not in (None, "cassandra"):
+            raise ConfigError(
+                f"unknown engine {self.engine!r}",
+                hint="use `cassandra`, or omit `engine` to use the scenario's main cluster",
+            )
         if not self.run:
             if not self.say:
                 raise ConfigError("a step must have `say` or `run`")
@@ -235,6 +242,11 @@ class Scenario(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Cleanup steps. They run only on an existing cluster (`-c`), even if the scenario fails."""
     name: str = ""
     """Set by kvctl to the file name without its extension."""
+
+    @property
+    def other_engines(self) -> list[str]:
+        """The engines that need a cluster in addition to the main one."""
+        return sorted({step.engine for step in (*self.steps, *self.finally_) if step.engine})
 
 
 def parse_scenario(text: str, *, source: str, name: str = "") -> Scenario:

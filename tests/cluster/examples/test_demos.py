@@ -14,6 +14,9 @@ from typing import Any
 import psutil
 import pytest
 
+from kvctl.cassandra.local.install import find_jars
+from kvctl.cassandra.local.requirements import check_driver, find_java
+from kvctl.errors import NodeStartError
 from tests.cluster.command_process import start_kvctl
 
 DEMO_TIMEOUT_S = 240
@@ -44,6 +47,21 @@ def test_demo_passes_on_real_processes(name: str, tmp_path: Path) -> None:
     result, code = run_demo(tmp_path, "demo", name, "--timing", "fast")
     assert (result["verdict"], code) == ("holds", 0), result
     assert len(result["checks"]) >= 5
+
+
+def test_only_cassandra_loses_a_concurrent_write(tmp_path: Path) -> None:
+    try:
+        check_driver()
+        find_java()
+    except NodeStartError as error:
+        pytest.skip(error.message)
+    if find_jars() is None:
+        pytest.skip("Cassandra is not downloaded; run `kvctl up --engine cassandra` once")
+    result, code = run_demo(tmp_path, "demo", "last-write-wins", "--timing", "fast")
+    assert (result["verdict"], code) == ("holds", 0), result
+    found = {check["claim"]: check["found"] for check in result["checks"]}
+    assert sorted(found["kvctl kept both writes as siblings"]) == ["bread", "milk"]
+    assert found["Cassandra kept only the later write, so bread is lost"] == ["milk"]
 
 
 def test_an_interrupted_demo_leaves_nothing_behind(tmp_path: Path) -> None:

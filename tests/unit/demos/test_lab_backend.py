@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.demos.executor import run_on_engine
+from kvctl.demos.executor import run_in_process, run_on_engine
 from kvctl.demos.lab_backend import create_lab_run, create_lab_runner
 from kvctl.demos.library import load_bundled_scenario, scenario_names
 from kvctl.demos.runner import ScenarioReporter
@@ -17,8 +17,16 @@ from kvctl.schemas.demos import Verdict
 from kvctl_node.errors import ConfigError, InvalidRequestError
 
 DEMOS = [
-    pytest.param(name, marks=[pytest.mark.slow] * (name == "grow")) for name in scenario_names()
+    pytest.param(name, marks=[pytest.mark.slow] * (name == "grow"))
+    for name in scenario_names()
+    if not load_bundled_scenario(name).other_engines
 ]
+
+
+def test_a_demo_that_needs_cassandra_is_rejected_in_the_lab() -> None:
+    result = run_in_process("default", ["demo", "last-write-wins", "--lab"], b"")
+    assert result.code == 2
+    assert "more than one engine" in result.stderr
 
 
 @pytest.mark.parametrize("name", DEMOS)

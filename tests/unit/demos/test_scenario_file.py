@@ -203,6 +203,13 @@ def test_bundled_scenario_requires_its_faults_to_take_effect(name: str) -> None:
         assert "sum(faults[*].hits)" in required
 
 
+def test_unknown_engine_is_rejected_when_the_file_is_loaded(tmp_path: Path) -> None:
+    path = tmp_path / "mine.toml"
+    path.write_text('title = "t"\n[[step]]\nrun = "kvctl status"\nengine = "riak"\n')
+    with pytest.raises(ScenarioError, match="unknown engine 'riak'"):
+        load_scenario(path)
+
+
 def test_unknown_demo_suggests_the_closest_name() -> None:
     with pytest.raises(InvalidRequestError) as caught:
         scenario_text("partitoin")
