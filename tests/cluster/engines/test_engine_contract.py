@@ -307,6 +307,26 @@ def test_a_snapshot_counts_requests(cluster: Subject, key: str) -> None:
     assert None not in (after.repairs, after.validations)
 
 
+@pytest.mark.parametrize("cluster", ["cassandra", "cassandra-url"], indirect=True)
+def test_a_survey_covers_every_node_and_the_entire_ring(cluster: Subject) -> None:
+    with closing(open_engine(EngineOptions(cluster.selector))) as engine:
+        survey = engine.survey()
+    assert {node.id for node in survey.status.nodes} == survey.reports.keys() == {*cluster.nodes}
+    assert sum(part.fraction for part in survey.ranges) == pytest.approx(1)
+    assert {part.replicas[0] for part in survey.ranges} == {*cluster.nodes}
+
+
+@by_url
+def test_check_partitions_only_a_local_cluster(cluster: Subject) -> None:
+    check = ("check", "--faults", "partition", "--time", "5s", "--own-keys", "--rate", "40")
+    refused = cluster(*check)
+    assert refused.code == 2
+    assert "does not support partition faults" in refused.stderr
+    # The verdict is valid only if the partition blocked some traffic.
+    cluster.by_name.ok(*check, "--demand", "recency,durability")
+    assert cluster.by_name.document("faults")["faults"] == []
+
+
 @by_url
 def test_unknown_values_are_null(cluster: Subject, key: str) -> None:
     status = cluster.document("status")
