@@ -66,10 +66,11 @@ class UpOptions:
 
 
 def new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str, ...]]:
-    """Return a new cluster's configuration, without an ID or ports, and messages for the user.
+    """Build the configuration of a new cluster, without an ID or ports.
 
-    Raises `ContradictionError` if the options conflict with each other or with the configuration
-    file, and `ConfigError` if the result is invalid.
+    Returns the configuration and messages for the user. Raises `ContradictionError` if the options
+    conflict with each other or with the configuration file, and `ConfigError` if the result is
+    invalid.
     """
     base = options.config
     announcements: tuple[str, ...] = ()

@@ -59,11 +59,13 @@ _SIGNAL_TIMEOUT_S = 10.0
 def start_nodes(
     state: LockedState, selectors: Sequence[str], *, timeout_s: float | None = None
 ) -> tuple[str, ...]:
-    """Start the selected nodes that have no process, and wait until all selected nodes are ready.
+    """Start the selected nodes, and wait until all of them are ready.
 
-    Returns the nodes that were started. Raises `ContradictionError` for a paused node, which needs
-    `resume`, and `ClusterUnreachableError` if a running node uses an incompatible protocol. Also
-    raises `PortTakenError`, `NodeStartError` or `WaitTimeoutError`.
+    Nodes that already have a process are not started again. Returns the nodes that were started.
+
+    Raises `ContradictionError` for a paused node, which needs `resume`, and
+    `ClusterUnreachableError` if a running node uses an incompatible protocol. Also raises
+    `PortTakenError`, `NodeStartError` or `WaitTimeoutError`.
     """
     names = state.select_nodes(selectors)
     stop_displaced(state, names)
@@ -91,7 +93,10 @@ def start_nodes(
 def _start_missing(
     state: LockedState, names: Sequence[str], processes: dict[str, ProcessIdentity]
 ) -> list[str]:
-    """Start the nodes that are not in `processes`, add them to it, and return their names."""
+    """Start the nodes that have no entry in `processes`, and return their names.
+
+    The new processes are added to `processes`.
+    """
     down = [name for name in names if name not in processes]
     _reject_paused(names, processes)
     if down:
@@ -266,9 +271,10 @@ def _record_identity(state: LockedState, name: str) -> None:
 
 
 def _delete_data(state: LockedState, name: str) -> None:
-    """Delete everything in a stopped node's directory except its logs, atomically by a rename.
+    """Delete everything in a stopped node's directory except its logs.
 
-    A partially emptied directory would look like a corrupt disk rather than a new one.
+    A rename makes the deletion atomic, because a partially emptied directory would look like a
+    corrupt disk rather than a new one.
     """
     path = state.directory.node(name)
     if not path.exists():

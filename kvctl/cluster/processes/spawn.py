@@ -125,7 +125,10 @@ def _prepare_node(
 
 
 def _recycle_exit_record(directory: ClusterDirectory, name: str) -> None:
-    """Rename the last exit record to reserve its space for the next one, in case the disk fills."""
+    """Rename the last exit record so that its disk space is reserved for the next one.
+
+    The node can then record why it exited even if the disk is full.
+    """
     record_path = directory.node(name) / EXIT_FILE
     try:
         record_path.replace(record_path.with_name(EXIT_RESERVE_FILE))

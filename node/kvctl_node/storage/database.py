@@ -182,8 +182,9 @@ class Database:
     def run_pending_statements(self) -> None:
         """Execute the pending statements in order. The caller clears them after the commit.
 
-        The first such transaction, which stores the node's identity, also raises an older format
-        number. A separate commit at startup would erase the evidence of a truncated WAL too early.
+        If the database has an older format number, the first call also updates that number, in the
+        transaction that stores the node's identity. Updating it in a separate commit at startup
+        would erase the evidence of a truncated WAL too early.
         """
         if self.format < FORMAT_VERSION:
             self.execute(f"PRAGMA user_version = {FORMAT_VERSION}")
