@@ -15,6 +15,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.engine.protocols import Ring
 from kvctl.schemas.cluster import PlaceDocument, SlotDocument
 from kvctl.terminal.output import Columns, OutputFormat, Table, escape_line
+from kvctl.text.plural import pluralize
 
 
 @command("ring", needs=Capability.RING)
@@ -40,7 +41,7 @@ def ring(run: Invocation, *, explain: Explain = False) -> None:
         ">SHARE": lambda owner: f"{owner.share:.2%}",
         ">TARGET": lambda owner: f"{owner.target:.2%}",
     }
-    title = f"{document.partitions} token ranges, N={n}"
+    title = f"{pluralize(document.partitions, 'token range')}, N={n}"
     if document.epoch is not None:
         title = f"epoch {document.epoch}, {title}"
     if config.replicas:
