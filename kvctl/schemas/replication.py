@@ -52,6 +52,26 @@ class HintFilesDocument(Document, kw_only=True):
     """Nodes that did not respond. Their hints are not included."""
 
 
+class RangeComparison(ComparisonRow, frozen=True, kw_only=True):
+    """The comparison of two Cassandra nodes, which has no key or byte counts."""
+
+    keys_differing: None = None  # type: ignore[assignment]
+    """Always null, because Cassandra compares token ranges rather than keys."""
+    keys_repaired: None = None  # type: ignore[assignment]
+    """Always null."""
+    bytes: None = None  # type: ignore[assignment]
+    """Always null."""
+    full_copy_bytes: None = None  # type: ignore[assignment]
+    """Always null."""
+
+
+class CassandraRepairDocument(Document):
+    """The output of `kvctl repair` on Cassandra."""
+
+    pairs: tuple[RangeComparison, ...]
+    """The result for each pair of nodes. The `merkle` schema describes the fields."""
+
+
 class RepairDocument(Document):
     """The output of `kvctl repair`."""
 

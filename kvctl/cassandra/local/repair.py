@@ -20,6 +20,7 @@ from kvctl.cassandra.local.tokens import replica_sets
 from kvctl.cluster.node_selectors import DC_PREFIX, select_nodes
 from kvctl.cluster.repair_sessions import Rows
 from kvctl.errors import KvctlError, WaitTimeoutError
+from kvctl.schemas.replication import RangeComparison
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import ComparisonRow
 
@@ -27,15 +28,6 @@ Pair = tuple[str, str]
 _OUT_OF_SYNC = re.compile(r"Endpoints \S*:(\d+) and \S*:(\d+) have (\d+) range\(s\) out of sync")
 _RECHECK_INTERVAL_S = 2.0
 _PROGRESS = re.compile(r"\(progress: (\d+%)\)")
-
-
-class RangeComparison(ComparisonRow, frozen=True, kw_only=True):
-    """A `ComparisonRow` in which the counts that Cassandra does not report are None."""
-
-    keys_differing: int | None = None  # type: ignore[assignment]
-    keys_repaired: int | None = None  # type: ignore[assignment]
-    bytes: int | None = None  # type: ignore[assignment]
-    full_copy_bytes: int | None = None  # type: ignore[assignment]
 
 
 def compare_nodes(
