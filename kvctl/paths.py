@@ -10,7 +10,6 @@ cluster, then `default`. It never guesses between several clusters.
 from __future__ import annotations
 
 import os
-import shutil
 from pathlib import Path
 from typing import NamedTuple
 
@@ -346,6 +345,8 @@ class ClusterDirectory:
         The directory is renamed first. That makes the removal atomic, and prevents a command that
         is waiting for the lock from creating a file in the directory while it is being emptied.
         """
+        import shutil  # noqa: PLC0415 - it loads three compression libraries
+
         self.reject_foreign()
         discarded = self.path.with_name(f".{self.name}{REMOVED_MARK}{os.urandom(4).hex()}")
         try:
@@ -365,6 +366,13 @@ class ClusterDirectory:
 
 def cluster_directory(name: str, home: Path | None = None) -> ClusterDirectory:
     """Return the directory for a cluster name. Raises `ConfigError` if the name is invalid."""
+    scheme, is_url, _ = name.partition("://")
+    if is_url:  # The rest of a URL may contain a password.
+        raise ConfigError(
+            f"invalid cluster name {f'{scheme}://...'!r}",
+            hint="use the name of a local cluster; most commands also accept "
+            "cassandra://HOST/KEYSPACE",
+        )
     if not NAME_PATTERN.match(name):
         raise ConfigError(
             f"invalid cluster name {name!r}",

@@ -50,7 +50,11 @@ def main(arguments: Sequence[str] | None = None, *, engine: Engine | None = None
     except Exception as error:  # noqa: BLE001 - this is the top-level error handler
         cluster = given["cluster"][-1] if "cluster" in given else None
         return report_exception(
-            error, json=wants_json(words), debug="--debug" in words, cluster=cluster
+            error,
+            json=wants_json(words),
+            debug="--debug" in words,
+            cluster=cluster,
+            arguments=words,
         )
 
 

@@ -9,7 +9,7 @@ an error (see `kvctl.terminal.streams`), and Ctrl-C exits with code 130.
 from __future__ import annotations
 
 import errno
-import traceback
+from collections.abc import Sequence
 from typing import Any
 
 import msgspec
@@ -30,15 +30,25 @@ _HINTS = {
 
 
 def report_exception(
-    error: Exception, *, json: bool, debug: bool = False, cluster: str | None = None
+    error: Exception,
+    *,
+    json: bool,
+    debug: bool = False,
+    cluster: str | None = None,
+    arguments: Sequence[str] = (),
 ) -> int:
     """Print any exception to stderr as an error message, and return the matching exit code.
 
-    `cluster` is the value of `-c`, which is added to the commands that the hint suggests.
+    `cluster` is the value of `-c`, which is added to the commands that the hint suggests. If the
+    error quotes a Cassandra URL from the command's `arguments`, its password is removed.
     """
     if debug:
+        import traceback  # noqa: PLC0415 - keeps startup fast
+
         print_error_lines("".join(traceback.format_exception(error)))
     kind, message, hint = _describe_error(error, debug=debug)
+    for url in (word for word in arguments if word.startswith("cassandra://")):
+        message, hint = (text.replace(url, _redacted(url)) for text in (message, hint))
     hint = hint_with_cluster(hint, cluster)
     code = int(exit_code_of(error))
     if json:
@@ -64,8 +74,17 @@ def _describe_error(error: Exception, *, debug: bool) -> tuple[str, str, str]:
 
 
 def hint_with_cluster(hint: str, cluster: str | None) -> str:
-    """Add `-c CLUSTER` to the commands in a hint, unless `cluster` is None."""
-    return hint if cluster is None else add_cluster_option(hint, cluster, list(COMMANDS))
+    """Add `-c CLUSTER`, without any password, to the commands in a hint, unless it is None."""
+    return hint if cluster is None else add_cluster_option(hint, _redacted(cluster), list(COMMANDS))
+
+
+def _redacted(cluster: str) -> str:
+    """Return a cluster name unchanged, or a URL without its password."""
+    if "://" not in cluster:
+        return cluster
+    from kvctl.stores.url import without_password  # noqa: PLC0415 - keeps startup fast
+
+    return without_password(cluster)
 
 
 def print_error_document(code: int, kind: str, message: str, hint: str, **extra: Any) -> None:

@@ -99,7 +99,7 @@ def parse_url(text: str) -> StoreUrl:
 
 def without_password(text: str) -> str:
     """Return the URL with any password removed. The URL does not have to be valid."""
-    return re.sub(r"(//[^:@/]*):.*@", r"\1@", text, flags=re.DOTALL).replace("//@", "//")
+    return re.sub(r"(//[^:/]*):.*@", r"\1@", text, flags=re.DOTALL).replace("//@", "//")
 
 
 def split_server(server: str) -> tuple[str, int]:
