@@ -43,6 +43,8 @@ _NEEDS_OWN_CLUSTER = frozenset(
         Capability.NETWORK_FAULTS,
         Capability.REPAIR,
         Capability.LOGS,
+        Capability.EXEC,
+        Capability.NODETOOL,
     )
 )
 
@@ -74,12 +76,17 @@ class CassandraEngine(Engine):
         self._has_noted_keyspace = False
 
     def unsupported(self, feature: str, usage: str = "") -> UnsupportedError:
-        if feature not in _NEEDS_OWN_CLUSTER or "://" not in self.name:
-            return super().unsupported(feature, usage)
+        if feature in _NEEDS_OWN_CLUSTER and "://" in self.name:
+            return UnsupportedError(
+                f"cannot use {usage or feature}: kvctl did not start this cluster",
+                hint="use the cluster's own tools, such as nodetool, or see `kvctl help cassandra` "
+                "for how to start a local cluster",
+            )
+        if not usage:
+            return super().unsupported(feature)
+        # Name the engine, because Cassandra itself does have backups, metrics and settings.
         return UnsupportedError(
-            f"cannot use {usage or feature}: kvctl did not start this cluster",
-            hint="use the cluster's own tools, such as nodetool, or see `kvctl help cassandra` "
-            "for how to start a local cluster",
+            f"cannot use {usage}: the Cassandra engine does not support {feature}"
         )
 
     # ------------------------------------------------------------------ identity

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import socket
 from collections.abc import Iterator
 
@@ -24,6 +25,7 @@ def url() -> Iterator[str]:
     [
         *("up", "down --purge", "stop n1", "restart n1", "kill n1", "pause n1", "wipe n1"),
         *("node add", "node rm n1", "isolate n1", "partition n1 n2", "heal", "repair"),
+        *("nodetool n1 -- status", "exec -- true"),
     ],
 )
 def test_destructive_commands_are_refused(kvctl: Command, url: str, line: str) -> None:
@@ -36,13 +38,33 @@ def test_destructive_commands_are_refused(kvctl: Command, url: str, line: str) -
 def test_a_missing_feature_is_named(kvctl: Command, url: str, line: str) -> None:
     result = kvctl("-c", url, *line.split())
     assert result.code == ExitCode.USAGE
-    assert "Cassandra does not support" in result.stderr
+    assert re.search("Cassandra (engine )?does not support", result.stderr)
 
 
 @pytest.mark.parametrize("line", ["get k", "put k v", "status", "ring"])
 def test_a_refused_connection_is_unreachable(kvctl: Command, url: str, line: str) -> None:
     pytest.importorskip("cassandra")
     assert kvctl("-c", url, *line.split()).code == ExitCode.UNREACHABLE
+
+
+@pytest.mark.parametrize("line", ["get", "get -o json", "dashboard", "kill n1", "status --moons"])
+@pytest.mark.parametrize("start", ["cassandra://me", "cassandra://me@corp", "casandra://me"])
+def test_no_error_or_hint_repeats_a_password(
+    kvctl: Command, url: str, start: str, line: str
+) -> None:
+    result = kvctl("-c", url.replace("cassandra://", f"{start}:secret@"), *line.split())
+    assert result.code != ExitCode.DONE
+    assert "error" in result.stderr
+    assert "secret" not in result.stderr + result.text
+
+
+@pytest.mark.parametrize("line", ["status URL", "URL status"])
+def test_a_misplaced_url_is_quoted_without_its_password(
+    kvctl: Command, url: str, line: str
+) -> None:
+    result = kvctl(*line.replace("URL", url.replace("//", "//user:secret@")).split())
+    assert "cassandra://user@127.0.0.1" in result.stderr
+    assert "secret" not in result.stderr
 
 
 def test_a_password_in_the_url_is_rejected_and_not_printed(kvctl: Command, url: str) -> None:
