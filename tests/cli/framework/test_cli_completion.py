@@ -36,7 +36,7 @@ def completed(kvctl: Command, monkeypatch: pytest.MonkeyPatch) -> Callable[[str]
 def test_completion_errors_print_nothing(
     line: str, completed: Callable[[str], CommandResult], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    for name in ("cluster_names", "open_cluster"):
+    for name in ("cluster_names", "load_config"):
         monkeypatch.setattr(options, name, lambda *_: 1 / 0)
     assert completed(line)[1:] == (b"", "")
 
@@ -152,7 +152,7 @@ def test_completions_use_each_shells_format(
 FREE_FORM_METAVARS = {
     *("KEY", "K", "VALUE", "V", "PREFIX", "TOKEN", "DOT", "CMD", "CMD...", "DURATION", "P%", "ID"),
     *("URL", "[HOST]:PORT", "POSITION", "VERSION", "LINK", "N", "Z", "DC=K,...", "NODE=X,..."),
-    *("NODE=Z,...", "[NAME]", "CLAIM", "FILE", "DIR", "FIELD", "CHAR", "CHARSET"),
+    *("NODE=Z,...", "[NAME]", "CLAIM", "FILE", "DIR", "FIELD", "CHAR", "CHARSET", "ARGS..."),
 }
 """The metavars of parameters whose values cannot be enumerated."""
 
