@@ -20,11 +20,17 @@ INTERNAL_MEMBERS = {
     "Cluster": "admin_client asking directory members network replicas run_deferred "
     "run_scheduled_action stopping supervisor",
     "Client": "begin_anew check_replicas number_next remember remembered usual_in_flight",
+    "AsyncClient": "begin_anew check_replicas number_next remember remembered usual_in_flight",
     "Batch": "check check_siblings room turn",
 }
 """Members without a leading underscore that exist for kvctl's own use or for compatibility."""
 PUBLIC_MEMBERS = {"Pending": "done error key result wait"}
 """Classes whose members are internal unless they are listed here."""
+MAIN_NAMES = (
+    *("connect", "connect_async", "Cluster", "Client", "AsyncClient", "Batch", "Pending"),
+    *("GetResult", "PutResult", "Version", "Home", "check", "History", "Verdict"),
+)
+"""The names that come first and whose methods are public. Other types only carry data."""
 
 
 def api_reference() -> str:
@@ -33,12 +39,12 @@ def api_reference() -> str:
     for module in map(import_module, PUBLIC_MODULES):
         for name in module.__all__:
             value = getattr(module, name)
-            if callable(value) and value not in names.values():
+            if callable(value) and not any(path.endswith(f".{name}") for path in names):
                 names[f"{module.__name__}.{name}"] = value
     errors = {name: value for name, value in names.items() if _is_error(value)}
-    main = ("kvctl.connect", "kvctl.Cluster", "kvctl.Client")
-    others = [name for name in names if name not in errors and name not in main]
-    sections = [_section(name, names[name]) for name in (*main, *others)]
+    rank = {name: index for index, name in enumerate(MAIN_NAMES)}
+    ordered = sorted(names, key=lambda name: rank.get(name.rpartition(".")[2], len(rank)))
+    sections = [_section(name, names[name]) for name in ordered if name not in errors]
     rows = [
         f"| `{name}` | `{error.__base__.__name__}` | {' '.join(inspect.getdoc(error).split())} |"
         for name, error in errors.items()
@@ -62,7 +68,7 @@ def _section(name, value) -> str:
     for member, text, function in _members(value):
         if function is None:
             attributes.append(f"* `{member}`: {' '.join(text.split())}")
-        else:
+        elif value.__name__ in MAIN_NAMES:
             title = f"{value.__name__}.{member}"
             methods += [f"### {title}", _signature(member, function), _markdown(text)]
     return "\n\n".join(filter(None, [*parts, "\n".join(attributes), *methods]))
