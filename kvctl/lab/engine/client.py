@@ -180,6 +180,7 @@ class _Write(NamedTuple):
     blind: bool
     w: Quorum | None
     on_done: Callable[[_Outcome], None]
+    expires_ms: int | None
 
 
 class LabBatch:
@@ -206,7 +207,13 @@ class LabBatch:
             return
         for write in self._writes:
             try:
-                self._client.put(write.key, write.value, blind=write.blind, w=write.w)
+                self._client.put(
+                    write.key,
+                    write.value,
+                    blind=write.blind,
+                    w=write.w,
+                    expires_ms=write.expires_ms,
+                )
             except StoreError as error:
                 write.on_done(_Outcome(error))
             else:
@@ -221,9 +228,10 @@ class LabBatch:
         joins: bool,
         w: Quorum | None,
         on_done: Callable[[_Outcome], None],
+        expires_ms: int | None = None,
     ) -> None:
         """Queue a write, or a delete if there is no value."""
-        self._writes.append(_Write(key.encode(), value, blind, w, on_done))
+        self._writes.append(_Write(key.encode(), value, blind, w, on_done, expires_ms))
 
     delete = put
 
@@ -251,7 +259,7 @@ class LabBatch:
         key, value = (data.replace(b"%d" % count, b"$n") for data in (last.key, last.value))
         for number, write in enumerate(self._writes, 1):
             expected = tuple(data.replace(b"$n", b"%d" % number) for data in (key, value))
-            if (write.key, write.value) != expected or write.blind or write.w:
+            if (write.key, write.value) != expected or write.blind or write.w or write.expires_ms:
                 return None
         return _text(key), _text(value)
 
