@@ -16,7 +16,7 @@ from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.kinds import HTTP, REDIS, GatewayKind
 from kvctl.gateway.settings import HOST, GatewaySettings, read_settings
 from kvctl.schemas.cluster import GatewayDocument, GatewayState
-from kvctl.terminal.output import Document, Table
+from kvctl.terminal.output import Document, OutputFormat, Table
 
 GatewayName = Literal["redis", "http"]
 
@@ -132,12 +132,17 @@ def _show(
     if name is None and HTTP.read_settings(cluster.directory) is not None:
         states[HTTP] = cluster.http_gateway()
         document = replace(document, http=GatewayState.from_report(states[HTTP]))
-    rows = [_row(kind, state) for kind, state in states.items()]
-    show(document, Table(("GATEWAY", "STATE", ">PORT", "LOGIN REQUIRES"), rows))
+    is_table = run.out.format is OutputFormat.TABLE
+    rows = [_row(kind, state, is_table=is_table) for kind, state in states.items()]
+    show(document, Table(("GATEWAY", "STATE", ">PORT", "AUTH"), rows))
     running = [state.running for state in states.values() if state.port is not None]
     return ExitCode.DONE if running and all(running) else ExitCode.NO
 
 
-def _row(kind: GatewayKind[Any], state: GatewayDocument) -> tuple[str, ...]:
-    login = f"a {kind.secret_name}" if state.password else "nothing" if state.port else "-"
-    return kind.name, "serving" if state.running else "not running", str(state.port or "-"), login
+def _row(kind: GatewayKind[Any], state: GatewayDocument, *, is_table: bool) -> tuple[str, ...]:
+    # The wording of plain output is a stable interface for scripts.
+    secret, no_secret = (
+        (kind.secret_name, "none") if is_table else (f"a {kind.secret_name}", "nothing")
+    )
+    auth = secret if state.password else no_secret if state.port else "-"
+    return kind.name, "serving" if state.running else "not running", str(state.port or "-"), auth
