@@ -18,9 +18,10 @@ from kvctl.text.command_hints import kvctl_command
 from kvctl.text.escaping import shell_join
 from kvctl_node.config.suggestions import closest_matches, did_you_mean
 
-_ROW = re.compile(r"^\| (`[^|]+`) \| ([^|]+) \|", re.MULTILINE)
-_CODE = re.compile(r"`([^`]+)`")
-_OPTION = re.compile(r"(?<![\w-])--?[A-Za-z][\w-]*")
+# These patterns are compiled on first use, because every command imports this module.
+_ROW = r"(?m)^\| (`[^|]+`) \| ([^|]+) \|"
+_CODE = r"`([^`]+)`"
+_OPTION = r"(?<![\w-])--?[A-Za-z][\w-]*"
 _TYPO_CUTOFF = 0.8
 """Minimum similarity for a typo: one wrong letter, or two in a long word."""
 _SIMILARITY_CUTOFF = 0.7
@@ -32,8 +33,8 @@ def equivalents() -> list[tuple[str, str]]:
 
     Each entry pairs the words that a user might type with the text of the table's second column.
     """
-    rows = _ROW.findall(page_text("coming-from"))
-    return [(typed, equivalent) for words, equivalent in rows for typed in _CODE.findall(words)]
+    rows = re.findall(_ROW, page_text("coming-from"))
+    return [(typed, equivalent) for words, equivalent in rows for typed in re.findall(_CODE, words)]
 
 
 @cache
@@ -44,9 +45,9 @@ def _equivalents_by_input() -> dict[str, str]:
 def equivalent_hint(*words: str) -> str:
     """Return the manual's hint for these words, or "" if it has none."""
     equivalent = _equivalents_by_input().get(" ".join(words), "")
-    hint = f"did you mean {equivalent}?" if _CODE.fullmatch(equivalent) else equivalent
+    hint = f"did you mean {equivalent}?" if re.fullmatch(_CODE, equivalent) else equivalent
     # On a terminal, commands keep their backticks and options do not.
-    return _CODE.sub(lambda span: span[1] if span[1].startswith("-") else span[0], hint)
+    return re.sub(_CODE, lambda span: span[1] if span[1].startswith("-") else span[0], hint)
 
 
 def hint_for_command(unknown: str, *following: str) -> str:
@@ -88,7 +89,7 @@ def hint_for_option(command: str, unknown: str, known: Iterable[str], words: Seq
     """
     known = list(known)
     general = equivalent_hint(unknown)
-    if command and not set(_OPTION.findall(general)).intersection(known):
+    if command and not set(re.findall(_OPTION, general)).intersection(known):
         general = ""  # The hint suggests options that this command also lacks.
     hint = equivalent_hint(command, unknown) or general
     name = unknown.lstrip("-")
@@ -111,7 +112,9 @@ def _may_be_value(unknown: str, words: Sequence[str]) -> bool:
     That is likely if it does not look like an option, such as `-5`, or if the key is the only
     positional argument.
     """
-    return not _OPTION.fullmatch(unknown) or sum(not word.startswith("-") for word in words) == 1
+    return (
+        not re.fullmatch(_OPTION, unknown) or sum(not word.startswith("-") for word in words) == 1
+    )
 
 
 def hint_for_extra_argument(command: str, word: str, nodes: Iterable[str]) -> str:

@@ -30,7 +30,6 @@ from kvctl.client.request import (
 )
 from kvctl.client.request_loop import RequestLoop
 from kvctl_node.causality.context_token import decode_token, token_from_text
-from kvctl_node.causality.restore import encode_backup_object
 from kvctl_node.config import ClusterConfig, QuorumMode
 from kvctl_node.config.data_centers import QUORUM_NAMES, ConsistencyLevel, Quorum, quorum_size
 from kvctl_node.errors import ConfigError, InvalidRequestError, TooLargeError, UnavailableError
@@ -220,6 +219,9 @@ class RequestBuilder:
 
     def restore(self, key: str, kept: BackupObject, context: str) -> PendingPut:
         """Build a put that replaces the versions covered by `context` with those from a backup."""
+        # Imported here because only a restore needs it, and `kvctl get` must start quickly.
+        from kvctl_node.causality.restore import encode_backup_object  # noqa: PLC0415
+
         values = [value for _, _, value in kept.siblings]
         self.check_siblings(values)
         for value in filter(None, values):

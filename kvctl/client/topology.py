@@ -6,11 +6,13 @@ request to be forwarded, and an overwrite to be rejected once before that (`requ
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.client_messages import Description
-from kvctl_node.ring.partition_map import PartitionMap
+
+if TYPE_CHECKING:
+    from kvctl_node.ring.partition_map import PartitionMap
 
 
 class ClusterMap(NamedTuple):
@@ -51,6 +53,9 @@ class ClusterMap(NamedTuple):
 
 def decode_topology(reply: Description) -> ClusterMap:
     """Decode and validate a node's `Description`. Raises `ProtocolError`."""
+    # Imported here because a short-lived client, such as `kvctl get`, never loads the topology.
+    from kvctl_node.ring.partition_map import PartitionMap  # noqa: PLC0415
+
     n, r, w, mode = reply.quorum
     return ClusterMap(
         cluster_id=reply.cluster_id,

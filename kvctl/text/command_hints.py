@@ -20,15 +20,14 @@ CLUSTERLESS_COMMANDS = frozenset(
 QUOTED = r"""(?<!\w)(?:\$'(?:[^'\\]|\\.)*'|'[^']*'|"[^"]*")"""
 """Pattern for a shell-quoted string. An apostrophe after a letter (node's) does not start one."""
 
-_QUOTED_OR_COMMAND = re.compile(
-    rf""" {QUOTED}  # may hold a key that looks like a command
+# These patterns are compiled on first use, because every command imports this module.
+_QUOTED_OR_COMMAND = rf"""(?x)
+        {QUOTED}  # may hold a key that looks like a command
         | (?<![\w/.=-])kvctl\ (?=(?P<name>[a-z]+)\b)
-    """,
-    re.VERBOSE,
-)
+    """
 
 
-_OUTPUT_OPTION = re.compile(r"(?:\A|\0)(?:-[fq]*o|--output)[\0=]?([a-z]+)(?=\0|\Z)")
+_OUTPUT_OPTION = r"(?:\A|\0)(?:-[fq]*o|--output)[\0=]?([a-z]+)(?=\0|\Z)"
 """Matches `-o FORMAT` in NUL-separated arguments, including combined flags such as `-qo json`."""
 
 
@@ -76,10 +75,10 @@ def add_cluster_option(text: str, cluster: str | None, command_names: Sequence[s
             return match[0]
         return shell_join("kvctl", "-c", cluster) + " "
 
-    return _QUOTED_OR_COMMAND.sub(add_option, text)
+    return re.sub(_QUOTED_OR_COMMAND, add_option, text)
 
 
 def wants_json(words: Sequence[str]) -> bool:
     """Return True if the arguments request JSON output. They need not be a valid command line."""
     options = list(words)[: words.index("--") if "--" in words else None]
-    return _OUTPUT_OPTION.findall("\0".join(options))[-1:] in (["json"], ["jsonl"])
+    return re.findall(_OUTPUT_OPTION, "\0".join(options))[-1:] in (["json"], ["jsonl"])

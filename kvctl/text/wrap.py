@@ -10,14 +10,13 @@ from kvctl.text.escaping import shell_quote
 from kvctl.text.width import cell_width, stabilize_width
 
 _INDENT = "  "
-_UNBREAKABLE = re.compile(
-    rf"""\(?`(?:{QUOTED}|[^`])*+`\S*  # a span in backticks; a quoted key may contain more of them
+# Compiled on first use, because every command imports this module.
+_UNBREAKABLE = rf"""(?x)
+        \(?`(?:{QUOTED}|[^`])*+`\S*  # a span in backticks; a quoted key may contain more of them
        | [("'`]*kvctl(?:\ -c\ \S+)? (?:\ [a-z]+){{0,2}}  # a bare command's name
          (?:\ (?: '[^']*' | -\S+ | [A-Z][A-Z:|]*\b | \S*[0-9=<>:/*$']\S* ))*  # its arguments
          \S*
-       | \S+""",
-    re.VERBOSE,
-)
+       | \S+"""
 
 
 def wrap_text(text: str, width: int) -> list[str]:
@@ -30,7 +29,7 @@ def wrap_text(text: str, width: int) -> list[str]:
         return [text]
     indent = " " * (len(text) - len(text.lstrip())) + _INDENT
     rows, row, end = [], "", 0
-    for match in _UNBREAKABLE.finditer(text):
+    for match in re.finditer(_UNBREAKABLE, text):
         longer = row + text[end : match.end()]  # Include the preceding whitespace.
         if row and cell_width(stabilize_width(longer)) > width:
             rows.append(row)

@@ -91,14 +91,16 @@ same bytes and have the same 16-byte digest.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import mmh3
 import msgspec
 
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
-from kvctl_node.causality.idempotency import IdempotencyRecord
 from kvctl_node.errors import ProtocolError
+
+if TYPE_CHECKING:
+    from kvctl_node.causality.idempotency import IdempotencyRecord
 
 TOMBSTONE: Final = None
 """The value of a version that deletes the key."""

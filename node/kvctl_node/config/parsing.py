@@ -58,11 +58,12 @@ _ZERO_BYTE_PATTERNS = {
     (0, 2): "UTF-16BE",
 }
 """Encodings by the positions of zeros in the first four bytes of text that starts with ASCII."""
-_JSON_EXTENSIONS = re.compile(rb'("[^"\\]*(?:\\.[^"\\]*)*")|,(?=\s*[}\]])|\bNaN\b', re.DOTALL)
-_LINE = re.compile(r"\(at line (\d+), column \d+\)$")
+# These patterns are compiled on first use, because every command imports this module.
+_JSON_EXTENSIONS = rb'(?s)("[^"\\]*(?:\\.[^"\\]*)*")|,(?=\s*[}\]])|\bNaN\b'
+_LINE = r"\(at line (\d+), column \d+\)$"
 _LOOKALIKES = {"\u00a0": "a non-breaking space"} | dict.fromkeys("“”„‘’«»", "a typographic quote")
-_INVALID = re.compile(r"invalid character \(byte (\d+)\)$")
-_ESCAPE = re.compile(rb"\\(?:u([0-9a-fA-F]{4})|.)", re.DOTALL)
+_INVALID = r"invalid character \(byte (\d+)\)$"
+_ESCAPE = rb"(?s)\\(?:u([0-9a-fA-F]{4})|.)"
 
 
 def detect_encoding(start: bytes) -> str:
@@ -104,8 +105,8 @@ def normalize_text(data: bytes) -> bytes:
 
 def repair_json(text: bytes) -> bytes:
     """Remove trailing commas from JSON text, and replace Python's NaN with null."""
-    return _JSON_EXTENSIONS.sub(
-        lambda match: match[1] or (b"null" if match[0] == b"NaN" else b""), text
+    return re.sub(
+        _JSON_EXTENSIONS, lambda match: match[1] or (b"null" if match[0] == b"NaN" else b""), text
     )
 
 
@@ -157,11 +158,11 @@ def describe_decode_error(error: BaseException, data: bytes) -> str:
 
 def _describe_error_location(message: str, data: bytes) -> str:
     """Return a suffix that shows the input at the position of a decoder error, or ""."""
-    position = _INVALID.search(message)
+    position = re.search(_INVALID, message)
     if position:
         excerpt = data[int(position[1]) :][:20].decode(errors="replace").splitlines()
         return f": {excerpt[0]!r}" if excerpt else ""
-    line = _LINE.search(message)
+    line = re.search(_LINE, message)
     if line:
         lines = normalize_text(data).decode().splitlines()
         for character in lines[int(line[1]) - 1]:
@@ -178,7 +179,7 @@ def has_lone_surrogate(data: bytes) -> bool:
     The decoder misreports an unpaired surrogate at the end of a string as truncated input.
     """
     high_ended_at = -1
-    for escape in _ESCAPE.finditer(data):
+    for escape in re.finditer(_ESCAPE, data):
         code = int(escape[1], 16) if escape[1] else 0
         is_low = 0xDC00 <= code <= 0xDFFF
         is_second = is_low and escape.start() == high_ended_at

@@ -12,8 +12,9 @@ _MESSAGE_REWRITES = (
     (re.compile(r"Object missing required field (`.*?`)"), r"missing required field \1"),
 )
 """Pairs of a msgspec error message about a field and its user-friendly replacement."""
-_UNKNOWN_FIELD = re.compile(r"unknown field `(.*?)`(?: - at `\$(.*)`)?$")
-_PATH_SEGMENT = re.compile(r"\.(\w+)|\[")
+# These patterns are compiled on first use, because every command imports this module.
+_UNKNOWN_FIELD = r"unknown field `(.*?)`(?: - at `\$(.*)`)?$"
+_PATH_SEGMENT = r"\.(\w+)|\["
 """One segment of the path in a msgspec error: a field name or a subscript."""
 _SIMILARITY_MARGIN = 0.1
 """Names that score this much below the best match are not suggested."""
@@ -53,11 +54,11 @@ def unknown_field_hint(error: BaseException, kind: type) -> str:
 
     Returns "" if `error` is any other kind of error.
     """
-    unknown = _UNKNOWN_FIELD.search(str(error))
+    unknown = re.search(_UNKNOWN_FIELD, str(error))
     if unknown is None:
         return ""
     current_type = msgspec.inspect.type_info(kind)
-    for segment in _PATH_SEGMENT.finditer(unknown[2] or ""):
+    for segment in re.finditer(_PATH_SEGMENT, unknown[2] or ""):
         current_type = _child_type(current_type, segment[1])
     names = _fields(current_type)
     for section, content in names.items():
