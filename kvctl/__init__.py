@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from kvctl.cluster.config.up_options import UpOptions
     from kvctl.cluster.faults.affected_nodes import AffectedNodes
     from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected, Network
-    from kvctl.cluster.faults.links import LinkSelector
+    from kvctl.cluster.faults.link_selectors import LinkSelector
     from kvctl.cluster.home import Home
     from kvctl.cluster.membership.change_request import MembershipChange
     from kvctl.cluster.membership.data_loss import DataLossEstimate
@@ -85,7 +85,7 @@ if TYPE_CHECKING:
     from kvctl.schemas.settings import QuorumChange
     from kvctl.schemas.storage import NodeStorage, StorageDocument
     from kvctl_node import __version__
-    from kvctl_node.causality.restore import BackupObject
+    from kvctl_node.causality.backup_restore import BackupObject
     from kvctl_node.config.cluster import ClusterConfig, NodeSpec
     from kvctl_node.config.sections import (
         AutoscaleConfig,
@@ -148,7 +148,7 @@ _EXPORTS = {
     "kvctl.cluster.config.up_options": ("UpOptions",),
     "kvctl.cluster.faults.affected_nodes": ("AffectedNodes",),
     "kvctl.cluster.faults.injection": ("FaultOptions", "Healed", "Injected", "Network"),
-    "kvctl.cluster.faults.links": ("LinkSelector",),
+    "kvctl.cluster.faults.link_selectors": ("LinkSelector",),
     "kvctl.cluster.home": ("Home",),
     "kvctl.cluster.membership.change_request": ("MembershipChange",),
     "kvctl.cluster.membership.data_loss": ("DataLossEstimate",),
@@ -195,7 +195,7 @@ _EXPORTS = {
     "kvctl.schemas.storage": ("NodeStorage", "StorageDocument"),
     "kvctl.schemas.settings": ("QuorumChange",),
     "kvctl_node": ("__version__",),
-    "kvctl_node.causality.restore": ("BackupObject",),
+    "kvctl_node.causality.backup_restore": ("BackupObject",),
     "kvctl_node.config.cluster": ("ClusterConfig", "NodeSpec"),
     "kvctl_node.config.sections": (
         "AutoscaleConfig",

@@ -27,14 +27,14 @@ from enum import Enum, IntEnum
 from functools import lru_cache
 from typing import NamedTuple
 
-from kvctl.analysis.model.connectivity import (
+from kvctl.analysis.cluster_view.connectivity import (
     cut_links,
     reachability,
     rebuilding_ranges,
     serving_nodes,
 )
-from kvctl.analysis.model.dc_quorum import MultiDcQuorum
-from kvctl.analysis.model.state import ClusterView
+from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.schemas.faults import ClusterOutlook, SideOutlook
 from kvctl.text.node_names import format_names, natural_order
 from kvctl_node.config import QuorumConfig

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.analysis.model.state import ClusterView
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.cluster.membership.progress import changes_document
 
 

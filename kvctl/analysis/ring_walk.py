@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from kvctl.analysis.model.connectivity import cut_links, reachability, serving_nodes
-from kvctl.analysis.model.state import ClusterView
+from kvctl.analysis.cluster_view.connectivity import cut_links, reachability, serving_nodes
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl_node.ring.preference_list import Slot, assign_slots
 
 

@@ -20,7 +20,7 @@ from collections.abc import Sequence
 from itertools import takewhile
 from typing import NamedTuple
 
-from kvctl.analysis.model.observation import KeyConflict, SiblingVersion
+from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.text.node_names import natural_order
 
 

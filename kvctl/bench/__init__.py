@@ -4,6 +4,6 @@
 * `workload`: the requests that one client sends, and the verification of every response.
 * `worker`: runs a client in a separate process.
 * `histogram`: stores latencies in bounded memory, with an error of at most 1%.
-* `baseline`: measures similar traffic without a store, to show the cost of sockets and Python on
-  this host. It runs when the nodes have no background work left.
+* `echo_baseline`: measures similar traffic without a store, to show the cost of sockets and Python
+  on this host. It runs when the nodes have no background work left.
 """

@@ -20,7 +20,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from kvctl.bench.baseline import Baseline, measure_echo, wait_for_compaction
+from kvctl.bench.echo_baseline import Baseline, measure_echo, wait_for_compaction
 from kvctl.bench.histogram import LatencyHistogram
 from kvctl.bench.worker import WorkerConfig, run_workers
 from kvctl.bench.workload import KEY_PREFIX, Measurement, WorkloadClient, WorkloadOptions

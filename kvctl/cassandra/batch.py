@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from queue import SimpleQueue
 from typing import Any, Self
 
-from kvctl.cassandra.records import (
+from kvctl.cassandra.record_statements import (
     RecordTable,
     absolute_expiry,
     key_bytes,

@@ -10,7 +10,7 @@ from typing import Any, Self
 from kvctl.cassandra.batch import CassandraBatch
 from kvctl.cassandra.connection import Connection
 from kvctl.cassandra.query_trace import read_trace
-from kvctl.cassandra.records import (
+from kvctl.cassandra.record_statements import (
     RecordTable,
     absolute_expiry,
     key_bytes,

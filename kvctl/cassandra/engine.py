@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from kvctl.cassandra.token_ring import TokenRing
     from kvctl.client import GetResult
     from kvctl.cluster.monitoring.models import ClusterStatus
+    from kvctl.engine.node_survey import Survey
     from kvctl.engine.registry import EngineOptions
-    from kvctl.engine.survey import Survey
     from kvctl.schemas.cluster import BeliefDocument
     from kvctl.schemas.replication import HintFilesDocument
     from kvctl.stores.target import RequestOptions, Target
@@ -206,7 +206,7 @@ class CassandraEngine(Engine):
         return cluster_survey(self.inspector().snapshot(), self._keyspace_caveat())
 
     def wait(self, condition: str, *, timeout_s: float) -> float:
-        from kvctl.cassandra.conditions import wait_for
+        from kvctl.cassandra.wait_conditions import wait_for
 
         return wait_for(self.inspector(), condition, timeout_s=timeout_s)
 

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
-from kvctl.engine.survey import NodeReport, PendingHints
+from kvctl.engine.node_survey import NodeReport, PendingHints
 
 CLOSE_INTERVAL_S = 10.0
 _FILE_NAME = re.compile(r"(?P<host_id>[0-9a-f-]{36})-(?P<created_ms>\d+)-\d+\.hints")

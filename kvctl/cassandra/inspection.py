@@ -30,7 +30,7 @@ from kvctl.cassandra.hint_files import (
 from kvctl.cassandra.liveness import Link, probe_links
 from kvctl.cassandra.snapshot import ClusterSnapshot
 from kvctl.cassandra.token_ring import read_ring
-from kvctl.engine.survey import (
+from kvctl.engine.node_survey import (
     NodeReport,
     PeerView,
     PendingHints,

@@ -17,7 +17,7 @@ from cassandra.policies import FallthroughRetryPolicy
 from cassandra.query import SimpleStatement
 
 from kvctl.cassandra.connection import Connection
-from kvctl.engine.survey import Liveness
+from kvctl.engine.node_survey import Liveness
 from kvctl.stores.cassandra.connection import DRIVER_ERRORS
 
 PROBE_TIMEOUT_S = 1.0

@@ -13,7 +13,7 @@ from kvctl.cluster.monitoring.models import (
     NodeStatus,
 )
 from kvctl.engine.capabilities import UnsupportedError
-from kvctl.engine.survey import NodeReport, RangeReplicas, Survey
+from kvctl.engine.node_survey import NodeReport, RangeReplicas, Survey
 from kvctl.errors import ClusterUnreachableError
 from kvctl.schemas.cluster import BeliefDocument
 from kvctl.schemas.replication import HintFilesDocument, HintFilesRow

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from kvctl.cassandra.token_ring import TokenRing
-from kvctl.engine.survey import NodeReport, PeerView
+from kvctl.engine.node_survey import NodeReport, PeerView
 
 
 class ClusterSnapshot(NamedTuple):

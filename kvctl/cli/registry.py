@@ -63,10 +63,10 @@ Network
     faults*     faults       List active faults and how many messages each affected.
     heal        faults       Remove one or all injected faults.
 Replication
-    hints       repair       Show the hints stored for unreachable nodes.
-    handoff     repair       Deliver pending hints now and wait until none remain.
-    merkle*     repair       Compare two nodes' Merkle trees without repairing them.
-    repair      repair       Run anti-entropy repair to synchronize replicas.
+    hints       hints_repair Show the hints stored for unreachable nodes.
+    handoff     hints_repair Deliver pending hints now and wait until none remain.
+    merkle*     hints_repair Compare two nodes' Merkle trees without repairing them.
+    repair      hints_repair Run anti-entropy repair to synchronize replicas.
 Inspection and testing
     dashboard*  dashboard.cli Monitor the cluster and inject faults in a terminal UI.
     ring*       ring         Show each node's share of the token ring.

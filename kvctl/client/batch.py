@@ -21,7 +21,7 @@ from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError
 
 if TYPE_CHECKING:
-    from kvctl_node.causality.restore import BackupObject
+    from kvctl_node.causality.backup_restore import BackupObject
 
 IN_FLIGHT_MAX = 65_536
 IN_FLIGHT_BYTES_MAX = 64 * 1024 * 1024

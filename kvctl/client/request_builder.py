@@ -44,7 +44,7 @@ from kvctl_node.protocol.client_messages import (
 )
 
 if TYPE_CHECKING:
-    from kvctl_node.causality.restore import BackupObject
+    from kvctl_node.causality.backup_restore import BackupObject
 
 # These are plain integers because reading an enum member adds 10% to the cost of a request.
 _OVERWRITE, _CONTEXT, _BLIND, _RESTORE = (int(kind) for kind in PutKind)
@@ -220,7 +220,7 @@ class RequestBuilder:
     def restore(self, key: str, kept: BackupObject, context: str) -> PendingPut:
         """Build a put that replaces the versions covered by `context` with those from a backup."""
         # Imported here because only a restore needs it, and `kvctl get` must start quickly.
-        from kvctl_node.causality.restore import encode_backup_object  # noqa: PLC0415
+        from kvctl_node.causality.backup_restore import encode_backup_object  # noqa: PLC0415
 
         values = [value for _, _, value in kept.siblings]
         self.check_siblings(values)

@@ -18,7 +18,8 @@ from kvctl_node.errors import ProtocolError
 from kvctl_node.protocol.client_messages import ClientDescribe, Description
 
 TOPOLOGY_REFRESH_S = 2.0
-"""Bounds how long a client keeps using a node that is leaving (`kvctl_node.topology.active`)."""
+"""Bounds how long a client keeps using a node that is leaving
+(`kvctl_node.topology.active_ring`)."""
 REFRESH_AFTER_FAILURE_S = 0.25
 PROBE_INTERVAL_S = 1.0
 """Interval between health checks of an unresponsive node."""

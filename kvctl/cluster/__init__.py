@@ -6,7 +6,7 @@ that kvctl records can be rebuilt.
 
     home/                        $KVCTL_HOME, or the platform's user state directory; created with
                                  mode 0700, but left unchanged if it already exists
-      registry.sqlite            run state: desired state, pid and nonce (`state.registry`)
+      registry.sqlite            run state: desired state, pid and nonce (`state.process_registry`)
       clusters/<name>/
         format                   the version of this layout
         cluster.json             the `ClusterConfig`, including the cluster ID and ports
@@ -24,8 +24,8 @@ in a home directory, and `doctor` finds what crashes left behind.
 2. `config.up_options` merges the options with the existing configuration, or rejects them.
    `config.diff` determines which changes in a configuration file can be applied.
 3. `state.create` chooses ports, generates keys and writes the directory, with `cluster.json` last.
-4. `processes.spawn` starts the processes, and `state.registry` records their pids. If a port was
-   taken in the meantime, `state.create` chooses new ones.
+4. `processes.spawn` starts the processes, and `state.process_registry` records their pids. If a
+   port was taken in the meantime, `state.create` chooses new ones.
 5. `processes.readiness` waits until every node is serving and can reach every other node.
 
 The remaining modules:
@@ -36,7 +36,7 @@ The remaining modules:
 * `repair` and `repair_sessions`: hinted handoff and anti-entropy repair.
 * `node_selectors`: expands selectors such as `n1,n2` and `@b`.
 * `permissions`: checks file permissions for `doctor`.
-* `environment`: builds the variables that point a program at a cluster.
+* `env_vars`: builds the variables that point a program at a cluster.
 
 Importing this package loads none of these modules, because `kvctl get` needs only `kvctl.paths`.
 """

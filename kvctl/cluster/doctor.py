@@ -50,7 +50,13 @@ from kvctl.cluster.processes.ports import check_ports
 from kvctl.cluster.processes.version_skew import describe_releases, other_releases
 from kvctl.cluster.state.lock import LockHolder, hold_lock, is_held, read_holder
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.registry import RUNNING, ClusterRun, NodeRun, Registry, RegistryError
+from kvctl.cluster.state.process_registry import (
+    RUNNING,
+    ClusterRun,
+    NodeRun,
+    Registry,
+    RegistryError,
+)
 from kvctl.errors import (
     CopiedClusterError,
     HomeError,

@@ -10,7 +10,7 @@ from kvctl.cluster.monitoring.models import ClusterSummary, DoctorFinding
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.other_engines import inventory_of
 from kvctl.cluster.processes.discovery import find_nodes
-from kvctl.cluster.state.registry import ClusterRun, Registry
+from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.errors import CopiedClusterError
 from kvctl.paths import cluster_directories, home_directory
 from kvctl_node.errors import StoreError

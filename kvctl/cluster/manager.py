@@ -22,6 +22,7 @@ from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.faults.affected_nodes import AffectedNodes
 from kvctl.cluster.faults.injection import Healed, Injected, Network
 from kvctl.cluster.faults.link_options import parse_link_options
+from kvctl.cluster.flush_compact import run_storage_command
 from kvctl.cluster.lifecycle import nodes as single_nodes
 from kvctl.cluster.lifecycle import scheduled_actions, sidecars
 from kvctl.cluster.lifecycle.up_down import bring_up, take_down
@@ -46,11 +47,10 @@ from kvctl.cluster.repair import Replicas
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.cluster.state.lock import Caller
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
-from kvctl.cluster.state.registry import STOPPED
-from kvctl.cluster.storage import run_storage_command
+from kvctl.cluster.state.process_registry import STOPPED
 from kvctl.errors import ClusterNotFoundError
+from kvctl.gateway.gateway_types import HTTP
 from kvctl.gateway.http.settings import HttpGatewaySettings
-from kvctl.gateway.kinds import HTTP
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import ClusterDirectory, cluster_directories, cluster_directory, home_directory
 from kvctl.schemas.cluster import DownDocument, GatewayDocument, PlaceDocument

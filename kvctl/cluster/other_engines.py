@@ -18,7 +18,7 @@ from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.protocol.link_fault import LinkFault
 
-_INVENTORIES = {"cassandra": "kvctl.cassandra.local.inventory"}
+_INVENTORIES = {"cassandra": "kvctl.cassandra.local.ls_doctor"}
 
 
 class Inventory(Protocol):

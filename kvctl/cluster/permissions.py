@@ -17,7 +17,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from kvctl.cluster.monitoring.models import DoctorFinding
-from kvctl.cluster.state.registry import Registry
+from kvctl.cluster.state.process_registry import Registry
 from kvctl.paths import ClusterDirectory
 from kvctl.text.escaping import shell_quote
 from kvctl_node.errors import StoreError

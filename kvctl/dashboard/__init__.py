@@ -8,16 +8,18 @@ Suggested reading order:
 * `cli`: the `kvctl dashboard` command.
 * `app`: the application, which routes keys to the collaborators below. `keymap` has the key
   bindings, and `screens` has the main screen and the base class for dialogs.
-* `monitor`: runs the feed and maintains the view. `painter` draws it, and `status` shows messages.
+* `feed_consumer`: runs the feed and maintains the view. `painter` draws it, and `status_messages`
+  shows messages.
 * `navigator`: page switching and filters. `menus` opens the context menu and the help.
 * `actions`: changes to the cluster. `actions.controller` runs and undoes them.
 * `render_context`: the input to a page, which is the view plus values derived from it.
 * `pages`: one class per page, built from `widgets`.
-* `command_line`: parsing and completion of the commands typed after a colon. `interpreter` runs
-  them, and `pasted_commands` runs several in order.
+* `command_line`: parsing and completion of the commands typed after a colon. `command_interpreter`
+  runs them, and `pasted_commands` runs several in order.
 * `dialogs`: menus, confirmation, help, the partition and link dialogs, and the value editor.
-* `browser` and `traffic`: the key browser and the background traffic, which use the engine.
-* `lookups`: on-demand queries for data that only one page needs. `lookup_runner` schedules them.
+* `key_browser` and `traffic`: the key browser and the background traffic, which use the engine.
+* `node_queries`: on-demand queries for data that only one page needs. `lookup_runner` schedules
+  them.
 * `polled`: the application and pages for an engine without node events, such as Cassandra.
 * `web`, `export` and `asciicast`: the browser version, exported files and asciinema output.
 

@@ -23,19 +23,19 @@ from textual.filter import LineFilter
 from textual.screen import ModalScreen, Screen
 from textual.widgets import ContentSwitcher
 
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.feeds.base import Clock, Feed
 from kvctl.analysis.feeds.recorder import FeedRecorder
-from kvctl.analysis.model.state import ClusterView
 from kvctl.dashboard import keymap
 from kvctl.dashboard.actions.action import Action
 from kvctl.dashboard.actions.controller import ActionRunner, ClusterActionRunner
 from kvctl.dashboard.actions.shortcuts import Shortcuts
-from kvctl.dashboard.browser.launch import open_browser
+from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
 from kvctl.dashboard.export import save_screenshot
-from kvctl.dashboard.interpreter import CommandInterpreter, DashboardInterpreter
+from kvctl.dashboard.feed_consumer import FeedMonitor
+from kvctl.dashboard.key_browser.launch import open_browser
 from kvctl.dashboard.lookup_runner import LookupRunner, ThreadedLookupRunner, look_up_forever
 from kvctl.dashboard.menus import Menus
-from kvctl.dashboard.monitor import FeedMonitor
 from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.pages import PAGES, page_class
 from kvctl.dashboard.pages.base import Page
@@ -43,7 +43,7 @@ from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.painter import PAINTS_PER_S, Painter
 from kvctl.dashboard.pasted_commands import run_pasted_commands
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, is_typing
-from kvctl.dashboard.status import StatusReporter
+from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.traffic.control import TrafficControl
 from kvctl.dashboard.web.launch import exit_with_server
 from kvctl.dashboard.widgets.glyphs import DIM
@@ -56,7 +56,7 @@ from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 
 if TYPE_CHECKING:
     from kvctl.api import Cluster
-    from kvctl.dashboard.lookups import Lookups
+    from kvctl.dashboard.node_queries import Lookups
     from kvctl.engine.base import Engine
 
 

@@ -26,7 +26,7 @@ from kvctl.cli.parameters import Between
 from kvctl.cluster.state.lock import Caller
 from kvctl.dashboard.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.asciicast import write_cast
-from kvctl.dashboard.lookups import Lookups
+from kvctl.dashboard.node_queries import Lookups
 from kvctl.dashboard.web.launch import DEFAULT_PORT, dashboard_command, serve
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.registry import EngineOptions, open_engine

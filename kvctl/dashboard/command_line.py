@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from kvctl.analysis.model.state import ClusterView
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.actions.commands import COMMANDS, ResolvedCommand, resolve_typed
 from kvctl.dashboard.actions.syntax import shell_only_error
 from kvctl.text.shell_split import split_command_line

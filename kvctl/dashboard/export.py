@@ -8,7 +8,7 @@ from pathlib import Path
 
 from textual.app import App
 
-from kvctl.dashboard.status import StatusReporter
+from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM, OK
 from kvctl.errors import HomeError
 

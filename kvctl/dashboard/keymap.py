@@ -9,7 +9,7 @@ from textual.binding import Binding, BindingType
 
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
-from kvctl.dashboard.widgets.key_names import Key, cluster_key, to_bindings
+from kvctl.dashboard.widgets.key_hints import Key, cluster_key, to_bindings
 
 GLOBAL_KEYS = (
     Key("?", "help", "help", about="Show help and key bindings for the current page."),

@@ -12,14 +12,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol
 
-from kvctl.analysis.model.observation import Observation
-from kvctl.dashboard.monitor import FeedMonitor
+from kvctl.analysis.cluster_view.observation import Observation
+from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.pages.base import Page
 from kvctl_node.errors import StoreError
 
 if TYPE_CHECKING:
-    from kvctl.dashboard.lookups import Lookups
+    from kvctl.dashboard.node_queries import Lookups
 
 LOOKUP_INTERVAL_S = 1.0
 LOOKUP_SHARE_MAX = 0.1

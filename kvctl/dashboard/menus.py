@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING
 from textual.app import App, SystemCommand
 
 from kvctl.dashboard.actions.shortcuts import Shortcuts
+from kvctl.dashboard.command_interpreter import CommandInterpreter
 from kvctl.dashboard.dialogs.common import HelpDialog, MenuDialog
 from kvctl.dashboard.dialogs.help_text import collect_explanations, help_text
-from kvctl.dashboard.interpreter import CommandInterpreter
 from kvctl.dashboard.navigator import Navigator
 from kvctl.dashboard.render_context import RenderContext
-from kvctl.dashboard.status import StatusReporter
+from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM
-from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.widgets.key_hints import Key
 
 if TYPE_CHECKING:
-    from kvctl.dashboard.actions.menu import MenuItem
+    from kvctl.dashboard.actions.context_menu import MenuItem
 
 
 class Menus:

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 
 from textual.app import App
 
+from kvctl.dashboard.command_interpreter import CommandInterpreter
 from kvctl.dashboard.dialogs.common import ConfirmDialog
-from kvctl.dashboard.interpreter import CommandInterpreter
-from kvctl.dashboard.status import StatusReporter
+from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.text.plural import pluralize
 

@@ -13,9 +13,9 @@ from kvctl.analysis.availability import (
     predict_availability,
     ring_availability,
 )
+from kvctl.analysis.cluster_view.connectivity import median_phis, node_conditions, rebuilding_ranges
+from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.feeds.base import FeedKind, is_stale
-from kvctl.analysis.model.connectivity import median_phis, node_conditions, rebuilding_ranges
-from kvctl.analysis.model.state import ClusterView, Condition
 from kvctl.analysis.rebalance_progress import RebalanceProgress, estimate_rebalance
 from kvctl.schemas.faults import ClusterOutlook
 

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from kvctl.demos.selectors import NothingThereError, select, validate_selector
+from kvctl.demos.output_selectors import NothingThereError, select, validate_selector
 from kvctl.demos.variables import Variables
 from kvctl.schemas.demos import CheckResult, Verdict
 from kvctl_node.errors import ConfigError

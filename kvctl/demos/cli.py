@@ -13,7 +13,7 @@ from typing import Annotated
 import msgspec
 
 from kvctl.cli.context import Invocation, command
-from kvctl.demos.fixture import Timing
+from kvctl.demos.cluster_fixture import Timing
 from kvctl.demos.library import COURSE, load_bundled_scenario, scenario_names, scenario_text
 from kvctl.demos.play import run_scenario, run_scenario_in_lab
 from kvctl.demos.scenario import Scenario, load_scenario

@@ -16,11 +16,11 @@ from textual.app import App
 from kvctl.dashboard.cli import create_live_app
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
 from kvctl.dashboard.widgets.narration_pane import Narration
-from kvctl.demos.executor import run_in_subprocess
-from kvctl.demos.fixture import ClusterFixture
-from kvctl.demos.rendering import omission_note
+from kvctl.demos.cluster_fixture import ClusterFixture
+from kvctl.demos.command_executor import run_in_subprocess
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner, check_label, explain_failure
 from kvctl.demos.scenario import Scenario
+from kvctl.demos.transcript import omission_note
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output
 

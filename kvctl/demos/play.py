@@ -7,15 +7,15 @@ from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import partial
 
-from kvctl.demos.console_reporter import ConsoleReporter
-from kvctl.demos.executor import run_in_process
-from kvctl.demos.fixture import (
+from kvctl.demos.cluster_fixture import (
     ClusterFixture,
     Timing,
     engine_cluster,
     existing_fixture,
     temporary_fixture,
 )
+from kvctl.demos.command_executor import run_in_process
+from kvctl.demos.console_reporter import ConsoleReporter
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import Scenario
 from kvctl.schemas.demos import Result

@@ -17,10 +17,10 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from kvctl.demos.assertions import evaluate_check
-from kvctl.demos.executor import CommandResult, Execute
-from kvctl.demos.rendering import build_transcript, format_brief, input_note
+from kvctl.demos.command_executor import CommandResult, Execute
+from kvctl.demos.output_selectors import NothingThereError, select
 from kvctl.demos.scenario import Scenario, Step
-from kvctl.demos.selectors import NothingThereError, select
+from kvctl.demos.transcript import build_transcript, format_brief, input_note
 from kvctl.demos.variables import Variables
 from kvctl.errors import ExitCode
 from kvctl.schemas.demos import CheckResult, Result, Verdict

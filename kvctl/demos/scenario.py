@@ -39,7 +39,7 @@ from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import hint_for_command
 from kvctl.cluster.config.up_options import UpOptions, new_config
 from kvctl.demos.assertions import Check
-from kvctl.demos.selectors import validate_selector
+from kvctl.demos.output_selectors import validate_selector
 from kvctl.demos.variables import NAME, Variables, variable_names
 from kvctl.text.durations import parse_duration
 from kvctl.text.escaping import escape_unprintable

@@ -7,11 +7,11 @@ and add the class to `registry`.
 * `capabilities`: what an engine can support, and the methods that each capability requires.
 * `base`: the `Engine` class.
 * `protocols`: the client, ring, membership and log objects that an engine returns.
-* `survey`: what the dashboard displays about an engine that it polls.
+* `node_survey`: what the dashboard displays about an engine that it polls.
 * `registry`: `open_engine`, which selects an engine by cluster name or URL.
 * `builtin`: the engine for kvctl's own node processes.
 * `engine_manager`: the methods of `kvctl.Cluster` on any other engine.
-* `partitioned_ring`: the `Ring` of kvctl's own nodes, whether real or simulated.
+* `builtin_ring`: the `Ring` of kvctl's own nodes, whether real or simulated.
 
 `kvctl get` imports `capabilities`, `base`, `registry` and `builtin`, so keep their imports light.
 """

@@ -15,12 +15,12 @@ if TYPE_CHECKING:
     from kvctl.client import GetResult
     from kvctl.cluster.config.up_options import UpOptions
     from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
-    from kvctl.cluster.faults.links import LinkSelector
+    from kvctl.cluster.faults.link_selectors import LinkSelector
     from kvctl.cluster.manager import ClusterManager
     from kvctl.cluster.monitoring.models import ClusterStatus, UpReport
     from kvctl.cluster.repair_sessions import Rows
+    from kvctl.engine.node_survey import Survey
     from kvctl.engine.protocols import KeyValueClient, Membership, NodeLogs, Ring
-    from kvctl.engine.survey import Survey
     from kvctl.schemas.cluster import BeliefDocument, DownDocument
     from kvctl.schemas.replication import HintFilesDocument, HintsDocument
     from kvctl.schemas.storage import StorageDocument

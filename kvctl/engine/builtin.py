@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from kvctl.client import Client
     from kvctl.cluster.config.up_options import UpOptions
     from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
-    from kvctl.cluster.faults.links import LinkSelector
+    from kvctl.cluster.faults.link_selectors import LinkSelector
     from kvctl.cluster.manager import ClusterManager
     from kvctl.cluster.monitoring.models import ClusterStatus, UpReport
     from kvctl.cluster.repair_sessions import Rows
@@ -88,7 +88,7 @@ class BuiltinEngine(Engine):
     def ring(self, *, timeout_s: float) -> Ring:
         """Fetch the ring from a node, or compute it from the configuration if none responds."""
         from kvctl.cluster.monitoring.ownership import fetch_ring
-        from kvctl.engine.partitioned_ring import PartitionedRing
+        from kvctl.engine.builtin_ring import PartitionedRing
 
         config = self.config
         ring = fetch_ring(config, lambda: self.connect(timeout_s=timeout_s))
@@ -124,7 +124,7 @@ class BuiltinEngine(Engine):
         return self.manager().stopping()
 
     def environment(self) -> Mapping[str, str]:
-        from kvctl.cluster.environment import cluster_environment
+        from kvctl.cluster.env_vars import cluster_environment
 
         return cluster_environment(open_cluster(self._options.cluster)[0])
 

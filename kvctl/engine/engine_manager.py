@@ -13,7 +13,7 @@ from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.faults.affected_nodes import AffectedNodes
 from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
 from kvctl.cluster.faults.link_options import parse_link_options
-from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.faults.link_selectors import LinkSelector
 from kvctl.cluster.manager import ClusterManager
 from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.cluster.membership.manager import REBALANCE_TIMEOUT_S

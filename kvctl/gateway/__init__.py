@@ -1,7 +1,8 @@
 """Gateways that serve the cluster to Redis and HTTP clients, each from its own process.
 
-`kinds` describes both gateways to `kvctl.cluster.lifecycle.sidecars`, which starts and stops their
-processes. The `http` package is the HTTP gateway, and the other modules are the Redis gateway.
+`gateway_types` describes both gateways to `kvctl.cluster.lifecycle.sidecars`, which starts and
+stops their processes. The `http` package is the HTTP gateway, and the other modules are the Redis
+gateway.
 
 The path of a Redis `SET` command:
 
@@ -14,7 +15,7 @@ The path of a Redis `SET` command:
    replies.
 
 `expiry_commands` sets and reports expiry, `scan_commands` lists keys, and `connection_commands`
-handles connection and server commands. All commands share the state in `context`.
+handles connection and server commands. All commands share the state in `command_context`.
 
 `server` also contains the process's main loop, and `settings` holds its configuration.
 """

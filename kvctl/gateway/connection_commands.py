@@ -10,7 +10,7 @@ import psutil
 
 from kvctl import __version__
 from kvctl.client.clock import monotonic
-from kvctl.gateway.context import GatewayContext, RedisCommand
+from kvctl.gateway.command_context import GatewayContext, RedisCommand
 from kvctl.gateway.resp_encoder import OK, PONG, Value
 from kvctl.gateway.scan_commands import Pattern
 from kvctl.gateway.session import CONNECTIONS_MAX, RedisSession, ReplySlot

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from kvctl.client.clock import monotonic
+from kvctl.gateway.command_context import GatewayContext, RedisCommand
 from kvctl.gateway.connection_commands import CONNECTION_COMMANDS, NO_AUTH_COMMANDS
-from kvctl.gateway.context import GatewayContext, RedisCommand
 from kvctl.gateway.expiry_commands import EXPIRY_COMMANDS, NO_ATOMIC_UPDATE
 from kvctl.gateway.key_commands import KEY_COMMANDS, SIBLING_COMMANDS
 from kvctl.gateway.resp_encoder import failure

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from kvctl.client.results import GetResult
-from kvctl.gateway.context import GatewayContext, RedisCommand
+from kvctl.gateway.command_context import GatewayContext, RedisCommand
 from kvctl.gateway.key_scheduler import Outcome, Rewrite
 from kvctl.gateway.session import ReplySlot
 from kvctl_node.causality.expiry import EXPIRES_MS_MAX

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from kvctl.client.results import GetResult
-from kvctl.gateway.context import GatewayContext, RedisCommand
+from kvctl.gateway.command_context import GatewayContext, RedisCommand
 from kvctl.gateway.expiry_commands import parse_set_options
 from kvctl.gateway.key_scheduler import Outcome, OutcomeCallback
 from kvctl.gateway.resp_encoder import OK, Value

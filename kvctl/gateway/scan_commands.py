@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final
 
 from kvctl.client.request import Page, Pending, ScanCursor
-from kvctl.gateway.context import GatewayContext, RedisCommand
+from kvctl.gateway.command_context import GatewayContext, RedisCommand
 from kvctl.gateway.resp_parser import parse_uint
 from kvctl.gateway.session import ReplySlot
 from kvctl_node.errors import StoreError

@@ -20,7 +20,7 @@ from typing import Final
 from kvctl.client import Client
 from kvctl.client.clock import monotonic
 from kvctl.errors import ClusterNotFoundError
-from kvctl.gateway.context import GatewayContext
+from kvctl.gateway.command_context import GatewayContext
 from kvctl.gateway.dispatch import COMMANDS, dispatch
 from kvctl.gateway.key_scheduler import OPERATION_TIMEOUT_S
 from kvctl.gateway.resp_encoder import error

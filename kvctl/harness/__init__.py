@@ -5,7 +5,7 @@ Read the modules in this order:
 * `options`: `Plan`, the settings and seed of a run. It is saved with the history for replay.
 * `workloads`: the operations that clients perform.
 * `nemesis`: injects the faults that `kvctl.stores.fault_schedule` generates from the seed.
-* `phases`: `Trial`, which runs the workload, waits for convergence and makes the final reads.
+* `run_phases`: `Trial`, which runs the workload, waits for convergence and makes the final reads.
 * `artifacts`: the files that a run writes. `report` renders the HTML report.
 * `runner`: `run_check`, the entry point of `kvctl check`. It opens the target, runs a trial while
   counting violations, and returns the verdict.

@@ -20,7 +20,7 @@ from kvctl.engine.registry import EngineOptions, open_engine
 from kvctl.errors import NodeStartError, OutputError, UndecidedError, WaitTimeoutError
 from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import Plan
-from kvctl.harness.phases import Trial, TrialProgress
+from kvctl.harness.run_phases import Trial, TrialProgress
 from kvctl.harness.workloads import get_workload
 from kvctl.paths import home_directory
 from kvctl.stores.native import KvctlTarget

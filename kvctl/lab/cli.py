@@ -22,11 +22,11 @@ from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import PuzzleProgress
 from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, find_puzzle
 from kvctl.lab.search.search import find
-from kvctl.lab.steps.diagram import draw
+from kvctl.lab.steps.mermaid_export import draw
 from kvctl.lab.steps.script import Script, parse_script
 from kvctl.lab.steps.session import StepResult
 from kvctl.lab.steps.settings import parse_settings
-from kvctl.lab.steps.state import message_documents, run_document
+from kvctl.lab.steps.state_document import message_documents, run_document
 from kvctl.schemas.lab import LabPuzzle, LabPuzzles, LabStep, LabWay
 from kvctl.terminal.output import Columns, Output, OutputFormat, Table
 from kvctl.terminal.progress import Progress

@@ -15,10 +15,10 @@ from functools import partial
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.cluster.environment import cluster_environment
+from kvctl.cluster.env_vars import cluster_environment
 from kvctl.engine.engine_manager import EngineManager
 from kvctl.errors import ClusterNotFoundError
-from kvctl.gateway.kinds import HTTP, HTTP_VARIABLES, REDIS, GatewayKind, SettingsT
+from kvctl.gateway.gateway_types import HTTP, HTTP_VARIABLES, REDIS, GatewayKind, SettingsT
 from kvctl.gateway.settings import HOST
 
 

@@ -7,9 +7,9 @@ A backup without `backup.json` is incomplete and is rejected. The records can al
 `gzip -dc DIR/records.jsonl.gz | kvctl load`.
 
 Siblings are restored as siblings with their vector clocks, so that dumps of both clusters are equal
-(`kvctl_node.causality.restore` explains the actor names). Each key is read before it is restored,
-and is not written if it already matches the backup. Versions keep their expiry times, and a key
-whose values have all expired is treated as absent from the backup.
+(`kvctl_node.causality.backup_restore` explains the actor names). Each key is read before it is
+restored, and is not written if it already matches the backup. Versions keep their expiry times, and
+a key whose values have all expired is treated as absent from the backup.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ import msgspec
 from kvctl.client import Batch, Client, Pending
 from kvctl.schemas.data import BackupDocument
 from kvctl.text.json_stream import Fragment
-from kvctl.transfer.entries import InputEntry, LoadedRecord, pack_expiry
 from kvctl.transfer.jsonl import line_too_long, parse_backup_line, read_lines, to_backup_object
 from kvctl.transfer.loader import Loader, OnRejection, RecordProgress, delete_scanned
-from kvctl.transfer.ring_order import bounded_groups
-from kvctl_node.causality.restore import BackupObject
+from kvctl.transfer.reader_types import InputEntry, LoadedRecord, pack_expiry
+from kvctl.transfer.token_sort import bounded_groups
+from kvctl_node.causality.backup_restore import BackupObject
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import InvalidRequestError, StoreError

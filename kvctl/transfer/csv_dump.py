@@ -18,8 +18,8 @@ from typing import Any
 
 import msgspec
 
-from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, quote_text
 from kvctl.transfer.jsonl import from_base64, parse_record
+from kvctl.transfer.reader_types import LoadedRecord, RefusedRecordError, quote_text
 
 COLUMNS = ("key", "value", "enc")
 _FORMULA = re.compile(r"'*+(?:[\t\r]|\s*+[=+\-@＝＋－＠])")  # including the full-width forms

@@ -21,7 +21,8 @@ from kvctl.transfer.csv_layout import (
     find_start,
     trim_trailing_cells,
 )
-from kvctl.transfer.entries import (
+from kvctl.transfer.input_stream import ENCODING_HINT
+from kvctl.transfer.reader_types import (
     InputEntry,
     InputReport,
     LoadedRecord,
@@ -31,7 +32,6 @@ from kvctl.transfer.entries import (
     quote_names,
     quote_text,
 )
-from kvctl.transfer.input_stream import ENCODING_HINT
 from kvctl_node.errors import InvalidRequestError
 
 CHARS_MAX = 32 * 1024 * 1024

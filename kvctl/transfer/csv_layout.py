@@ -13,7 +13,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from kvctl.transfer.entries import ReadOptions, normalize_name, quote_names, quote_text
+from kvctl.transfer.reader_types import ReadOptions, normalize_name, quote_names, quote_text
 from kvctl_node.errors import InvalidRequestError
 
 DELIMITERS = {",": "commas", ";": "semicolons", "\t": "tabs", "|": "vertical bars"}

@@ -14,10 +14,16 @@ from itertools import chain
 from typing import IO
 
 from kvctl.text.json_stream import Fragment
-from kvctl.transfer import json_map, store_exports
-from kvctl.transfer.entries import InputEntry, InputReport, LoadedRecord, ReadOptions, quote_text
+from kvctl.transfer import etcd_consul_input, json_map
 from kvctl.transfer.json_objects import parse_object
 from kvctl.transfer.jsonl import Fields, line_too_long, parse_fields, parse_record, read_lines
+from kvctl.transfer.reader_types import (
+    InputEntry,
+    InputReport,
+    LoadedRecord,
+    ReadOptions,
+    quote_text,
+)
 from kvctl_node.errors import InvalidRequestError
 
 _Records = Iterable[LoadedRecord | InvalidRequestError]
@@ -55,7 +61,7 @@ def read_json(
         )
         return
     if report.format == "json" and fields is not None and not fields.keys() & {"key", "key_base64"}:
-        if exporter := store_exports.detect_exporter(fields):
+        if exporter := etcd_consul_input.detect_exporter(fields):
             report.format = exporter
         elif not is_array and json_map.is_map(fields):
             # A sequence of such objects is a list of records without a `key` field, not a map.
@@ -68,8 +74,8 @@ def read_json(
     parsers: dict[str, Callable[[bytes], _Records]] = {
         "json": lambda text: [parse_record(text, report.ignored_fields)],
         "map": json_map.parse_map,
-        "etcd": partial(store_exports.parse_etcd, report=report),
-        "consul": store_exports.parse_consul,
+        "etcd": partial(etcd_consul_input.parse_etcd, report=report),
+        "consul": etcd_consul_input.parse_consul,
     }
     texts = chain(start, texts)
     if options.format == "auto" and report.format == "json":
@@ -85,7 +91,7 @@ def _guard_against_exports(texts: Iterator[Fragment]) -> Iterator[Fragment]:
     for line, text in texts:
         fields = _fields_if_valid(text)
         if fields is not None:
-            store_exports.reject_undecoded_export(fields)
+            etcd_consul_input.reject_undecoded_export(fields)
             yield line, text
             break
         yield line, text

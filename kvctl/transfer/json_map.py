@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 from difflib import SequenceMatcher
 
-from kvctl.transfer.entries import LoadedRecord, RefusedRecordError, normalize_name
 from kvctl.transfer.jsonl import Fields, parse_fields, value_text
+from kvctl.transfer.reader_types import LoadedRecord, RefusedRecordError, normalize_name
 from kvctl_node.errors import InvalidRequestError
 
 _RECORD_FIELDS_MAX = 8

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-from kvctl.transfer.entries import (
+from kvctl.transfer.jsonl import Fields, key_text, parse_fields, value_text
+from kvctl.transfer.reader_types import (
     InputReport,
     LoadedRecord,
     RefusedRecordError,
@@ -12,7 +13,6 @@ from kvctl.transfer.entries import (
     quote_names,
     quote_text,
 )
-from kvctl.transfer.jsonl import Fields, key_text, parse_fields, value_text
 from kvctl_node.errors import InvalidRequestError
 
 

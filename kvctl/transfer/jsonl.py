@@ -29,16 +29,16 @@ import msgspec
 
 from kvctl.text.escaping import shell_join
 from kvctl.text.json_stream import UNCLOSED, Fragment, split_json_stream
-from kvctl.transfer.entries import (
+from kvctl.transfer.input_stream import ENCODING_HINT
+from kvctl.transfer.reader_types import (
     LoadedRecord,
     RefusedRecordError,
     normalize_name,
     pack_expiry,
     quote_names,
 )
-from kvctl.transfer.input_stream import ENCODING_HINT
+from kvctl_node.causality.backup_restore import BackupObject
 from kvctl_node.causality.expiry import EXPIRES_MS_MAX
-from kvctl_node.causality.restore import BackupObject
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error
 from kvctl_node.errors import InvalidRequestError
 

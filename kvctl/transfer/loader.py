@@ -13,7 +13,7 @@ from kvctl.errors import ClusterUnreachableError
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
 from kvctl.text.problem_summary import ProblemSummary
-from kvctl.transfer.entries import InputEntry, LoadedRecord, quote_text
+from kvctl.transfer.reader_types import InputEntry, LoadedRecord, quote_text
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
 

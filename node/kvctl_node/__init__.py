@@ -25,7 +25,7 @@ which they run.
       13 ports/outbox                                holds each `ReplicaPut` until the commit
       14 storage/commit_log                          COMMIT: one transaction for the entire turn
     each replica handles the write in a turn of its own
-      15 replication/replica/service                 `on_replica_put` merges and acknowledges
+      15 replication/replica/peer_request_handlers   `on_replica_put` merges and acknowledges
     the acknowledgments arrive
       16 coordinator/in_flight                       matches each acknowledgment to its request
       17 coordinator/quorum                          counts acknowledgments until it has W
@@ -36,7 +36,7 @@ node clockwise acts as a fallback for that primary. The fallback stores the reco
 that names the primary. When the primary responds to a probe again,
 `replication/handoff/hinted_handoff` sends it the record, and the acknowledgment removes the hint.
 Once no hints remain and W primaries hold the record, the fallback drops it
-(`replication/handoff/cleanup`).
+(`replication/handoff/unowned_record_cleanup`).
 
 If no fallback is available, as in a three-node cluster, or if a primary does not acknowledge, the
 coordinator adds the hint to its own record. Unlike a fallback's hint, this one can expire.
@@ -46,23 +46,23 @@ Anti-entropy or read repair then delivers the write instead.
 
        1 storage/disk/commit_marker                  checks that this is the disk it stopped with
        2 membership/identity                         renews a stale or empty disk's UUID and actor
-       3 consensus/coordinator                       waits for the topology if the members changed
+       3 consensus/topology_agreement                waits for the topology if the members changed
        4 replication/bootstrap/stale_disk_scrub      drops a stale disk's keys that peers reaped
-       5 replication/bootstrap/rebuild               excludes ranges from read quorums until step 9
+       5 replication/bootstrap/streaming_tracker     excludes ranges from read quorums until step 9
        6 replication/anti_entropy/scheduler          runs an exchange with each replica in turn
        7 replication/anti_entropy/exchange           descends the Merkle tree to the differing keys
        8 replication/anti_entropy/responder          replies on the peer; both merge what they lack
-       9 replication/bootstrap/rebuild               marks ranges caught up after enough exchanges
+       9 replication/bootstrap/streaming_tracker     marks ranges caught up after enough exchanges
 
-Until step 4 ends, the node serves no data and ignores probes (`core/admission`), so its peers store
-hints for it. After that it accepts writes, but its ranges are **rebuilding** and do not count
-toward R until they have **caught up**. By default, catching up requires an exchange with both other
-replicas.
+Until step 4 ends, the node serves no data and ignores probes (`core/admission_control`), so its
+peers store hints for it. After that it accepts writes, but its ranges are **rebuilding** and do not
+count toward R until they have **caught up**. By default, catching up requires an exchange with both
+other replicas.
 
 A file system snapshot can pass the check in step 1. It is then detected by the generation that
 kvctl has recorded, or by a peer's gossip. If only an SSTable is corrupt,
-`replication/bootstrap/quarantine` marks the affected ranges for rebuilding, and steps 5 to 9
-follow.
+`replication/bootstrap/sstable_quarantine` marks the affected ranges for rebuilding, and steps 5 to
+9 follow.
 
 **Words used in this package**
 

@@ -61,7 +61,7 @@ from kvctl_node.errors import (
 )
 from kvctl_node.membership.identity import NodeIdentity, open_identity
 from kvctl_node.runtime.boot_id import read_boot_id
-from kvctl_node.runtime.directory_watch import DirectoryWatch
+from kvctl_node.runtime.deleted_directory_check import DirectoryWatch
 from kvctl_node.runtime.event_loop import EventLoop
 from kvctl_node.runtime.faults.fault_control import FaultControl
 from kvctl_node.runtime.faults.host_faults import HostFaults, SystemClock
@@ -76,7 +76,7 @@ from kvctl_node.runtime.transport.zmq_transport import ZmqTransport
 from kvctl_node.storage.crash_points import CrashPoint
 from kvctl_node.storage.disk.free_space import free_disk_bytes
 from kvctl_node.storage.engine import SqliteStorageEngine
-from kvctl_node.storage.on_demand import StorageCommands
+from kvctl_node.storage.flush_compact_commands import StorageCommands
 from kvctl_node.topology.initial import founding_uuid
 
 EXIT_RESERVE_BYTES = 4096

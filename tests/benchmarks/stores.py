@@ -11,7 +11,7 @@ from typing import cast
 import psutil
 
 import kvctl
-from kvctl.bench.baseline import wait_for_compaction
+from kvctl.bench.echo_baseline import wait_for_compaction
 from kvctl.cassandra.local.processes import find_processes
 from kvctl.stores.client_adapter import StoreClient, connect_external
 from kvctl.stores.target import RequestOptions

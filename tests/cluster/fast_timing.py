@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from kvctl.cluster.config.up_options import UpOptions, new_config
-from kvctl.demos.fixture import fast_timing
+from kvctl.demos.cluster_fixture import fast_timing
 from kvctl_node.config import ClusterConfig
 
 

@@ -17,20 +17,20 @@ from unittest import mock
 from textual.pilot import Pilot
 from textual.widgets import Input
 
+from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, Observation
 from kvctl.analysis.feeds.base import Feed
 from kvctl.analysis.feeds.recorder import FeedRecorder
 from kvctl.analysis.merkle_diff import LevelDiff, TreePosition
-from kvctl.analysis.model.observation import ConflictScan, KeyConflict, Observation
 from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.dashboard.actions.key_requests import Dot
 from kvctl.dashboard.app import KvctlApp
-from kvctl.dashboard.lookups import LogLine, Lookups
+from kvctl.dashboard.node_queries import LogLine, Lookups
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
 from tests.dashboard.scripted_feed import ScriptedFeed
-from tests.unit.analysis.model.scripted_cluster import (
+from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     NAMES,
     all_up,

@@ -19,8 +19,8 @@ from rich.style import Style
 from textual.pilot import Pilot
 
 import kvctl
-from kvctl.analysis.model.connectivity import node_conditions, peer_verdict
-from kvctl.analysis.model.state import ClusterView, Condition
+from kvctl.analysis.cluster_view.connectivity import node_conditions, peer_verdict
+from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.dashboard.app import KvctlApp
 from kvctl_node.errors import StoreError
 from tests.dashboard.animated_svg import Frame, animated_svg

@@ -13,12 +13,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import kvctl
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.feeds.live import LiveFeed
 from kvctl.analysis.feeds.process_lookup import ProcessLookup
-from kvctl.analysis.model.state import ClusterView
 from kvctl.dashboard.app import KvctlApp, wall_clock_ms
 from kvctl.dashboard.export import strip_web_fonts
-from kvctl.dashboard.lookups import Lookups
+from kvctl.dashboard.node_queries import Lookups
 from kvctl.lab.steps.session import Run
 from kvctl.lab.tui.app import LabApp
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import asyncio
 
+from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.analysis.feeds.base import FeedError, FeedKind, Sink
-from kvctl.analysis.model.observation import Observation
 
 
 class ScriptedFeed:

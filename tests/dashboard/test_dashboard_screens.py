@@ -7,8 +7,8 @@ import time
 import pytest
 from msgspec.structs import replace
 
+from kvctl.analysis.cluster_view.observation import Observation, ProcessStatus
 from kvctl.analysis.feeds.base import FeedKind
-from kvctl.analysis.model.observation import Observation, ProcessStatus
 from kvctl.dashboard.pages.overview import operation_rows
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.header import header_text
@@ -30,7 +30,7 @@ from tests.dashboard.pages.readers import (
     merkle_lookups,
     sample_events,
 )
-from tests.unit.analysis.model.scripted_cluster import (
+from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
     cluster_observation,

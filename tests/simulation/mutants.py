@@ -50,7 +50,7 @@ from kvctl_node.replication.replica import local_replica as replica
 from kvctl_node.replication.replica import overwrite_fixups
 from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.replication.replica.service import ReplicaService
+from kvctl_node.replication.replica.peer_request_handlers import ReplicaService
 from kvctl_node.ring.preference_list import assign_slots
 
 Mutant = Callable[[pytest.MonkeyPatch], None]

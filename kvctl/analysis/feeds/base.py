@@ -11,8 +11,8 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Protocol
 
-from kvctl.analysis.model.observation import Observation
-from kvctl.analysis.model.state import ClusterView
+from kvctl.analysis.cluster_view.observation import Observation
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.errors import KvctlError
 
 STALE_AFTER_MS = 4000

@@ -26,15 +26,15 @@ import msgspec
 import zmq
 import zmq.asyncio
 
-from kvctl.analysis.feeds.base import Clock, FeedError, FeedKind, Sink
-from kvctl.analysis.feeds.refresh_rate import POLL_GAP_MIN_MS, STATE_EVENTS, PollSchedule
-from kvctl.analysis.model.observation import (
+from kvctl.analysis.cluster_view.observation import (
     ClusterObservation,
     DeclaredNode,
     NodeResponse,
     NodeSilent,
     ProcessStatus,
 )
+from kvctl.analysis.feeds.base import Clock, FeedError, FeedKind, Sink
+from kvctl.analysis.feeds.polling_rate import POLL_GAP_MIN_MS, STATE_EVENTS, PollSchedule
 from kvctl.client.sockets import NodeSockets, Socket
 from kvctl.cluster.monitoring.logs import NodeLogTails
 from kvctl.paths import ClusterDirectory, cluster_directory

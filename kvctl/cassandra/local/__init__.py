@@ -7,14 +7,14 @@ address and advertise another, where a proxy forwards their traffic and applies 
 
 * `engine`: the `Engine` that commands use.
 * `install`, `requirements`: the server's jars, and the checks for Java and memory.
-* `state`: the cluster's directory and files.
+* `cluster_directory`: the cluster's directory and files.
 * `tokens`, `node_config`, `jvm`: each node's tokens, configuration files and command line.
 * `processes`: starts and finds the cluster's processes.
 * `node_log`, `readiness`: what a node's log says about it, and waiting for nodes to start.
 * `up_down`, `nodes`, `membership`: the cluster's and the nodes' lifecycle.
 * `proxy`, `network`: the fault proxy, and the commands' side of it.
 * `nodetool`, `repair`, `keyspace`: operations on running nodes.
-* `tasks`: the background process for `--for`, `--ttl` and membership changes.
+* `background_tasks`: the background process for `--for`, `--ttl` and membership changes.
 * `status`: adds the state of the processes to a health check.
-* `inventory`: what `kvctl ls` and `kvctl doctor` report.
+* `ls_doctor`: what `kvctl ls` and `kvctl doctor` report.
 """

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from kvctl.cluster.faults.injection import FaultOptions
-from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.faults.link_selectors import LinkSelector
 from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.engine.base import Engine
 from kvctl.stores.cassandra.target import CassandraTarget

@@ -10,6 +10,13 @@ from typing import TYPE_CHECKING
 from kvctl.cassandra.engine import CassandraEngine
 from kvctl.cassandra.hint_files import HintsDirectory
 from kvctl.cassandra.local import nodes as lifecycle
+from kvctl.cassandra.local.cluster_directory import (
+    DEFAULT_DC,
+    HOST,
+    CassandraDirectory,
+    LocalCluster,
+    lock_cluster,
+)
 from kvctl.cassandra.local.keyspace import KEYSPACE, cluster_url, serving_nodes, truncate_tables
 from kvctl.cassandra.local.membership import CassandraMembers
 from kvctl.cassandra.local.network import ProxiedNetwork
@@ -17,18 +24,11 @@ from kvctl.cassandra.local.nodetool import nodetool_command
 from kvctl.cassandra.local.processes import node_processes
 from kvctl.cassandra.local.readiness import wait_for_any_node, wait_until_serving
 from kvctl.cassandra.local.repair import compare_nodes, repair_nodes, wait_until_equal
-from kvctl.cassandra.local.state import (
-    DEFAULT_DC,
-    HOST,
-    CassandraDirectory,
-    LocalCluster,
-    lock_cluster,
-)
 from kvctl.cassandra.local.status import local_status
 from kvctl.cassandra.local.up_down import bring_up, take_down
 from kvctl.cluster.config.up_options import UpOptions
 from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
-from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.faults.link_selectors import LinkSelector
 from kvctl.cluster.lifecycle.scheduled_actions import RESUME, START
 from kvctl.cluster.monitoring.logs import NodeLogTails
 from kvctl.cluster.monitoring.models import UP, ClusterStatus, UpReport
@@ -37,9 +37,9 @@ from kvctl.cluster.node_selectors import select_nodes
 from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.cluster.repair_sessions import Rows
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.node_survey import Survey
 from kvctl.engine.protocols import Membership, NodeLogs
 from kvctl.engine.registry import EngineOptions
-from kvctl.engine.survey import Survey
 from kvctl.errors import ClusterUnreachableError, UndecidedError
 from kvctl.paths import choose_cluster, cluster_directory
 from kvctl.schemas.cluster import DownDocument

@@ -8,10 +8,10 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Any
 
+from kvctl.cassandra.local.cluster_directory import DEFAULT_DC, HOST, LocalCluster
 from kvctl.cassandra.local.node_log import is_serving
 from kvctl.cassandra.local.processes import node_processes
 from kvctl.cassandra.local.requirements import check_driver
-from kvctl.cassandra.local.state import DEFAULT_DC, HOST, LocalCluster
 from kvctl.cassandra.local.tokens import replica_sets
 from kvctl.cluster.processes.discovery import running_nodes
 from kvctl.errors import ClusterUnreachableError

@@ -13,6 +13,15 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from kvctl.cassandra.local import nodes
+from kvctl.cassandra.local.cluster_directory import (
+    HOST,
+    CassandraDirectory,
+    JoinMode,
+    LocalCluster,
+    NodeState,
+    PendingChange,
+    lock_cluster,
+)
 from kvctl.cassandra.local.keyspace import estimate_size, serving_nodes
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_log import current_run, peer_verdicts
@@ -27,15 +36,6 @@ from kvctl.cassandra.local.processes import (
 )
 from kvctl.cassandra.local.readiness import wait_until_ready
 from kvctl.cassandra.local.requirements import check_memory
-from kvctl.cassandra.local.state import (
-    HOST,
-    CassandraDirectory,
-    JoinMode,
-    LocalCluster,
-    NodeState,
-    PendingChange,
-    lock_cluster,
-)
 from kvctl.cassandra.local.tokens import Tokens, replica_sets, shares, tokens_for_new_node
 from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.cluster.membership.data_loss import DataLossEstimate

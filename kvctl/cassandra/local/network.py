@@ -8,12 +8,17 @@ from contextlib import contextmanager, suppress
 
 from msgspec.structs import replace
 
+from kvctl.cassandra.local.cluster_directory import (
+    HOST,
+    LocalCluster,
+    read_document,
+    write_document,
+)
 from kvctl.cassandra.local.node_log import last_lines
 from kvctl.cassandra.local.processes import PROXY, Launch, python_command, spawn, with_role
 from kvctl.cassandra.local.proxy import NetworkPlan, ProxyStatus
-from kvctl.cassandra.local.state import HOST, LocalCluster, read_document, write_document
 from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
-from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.faults.link_selectors import LinkSelector
 from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.node_selectors import nodes_by_dc
 from kvctl.cluster.processes.discovery import ProcessIdentity, ProcessState, process_state

@@ -4,9 +4,15 @@ from __future__ import annotations
 
 import json
 
+from kvctl.cassandra.local.cluster_directory import (
+    DEFAULT_DC,
+    DEFAULT_RACK,
+    HOST,
+    JoinMode,
+    LocalCluster,
+)
 from kvctl.cassandra.local.jvm import FAST_START, Jvm
 from kvctl.cassandra.local.requirements import heap_mb
-from kvctl.cassandra.local.state import DEFAULT_DC, DEFAULT_RACK, HOST, JoinMode, LocalCluster
 from kvctl.paths import make_private_directory, write_private_file
 
 LOGBACK = """\

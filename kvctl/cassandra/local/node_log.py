@@ -9,7 +9,7 @@ import re
 from datetime import UTC, datetime
 from pathlib import Path
 
-from kvctl.cassandra.local.state import LocalCluster
+from kvctl.cassandra.local.cluster_directory import LocalCluster
 from kvctl.errors import HomeError
 from kvctl.text.escaping import escape_unprintable
 

@@ -11,6 +11,7 @@ import signal
 import time
 from collections.abc import Iterable, Sequence
 
+from kvctl.cassandra.local.cluster_directory import HOST, JoinMode, LocalCluster
 from kvctl.cassandra.local.jvm import Jvm
 from kvctl.cassandra.local.keyspace import create_keyspace
 from kvctl.cassandra.local.network import ProxiedNetwork
@@ -28,7 +29,6 @@ from kvctl.cassandra.local.processes import (
 )
 from kvctl.cassandra.local.readiness import wait_until_ready
 from kvctl.cassandra.local.requirements import check_memory
-from kvctl.cassandra.local.state import HOST, JoinMode, LocalCluster
 from kvctl.cluster.processes.discovery import (
     ProcessIdentity,
     ProcessState,
@@ -40,7 +40,7 @@ from kvctl.cluster.processes.discovery import (
     wait_for_state,
 )
 from kvctl.cluster.processes.ports import check_port
-from kvctl.cluster.state.registry import ScheduledAction
+from kvctl.cluster.state.process_registry import ScheduledAction
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ContradictionError, HomeError
 

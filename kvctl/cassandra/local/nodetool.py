@@ -6,9 +6,9 @@ import subprocess
 import threading
 from collections.abc import Callable
 
+from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
 from kvctl.cassandra.local.jvm import FAST_START, Jvm
 from kvctl.cassandra.local.processes import NODETOOL, java_tags, node_processes
-from kvctl.cassandra.local.state import HOST, LocalCluster
 from kvctl.cluster.processes.discovery import ProcessState, process_state
 from kvctl.errors import ClusterUnreachableError, KvctlError, WaitTimeoutError
 from kvctl.paths import write_private_file

@@ -24,8 +24,13 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.cassandra.local.state import HOST, CassandraDirectory, read_document, write_document
-from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cassandra.local.cluster_directory import (
+    HOST,
+    CassandraDirectory,
+    read_document,
+    write_document,
+)
+from kvctl.cluster.faults.link_selectors import LinkSelector
 from kvctl_node.protocol.link_fault import Link, LinkFault
 
 MAGIC = bytes.fromhex("ca552dfa")

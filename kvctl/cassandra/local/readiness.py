@@ -6,10 +6,10 @@ import socket
 import time
 from collections.abc import Collection, Mapping
 
+from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_log import current_run, failure_lines, is_serving, peer_verdicts
 from kvctl.cassandra.local.processes import node_processes
-from kvctl.cassandra.local.state import HOST, LocalCluster
 from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.processes.discovery import (
     ProcessIdentity,

@@ -12,10 +12,10 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from itertools import combinations
 
+from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
 from kvctl.cassandra.local.keyspace import user_keyspaces
 from kvctl.cassandra.local.node_log import current_run
 from kvctl.cassandra.local.nodetool import require_running, run_nodetool
-from kvctl.cassandra.local.state import HOST, LocalCluster
 from kvctl.cassandra.local.tokens import replica_sets
 from kvctl.cluster.node_selectors import DC_PREFIX, select_nodes
 from kvctl.cluster.repair_sessions import Rows

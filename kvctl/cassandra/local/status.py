@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from kvctl.cassandra.local.cluster_directory import HOST, JoinMode, LocalCluster
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_log import is_serving
 from kvctl.cassandra.local.processes import PROXY, node_processes, with_role
-from kvctl.cassandra.local.state import HOST, JoinMode, LocalCluster
 from kvctl.cassandra.local.tokens import shares
 from kvctl.cluster.monitoring.models import (
     DEAD,

@@ -10,11 +10,7 @@ from dataclasses import replace
 import msgspec
 
 from kvctl.cassandra.local import nodes
-from kvctl.cassandra.local.jvm import Jvm
-from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.processes import MEMBERSHIP, find_processes, node_processes, with_role
-from kvctl.cassandra.local.requirements import check_driver, check_memory
-from kvctl.cassandra.local.state import (
+from kvctl.cassandra.local.cluster_directory import (
     ENGINE,
     CassandraDirectory,
     JoinMode,
@@ -23,6 +19,10 @@ from kvctl.cassandra.local.state import (
     NodeState,
     write_document,
 )
+from kvctl.cassandra.local.jvm import Jvm
+from kvctl.cassandra.local.network import ProxiedNetwork
+from kvctl.cassandra.local.processes import MEMBERSHIP, find_processes, node_processes, with_role
+from kvctl.cassandra.local.requirements import check_driver, check_memory
 from kvctl.cassandra.local.tokens import initial_tokens
 from kvctl.cluster.config.up_options import UpOptions, check_contradictions, new_config
 from kvctl.cluster.lifecycle.scheduled_actions import DOWN

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.check.history.entries import read_lines
+from kvctl.check.history.entry_parser import read_lines
 from kvctl.check.history.operation import (
     NEMESIS,
     Fault,

@@ -10,7 +10,7 @@ from msgspec.structs import asdict
 from kvctl.bench.runner import BenchReport, remove_keys, run_bench
 from kvctl.bench.worker import WorkerConfig
 from kvctl.bench.workload import WorkloadOptions
-from kvctl.cli.commands.load_target import connect
+from kvctl.cli.commands.load_external_store import connect
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between, Seconds

@@ -36,7 +36,7 @@ from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
 from kvctl.harness.artifacts import RunDirectory
 from kvctl.harness.options import DEFAULT_NODES, Plan
-from kvctl.harness.phases import TrialProgress
+from kvctl.harness.run_phases import TrialProgress
 from kvctl.harness.runner import run_check
 from kvctl.harness.workloads import WORKLOADS, get_workload
 from kvctl.stores.fault_schedule import FAULT_CHOICES, parse_fault_kinds

@@ -20,7 +20,7 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, Explain, Key, Limit, Prefix, Via, check_mutually_exclusive
 from kvctl.cli.render.explain import EXPLAINED_MAX, explain_siblings
 from kvctl.cli.render.partial_scans import Partial, reporting_gaps
-from kvctl.cli.render.versions import (
+from kvctl.cli.render.siblings import (
     KeyNotFoundError,
     conflict_hint,
     describe_dot,

@@ -9,7 +9,7 @@ from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
 from kvctl.engine.capabilities import Capability
-from kvctl.gateway.kinds import HTTP_VARIABLES
+from kvctl.gateway.gateway_types import HTTP_VARIABLES
 from kvctl_node.errors import InvalidRequestError
 
 

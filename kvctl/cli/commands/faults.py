@@ -13,14 +13,14 @@ import msgspec
 from msgspec import Struct
 
 from kvctl.analysis.availability import cluster_outlook, describe_side
-from kvctl.analysis.model.connectivity import reachability
-from kvctl.analysis.model.dc_quorum import with_data_centers
+from kvctl.analysis.cluster_view.connectivity import reachability
+from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import For, complete_from, known_nodes
 from kvctl.cli.parameters import Between, Milliseconds, Names, Percentage
 from kvctl.cli.render.faults import format_effect, format_expiry, format_links
 from kvctl.cluster.faults.injection import FaultOptions, Injected
-from kvctl.cluster.faults.links import LinkSelector, partition_links
+from kvctl.cluster.faults.link_selectors import LinkSelector, partition_links
 from kvctl.cluster.node_selectors import expand_selectors, nodes_by_dc
 from kvctl.engine.capabilities import Capability
 from kvctl.schemas.faults import ClusterOutlook, FaultsDocument, HealedDocument, InjectedDocument

@@ -12,8 +12,8 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.parameters import Between
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
+from kvctl.gateway.gateway_types import HTTP, REDIS, GatewayKind
 from kvctl.gateway.http.settings import HttpGatewaySettings
-from kvctl.gateway.kinds import HTTP, REDIS, GatewayKind
 from kvctl.gateway.settings import HOST, GatewaySettings, read_settings
 from kvctl.schemas.cluster import GatewayDocument, GatewayState
 from kvctl.terminal.output import Document, OutputFormat, Table

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, ReadQuorum, RequestMode, Trace, Via
-from kvctl.cli.render.versions import (
+from kvctl.cli.render.siblings import (
     KeyNotFoundError,
     conflict_hint,
     explain_read,

@@ -2,7 +2,7 @@
 
 `load` keeps many requests in flight, but never two for the same key, so the last record for a key
 wins. A file is sorted by token a few thousand lines at a time (see
-`kvctl.transfer.ring_order`). A rejected record does not stop the import: `load` reports each cause
+`kvctl.transfer.token_sort`). A rejected record does not stop the import: `load` reports each cause
 at the end and exits with code 1. The client retries an unanswered request with the same request ID.
 If the outcome is still unknown, `load` reports the record as indeterminate, and it is safe to load
 the file again.
@@ -17,8 +17,8 @@ from collections.abc import Iterable
 from contextlib import ExitStack
 from typing import IO, Annotated, Literal
 
+from kvctl.cli.commands.load_external_store import ExternalLoader, connect, ensure_schema
 from kvctl.cli.commands.load_options import InputOptions
-from kvctl.cli.commands.load_target import ExternalLoader, connect, ensure_schema
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import DcOptions, Prefix, ReadQuorum, Target, WriteQuorum
 from kvctl.cli.parameters import Between
@@ -31,11 +31,11 @@ from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import open_stdin
 from kvctl.text.plural import pluralize
 from kvctl.transfer import csv_dump
-from kvctl.transfer.formats import read_entries
+from kvctl.transfer.format_detection import read_entries
 from kvctl.transfer.input_stream import read_chunks
 from kvctl.transfer.jsonl import record_document
 from kvctl.transfer.loader import Loader
-from kvctl.transfer.ring_order import in_ring_order
+from kvctl.transfer.token_sort import in_ring_order
 from kvctl_node.errors import InvalidRequestError
 
 _InFlight = Annotated[

@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 import msgspec
 
 from kvctl.cli.parameters import Between
-from kvctl.transfer.entries import ReadOptions
+from kvctl.transfer.reader_types import ReadOptions
 from kvctl_node.errors import InvalidRequestError
 
 

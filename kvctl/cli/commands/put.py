@@ -20,7 +20,7 @@ from kvctl.cli.options import (
     check_mutually_exclusive,
 )
 from kvctl.cli.parameters import Seconds
-from kvctl.cli.render.versions import maybe_trace, show_put
+from kvctl.cli.render.siblings import maybe_trace, show_put
 from kvctl.cli.suggestions import hint_for_pattern
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.streams import open_stdin

@@ -25,7 +25,7 @@ from itertools import chain, islice
 from operator import attrgetter
 from typing import Annotated
 
-from kvctl.analysis.model.event_sequence import EventPosition
+from kvctl.analysis.cluster_view.event_sequence import EventPosition
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import Prefix
 from kvctl.cli.parameters import Between

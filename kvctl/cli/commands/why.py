@@ -19,7 +19,7 @@ from kvctl.analysis.key_history import (
 )
 from kvctl.cli.commands.logs import mentions_key
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.render.versions import describe_dot, is_tombstone
+from kvctl.cli.render.siblings import describe_dot, is_tombstone
 from kvctl.client.request_builder import check_key
 from kvctl.cluster.monitoring.logs import read_events
 from kvctl.engine.capabilities import Capability

@@ -12,8 +12,8 @@ from kvctl.cli.context import Invocation
 from kvctl.cli.error_handler import print_error_document
 from kvctl.errors import ExitCode, exit_code_of
 from kvctl.terminal.streams import print_error
-from kvctl.transfer.entries import InputEntry, InputReport
 from kvctl.transfer.loader import Loader
+from kvctl.transfer.reader_types import InputEntry, InputReport
 from kvctl_node.errors import StoreError
 
 

@@ -1,5 +1,5 @@
 """Network fault injection.
 
-* `links`: resolves a partition, an isolation or a link expression to directed links.
+* `link_selectors`: resolves a partition, an isolation or a link expression to directed links.
 * `injection`: injects, lists and heals faults on the nodes.
 """

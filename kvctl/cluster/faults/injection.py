@@ -23,13 +23,13 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.faults.link_selectors import LinkSelector
 from kvctl.cluster.monitoring.admin_client import AdminClient, Arguments, Response
 from kvctl.cluster.monitoring.status import locate_processes
 from kvctl.cluster.node_selectors import nodes_by_dc
 from kvctl.cluster.processes.discovery import running_nodes
 from kvctl.cluster.state.lock import Caller
-from kvctl.cluster.state.registry import ClusterRun, Registry
+from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.errors import ClusterNotFoundError, HomeError
 from kvctl.paths import ClusterDirectory, make_private_directory, write_private_file
 from kvctl_node.config import ClusterConfig

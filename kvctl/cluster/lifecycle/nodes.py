@@ -41,7 +41,7 @@ from kvctl.cluster.processes.readiness import wait_until_ready
 from kvctl.cluster.processes.spawn import fork_nodes, spawn_node
 from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.registry import RUNNING, STOPPED
+from kvctl.cluster.state.process_registry import RUNNING, STOPPED
 from kvctl.errors import ContradictionError, HomeError, KvctlError, NodeStartError
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import KEPT_BY_WIPE

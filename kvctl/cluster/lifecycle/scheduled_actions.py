@@ -20,7 +20,7 @@ from kvctl.cluster.lifecycle import nodes
 from kvctl.cluster.processes.discovery import find_background_processes
 from kvctl.cluster.processes.spawn import spawn_background
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.registry import ScheduledAction
+from kvctl.cluster.state.process_registry import ScheduledAction
 
 START = "start"
 RESUME = "resume"

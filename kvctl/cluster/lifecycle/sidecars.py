@@ -23,7 +23,7 @@ from kvctl.cluster.processes.spawn import background_log_path, spawn_background,
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import NodeStartError, WaitTimeoutError
-from kvctl.gateway.kinds import GATEWAYS, REDIS, GatewayKind, SettingsT
+from kvctl.gateway.gateway_types import GATEWAYS, REDIS, GatewayKind, SettingsT
 from kvctl.gateway.settings import HOST
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import GatewayDocument

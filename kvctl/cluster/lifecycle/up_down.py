@@ -25,7 +25,7 @@ from kvctl.cluster.processes.version_skew import describe_releases, other_releas
 from kvctl.cluster.state.create import create_cluster, open_existing, start_all
 from kvctl.cluster.state.lock import Caller
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.registry import ClusterRun, Registry
+from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.errors import ClusterNotFoundError, CopiedClusterError, HomeError, NewerFormatError
 from kvctl.paths import ClusterDirectory, make_private_directory
 from kvctl.schemas.cluster import DownDocument

@@ -7,7 +7,7 @@ from before it joins until after it has left.
 * `manager`: the entry point, which plans, begins, follows and cancels changes.
 * `change_request`: builds the requests to bootstrap, decommission, replace or reweight nodes.
 * `data_loss`: estimates what force-removing nodes would lose.
-* `readmit`: restores the votes of wiped nodes before a change.
+* `restore_votes`: restores the votes of wiped nodes before a change.
 * `propose`: starts new nodes, and waits for consensus on beginning the change.
 * `progress`: summarizes the streaming progress that the nodes report.
 * `cancel`: rolls back a change, including one whose vote is undecided.

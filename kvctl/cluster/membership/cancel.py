@@ -15,7 +15,7 @@ from kvctl.cluster.membership.finalize import undecided_joiners
 from kvctl.cluster.membership.progress import are_voting
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.state.registry import ClusterRun
+from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.errors import WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (

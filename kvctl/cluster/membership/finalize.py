@@ -28,7 +28,7 @@ from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.cluster.processes.spawn import spawn_membership_finalizer
 from kvctl.cluster.state.autoscale import untrack_added_node
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.registry import ClusterRun
+from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.errors import HomeError
 from kvctl.paths import REMOVED_FOLDER, make_private_directory
 from kvctl_node.config import QuorumConfig

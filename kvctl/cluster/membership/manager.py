@@ -23,13 +23,13 @@ from kvctl.cluster.membership.propose import (
     force_lost,
     plan_change,
 )
-from kvctl.cluster.membership.readmit import admit_new_disks, await_new_disks
+from kvctl.cluster.membership.restore_votes import admit_new_disks, await_new_disks
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.processes.spawn import spawn_membership_finalizer
 from kvctl.cluster.state.lock import Caller
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
-from kvctl.cluster.state.registry import ClusterRun, Registry
+from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.errors import ClusterUnreachableError, NameTakenError, TakenBackError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl.schemas.cluster import ChangesDocument

@@ -23,7 +23,7 @@ from kvctl.cluster.lifecycle.nodes import start_nodes, stop_nodes
 from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.cluster.membership.finalize import discard_node
 from kvctl.cluster.membership.progress import newest_response
-from kvctl.cluster.membership.readmit import new_disks
+from kvctl.cluster.membership.restore_votes import new_disks
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.processes.discovery import ProcessState, process_state

@@ -37,7 +37,7 @@ from kvctl.cluster.processes.discovery import (
 )
 from kvctl.cluster.processes.spawn import read_exit_reason
 from kvctl.cluster.processes.version_skew import other_releases
-from kvctl.cluster.state.registry import RUNNING, ClusterRun
+from kvctl.cluster.state.process_registry import RUNNING, ClusterRun
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.status import NodeSnapshot

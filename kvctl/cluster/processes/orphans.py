@@ -7,9 +7,10 @@ working directory shows where the cluster directory is now.
     orphaned    no cluster has the process's ID, at either its original or its current path
     displaced   the cluster exists, but the process uses an old path or its data directory is gone
 
-Such nodes exit within a second (`kvctl_node.runtime.directory_watch`) unless they are paused. Until
-then they can write to the directory that is now at their path, so no node is started there. kvctl
-stops only processes that belong to no cluster on disk, or to the cluster that the command targets.
+Such nodes exit within a second (`kvctl_node.runtime.deleted_directory_check`) unless they are
+paused. Until then they can write to the directory that is now at their path, so no node is started
+there. kvctl stops only processes that belong to no cluster on disk, or to the cluster that the
+command targets.
 """
 
 from __future__ import annotations

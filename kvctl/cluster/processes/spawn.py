@@ -29,9 +29,9 @@ from kvctl.cluster.processes.discovery import (
     track_child,
 )
 from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
-from kvctl.cluster.state.registry import NodeRun
+from kvctl.cluster.state.process_registry import NodeRun
 from kvctl.errors import NodeStartError
-from kvctl.gateway.kinds import GATEWAYS
+from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.paths import ClusterDirectory, make_private_directory
 from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE, ExitRecord, read_exit_record
 

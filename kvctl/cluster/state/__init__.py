@@ -5,6 +5,6 @@
 * `create`: creates a cluster directory, or adopts a copied one.
 * `lock`: ensures that only one command at a time modifies a cluster.
 * `locked_state`: the configuration and run state, for the command that holds the lock.
-* `registry`: records which nodes should be running, and their processes.
+* `process_registry`: records which nodes should be running, and their processes.
 * `autoscale`: stores the autoscaler's latest decision.
 """

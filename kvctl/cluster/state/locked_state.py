@@ -27,7 +27,7 @@ from kvctl.cluster.processes.discovery import (
 )
 from kvctl.cluster.processes.spawn import restart_background_processes
 from kvctl.cluster.state.lock import Caller
-from kvctl.cluster.state.registry import ClusterRun, NodeRun, Registry
+from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry
 from kvctl.paths import ClusterDirectory
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig

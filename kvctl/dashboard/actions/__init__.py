@@ -8,5 +8,5 @@
 * `resolve`: actions that resolve siblings, using the client requests in `key_requests`.
 * `controller`: confirms, runs and undoes actions.
 * `shortcuts`: the keys that build a command from the selection.
-* `menu`: context menus for nodes, requests and keys.
+* `context_menu`: context menus for nodes, requests and keys.
 """

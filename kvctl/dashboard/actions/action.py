@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, NamedTuple
 
 from kvctl.analysis.availability import describe_side, predict_availability
-from kvctl.analysis.model.observation import ProcessStatus
-from kvctl.analysis.model.state import ClusterView
+from kvctl.analysis.cluster_view.observation import ProcessStatus
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.schemas.faults import ClusterOutlook
 from kvctl.text.width import stabilize_width, truncate_middle
 from kvctl_node.config import QuorumConfig

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from os import fsdecode
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from kvctl.analysis.model.observation import ProcessStatus
-from kvctl.analysis.model.state import ClusterView
+from kvctl.analysis.cluster_view.observation import ProcessStatus
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.cli.commands.lifecycle import check_selection
 from kvctl.cluster.config.explain import update_quorum
 from kvctl.cluster.node_selectors import check_names, expand_selectors

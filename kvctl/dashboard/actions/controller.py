@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from textual.app import App
 
-from kvctl.analysis.model.observation import NodeSilent
+from kvctl.analysis.cluster_view.observation import NodeSilent
 from kvctl.dashboard.actions.action import (
     Action,
     ActionResult,
@@ -27,10 +27,10 @@ from kvctl.dashboard.actions.action import (
     predict_quorum_loss,
 )
 from kvctl.dashboard.dialogs.common import ConfirmDialog
-from kvctl.dashboard.monitor import FeedMonitor
+from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.pages.base import Page
 from kvctl.dashboard.screens import is_typing
-from kvctl.dashboard.status import StatusReporter
+from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM, OK
 from kvctl_node.errors import StoreError
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from kvctl.analysis.model.state import ClusterView
-from kvctl.cluster.faults.links import LinkSelector
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.cluster.faults.link_selectors import LinkSelector
 from kvctl.dashboard.actions.action import Action, ActionResult
 from kvctl.dashboard.actions.syntax import CommandLine
 from kvctl.text.command_hints import command_arguments

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from kvctl.analysis.model.observation import KeyConflict, SiblingVersion
+from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.analysis.sibling_clocks import merge_lines, newest_sibling
 from kvctl.dashboard.actions.action import Action, ActionResult, abbreviate
 from kvctl.dashboard.actions.key_requests import (

@@ -7,15 +7,15 @@ from collections.abc import Sequence
 from textual.app import App
 from textual.widget import AwaitMount
 
-from kvctl.analysis.model.observation import ProcessStatus
+from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.dashboard.actions.action import Action
 from kvctl.dashboard.actions.commands import resolve_command
 from kvctl.dashboard.actions.controller import ActionRunner, notify_read_only
 from kvctl.dashboard.dialogs.link import LinkDialog
 from kvctl.dashboard.dialogs.partition import PartitionDialog
-from kvctl.dashboard.monitor import FeedMonitor
+from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.navigator import Navigator
-from kvctl.dashboard.status import StatusReporter
+from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
 from kvctl_node.errors import StoreError
 

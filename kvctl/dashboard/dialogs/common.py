@@ -12,10 +12,10 @@ from textual.containers import Horizontal, Vertical, VerticalScroll
 from textual.events import Key
 from textual.widgets import Button, Input, OptionList, Static
 
-from kvctl.dashboard.actions.menu import Menu, MenuItem
+from kvctl.dashboard.actions.context_menu import Menu, MenuItem
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets.glyphs import DIM, WARN
-from kvctl.dashboard.widgets.key_names import key_hints
+from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.command_hints import command_arguments, command_line

@@ -26,7 +26,7 @@ from textual.widgets.text_area import Edit, EditResult
 
 from kvctl.dashboard.screens import Dialog, finish_typing
 from kvctl.dashboard.widgets.glyphs import WARN
-from kvctl.dashboard.widgets.key_names import key_hints
+from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.width import stabilize_width, truncate_middle
 

@@ -8,8 +8,8 @@ from itertools import islice
 
 from rich.text import Text
 
-from kvctl.analysis.explain import Explanation
-from kvctl.analysis.model.state import Condition
+from kvctl.analysis.cluster_view.snapshot import Condition
+from kvctl.analysis.dashboard_help_text import Explanation
 from kvctl.dashboard.actions.commands import USAGES
 from kvctl.dashboard.keymap import GLOBAL_KEYS, REPLAY_KEYS
 from kvctl.dashboard.pages.base import Page
@@ -22,7 +22,7 @@ from kvctl.dashboard.widgets.glyphs import (
     UNREACHABLE,
     condition_label,
 )
-from kvctl.dashboard.widgets.key_names import Key, key_hints
+from kvctl.dashboard.widgets.key_hints import Key, key_hints
 
 OTHER_KEYS = (
     Key("O", "", about="Reverse the sort order (or click a column heading)."),

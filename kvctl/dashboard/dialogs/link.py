@@ -13,13 +13,13 @@ from textual.app import ComposeResult
 from textual.binding import Binding, BindingType
 from textual.containers import Horizontal, VerticalScroll
 
-from kvctl.analysis.model.state import ClusterView
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.dashboard.actions.commands import resolve_command
 from kvctl.dashboard.dialogs.active_faults import fault_lines
 from kvctl.dashboard.dialogs.common import COMMAND_WIDTH
 from kvctl.dashboard.screens import Dialog, finish_typing
 from kvctl.dashboard.widgets.glyphs import BAD, DIM
-from kvctl.dashboard.widgets.key_names import key_hints
+from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.prompt import TextField
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.text.command_hints import command_arguments

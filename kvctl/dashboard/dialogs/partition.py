@@ -27,15 +27,15 @@ from textual.reactive import reactive
 from textual.widget import Widget
 
 from kvctl.analysis.availability import describe_side, predict_availability
-from kvctl.analysis.model.connectivity import cut_links
-from kvctl.analysis.model.state import ClusterView, Condition
-from kvctl.analysis.partition_plan import GROUPS_MAX, PRESETS, connected_plan
+from kvctl.analysis.cluster_view.connectivity import cut_links
+from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.network_partition_plan import GROUPS_MAX, PRESETS, connected_plan
 from kvctl.dashboard.dialogs.active_faults import fault_lines
 from kvctl.dashboard.dialogs.common import COMMAND_WIDTH
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets import glyphs
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
-from kvctl.dashboard.widgets.key_names import key_hints
+from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.schemas.faults import SideOutlook
 from kvctl.text.plural import pluralize

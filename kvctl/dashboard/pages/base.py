@@ -17,20 +17,20 @@ from typing import TYPE_CHECKING, Any, ClassVar, Protocol, TypeVar, cast
 from textual.containers import Container
 from textual.widget import Widget
 
-from kvctl.analysis.explain import explain_outage, explain_versions
-from kvctl.analysis.model.state import ClusterView
-from kvctl.dashboard.actions.menu import node_menu
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.analysis.dashboard_help_text import explain_outage, explain_versions
+from kvctl.dashboard.actions.context_menu import node_menu
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.glyphs import BAD, DIM
-from kvctl.dashboard.widgets.key_names import Key, to_bindings
+from kvctl.dashboard.widgets.key_hints import Key, to_bindings
 from kvctl.manual.pages import section
 
 if TYPE_CHECKING:
-    from kvctl.analysis.explain import Explanation
+    from kvctl.analysis.dashboard_help_text import Explanation
     from kvctl.dashboard.actions.action import Action
-    from kvctl.dashboard.actions.menu import Menu
-    from kvctl.dashboard.lookups import Lookups
+    from kvctl.dashboard.actions.context_menu import Menu
+    from kvctl.dashboard.node_queries import Lookups
     from kvctl_node.errors import StoreError
 
 Lookup = Callable[["Lookups"], object]

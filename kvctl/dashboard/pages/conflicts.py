@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterator
 from rich.text import Text
 from textual.app import ComposeResult
 
-from kvctl.analysis.explain import Explanation, explain_siblings
-from kvctl.analysis.model.observation import ConflictScan, KeyConflict
-from kvctl.analysis.model.state import ClusterView
+from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.analysis.dashboard_help_text import Explanation, explain_siblings
 from kvctl.analysis.sibling_clocks import newest_sibling
 from kvctl.dashboard.actions import resolve as settling
 from kvctl.dashboard.actions.action import Action, abbreviate
-from kvctl.dashboard.actions.menu import Menu, MenuItem, key_menu_items
+from kvctl.dashboard.actions.context_menu import Menu, MenuItem, key_menu_items
 from kvctl.dashboard.dialogs.edit import EditDialog
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
@@ -21,7 +21,7 @@ from kvctl.dashboard.widgets.activity_pane import ActivityPane
 from kvctl.dashboard.widgets.conflict_guide import introduction_lines, resolution_lines
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, COUNTED, DIM, OK, WARN
-from kvctl.dashboard.widgets.key_names import Key, cluster_key
+from kvctl.dashboard.widgets.key_hints import Key, cluster_key
 from kvctl.dashboard.widgets.node_rows import format_age
 from kvctl.dashboard.widgets.sibling_panes import sibling_lines, summarize_value
 from kvctl.dashboard.widgets.sorted_table import SortedTable

@@ -6,15 +6,15 @@ from rich.text import Text
 from textual.app import ComposeResult
 from textual.containers import Container
 
-from kvctl.analysis.model.connectivity import serving_nodes
-from kvctl.analysis.model.state import HISTORY_MAX, Condition, HintQueueView
-from kvctl.dashboard.actions.menu import Menu, MenuItem, node_menu_items
+from kvctl.analysis.cluster_view.connectivity import serving_nodes
+from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX, Condition, HintQueueView
+from kvctl.dashboard.actions.context_menu import Menu, MenuItem, node_menu_items
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.activity_pane import ActivityPane
 from kvctl.dashboard.widgets.fixed_table import Cell, Column, Row, column_widths
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN, condition_label, condition_style
-from kvctl.dashboard.widgets.key_names import cluster_key
+from kvctl.dashboard.widgets.key_hints import cluster_key
 from kvctl.dashboard.widgets.load_chart import SCALE_WIDTH, titled_chart, trend
 from kvctl.dashboard.widgets.node_rows import format_age, format_compact_bytes, format_count
 from kvctl.dashboard.widgets.sorted_table import SortedTable

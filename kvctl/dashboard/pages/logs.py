@@ -9,16 +9,16 @@ from datetime import datetime
 from rich.text import Text
 from textual.app import ComposeResult
 
+from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.diagrams.space_time import format_local_time
-from kvctl.analysis.model.state import ClusterView
 from kvctl.cluster.monitoring.logs import STAMP_LENGTH
-from kvctl.dashboard.actions.menu import Menu
-from kvctl.dashboard.lookups import LOG_LINES_MAX, LogLine
+from kvctl.dashboard.actions.context_menu import Menu
+from kvctl.dashboard.node_queries import LOG_LINES_MAX, LogLine
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, WARN, node_color
-from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
 

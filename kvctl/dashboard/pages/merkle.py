@@ -10,7 +10,8 @@ from itertools import combinations, permutations
 from rich.text import Text
 from textual.app import ComposeResult
 
-from kvctl.analysis.explain import Explanation, explain_comparison
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.analysis.dashboard_help_text import Explanation, explain_comparison
 from kvctl.analysis.feeds.base import FeedKind
 from kvctl.analysis.merkle_diff import (
     KeyDiff,
@@ -22,12 +23,11 @@ from kvctl.analysis.merkle_diff import (
     child_name,
     with_differing_leaf,
 )
-from kvctl.analysis.model.state import ClusterView
 from kvctl.dashboard.pages.base import Lookup, Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import ARROW, BAD, DIM, EMPTY, FULL, OK, PLAIN, WARN
-from kvctl.dashboard.widgets.key_names import Key, cluster_key
+from kvctl.dashboard.widgets.key_hints import Key, cluster_key
 from kvctl.dashboard.widgets.node_rows import format_age, format_compact_bytes, format_count
 from kvctl.dashboard.widgets.sorted_table import SortedTable
 from kvctl.dashboard.widgets.wrapped_text import TextPane

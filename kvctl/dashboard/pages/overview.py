@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, NamedTuple
 from textual.app import ComposeResult
 from textual.containers import Container
 
+from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
+from kvctl.analysis.cluster_view.observation import OperationObservation
+from kvctl.analysis.dashboard_help_text import explain_quorum
 from kvctl.analysis.diagrams.ring_raster import layout_arcs
-from kvctl.analysis.explain import explain_quorum
-from kvctl.analysis.model.dc_quorum import MultiDcQuorum
-from kvctl.analysis.model.observation import OperationObservation
 from kvctl.analysis.ring_walk import KeyWalk, walk_key
-from kvctl.dashboard.actions.menu import operation_menu
+from kvctl.dashboard.actions.context_menu import operation_menu
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import Cell, Column, FixedTable, Row
@@ -35,7 +35,7 @@ from kvctl.dashboard.widgets.glyphs import (
     WARN,
     node_color,
 )
-from kvctl.dashboard.widgets.key_names import Key, cluster_key
+from kvctl.dashboard.widgets.key_hints import Key, cluster_key
 from kvctl.dashboard.widgets.node_detail import NodeDetail
 from kvctl.dashboard.widgets.node_rows import (
     NODE_COLUMNS,
@@ -51,8 +51,8 @@ from kvctl.dashboard.widgets.sorted_table import HeadTable, SortedTable
 from kvctl.text.width import stabilize_width, truncate_middle
 
 if TYPE_CHECKING:
-    from kvctl.analysis.explain import Explanation
-    from kvctl.dashboard.actions.menu import Menu
+    from kvctl.analysis.dashboard_help_text import Explanation
+    from kvctl.dashboard.actions.context_menu import Menu
 
 
 OPERATION_COLUMNS = (

@@ -20,7 +20,7 @@ from kvctl.analysis.event_format import (
     group_events,
     liveness_subject,
 )
-from kvctl.analysis.feeds.refresh_rate import is_routine
+from kvctl.analysis.feeds.polling_rate import is_routine
 from kvctl.analysis.happened_before import (
     SHIVIZ_PATTERN,
     CausalIndex,
@@ -30,13 +30,13 @@ from kvctl.analysis.happened_before import (
     shiviz_log,
     sort_causally,
 )
-from kvctl.dashboard.actions.menu import Menu, node_menu_items
+from kvctl.dashboard.actions.context_menu import Menu, node_menu_items
 from kvctl.dashboard.export import write_new_file
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, SCROLLBAR_WIDTH, Cell, Column, Row
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, PLAIN, WARN, column_headings, node_color
-from kvctl.dashboard.widgets.key_names import Key
+from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.errors import HomeError

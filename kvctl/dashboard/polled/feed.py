@@ -11,7 +11,7 @@ from threading import Event, Thread
 from kvctl.analysis.feeds.base import Clock, FeedError, FeedKind, Sink
 from kvctl.dashboard.polled.view import SurveyedView, with_survey
 from kvctl.engine.base import Engine
-from kvctl.engine.survey import Survey
+from kvctl.engine.node_survey import Survey
 from kvctl_node.errors import StoreError
 
 INTERVAL_S = 2.0

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import TypeVar
 
+from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX
 from kvctl.analysis.diagrams.sparkline import sparkline
-from kvctl.analysis.model.state import HISTORY_MAX
 from kvctl.cluster.monitoring.models import JOINING, LEAVING
 from kvctl.dashboard.polled.view import RequestKind, SurveyedView
 from kvctl.dashboard.render_context import RenderContext
@@ -29,7 +29,7 @@ from kvctl.dashboard.widgets.node_rows import (
     format_latency,
     full_name,
 )
-from kvctl.engine.survey import NodeReport, Validation
+from kvctl.engine.node_survey import NodeReport, Validation
 
 UNKNOWN = Cell("-", DIM)
 PULSE_WIDTH = 8

@@ -6,10 +6,10 @@ from collections.abc import Callable
 from itertools import pairwise
 from typing import Literal
 
-from kvctl.analysis.model.observation import DeclaredNode, NodeResponse, ProcessStatus
-from kvctl.analysis.model.state import HISTORY_MAX, ClusterView, NodeView
+from kvctl.analysis.cluster_view.observation import DeclaredNode, NodeResponse, ProcessStatus
+from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX, ClusterView, NodeView
 from kvctl.cluster.monitoring.models import DEAD, PAUSED, STOPPED, NodeStatus
-from kvctl.engine.survey import NodeReport, PeerView, Survey
+from kvctl.engine.node_survey import NodeReport, PeerView, Survey
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 

@@ -16,11 +16,11 @@ from rich.text import Text
 from textual.app import App
 
 from kvctl.dashboard.actions.controller import notify_read_only
-from kvctl.dashboard.monitor import FeedMonitor
-from kvctl.dashboard.status import StatusReporter
+from kvctl.dashboard.feed_consumer import FeedMonitor
+from kvctl.dashboard.status_messages import StatusReporter
 from kvctl.dashboard.traffic.generator import Outcome, TrafficGenerator
 from kvctl.dashboard.widgets.glyphs import BAD, COUNTED, DIM, OK, UNREACHABLE, WARN
-from kvctl.dashboard.widgets.key_names import key_hints
+from kvctl.dashboard.widgets.key_hints import key_hints
 from kvctl.dashboard.widgets.wrapped_text import TextPane
 from kvctl.text.plural import pluralize
 

@@ -6,7 +6,7 @@ Building blocks:
   of new rows.
 * `wrapped_text`: text that is safe to draw.
 * `glyphs`: symbols and colors. `terminal_compat` adapts them to limited terminals.
-* `key_names`: key bindings and clickable key hints.
+* `key_hints`: key bindings and clickable key hints.
 
 Page content:
 

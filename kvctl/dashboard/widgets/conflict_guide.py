@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from rich.text import Text
 
-from kvctl.analysis.model.observation import KeyConflict
+from kvctl.analysis.cluster_view.observation import KeyConflict
 from kvctl.dashboard.actions.resolve import merged_text
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.sibling_panes import summarize_value

@@ -15,7 +15,7 @@ from functools import lru_cache
 from rich.text import Text
 
 from kvctl.dashboard.widgets.glyphs import DIM, SEPARATOR
-from kvctl.dashboard.widgets.key_names import Key, key_hints
+from kvctl.dashboard.widgets.key_hints import Key, key_hints
 
 TWO_LINES_HEIGHT = 22
 """The minimum screen height for a two-line footer."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvctl.analysis.model.state import Condition
+from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.text.width import cell_width, stabilize_width
 
 NODE_COLORS = (

@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 from rich.text import Text
 
+from kvctl.analysis.cluster_view.snapshot import NodeView
 from kvctl.analysis.diagrams.sparkline import sparkline
-from kvctl.analysis.load_history import bucket_load, summarize_recent_load
-from kvctl.analysis.model.state import NodeView
+from kvctl.analysis.throughput_history import bucket_load, summarize_recent_load
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import (
     BAD,

@@ -6,8 +6,8 @@ from rich.text import Text
 from textual.events import Click
 from textual.message import Message
 
+from kvctl.analysis.cluster_view.snapshot import Condition
 from kvctl.analysis.feeds.replay import Highlight, ReplayFeed
-from kvctl.analysis.model.state import Condition
 from kvctl.dashboard.widgets.glyphs import BAD, DIM, LINE, OK, WARN, condition_symbol
 from kvctl.dashboard.widgets.wrapped_text import TextPane
 

@@ -11,7 +11,7 @@ from itertools import zip_longest
 
 from rich.text import Text
 
-from kvctl.analysis.model.observation import KeyConflict, SiblingVersion
+from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
 from kvctl.analysis.sibling_clocks import (
     SharedParts,
     common_past,

@@ -17,9 +17,9 @@ from aiohttp import web
 from aiohttp.http_exceptions import LineTooLong
 
 from kvctl.errors import ClusterNotFoundError, ExitCode
+from kvctl.gateway.gateway_types import HTTP
 from kvctl.gateway.http.responses import HttpError, error_response
 from kvctl.gateway.http.routes import HttpApi, PagingClient
-from kvctl.gateway.kinds import HTTP
 from kvctl.gateway.settings import BACKLOG, listen
 from kvctl.paths import ClusterDirectory
 from kvctl_node.errors import InvalidRequestError, StoreError, TooLargeError

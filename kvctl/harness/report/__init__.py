@@ -2,5 +2,5 @@
 
 * `html`: renders the page from `report.html.jinja`.
 * `plots`: latency and throughput over time as SVG, with faults as shaded bands.
-* `timeline`: the operations around a violation, with one row per process.
+* `violation_timeline`: the operations around a violation, with one row per process.
 """

@@ -11,7 +11,7 @@ from kvctl.check.guarantees import GUARANTEES
 from kvctl.check.history.history import History
 from kvctl.check.verdict import Verdict, result_labels, tolerated_note
 from kvctl.harness.report.plots import plot_run
-from kvctl.harness.report.timeline import draw_violation
+from kvctl.harness.report.violation_timeline import draw_violation
 
 TIMELINES_MAX = 12
 

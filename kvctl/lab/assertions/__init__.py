@@ -6,5 +6,5 @@ every puzzle has one as its goal.
 * `parser`: assertion syntax and evaluation.
 * `metrics`: the metrics that assertions can use.
 * `checkers`: runs the `kvctl check` checkers on the client history.
-* `history`: records client requests and replies during a run.
+* `client_request_log`: records client requests and replies during a run.
 """

@@ -19,7 +19,7 @@ from kvctl.check.guarantees import Guarantee
 from kvctl.check.history.operation import Operation, Outcome
 from kvctl.check.models import MODELS
 from kvctl.check.verdict import Finding, Violation
-from kvctl.lab.assertions.history import ClientLog, LoggedReply, LoggedRequest
+from kvctl.lab.assertions.client_request_log import ClientLog, LoggedReply, LoggedRequest
 from kvctl.lab.steps.message_labels import NO_VALUE, format_bytes
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import decode_context, decode_object

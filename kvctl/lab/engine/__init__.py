@@ -3,7 +3,7 @@
 Every operation that changes the cluster is taken as lab steps, so the user can inspect, undo and
 replay it.
 
-* `driver`: takes the steps and waits in simulated time.
+* `step_driver`: takes the steps and waits in simulated time.
 * `cluster`: `LabEngine`.
 * `client`: reads, writes and bulk loads.
 * `membership`: adding and removing nodes.

@@ -11,7 +11,7 @@ from itertools import islice
 from typing import NamedTuple, Self
 
 from kvctl.client import GetResult, PutResult, ScanGaps
-from kvctl.lab.engine.driver import StepDriver
+from kvctl.lab.engine.step_driver import StepDriver
 from kvctl.lab.steps.handlers import FILL_MAX
 from kvctl.sim.cluster import expect_reply
 from kvctl_node.causality.context_token import token_to_text

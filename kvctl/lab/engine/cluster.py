@@ -12,7 +12,7 @@ from kvctl.bench.runner import BenchReport, aggregate
 from kvctl.bench.worker import WorkerConfig
 from kvctl.client import GetResult
 from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected
-from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.faults.link_selectors import LinkSelector
 from kvctl.cluster.monitoring.models import (
     DEAD,
     JOINING,
@@ -27,13 +27,13 @@ from kvctl.cluster.node_selectors import nodes_by_dc
 from kvctl.cluster.repair import hints_document
 from kvctl.cluster.repair_sessions import Rows
 from kvctl.engine.base import Engine
+from kvctl.engine.builtin_ring import PartitionedRing
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.partitioned_ring import PartitionedRing
 from kvctl.engine.protocols import KeyValueClient, Membership, NodeLogs, Ring
 from kvctl.errors import WaitTimeoutError
 from kvctl.lab.engine.client import LabClient
-from kvctl.lab.engine.driver import StepDriver
 from kvctl.lab.engine.membership import LabMembership
+from kvctl.lab.engine.step_driver import StepDriver
 from kvctl.lab.steps.message_labels import format_record
 from kvctl.lab.steps.session import Run
 from kvctl.schemas.replication import HintsDocument

@@ -12,7 +12,7 @@ from kvctl.cluster.membership.manager import REBALANCE_TIMEOUT_S
 from kvctl.cluster.membership.progress import changes_document
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import ContradictionError, WaitTimeoutError
-from kvctl.lab.engine.driver import StepDriver
+from kvctl.lab.engine.step_driver import StepDriver
 from kvctl.schemas.cluster import ChangesDocument
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.admin_messages import CHANGES, NoArguments, PlanAnswer

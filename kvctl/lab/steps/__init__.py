@@ -11,6 +11,6 @@ order:
    records events.
 4. `in_flight`: in-flight messages and their selectors. `message_labels`: descriptions of messages.
    `admin_client`: admin queries to simulated nodes.
-5. `journal`: the event log and its text form.
-6. `state`: a run as a JSON document. `diagram`: a run as a sequence diagram.
+5. `event_log`: the event log and its text form.
+6. `state_document`: a run as a JSON document. `mermaid_export`: a run as a sequence diagram.
 """

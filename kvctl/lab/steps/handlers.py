@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from kvctl.bench.workload import WorkloadOptions
-from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.faults.link_selectors import LinkSelector
 from kvctl.cluster.membership.change_request import (
     MembershipChange,
     bootstrap_request,

@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from kvctl.lab.steps.event_log import JournalEntry, event_lines
 from kvctl.lab.steps.grammar import parse_step
-from kvctl.lab.steps.journal import JournalEntry, event_lines
 from kvctl.lab.steps.settings import Settings, parse_settings
 from kvctl.lab.steps.stepped_cluster import STEP_S, SteppedCluster
 from kvctl_node.errors import StoreError

@@ -17,12 +17,12 @@ from kvctl.bench.workload import KEY_PREFIX, WorkloadClient, WorkloadOptions
 from kvctl.cluster.config.diff import with_capacities
 from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.cluster.membership.finalize import removable_nodes
-from kvctl.cluster.membership.readmit import are_disks_known, forced_admission_request
+from kvctl.cluster.membership.restore_votes import are_disks_known, forced_admission_request
 from kvctl.cluster.node_selectors import check_names
 from kvctl.lab.steps.admin_client import LabAdminClient
 from kvctl.lab.steps.args import StepError
+from kvctl.lab.steps.event_log import EntryKind, JournalEntry
 from kvctl.lab.steps.in_flight import InFlightMessage
-from kvctl.lab.steps.journal import EntryKind, JournalEntry
 from kvctl.lab.steps.message_labels import GOSSIP, format_bytes, join_names
 from kvctl.lab.steps.traced_cluster import CRASH_POINTS, TracedCluster
 from kvctl.sim.client import SimulatedClient

@@ -13,9 +13,9 @@ from msgspec.structs import replace
 
 from kvctl.analysis.event_format import describe_events
 from kvctl.bench.workload import Measurement, WorkloadOptions
-from kvctl.lab.assertions.history import ClientLog
+from kvctl.lab.assertions.client_request_log import ClientLog
+from kvctl.lab.steps.event_log import EntryKind, JournalEntry
 from kvctl.lab.steps.in_flight import InFlightMessage, InFlightMessages
-from kvctl.lab.steps.journal import EntryKind, JournalEntry
 from kvctl.lab.steps.message_labels import (
     GOSSIP,
     KINDS,

@@ -10,7 +10,7 @@ from textual.binding import Binding, BindingType
 
 from kvctl.dashboard.actions.controller import ActionRunner
 from kvctl.dashboard.app import KvctlApp
-from kvctl.dashboard.interpreter import CommandInterpreter
+from kvctl.dashboard.command_interpreter import CommandInterpreter
 from kvctl.dashboard.lookup_runner import LookupRunner
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
@@ -19,13 +19,13 @@ from kvctl.dashboard.screens import is_typing
 from kvctl.dashboard.widgets.glyphs import DIM
 from kvctl.dashboard.widgets.narration_pane import Narration
 from kvctl.lab.steps.session import Run
+from kvctl.lab.tui.cluster_view import LabFeed
 from kvctl.lab.tui.interpreter import LabInterpreter
 from kvctl.lab.tui.lookup_runner import InlineLookupRunner
 from kvctl.lab.tui.lookups import LabLookups
 from kvctl.lab.tui.mode import FreePlay, LabMode
 from kvctl.lab.tui.page import LabPage
 from kvctl.lab.tui.step_runner import StepRunner
-from kvctl.lab.tui.view import LabFeed
 
 
 class LabApp(KvctlApp):

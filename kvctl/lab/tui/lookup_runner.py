@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kvctl.analysis.model.observation import Observation
-from kvctl.dashboard.monitor import FeedMonitor
+from kvctl.analysis.cluster_view.observation import Observation
+from kvctl.dashboard.feed_consumer import FeedMonitor
 from kvctl.dashboard.pages.base import Page
 from kvctl.lab.tui.lookups import LabLookups
 

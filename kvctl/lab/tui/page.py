@@ -18,12 +18,12 @@ from textual.app import ComposeResult
 from textual.containers import Horizontal, VerticalScroll
 from textual.message import Message
 
-from kvctl.dashboard.actions.menu import Menu, MenuItem
+from kvctl.dashboard.actions.context_menu import Menu, MenuItem
 from kvctl.dashboard.pages.base import Page, panel
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
 from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
-from kvctl.dashboard.widgets.key_names import Key, cluster_key
+from kvctl.dashboard.widgets.key_hints import Key, cluster_key
 from kvctl.dashboard.widgets.wrapped_text import WrappedText
 from kvctl.lab.steps.in_flight import InFlightMessage
 from kvctl.lab.steps.message_labels import format_bytes, format_record, version_texts

@@ -13,11 +13,11 @@ from kvctl.dashboard.pages.logs import LogsPage
 from kvctl.dashboard.widgets.glyphs import DIM, OK
 from kvctl.lab.steps.in_flight import quote_arg
 from kvctl.lab.steps.session import Run, StepResult
+from kvctl.lab.tui.cluster_view import LabFeed
 from kvctl.lab.tui.lookups import LabLookups
 from kvctl.lab.tui.mode import LabMode
 from kvctl.lab.tui.page import LabPage
 from kvctl.lab.tui.precompute import UndoPrecomputer
-from kvctl.lab.tui.view import LabFeed
 from kvctl.text.plural import pluralize
 from kvctl_node.errors import StoreError
 

@@ -2,7 +2,7 @@
 
 MODULES: dict[str, str] = {
     "kvctl_node.causality.recent_requests": "kvctl_node.causality.idempotency",
-    "kvctl_node.causality.restored_object": "kvctl_node.causality.restore",
+    "kvctl_node.causality.restored_object": "kvctl_node.causality.backup_restore",
     "kvctl_node.causality.siblings": "kvctl_node.causality.dvvset",
     "kvctl_node.causality.trace_clock": "kvctl_node.protocol.event_clock",
     "kvctl_node.causality.truncation": "kvctl_node.causality.pruning",
@@ -10,17 +10,19 @@ MODULES: dict[str, str] = {
     "kvctl_node.config.documents": "kvctl_node.config.parsing",
     "kvctl_node.config.node_directory": "kvctl_node.config.node_layout",
     "kvctl_node.config.unknown_names": "kvctl_node.config.suggestions",
+    "kvctl_node.core.admission": "kvctl_node.core.admission_control",
     "kvctl_node.core.operators": "",
     "kvctl_node.core.operators.change_requests": "kvctl_node.core.admin.topology",
     "kvctl_node.core.operators.requests": "kvctl_node.core.admin.handlers",
     "kvctl_node.core.operators.status": "kvctl_node.core.admin.status",
     "kvctl_node.membership.agreement": "",
-    "kvctl_node.membership.agreement.agreement": "kvctl_node.consensus.coordinator",
+    "kvctl_node.membership.agreement.agreement": "kvctl_node.consensus.topology_agreement",
     "kvctl_node.membership.agreement.map_chain": "kvctl_node.consensus.topology_log",
     "kvctl_node.membership.agreement.member_reports": "kvctl_node.consensus.progress_reports",
     "kvctl_node.membership.agreement.next_map": "kvctl_node.consensus.next_topology",
     "kvctl_node.membership.agreement.proposal": "kvctl_node.consensus.paxos",
     "kvctl_node.membership.membership": "kvctl_node.membership.service",
+    "kvctl_node.membership.peer_liveness": "kvctl_node.membership.peer_health_check",
     "kvctl_node.node_process": "kvctl_node.server",
     "kvctl_node.ownership": "",
     "kvctl_node.ownership.ring": "",
@@ -29,7 +31,7 @@ MODULES: dict[str, str] = {
     "kvctl_node.ownership.ring.ownership": "kvctl_node.ring.ownership",
     "kvctl_node.ownership.ring.partition_map": "kvctl_node.ring.partition_map",
     "kvctl_node.ownership.ring.preference_list": "kvctl_node.ring.preference_list",
-    "kvctl_node.ownership.ring.primaries": "kvctl_node.ring.primaries",
+    "kvctl_node.ownership.ring.primaries": "kvctl_node.ring.primary_balancing",
     "kvctl_node.ownership.ring.quota": "kvctl_node.ring.quota",
     "kvctl_node.ownership.ring.rebalance": "kvctl_node.ring.rebalance",
     "kvctl_node.ownership.ring.server": "kvctl_node.ring.node_spec",
@@ -38,9 +40,9 @@ MODULES: dict[str, str] = {
     "kvctl_node.ownership.topology.addresses": "kvctl_node.topology.addresses",
     "kvctl_node.ownership.topology.cluster_map": "kvctl_node.topology.cluster_map",
     "kvctl_node.ownership.topology.founding": "kvctl_node.topology.initial",
-    "kvctl_node.ownership.topology.in_force": "kvctl_node.topology.active",
+    "kvctl_node.ownership.topology.in_force": "kvctl_node.topology.active_ring",
     "kvctl_node.ownership.topology.placement": "kvctl_node.topology.placement",
-    "kvctl_node.ownership.topology.planning": "kvctl_node.topology.planning",
+    "kvctl_node.ownership.topology.planning": "kvctl_node.topology.rebalance_planning",
     "kvctl_node.ownership.topology.steps": "kvctl_node.topology.transitions",
     "kvctl_node.ownership.topology.toward": "kvctl_node.topology.next_change",
     "kvctl_node.ports.interfaces": "kvctl_node.ports.storage",
@@ -52,21 +54,22 @@ MODULES: dict[str, str] = {
     "kvctl_node.replication.anti_entropy.comparison_plan": "kvctl_node.replication.anti_entropy.exchange_plan",
     "kvctl_node.replication.anti_entropy.parcel": "kvctl_node.replication.anti_entropy.repair_batch",
     "kvctl_node.replication.anti_entropy.schedule": "kvctl_node.replication.anti_entropy.scheduler",
-    "kvctl_node.replication.conversation": "kvctl_node.replication.task",
+    "kvctl_node.replication.conversation": "kvctl_node.replication.coroutine_task",
     "kvctl_node.replication.filling": "",
     "kvctl_node.replication.filling.disk_screening": "kvctl_node.replication.bootstrap.stale_disk_scrub",
-    "kvctl_node.replication.filling.filling": "kvctl_node.replication.bootstrap.rebuild",
-    "kvctl_node.replication.filling.quarantine": "kvctl_node.replication.bootstrap.quarantine",
-    "kvctl_node.replication.handoff.stray_copies": "kvctl_node.replication.handoff.cleanup",
-    "kvctl_node.replication.own_progress": "kvctl_node.replication.bootstrap.progress",
+    "kvctl_node.replication.filling.filling": "kvctl_node.replication.bootstrap.streaming_tracker",
+    "kvctl_node.replication.filling.quarantine": "kvctl_node.replication.bootstrap.sstable_quarantine",
+    "kvctl_node.replication.handoff.stray_copies": "kvctl_node.replication.handoff.unowned_record_cleanup",
+    "kvctl_node.replication.own_progress": "kvctl_node.replication.bootstrap.streaming_progress",
     "kvctl_node.replication.replica.copies": "kvctl_node.replication.replica.local_replica",
     "kvctl_node.replication.replica.corrections": "kvctl_node.replication.replica.overwrite_fixups",
     "kvctl_node.replication.replica.doubted_copies": "kvctl_node.replication.replica.unverified_keys",
     "kvctl_node.replication.replica.forgotten": "kvctl_node.replication.replica.reap_watermark",
     "kvctl_node.replication.replica.key_range": "kvctl_node.replication.replica.range_scan",
     "kvctl_node.replication.replica.new_copies": "kvctl_node.replication.replica.bulk_insert",
-    "kvctl_node.replication.replica.pages": "kvctl_node.replication.replica.paging",
-    "kvctl_node.replication.replica.shared_copies": "kvctl_node.replication.replica.stability",
+    "kvctl_node.replication.replica.pages": "kvctl_node.replication.replica.record_iterator",
+    "kvctl_node.replication.replica.service": "kvctl_node.replication.replica.peer_request_handlers",
+    "kvctl_node.replication.replica.shared_copies": "kvctl_node.replication.replica.fully_replicated_records",
     "kvctl_node.replication.replica.tombstone_reaping": "kvctl_node.replication.tombstone_gc",
     "kvctl_node.requests": "",
     "kvctl_node.requests.center_slots": "kvctl_node.coordinator.dc_replica_plan",
@@ -94,6 +97,7 @@ MODULES: dict[str, str] = {
     "kvctl_node.requests.traces": "",
     "kvctl_node.requests.traces.observer": "kvctl_node.coordinator.tracer",
     "kvctl_node.requests.traces.operations": "kvctl_node.coordinator.recent_operations",
+    "kvctl_node.runtime.directory_watch": "kvctl_node.runtime.deleted_directory_check",
     "kvctl_node.runtime.garbage_schedule": "kvctl_node.runtime.python_gc",
     "kvctl_node.runtime.machine": "kvctl_node.runtime.faults.host_faults",
     "kvctl_node.runtime.open_files": "kvctl_node.runtime.fd_limits",
@@ -109,6 +113,7 @@ MODULES: dict[str, str] = {
     "kvctl_node.storage.background.compaction": "kvctl_node.storage.compaction",
     "kvctl_node.storage.background.housekeeping": "kvctl_node.storage.maintenance",
     "kvctl_node.storage.background.threads": "kvctl_node.storage.background_jobs",
+    "kvctl_node.storage.database": "kvctl_node.storage.sqlite_database",
     "kvctl_node.storage.disk.disk_mark": "kvctl_node.storage.disk.commit_marker",
     "kvctl_node.storage.formats": "kvctl_node.storage.migrations",
     "kvctl_node.storage.formats.conversion": "kvctl_node.storage.migrations.runner",
@@ -131,6 +136,12 @@ MODULES: dict[str, str] = {
 """Old module path → current path, or "" for a package that contained only other modules."""
 
 NAMES: dict[str, dict[str, str]] = {
+    "kvctl_node.causality.backup_restore": {
+        "KeptObject": "BackupObject",
+        "Node": "NodeName",
+        "encode_kept": "encode_backup_object",
+        "restored_object": "restore_object",
+    },
     "kvctl_node.causality.dvvset": {
         "basis_of": "compute_basis",
         "digest_of": "compute_digest",
@@ -149,12 +160,6 @@ NAMES: dict[str, dict[str, str]] = {
         "mentions": "may_contain_request",
     },
     "kvctl_node.causality.pruning": {"truncate_context": "prune_context"},
-    "kvctl_node.causality.restore": {
-        "KeptObject": "BackupObject",
-        "Node": "NodeName",
-        "encode_kept": "encode_backup_object",
-        "restored_object": "restore_object",
-    },
     "kvctl_node.config.data_centers": {
         "CENTER_PATTERN": "DC_NAME_PATTERN",
         "LEVELS": "CONSISTENCY_LEVELS",
@@ -182,14 +187,6 @@ NAMES: dict[str, dict[str, str]] = {
         "nearest": "closest_matches",
         "plain_reason": "simplify_reason",
     },
-    "kvctl_node.consensus.coordinator": {
-        "ATTEMPT_S": "RETRY_INTERVAL_S",
-        "Agreement": "ConsensusCoordinator",
-        "LOOK_S": "POLL_INTERVAL_S",
-        "PATIENCE_S": "TAKEOVER_DELAY_S",
-        "RUMOUR_S": "IDLE_STATUS_INTERVAL_S",
-        "UNDECIDED_PATIENCE_S": "UNDECIDED_TAKEOVER_DELAY_S",
-    },
     "kvctl_node.consensus.next_topology": {
         "BLOCKING_GONE_S": "BLOCKED_WRITES_TIMEOUT_S",
         "Driving": "NextStep",
@@ -202,6 +199,14 @@ NAMES: dict[str, dict[str, str]] = {
         "Progress": "ChangeProgress",
         "QUESTION_PAUSE_S": "QUERY_INTERVAL_S",
         "ROW_ENDS_S": "POLLING_RESET_S",
+    },
+    "kvctl_node.consensus.topology_agreement": {
+        "ATTEMPT_S": "RETRY_INTERVAL_S",
+        "Agreement": "ConsensusCoordinator",
+        "LOOK_S": "POLL_INTERVAL_S",
+        "PATIENCE_S": "TAKEOVER_DELAY_S",
+        "RUMOUR_S": "IDLE_STATUS_INTERVAL_S",
+        "UNDECIDED_PATIENCE_S": "UNDECIDED_TAKEOVER_DELAY_S",
     },
     "kvctl_node.consensus.topology_log": {"MapChain": "TopologyLog"},
     "kvctl_node.coordinator.base": {
@@ -282,7 +287,7 @@ NAMES: dict[str, dict[str, str]] = {
         "snapshot_of": "build_snapshot",
     },
     "kvctl_node.core.admin.topology": {"ChangeRequests": "TopologyHandlers"},
-    "kvctl_node.core.admission": {
+    "kvctl_node.core.admission_control": {
         "ASKING": "PEER_REQUESTS",
         "EARLY_FRAMES_MAX": "DEFERRED_FRAMES_MAX",
         "Fence": "EpochFence",
@@ -316,9 +321,9 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl_node.ports.admin_commands": {"Answer": "Result"},
     "kvctl_node.ports.outbox": {"names_of": "format_event_keys"},
     "kvctl_node.ports.storage": {
-        "Arrivals": "kvctl_node.ports.runtime:Arrivals",
-        "Clock": "kvctl_node.ports.runtime:Clock",
-        "Instant": "kvctl_node.ports.runtime:Instant",
+        "Arrivals": "kvctl_node.ports.clock_and_input:Arrivals",
+        "Clock": "kvctl_node.ports.clock_and_input:Clock",
+        "Instant": "kvctl_node.ports.clock_and_input:Instant",
     },
     "kvctl_node.protocol.admin_messages": {"ASK_AGAIN": "RETRY_HINT"},
     "kvctl_node.protocol.codec": {"decode_each_reply": "decode_expanded_replies"},
@@ -366,13 +371,10 @@ NAMES: dict[str, dict[str, str]] = {
         "AntiEntropy": "AntiEntropyScheduler",
         "LOOK_AROUND_S": "POLL_INTERVAL_S",
     },
-    "kvctl_node.replication.bootstrap.progress": {"OwnProgress": "StreamingProgress"},
-    "kvctl_node.replication.bootstrap.rebuild": {"Filling": "BootstrapTracker"},
     "kvctl_node.replication.bootstrap.stale_disk_scrub": {"DiskScreening": "StaleDiskScrub"},
-    "kvctl_node.replication.handoff.cleanup": {
-        "AGAIN_S": "RETRY_DELAY_S",
-        "StrayCopies": "StrayCleanup",
-    },
+    "kvctl_node.replication.bootstrap.streaming_progress": {"OwnProgress": "StreamingProgress"},
+    "kvctl_node.replication.bootstrap.streaming_tracker": {"Filling": "BootstrapTracker"},
+    "kvctl_node.replication.coroutine_task": {"Conversation": "TaskRunner", "Story": "Task"},
     "kvctl_node.replication.handoff.hint_queue": {
         "CENTER_MARK": "DC_PREFIX",
         "Queue": "HintDeliveryQueue",
@@ -382,6 +384,10 @@ NAMES: dict[str, dict[str, str]] = {
         "FAR_WINDOWS": "REMOTE_WINDOW_FACTOR",
         "TURN_UP_S": "RECONNECT_GRACE_S",
     },
+    "kvctl_node.replication.handoff.unowned_record_cleanup": {
+        "AGAIN_S": "RETRY_DELAY_S",
+        "StrayCopies": "StrayCleanup",
+    },
     "kvctl_node.replication.replica.bulk_insert": {
         "may_be_held": "find_maybe_existing",
         "merge_copies": "merge_records",
@@ -389,6 +395,11 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl_node.replication.replica.conflicts": {
         "COUNTED": "SCAN_COMPLETE",
         "Conflicts": "ConflictTracker",
+    },
+    "kvctl_node.replication.replica.fully_replicated_records": {
+        "COMPARED_FROM": "PARTIAL_CHECK_MIN",
+        "NOTED_KEYS_MAX": "TRACKED_KEYS_MAX",
+        "SharedCopies": "StabilityTracker",
     },
     "kvctl_node.replication.replica.local_replica": {
         "Minted": "MintedVersion",
@@ -399,7 +410,10 @@ NAMES: dict[str, dict[str, str]] = {
         "replace": "reissue_version",
         "retract": "retract_version",
     },
-    "kvctl_node.replication.replica.paging": {"Page": "RecordPage", "read_on": "read_page"},
+    "kvctl_node.replication.replica.peer_request_handlers": {
+        "Testimony": "ReplicaReport",
+        "testimony_of": "make_replica_report",
+    },
     "kvctl_node.replication.replica.range_scan": {"THE_END": "END_OF_SCAN"},
     "kvctl_node.replication.replica.reap_watermark": {
         "note_full_clock": "advance_prune_watermark",
@@ -408,21 +422,15 @@ NAMES: dict[str, dict[str, str]] = {
         "shortened_through_ms": "pruned_through_ms",
         "youngest_ms": "newest_stamp_ms",
     },
-    "kvctl_node.replication.replica.service": {
-        "Testimony": "ReplicaReport",
-        "testimony_of": "make_replica_report",
-    },
-    "kvctl_node.replication.replica.stability": {
-        "COMPARED_FROM": "PARTIAL_CHECK_MIN",
-        "NOTED_KEYS_MAX": "TRACKED_KEYS_MAX",
-        "SharedCopies": "StabilityTracker",
+    "kvctl_node.replication.replica.record_iterator": {
+        "Page": "RecordPage",
+        "read_on": "read_page",
     },
     "kvctl_node.replication.replica.unverified_keys": {
         "DOUBTED_KEYS": "UNVERIFIED_KEYS",
         "DOUBTED_MAX": "UNVERIFIED_KEYS_MAX",
         "DoubtedCopies": "UnverifiedKeys",
     },
-    "kvctl_node.replication.task": {"Conversation": "TaskRunner", "Story": "Task"},
     "kvctl_node.replication.tombstone_gc": {
         "TombstoneReaping": "TombstoneGC",
         "is_forgettable": "is_reapable",
@@ -466,11 +474,6 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl_node.server": {"EXIT_ROOM_BYTES": "EXIT_RESERVE_BYTES"},
     "kvctl_node.storage.background_jobs": {"BackgroundThreads": "BackgroundJobs"},
     "kvctl_node.storage.compaction": {"Merged": "CompactionResult", "tier_of": "size_tier"},
-    "kvctl_node.storage.database": {
-        "opening_error": "translate_open_error",
-        "storage_error": "translate_error",
-        "table_sql": "adapt_table_sql",
-    },
     "kvctl_node.storage.disk.commit_marker": {
         "DiskMark": "CommitMarker",
         "IS_BEHIND": "REASON_LOG_TRUNCATED",
@@ -515,6 +518,11 @@ NAMES: dict[str, dict[str, str]] = {
         "read_past_identity": "read_offline_identity",
     },
     "kvctl_node.storage.scan": {"Source": "ScanSource"},
+    "kvctl_node.storage.sqlite_database": {
+        "opening_error": "translate_open_error",
+        "storage_error": "translate_error",
+        "table_sql": "adapt_table_sql",
+    },
     "kvctl_node.storage.sstable.block": {
         "key_of": "extract_key",
         "place_of": "encode_sort_key",
@@ -543,7 +551,7 @@ NAMES: dict[str, dict[str, str]] = {
         "sound_blocks": "read_intact_blocks",
     },
     "kvctl_node.storage.sstable.writer": {"NEW_FILE": "CREATE_SSTABLE_SQL", "Span": "SegmentSpan"},
-    "kvctl_node.topology.active": {"RingInForce": "ActiveRing"},
+    "kvctl_node.topology.active_ring": {"RingInForce": "ActiveRing"},
     "kvctl_node.topology.addresses": {"Addresses": "AddressBook"},
     "kvctl_node.topology.cluster_map": {"GoalServer": "GoalNode"},
     "kvctl_node.topology.initial": {
@@ -560,7 +568,10 @@ NAMES: dict[str, dict[str, str]] = {
         "is_thinner": "needs_full_catch_up",
         "moves": "moves_by_scope",
     },
-    "kvctl_node.topology.planning": {"Plan": "RebalancePlan", "make_plan": "plan_rebalance"},
+    "kvctl_node.topology.rebalance_planning": {
+        "Plan": "RebalancePlan",
+        "make_plan": "plan_rebalance",
+    },
     "kvctl_node.topology.transitions": {
         "FORCED_EPOCHS": "FORCED_EPOCH_GAP",
         "begin": "begin_change",

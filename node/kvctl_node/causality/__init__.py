@@ -7,7 +7,7 @@
 * `pruning`: bounding the size of version vectors without losing values.
 * `idempotency`: the record of applied requests, which makes a retry take effect only once.
 * `context_token`: the opaque, checksummed form of a context that clients hold.
-* `restore`: rebuilding an object from a backup under unique actors.
+* `backup_restore`: rebuilding an object from a backup under unique actors.
 
 The representation is based on the *dotted version vector set* (Preguiça, Almeida, Baquero et al.).
 Two clients may read the same version and then write through the same coordinator. A single vector

@@ -9,9 +9,9 @@ therefore stores and replicates a log that maps request IDs to dots. The log has
 For the second use, a record must be kept as long as any node might hold the write under a dot that
 the others do not know. A record can be evicted once it is *stable*: all N primaries held the same
 versions, including this one, and no member has any hints (see
-`kvctl_node.replication.replica.stability`). Stable records are kept for the retry window, up to
-`PER_CLIENT` per client and `entries_max` in total, so a client that constantly overwrites a key
-does not grow the log.
+`kvctl_node.replication.replica.fully_replicated_records`). Stable records are kept for the retry
+window, up to `PER_CLIENT` per client and `entries_max` in total, so a client that constantly
+overwrites a key does not grow the log.
 
 While a primary is unreachable, no record becomes stable. Eviction then depends on whether the
 request may have a second dot:

@@ -10,8 +10,8 @@ one, so an entry is pruned only if all of these conditions hold:
   dot.
 * None of the object's siblings is a tombstone.
 * All N primaries are known to hold the entry, and no member is unreachable or has hints (see
-  `kvctl_node.replication.replica.stability`). Otherwise, some node might still hold a deleted value
-  that only this entry covers, and the value would return as a sibling.
+  `kvctl_node.replication.replica.fully_replicated_records`). Otherwise, some node might still hold
+  a deleted value that only this entry covers, and the value would return as a sibling.
 
 Pruning propagates through normal replication. A put carries the digest of the record that it was
 based on, and a replica with the same digest adopts the result without merging (see

@@ -8,7 +8,7 @@ is sent.
 * `topology_log`: the newest and the active topology, and how a stale disk catches up.
 * `progress_reports`: the status that each member reports about itself.
 * `next_topology`: the rules that choose the next topology during a change.
-* `coordinator`: one node's part in consensus: proposing, voting, learning and disseminating.
+* `topology_agreement`: one node's part in consensus: proposing, voting, learning and disseminating.
 
 A membership change goes through these steps:
 

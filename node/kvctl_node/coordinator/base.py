@@ -19,7 +19,7 @@ from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.recent_operations import RequestSubject
 from kvctl_node.coordinator.tracer import RequestTracer
 from kvctl_node.errors import FailureKind, StoreError
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.client_messages import (
@@ -43,7 +43,7 @@ from kvctl_node.protocol.peer_messages import (
 from kvctl_node.protocol.trace_messages import TRACED
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.topology.active import ActiveRing, QuorumDefaults
+from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 
 
 class Origin(msgspec.Struct, frozen=True, gc=False):

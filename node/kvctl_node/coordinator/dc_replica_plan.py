@@ -22,9 +22,9 @@ from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel, majority
 from kvctl_node.coordinator.quorum import QuorumGroup
 from kvctl_node.coordinator.replica_plan import ReplicaPlan, ReplicaPlanner
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ring.partition_map import ReplicaSet
-from kvctl_node.topology.active import ActiveRing, QuorumDefaults
+from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 
 _LOCAL: Final = ConsistencyLevel.LOCAL
 _QUORUM: Final = ConsistencyLevel.QUORUM

@@ -10,7 +10,7 @@ from typing import Final
 
 from kvctl_node.coordinator.quorum import Quorum
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 
 UNREACHABLE_HINT: Final = (
     "run `kvctl status` to check for down nodes and `kvctl faults` for network faults"

@@ -45,7 +45,7 @@ from kvctl_node.protocol.peer_messages import (
     ReplicaSame,
     ReplicaState,
 )
-from kvctl_node.replication.replica.service import make_replica_report
+from kvctl_node.replication.replica.peer_request_handlers import make_replica_report
 
 # Use plain integers, because accessing an enum member costs as much as a small function call.
 _ABSENT = int(ReplicaState.ABSENT)

@@ -31,12 +31,12 @@ from collections.abc import Mapping
 from enum import Enum, auto
 from typing import Final
 
+from kvctl_node.causality.backup_restore import restore_object
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.causality.expiry import count_versions
 from kvctl_node.causality.idempotency import EMPTY_IDEMPOTENCY_LOG, fingerprint_log
-from kvctl_node.causality.restore import restore_object
 from kvctl_node.config import QuorumMode
 from kvctl_node.coordinator import put_responses
 from kvctl_node.coordinator.base import (

@@ -16,10 +16,10 @@ from typing import NamedTuple
 from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ring.partition_map import ReplicaSet
 from kvctl_node.ring.preference_list import PreferenceList, assign_slots
-from kvctl_node.topology.active import ActiveRing, QuorumDefaults
+from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 
 
 class ReplicaPlan(NamedTuple):

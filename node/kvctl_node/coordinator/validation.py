@@ -11,7 +11,7 @@ from kvctl_node.config.data_centers import ConsistencyLevel
 from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.coordinator.in_flight import RequestsInFlight
 from kvctl_node.errors import FailureKind
-from kvctl_node.membership.expiry_gate import ExpiryGate
+from kvctl_node.membership.expiry_feature_gate import ExpiryGate
 from kvctl_node.ports import Instant
 from kvctl_node.protocol.client_messages import (
     ClientExpiringPut,

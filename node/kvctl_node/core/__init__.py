@@ -3,6 +3,7 @@
 * `node`: dispatches incoming messages and requests to the components.
 * `wiring`: constructs the components and injects their dependencies.
 * `timers`: runs the work that is due at the end of a turn.
-* `admission`: limits what a node handles while it starts, leaves or is on another ring epoch.
+* `admission_control`: limits what a node handles while it starts, leaves or is on another ring
+  epoch.
 * `admin`: handles status requests and admin commands.
 """

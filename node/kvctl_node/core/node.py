@@ -20,7 +20,7 @@ from typing import Any
 from kvctl_node.config import ClusterConfig
 from kvctl_node.core.admin.handlers import AdminHandlers
 from kvctl_node.core.admin.status import build_liveness_view, build_snapshot
-from kvctl_node.core.admission import (
+from kvctl_node.core.admission_control import (
     DATA_PATH_MESSAGES,
     DATA_REQUESTS,
     PEER_REQUESTS,

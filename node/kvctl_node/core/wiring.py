@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 
 from kvctl_node.config import ClusterConfig
-from kvctl_node.consensus.coordinator import ConsensusCoordinator
+from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.coordinator.dc_replica_plan import DcReplicaPlanner
@@ -21,7 +21,7 @@ from kvctl_node.coordinator.validation import RequestValidator
 from kvctl_node.core.admin.status import build_liveness_view
 from kvctl_node.core.admin.topology import TopologyHandlers
 from kvctl_node.membership.identity import NodeIdentity
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.membership.service import MembershipService
 from kvctl_node.ports import StorageEngine
 from kvctl_node.ports.admin_commands import AdminCommands
@@ -31,18 +31,18 @@ from kvctl_node.protocol.event_clock import EventClock
 from kvctl_node.protocol.trace_messages import TRACE
 from kvctl_node.replication.anti_entropy.admin import AntiEntropyCommands
 from kvctl_node.replication.anti_entropy.scheduler import AntiEntropyScheduler
-from kvctl_node.replication.bootstrap.progress import StreamingProgress
-from kvctl_node.replication.bootstrap.quarantine import Quarantine
-from kvctl_node.replication.bootstrap.rebuild import BootstrapTracker
+from kvctl_node.replication.bootstrap.sstable_quarantine import Quarantine
 from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
-from kvctl_node.replication.handoff.cleanup import StrayCleanup
+from kvctl_node.replication.bootstrap.streaming_progress import StreamingProgress
+from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
+from kvctl_node.replication.handoff.unowned_record_cleanup import StrayCleanup
 from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
-from kvctl_node.replication.replica.service import ReplicaService
+from kvctl_node.replication.replica.peer_request_handlers import ReplicaService
 from kvctl_node.replication.tombstone_gc import TombstoneGC
-from kvctl_node.topology.active import ActiveRing, QuorumDefaults
+from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 from kvctl_node.topology.addresses import AddressBook
 from kvctl_node.topology.initial import initial_topology
 

@@ -21,17 +21,17 @@ from typing import Any
 from kvctl_node.config import ClusterConfig
 from kvctl_node.membership.cluster_clock import ClusterClock
 from kvctl_node.membership.digest import DigestEntry, decode_digest
-from kvctl_node.membership.expiry_gate import ExpiryGate
+from kvctl_node.membership.expiry_feature_gate import ExpiryGate
 from kvctl_node.membership.failure_detector import FailureDetector
 from kvctl_node.membership.gossip import Gossip, is_newer
 from kvctl_node.membership.gossip_targets import SEEDS, ProbeOrder, choose_gossip_targets
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.membership.member import Member, StateKey, encode_suspicions, member_id
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant, StorageEngine
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.peer_messages import GossipDeltas, GossipDigest, GossipReply, Ping, PingAck
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 
 CHECKS_PER_ROUND = 4
 """The number of ticks per round while a probe is outstanding or a member is not UP."""

@@ -4,13 +4,13 @@ The core (all of `kvctl_node` except `runtime/` and `storage/`) is a pure state 
 the time as an `Instant` with every input, persists data through a `StorageEngine`, and queues its
 output in an `Outbox`. Each interface has a real implementation and a simulated one.
 
-* `runtime`: the clock and the input of a turn. Re-exported here.
+* `clock_and_input`: the clock and the input of a turn. Re-exported here.
 * `storage`: the storage engine and its records. Re-exported here.
 * `outbox`: the messages and events that a turn produces.
 * `admin_commands`: the registry of admin commands.
 """
 
-from kvctl_node.ports.runtime import Arrivals, Clock, Instant
+from kvctl_node.ports.clock_and_input import Arrivals, Clock, Instant
 from kvctl_node.ports.storage import (
     Hint,
     HintedKey,

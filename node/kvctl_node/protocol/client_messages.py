@@ -28,7 +28,7 @@ class PutKind(IntEnum):
     RESTORE = 3
     """The versions that the given context covers, replaced by versions from a backup.
 
-    The value is an encoded `BackupObject` (see `kvctl_node.causality.restore`).
+    The value is an encoded `BackupObject` (see `kvctl_node.causality.backup_restore`).
     """
 
 

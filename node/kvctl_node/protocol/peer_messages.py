@@ -234,7 +234,7 @@ class Ping(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=75):
 
 
 class ExpirySupport(IntEnum):
-    """A node's support for expiring versions (see `kvctl_node.membership.expiry_gate`)."""
+    """A node's support for expiring versions (see `kvctl_node.membership.expiry_feature_gate`)."""
 
     UNSUPPORTED = 0
     SUPPORTED = 1

@@ -5,7 +5,7 @@
 * `anti_entropy`: Merkle tree exchanges between two replicas.
 * `bootstrap`: streaming of new ranges, and rebuilding after data loss.
 * `tombstone_gc`: garbage collection of tombstones.
-* `task`: generator-based tasks that span several turns.
+* `coroutine_task`: generator-based tasks that span several turns.
 
 **How records are replicated.** The receiver merges a record into its own (`replica.local_replica`)
 and responds once the result is durable. Merging is idempotent, so a lost message can simply be

@@ -47,15 +47,15 @@ from kvctl_node.causality.expiry import last_expiry_ms, may_expire
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.membership.cluster_clock import ClusterClock
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant, Position
 from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.repair_messages import ReapAnswer, ReapDone, ReapOrder, ReapQuestion
+from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.replication.replica.paging import read_page
 from kvctl_node.replication.replica.reap_watermark import advance_reap_watermark, newest_stamp_ms
-from kvctl_node.replication.task import Task, TaskRunner
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.replication.replica.record_iterator import read_page
+from kvctl_node.topology.active_ring import ActiveRing
 
 SLICE_KEYS = 128
 SLICE_BYTES_MAX = 1024 * 1024

@@ -9,6 +9,6 @@ immutable values: no I/O, clock or randomness.
 * `preference_list`: the primary replicas of a partition, followed by its fallback nodes.
 * `quota`: how many replicas each node should hold, given its capacity and zone.
 * `claim`: assigns partitions to nodes, in a new cluster and after each membership change.
-* `initial_assignment`, `rebalance`, `primaries`: the steps of the claim algorithm.
+* `initial_assignment`, `rebalance`, `primary_balancing`: the steps of the claim algorithm.
 * `ownership`: each node's share of the ring, as `kvctl ring` reports it.
 """

@@ -29,7 +29,7 @@ from collections.abc import Collection, Mapping, Sequence
 from kvctl_node.ring.initial_assignment import assign_initial_replicas
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import ReplicaSet
-from kvctl_node.ring.primaries import balance_primaries
+from kvctl_node.ring.primary_balancing import balance_primaries
 from kvctl_node.ring.quota import compute_quotas
 from kvctl_node.ring.rebalance import rebalance
 

@@ -18,7 +18,7 @@ A node runs in *turns* (event loop iterations), each with these steps:
 Supporting modules:
 
 * `fd_limits`: raises the limit on open files at startup.
-* `directory_watch`: stops a node whose directory was deleted or moved.
+* `deleted_directory_check`: stops a node whose directory was deleted or moved.
 * `stop_signal`: handles SIGTERM and SIGINT.
 * `boot_id`: distinguishes a host reboot from a process restart.
 * `process_stats`: measures memory use.

@@ -24,7 +24,7 @@ import msgspec
 
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Record
-from kvctl_node.storage.database import Database
+from kvctl_node.storage.sqlite_database import Database
 
 DELETE_SLICE_BYTES = 256 * 1024
 DELETE_SLICE_ROWS_MAX = 512

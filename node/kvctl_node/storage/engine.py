@@ -24,7 +24,6 @@ from kvctl_node.protocol.status import StorageStats
 from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.storage.commit_log import CommitLog
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
-from kvctl_node.storage.database import Database, translate_error, translate_open_error
 from kvctl_node.storage.disk.commit_marker import MARKER_INODE_KEY, CommitMarker
 from kvctl_node.storage.disk.directory_lock import lock_directory
 from kvctl_node.storage.disk.durable_file import sync_directory, sync_file
@@ -34,6 +33,7 @@ from kvctl_node.storage.maintenance import Maintenance
 from kvctl_node.storage.memtable import Memtable
 from kvctl_node.storage.metadata import ConflictedKeys, Metadata
 from kvctl_node.storage.scan import scan_page
+from kvctl_node.storage.sqlite_database import Database, translate_error, translate_open_error
 from kvctl_node.storage.sstable.record_codec import ABSENT
 from kvctl_node.storage.sstable.table_set import TABLES_DIRECTORY, TableSet
 

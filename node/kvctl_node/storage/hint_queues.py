@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvctl_node.ports import HintedKey, HintQueue
-from kvctl_node.storage.database import Database
+from kvctl_node.storage.sqlite_database import Database
 
 
 class SqliteHintQueues:

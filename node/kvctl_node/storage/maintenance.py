@@ -49,9 +49,9 @@ from kvctl_node.storage.background_jobs import BackgroundJobs
 from kvctl_node.storage.commit_log import CommitLog
 from kvctl_node.storage.compaction import CompactionResult, choose_run, compact
 from kvctl_node.storage.crash_points import CrashPoint, OnStep
-from kvctl_node.storage.database import Database
 from kvctl_node.storage.disk.durable_file import sync_file
 from kvctl_node.storage.memtable import Memtable
+from kvctl_node.storage.sqlite_database import Database
 from kvctl_node.storage.sstable.reader import SSTable
 from kvctl_node.storage.sstable.table_set import TableSet
 from kvctl_node.storage.sstable.writer import flush

@@ -12,7 +12,7 @@ from __future__ import annotations
 from zlib import crc32
 
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.storage.database import Database, adapt_table_sql
+from kvctl_node.storage.sqlite_database import Database, adapt_table_sql
 
 
 class Metadata:

@@ -11,6 +11,6 @@ Suggested reading order:
 * `addresses`: the network addresses of the members.
 * `transitions`: the legal steps from one topology to the next, such as bootstrap and decommission.
 * `next_change`: the next intermediate placement on the way to a goal.
-* `planning`: the goal for a desired set of nodes, and the cost of reaching it.
-* `active`: the ring that this node is using, and the default N, R, W and quorum mode.
+* `rebalance_planning`: the goal for a desired set of nodes, and the cost of reaching it.
+* `active_ring`: the ring that this node is using, and the default N, R, W and quorum mode.
 """

@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 
 from kvctl.client import GetResult
 from kvctl.transfer.csv_dump import dump_row, header_row
-from kvctl.transfer.entries import InputReport, ReadOptions
-from kvctl.transfer.formats import read_entries
+from kvctl.transfer.format_detection import read_entries
 from kvctl.transfer.jsonl import record_document
+from kvctl.transfer.reader_types import InputReport, ReadOptions
 from kvctl_node.causality.dvvset import encode_object
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient, stored_object

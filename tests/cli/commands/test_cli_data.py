@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.cli.render.versions import describe_dot, explain_read
+from kvctl.cli.render.siblings import describe_dot, explain_read
 from kvctl.client import GetResult
 from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl_node.config import QuorumConfig

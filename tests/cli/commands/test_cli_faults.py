@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from kvctl.cluster.faults.injection import FaultOptions, Healed, Injected, Network
-from kvctl.cluster.faults.links import LinkSelector
+from kvctl.cluster.faults.link_selectors import LinkSelector
 from kvctl.paths import cluster_directory
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.runtime.curve_keys import create_keys

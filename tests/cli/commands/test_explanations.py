@@ -18,7 +18,7 @@ from kvctl.cli.render.explain import (
     explain_ring,
     explain_siblings,
 )
-from kvctl.cli.render.versions import describe_clock, describe_dot
+from kvctl.cli.render.siblings import describe_clock, describe_dot
 from kvctl.cluster.config.explain import explain_levels
 from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl.cluster.config.up_options import UpOptions, new_config

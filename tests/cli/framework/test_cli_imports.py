@@ -38,7 +38,9 @@ def test_data_command_imports_only_what_it_needs(arguments: tuple[str, ...]) -> 
     assert code == 5, "no cluster should exist"
     assert "kvctl.client" in modules, "the probe must get as far as the client"
     assert "kvctl.cli.render.trace" not in modules
-    assert modules.isdisjoint({"kvctl_node.causality.restore", "kvctl_node.ring.partition_map"})
+    assert modules.isdisjoint(
+        {"kvctl_node.causality.backup_restore", "kvctl_node.ring.partition_map"}
+    )
     roots = {module.split(".")[0] for module in modules}
     assert roots.isdisjoint({*HEAVY, "pydantic"})
     loaded = {entry.module for entry in COMMANDS.values()} & modules

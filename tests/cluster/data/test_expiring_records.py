@@ -10,7 +10,7 @@ import pytest
 
 from kvctl.api import Cluster
 from kvctl.client import Client
-from kvctl.transfer import entries
+from kvctl.transfer import reader_types
 from kvctl.transfer.backup import read_manifest
 from tests.cli.cli_run import Command
 
@@ -58,7 +58,7 @@ def advance_to_soon(monkeypatch: pytest.MonkeyPatch) -> None:
 
     The nodes keep the real time, so they do not hide the records as expired.
     """
-    monkeypatch.setattr(entries, "time", SimpleNamespace(time=lambda: SOON_MS / 1000 + 1))
+    monkeypatch.setattr(reader_types, "time", SimpleNamespace(time=lambda: SOON_MS / 1000 + 1))
 
 
 @pytest.mark.parametrize("format", ["jsonl", "csv"])

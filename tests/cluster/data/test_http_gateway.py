@@ -21,7 +21,7 @@ import pytest
 
 import kvctl
 from kvctl.api import Cluster
-from kvctl.cluster.environment import cluster_environment
+from kvctl.cluster.env_vars import cluster_environment
 from kvctl.cluster.home import Home
 from kvctl.errors import NodeStartError
 from kvctl.gateway.http.settings import HttpGatewaySettings
@@ -136,7 +136,7 @@ def test_invalid_settings_leave_the_gateway_running(
     (tmp_path / "token").write_text("two words")
     with pytest.raises(ConfigError, match="HTTP header"):
         two_nodes.set_http_gateway(HttpGatewaySettings(port=port, token_file=f"{tmp_path}/token"))
-    monkeypatch.setattr("kvctl.gateway.kinds.find_spec", lambda _: None)
+    monkeypatch.setattr("kvctl.gateway.gateway_types.find_spec", lambda _: None)
     with pytest.raises(NodeStartError, match="aiohttp") as raised:
         two_nodes.set_http_gateway(HttpGatewaySettings(port=port))
     assert "pip install" in raised.value.hint

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.transfer.entries import InputEntry, LoadedRecord
 from kvctl.transfer.loader import Loader
+from kvctl.transfer.reader_types import InputEntry, LoadedRecord
 from tests.cluster.command_process import start_kvctl
 
 Eventually = Callable[[Callable[[], object]], None]

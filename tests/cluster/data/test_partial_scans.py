@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from kvctl.api import Cluster
-from kvctl.dashboard.lookups import Lookups
+from kvctl.dashboard.node_queries import Lookups
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from tests.cli.cli_run import Command
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 import kvctl
+from kvctl.cassandra.local.cluster_directory import CassandraDirectory
 from kvctl.cassandra.local.processes import find_processes, node_processes
-from kvctl.cassandra.local.state import CassandraDirectory
 from kvctl.cluster.processes.discovery import kill_processes
 from kvctl.errors import ExitCode, NewerFormatError
 from kvctl.paths import ClusterDirectory

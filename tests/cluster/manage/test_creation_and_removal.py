@@ -22,7 +22,7 @@ from kvctl.cluster.lifecycle import nodes as single_nodes
 from kvctl.cluster.lifecycle import up_down
 from kvctl.cluster.processes.discovery import find_background_processes, find_nodes
 from kvctl.cluster.processes.ports import choose_ports
-from kvctl.cluster.state.registry import Registry, ScheduledAction
+from kvctl.cluster.state.process_registry import Registry, ScheduledAction
 from kvctl.errors import ClusterNotFoundError, PortTakenError, WaitTimeoutError
 from kvctl_node.config import NodeSpec
 

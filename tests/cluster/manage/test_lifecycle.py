@@ -22,7 +22,7 @@ from kvctl.cluster.processes.discovery import (
     terminate_processes,
 )
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.registry import Registry
+from kvctl.cluster.state.process_registry import Registry
 from kvctl.errors import ContradictionError, WaitTimeoutError
 from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, HoldHints

@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 from textual.widgets import Button
 
-from kvctl.analysis.model.observation import Observation
+from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.dashboard.actions.members import change_members
 from kvctl.dashboard.dialogs.common import ConfirmDialog
@@ -24,7 +24,7 @@ from tests.dashboard.dashboard_pilot import (
     busy_cluster,
     run_dashboard,
 )
-from tests.unit.analysis.model.scripted_cluster import (
+from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
     cluster_observation,

@@ -21,7 +21,12 @@ from kvctl.dashboard.widgets.replay_control import MARKS
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import CLEAR_SCREEN, misrendered_lines
 from tests.dashboard.scripted_feed import ScriptedFeed
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, all_up, no_response, node_response
+from tests.unit.analysis.cluster_view.scripted_cluster import (
+    BEGAN_MS,
+    all_up,
+    no_response,
+    node_response,
+)
 
 
 def test_keys_work_when_pressed_and_when_their_labels_are_clicked() -> None:

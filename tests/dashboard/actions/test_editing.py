@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from textual.document._document import Document
 from textual.events import Paste
 
-from kvctl.analysis.model.observation import ConflictScan, KeyConflict, SiblingVersion
+from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
 from kvctl.dashboard.dialogs.edit import (
     EditDialog,
     SteadyTextArea,

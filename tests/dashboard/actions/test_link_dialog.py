@@ -8,7 +8,7 @@ from textual.events import Key
 
 from kvctl.dashboard.dialogs.link import LinkDialog
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, cut_fault, node_response
+from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS, cut_fault, node_response
 
 
 def test_the_form_injects_latency_and_loss_and_rejects_invalid_values() -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from textual.events import Key
 
-from kvctl.analysis.model.observation import KeyConflict, ProcessStatus, SiblingVersion
-from kvctl.dashboard.lookups import LogLine
+from kvctl.analysis.cluster_view.observation import KeyConflict, ProcessStatus, SiblingVersion
+from kvctl.dashboard.node_queries import LogLine
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from tests.dashboard.dashboard_pilot import (
     NOW_MS,
@@ -15,7 +15,12 @@ from tests.dashboard.dashboard_pilot import (
     busy_cluster,
     run_dashboard,
 )
-from tests.unit.analysis.model.scripted_cluster import all_up, event, no_response, put_observation
+from tests.unit.analysis.cluster_view.scripted_cluster import (
+    all_up,
+    event,
+    no_response,
+    put_observation,
+)
 
 
 def test_enter_opens_an_action_menu_that_accepts_letters_and_clicks() -> None:

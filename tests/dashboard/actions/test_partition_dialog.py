@@ -8,7 +8,7 @@ from textual.widgets import Static
 
 from kvctl.dashboard.dialogs.partition import PartitionDialog, PlanPane
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, no_response, node_response
+from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS, no_response, node_response
 
 
 def test_partition_is_planned_with_keys_or_mouse_and_applied_with_enter() -> None:

@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 from textual.widgets import Input
 
-from kvctl.analysis.model.observation import KeyConflict, SiblingVersion
-from kvctl.analysis.partition_plan import connected_plan
+from kvctl.analysis.cluster_view.observation import KeyConflict, SiblingVersion
+from kvctl.analysis.network_partition_plan import connected_plan
 from kvctl.cli.app import find_command
 from kvctl.cli.context import Command
 from kvctl.cli.parameters import RawValues
@@ -34,7 +34,11 @@ from kvctl.text.wrap import wrap_command
 from kvctl_node.errors import InvalidRequestError
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.hostile_text import KEYS
-from tests.unit.analysis.model.scripted_cluster import all_up, cluster_observation, view_after
+from tests.unit.analysis.cluster_view.scripted_cluster import (
+    all_up,
+    cluster_observation,
+    view_after,
+)
 
 BASH = shutil.which("bash")
 VIEW = view_after(*all_up())

@@ -14,7 +14,11 @@ from kvctl.dashboard.pages.overview import OverviewPage
 from kvctl.dashboard.screens import Dialog
 from kvctl.dashboard.widgets.prompt import PromptLine
 from tests.dashboard.dashboard_pilot import Dashboard, run_dashboard
-from tests.unit.analysis.model.scripted_cluster import all_up, cluster_observation, view_after
+from tests.unit.analysis.cluster_view.scripted_cluster import (
+    all_up,
+    cluster_observation,
+    view_after,
+)
 
 TWELVE_NODES = view_after(cluster_observation(tuple(f"n{number}" for number in range(1, 13))))
 

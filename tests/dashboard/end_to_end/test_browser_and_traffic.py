@@ -11,10 +11,10 @@ import pytest
 
 from kvctl.api import Cluster
 from kvctl.client import Client, GetResult
-from kvctl.cluster.environment import cluster_environment
+from kvctl.cluster.env_vars import cluster_environment
 from kvctl.dashboard.app import KvctlApp
-from kvctl.dashboard.browser import store
-from kvctl.dashboard.browser.store import PAGE_KEYS, KeyListing
+from kvctl.dashboard.key_browser import requests
+from kvctl.dashboard.key_browser.requests import PAGE_KEYS, KeyListing
 from kvctl.dashboard.traffic import generator
 from kvctl.engine.registry import EngineOptions, open_engine
 from kvctl_node.errors import StoreError, UnavailableError
@@ -146,7 +146,7 @@ def test_an_edit_keeps_the_expiry(
         assert stored() == [(b"xv", expires_ms)]
 
         await press_until(dashboard, "e", "Edit the value of session")
-        monkeypatch.setattr(store, "time", SimpleNamespace(time=lambda: expires_ms / 1000))
+        monkeypatch.setattr(requests, "time", SimpleNamespace(time=lambda: expires_ms / 1000))
         await press_until(dashboard, "y ctrl+s", "the value has expired")
         assert stored() == [(b"xv", expires_ms)]
         await press_until(dashboard, "r e", "yxv")

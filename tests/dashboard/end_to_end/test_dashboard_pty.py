@@ -23,7 +23,7 @@ from kvctl.terminal.tty import check_terminal
 from kvctl_node.errors import InvalidRequestError
 from tests.dashboard.dashboard_pilot import busy_cluster
 from tests.dashboard.end_to_end.terminal import Terminal
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS
+from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
 
 COLOR = re.compile(rb"\x1b\[[0-9;:]*\b(?:3[0-8]|4[0-8]|9[0-7]|10[0-7])[;:m]")
 """Any SGR color sequence: 30-38, 40-48, 90-97 or 100-107."""

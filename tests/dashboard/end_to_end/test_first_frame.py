@@ -8,14 +8,14 @@ import sys
 
 import pytest
 
-from kvctl.analysis.model.observation import Observation
+from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.dashboard import painter
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.base import Page
 from tests.dashboard.dashboard_pilot import DEADLINE_S, NOW_MS
 from tests.dashboard.scripted_feed import ScriptedFeed
-from tests.unit.analysis.model.scripted_cluster import all_up, cluster_observation
+from tests.unit.analysis.cluster_view.scripted_cluster import all_up, cluster_observation
 
 DEFERRED_MODULES = (
     *(f"kvctl.dashboard.pages.{name}" for name in PAGES.values() if name != "overview"),

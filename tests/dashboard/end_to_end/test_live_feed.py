@@ -12,14 +12,19 @@ from typing import Any
 import msgspec
 import pytest
 
+from kvctl.analysis.cluster_view.connectivity import node_conditions
+from kvctl.analysis.cluster_view.observation import (
+    NodeResponse,
+    NodeSilent,
+    Observation,
+    ProcessStatus,
+)
+from kvctl.analysis.cluster_view.reducer import reduce
+from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
 from kvctl.analysis.feeds.base import FeedError
 from kvctl.analysis.feeds.live import LiveFeed, ProcessInfo
+from kvctl.analysis.feeds.polling_rate import PollSchedule
 from kvctl.analysis.feeds.process_lookup import ProcessLookup
-from kvctl.analysis.feeds.refresh_rate import PollSchedule
-from kvctl.analysis.model.connectivity import node_conditions
-from kvctl.analysis.model.observation import NodeResponse, NodeSilent, Observation, ProcessStatus
-from kvctl.analysis.model.reducer import reduce
-from kvctl.analysis.model.state import ClusterView, Condition
 from kvctl.api import Cluster
 from kvctl.cluster.processes import version_skew
 from kvctl_node import VERSION

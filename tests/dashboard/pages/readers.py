@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
+from kvctl.analysis.cluster_view.observation import KeyConflict, Observation, SiblingVersion
 from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, SubtreeDiff, TreeLevel, TreePosition
-from kvctl.analysis.model.observation import KeyConflict, Observation, SiblingVersion
-from kvctl.dashboard.lookups import LogLine
+from kvctl.dashboard.node_queries import LogLine
 from tests.dashboard.dashboard_pilot import FakeLookups
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, event
+from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS, event
 
 CART = KeyConflict(
     "cart:7",

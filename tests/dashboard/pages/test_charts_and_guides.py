@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from kvctl.analysis.cluster_view.snapshot import ClusterView, LoadSample
 from kvctl.analysis.diagrams.line_chart import axis_top, line_chart
 from kvctl.analysis.feeds.base import FeedKind
-from kvctl.analysis.model.state import ClusterView, LoadSample
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.load_chart import chart_lines, trend
 from tests.dashboard.dashboard_pilot import (
@@ -15,7 +15,7 @@ from tests.dashboard.dashboard_pilot import (
     run_dashboard,
 )
 from tests.dashboard.pages.readers import CART
-from tests.unit.analysis.model.scripted_cluster import all_up, event, node_response
+from tests.unit.analysis.cluster_view.scripted_cluster import all_up, event, node_response
 
 
 def test_line_chart_draws_a_line_with_gaps_on_a_round_scale() -> None:

@@ -8,8 +8,8 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
+from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.analysis.feeds.base import FeedKind
-from kvctl.analysis.model.observation import Observation
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.glyphs import node_color
 from kvctl.dashboard.widgets.header import header_text
@@ -19,7 +19,7 @@ from kvctl.dashboard.widgets.ring_pane import RingPane
 from kvctl_node.ring.node_spec import RingNode
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, run_dashboard
 from tests.placing import first_ring
-from tests.unit.analysis.model.scripted_cluster import (
+from tests.unit.analysis.cluster_view.scripted_cluster import (
     NAMES,
     all_up,
     cluster_observation,

@@ -6,7 +6,7 @@ import re
 
 from msgspec.structs import replace
 
-from kvctl.analysis.model.observation import ConflictScan, KeyConflict, SiblingVersion
+from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
 from kvctl.dashboard.actions import resolve
 from kvctl.dashboard.pages.conflicts import RETRY_AFTER_MS
 from kvctl_node.errors import UnavailableError
@@ -19,7 +19,7 @@ from tests.dashboard.dashboard_pilot import (
     run_dashboard,
 )
 from tests.dashboard.pages.readers import CART, CART_SIBLINGS, DELETED_USER
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, node_response
+from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS, node_response
 
 MILK = ("put", "cart:7", b"apple\nmilk\n")
 

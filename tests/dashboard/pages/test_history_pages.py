@@ -10,7 +10,7 @@ from textual.events import MouseScrollDown, MouseScrollUp
 
 from kvctl.analysis.feeds.recorder import FORMAT_NAME, FORMAT_VERSION, RecordingHeader
 from kvctl.analysis.feeds.replay import Recording, ReplayFeed
-from kvctl.dashboard.lookups import LogLine
+from kvctl.dashboard.node_queries import LogLine
 from kvctl.dashboard.widgets.replay_control import ReplayBar
 from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl_node.protocol.events import NodeEvent
@@ -22,7 +22,7 @@ from tests.dashboard.dashboard_pilot import (
     run_dashboard,
 )
 from tests.dashboard.pages.readers import log_lines, sample_events
-from tests.unit.analysis.model.scripted_cluster import (
+from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
     cut_fault,

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
 from kvctl.analysis.feeds.recorder import FeedRecorder
-from kvctl.analysis.model.observation import ConflictScan, KeyConflict, SiblingVersion
 from tests.dashboard.dashboard_pilot import NOW_MS, busy_cluster
 from tests.dashboard.end_to_end.terminal import Terminal
 from tests.dashboard.pages.hostile_text import CLEAR_SCREEN, FAMILY, KEYS
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS
+from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
 
 
 def hostile_recording(directory: Path) -> Path:

@@ -12,11 +12,16 @@ from rich.text import Text
 from textual.widgets import Input
 from wcwidth import wcswidth
 
+from kvctl.analysis.cluster_view.observation import (
+    ConflictScan,
+    KeyConflict,
+    Observation,
+    SiblingVersion,
+)
 from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, TreeLevel, TreePosition
-from kvctl.analysis.model.observation import ConflictScan, KeyConflict, Observation, SiblingVersion
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.dialogs.edit import EditDialog
-from kvctl.dashboard.lookups import LogLine
+from kvctl.dashboard.node_queries import LogLine
 from kvctl.dashboard.pages import PAGES
 from kvctl.dashboard.pages.merkle import MerklePage
 from kvctl.dashboard.pages.overview import OverviewPage
@@ -35,7 +40,7 @@ from tests.dashboard.dashboard_pilot import (
     run_dashboard,
 )
 from tests.dashboard.pages.hostile_text import KEYS, misrendered_lines
-from tests.unit.analysis.model.scripted_cluster import event, put_observation
+from tests.unit.analysis.cluster_view.scripted_cluster import event, put_observation
 
 SIZES = [(80, 24), (120, 35)]
 CLOCK = (("n1", 1), ("n2", 1))

@@ -10,7 +10,7 @@ import pytest
 
 from kvctl.analysis.feeds.live import read_new_events
 from kvctl.cluster.monitoring.logs import NodeLogTails
-from kvctl.dashboard.lookups import LogLine, Lookups
+from kvctl.dashboard.node_queries import LogLine, Lookups
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config.node_layout import EVENT_FILE, LOG_FILE
 from tests.cli.stopped_cluster import make_cluster

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 
-from kvctl.analysis.model.observation import Observation
+from kvctl.analysis.cluster_view.observation import Observation
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.ring_pane import RingPane
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, busy_cluster, run_dashboard
-from tests.unit.analysis.model.scripted_cluster import (
+from tests.unit.analysis.cluster_view.scripted_cluster import (
     cluster_observation,
     event,
     liveness_view,

@@ -19,8 +19,7 @@ from kvctl.cassandra.token_ring import TokenRange, TokenRing
 from kvctl.dashboard.polled import feed
 from kvctl.dashboard.polled.app import PolledApp
 from kvctl.dashboard.polled.view import SurveyedView, with_survey
-from kvctl.engine.registry import EngineOptions
-from kvctl.engine.survey import (
+from kvctl.engine.node_survey import (
     NodeReport,
     PeerView,
     PendingHints,
@@ -29,6 +28,7 @@ from kvctl.engine.survey import (
     Survey,
     Validation,
 )
+from kvctl.engine.registry import EngineOptions
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, FakeCluster, run_app

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
+from kvctl.analysis.cluster_view.observation import NodeResponse
 from kvctl.analysis.feeds.base import FeedKind
 from kvctl.analysis.merkle_diff import LevelDiff, SubtreeDiff, TreePosition
-from kvctl.analysis.model.observation import NodeResponse
 from kvctl.dashboard.pages.merkle import pair_row
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FixedTable
 from kvctl.dashboard.widgets.sorted_table import SortedTable, sort_value
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 from tests.dashboard.pages.readers import exchange_status, merkle_lookups
-from tests.unit.analysis.model.scripted_cluster import (
+from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     no_response,
     node_response,

@@ -11,7 +11,7 @@ from kvctl.analysis.availability import RangeHealth
 from kvctl.analysis.diagrams.ring_raster import layout_arcs
 from kvctl.dashboard.pages.overview import clip
 from kvctl.dashboard.widgets.ring_pane import Label, RingOverlay, RingPane, RingPicture
-from tests.unit.analysis.model.scripted_cluster import NAMES, make_ring
+from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
 
 SIZE = (38, 18)
 BARE = RingPicture(layout_arcs(make_ring()), health=(RangeHealth.FULL,) * 64)

@@ -4,7 +4,7 @@ import pytest
 
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.errors import FailureKind
-from kvctl_node.membership.expiry_gate import ExpiryGate
+from kvctl_node.membership.expiry_feature_gate import ExpiryGate
 from kvctl_node.protocol.client_messages import ClientExpiringPut, ClientPut, PutDone
 from kvctl_node.protocol.peer_messages import ExpirySupport
 from tests.scenarios.repair.helpers import records_on_all_nodes, restart, wipe

@@ -22,7 +22,7 @@ from kvctl_node.protocol.peer_messages import (
 from kvctl_node.protocol.repair_messages import MerkleQuery
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
-from kvctl_node.topology.planning import plan_rebalance
+from kvctl_node.topology.rebalance_planning import plan_rebalance
 from tests.scenarios.frames import Tap, puts, send_batch, write_to_one_replica
 from tests.scenarios.membership.rebalance_schedules import KEY, RangeMove
 from tests.scenarios.responses import values

@@ -13,15 +13,15 @@ from kvctl_node.coordinator.put import PutCoordinator
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
 from kvctl_node.coordinator.replica_plan import ReplicaPlan
 from kvctl_node.coordinator.routing import RequestRouter
-from kvctl_node.core.admission import EpochFence
+from kvctl_node.core.admission_control import EpochFence
 from kvctl_node.protocol.client_messages import ClientPut
-from kvctl_node.replication.bootstrap.rebuild import BootstrapTracker
-from kvctl_node.replication.handoff.cleanup import StrayCleanup
+from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
+from kvctl_node.replication.coroutine_task import Task
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.replication.task import Task
+from kvctl_node.replication.handoff.unowned_record_cleanup import StrayCleanup
 from kvctl_node.replication.tombstone_gc import TombstoneGC
-from kvctl_node.topology import active
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology import active_ring
+from kvctl_node.topology.active_ring import ActiveRing
 from kvctl_node.topology.cluster_map import ClusterMap
 from tests.scenarios.membership import rebalance_schedules as steered
 from tests.scenarios.membership.rebalance_schedules import Schedule
@@ -159,7 +159,7 @@ def hints_go_to_any_write_replica(patch: pytest.MonkeyPatch) -> None:
 @caught_by(steered.replica_set_shrinks)
 def only_pending_replicas_catch_up(patch: pytest.MonkeyPatch) -> None:
     """Assume that the remaining replicas have all data."""
-    patch.setattr(active, "needs_full_catch_up", lambda old, new, change: False)
+    patch.setattr(active_ring, "needs_full_catch_up", lambda old, new, change: False)
 
 
 @caught_by(steered.joining_node_is_only_possible_fallback)

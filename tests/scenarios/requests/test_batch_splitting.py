@@ -11,7 +11,7 @@ import pytest
 
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.config import QuorumConfig
-from kvctl_node.core.admission import DATA_PATH_MESSAGES
+from kvctl_node.core.admission_control import DATA_PATH_MESSAGES
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import (
     ClientGet,

@@ -4,9 +4,9 @@ import msgspec
 import pytest
 
 from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.causality.backup_restore import BackupObject, encode_backup_object
 from kvctl_node.causality.causal_context import CausalContext
 from kvctl_node.causality.dvvset import decode_object, is_deleted
-from kvctl_node.causality.restore import BackupObject, encode_backup_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone, PutKind

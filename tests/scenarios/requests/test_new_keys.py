@@ -29,7 +29,7 @@ from kvctl_node.protocol.client_messages import (
 from kvctl_node.protocol.codec import decode_expanded_replies, decode_replies
 from kvctl_node.protocol.peer_messages import PeerFrame, ReplicaGet, ReplicaPut, ReplicaPuts
 from kvctl_node.replication.replica import bulk_insert
-from kvctl_node.replication.replica import service as replica_service
+from kvctl_node.replication.replica import peer_request_handlers as replica_service
 from kvctl_node.replication.replica.reap_watermark import pruned_through_ms
 from kvctl_node.ring.partitioner import PlacedKeys
 from tests.scenarios.frames import KEYS, Tap, puts, send_batch, write_to_one_replica

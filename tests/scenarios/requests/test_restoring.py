@@ -5,10 +5,10 @@ from __future__ import annotations
 import msgspec
 
 from kvctl.sim.cluster import SimulatedCluster
+from kvctl_node.causality.backup_restore import BackupObject, encode_backup_object
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import encode_token
 from kvctl_node.causality.dvvset import encode_context
-from kvctl_node.causality.restore import BackupObject, encode_backup_object
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientPut, PutDone, PutKind
 from tests.scenarios.repair.helpers import replicas_agree

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from kvctl.sim.memory_storage import DiskImage
-from kvctl_node.consensus import coordinator, next_topology, paxos
-from kvctl_node.consensus.coordinator import ConsensusCoordinator
+from kvctl_node.consensus import next_topology, paxos, topology_agreement
 from kvctl_node.consensus.paxos import Acceptor, Proposal, Vote
+from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, is_quorum
 from tests.simulation.consensus.nemesis import ConsensusNemesis
@@ -116,7 +116,7 @@ def decided_epoch_is_voted_on_again(patch: pytest.MonkeyPatch) -> None:
     patch.setattr(
         ConsensusCoordinator, "_may_vote", lambda self, sender, epoch, previous_hash: True
     )
-    patch.setattr(coordinator, "transition_error", lambda current, proposed: "")
+    patch.setattr(topology_agreement, "transition_error", lambda current, proposed: "")
 
 
 def no_fence(patch: pytest.MonkeyPatch) -> None:

@@ -15,7 +15,7 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.errors import ConfigError
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, is_quorum
-from kvctl_node.topology.planning import plan_rebalance
+from kvctl_node.topology.rebalance_planning import plan_rebalance
 from kvctl_node.topology.transitions import cancel_change, declare_lost, finish_change, switch_reads
 from tests.simulation.consensus.oracle import ConsensusViolation
 from tests.simulation.consensus.world import ConsensusHost, ConsensusWorld

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from kvctl.sim.memory_storage import MemoryStorageEngine
-from kvctl_node.consensus.coordinator import ConsensusCoordinator
+from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.membership.identity import CLUSTER_MAP, TOPOLOGY_MAY_BE_STALE
 from kvctl_node.protocol.consensus_messages import Ballot
 from kvctl_node.ring.partition_map import ReplicaSet

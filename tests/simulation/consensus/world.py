@@ -15,7 +15,7 @@ from itertools import count
 from msgspec.structs import replace
 
 from kvctl.sim.memory_storage import DiskImage, MemoryStorageEngine
-from kvctl_node.consensus.coordinator import ConsensusCoordinator
+from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.consensus.topology_log import TopologyLog
 from kvctl_node.errors import ProtocolError
 from kvctl_node.membership.identity import NodeIdentity

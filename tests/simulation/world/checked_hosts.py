@@ -14,7 +14,7 @@ from kvctl_node.core.node import Node
 from kvctl_node.protocol.admin_messages import NewMember
 from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientReply, ClientRequest
 from kvctl_node.ring.partitioner import partition_of
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 from kvctl_node.topology.cluster_map import ClusterMap, is_quorum
 from kvctl_node.topology.initial import initial_topology
 from tests.simulation.world.disk_oracle import DiskOracle

@@ -12,11 +12,11 @@ from itertools import count
 
 import msgspec
 
-from kvctl_node.consensus.coordinator import ConsensusCoordinator
+from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.protocol.admin_messages import NewMember
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
-from kvctl_node.topology.planning import plan_rebalance
+from kvctl_node.topology.rebalance_planning import plan_rebalance
 from kvctl_node.topology.transitions import cancel_change
 from tests.simulation.options import Options
 from tests.simulation.world.recording_hosts import RecordingHosts

@@ -18,14 +18,14 @@ from kvctl.analysis.availability import (
     ring_availability,
     side_outlook,
 )
-from kvctl.analysis.model.connectivity import reachability
-from kvctl.analysis.model.dc_quorum import with_data_centers
+from kvctl.analysis.cluster_view.connectivity import reachability
+from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
 from kvctl_node.config import QuorumConfig
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.preference_list import assign_slots
 from tests.placing import first_ring
-from tests.unit.analysis.model.scripted_cluster import NAMES, make_ring
+from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
 
 
 @st.composite

@@ -10,7 +10,7 @@ import pytest
 
 from kvctl.analysis.event_format import GROUP_GAP_MAX_MS, describe_events, group_events
 from kvctl_node.protocol.events import EVENT_KINDS, NodeEvent
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS
+from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
 from tests.unit.node.protocol.test_event_kinds import recorded_events
 
 TWELVE_NODES = [f"n{number}" for number in range(1, 13)]

@@ -5,7 +5,11 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.explain import (
+from kvctl.analysis.cluster_view.connectivity import node_conditions
+from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
+from kvctl.analysis.cluster_view.observation import KeyConflict, ProcessStatus, SiblingVersion
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.analysis.dashboard_help_text import (
     explain_comparison,
     explain_outage,
     explain_quorum,
@@ -13,12 +17,8 @@ from kvctl.analysis.explain import (
     merkle_path,
 )
 from kvctl.analysis.merkle_diff import KeyDiff, LevelDiff, TreeLevel, TreePosition
-from kvctl.analysis.model.connectivity import node_conditions
-from kvctl.analysis.model.dc_quorum import MultiDcQuorum
-from kvctl.analysis.model.observation import KeyConflict, ProcessStatus, SiblingVersion
-from kvctl.analysis.model.state import ClusterView
 from kvctl_node.config import QuorumConfig
-from tests.unit.analysis.model.scripted_cluster import (
+from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     NAMES,
     all_up,

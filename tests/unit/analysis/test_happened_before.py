@@ -22,7 +22,7 @@ from kvctl.analysis.happened_before import (
     sort_causally,
 )
 from kvctl_node.protocol.events import NodeEvent
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS
+from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS
 
 GENERATION_STRIDE = 1 << 20
 

@@ -7,10 +7,15 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from kvctl.analysis.load_history import LoadSummary, bucket_load, percentile, summarize_recent_load
-from kvctl.analysis.model.observation import NodeResponse
-from kvctl.analysis.model.state import ClusterView, LoadSample
-from tests.unit.analysis.model.scripted_cluster import (
+from kvctl.analysis.cluster_view.observation import NodeResponse
+from kvctl.analysis.cluster_view.snapshot import ClusterView, LoadSample
+from kvctl.analysis.throughput_history import (
+    LoadSummary,
+    bucket_load,
+    percentile,
+    summarize_recent_load,
+)
+from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     all_up,
     no_response,

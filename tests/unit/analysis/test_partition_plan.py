@@ -9,9 +9,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.analysis.model.connectivity import reachability
-from kvctl.analysis.partition_plan import BRIDGE, PRESETS, PartitionPlan, connected_plan
-from kvctl.cluster.faults.links import parse_links, partition_links
+from kvctl.analysis.cluster_view.connectivity import reachability
+from kvctl.analysis.network_partition_plan import BRIDGE, PRESETS, PartitionPlan, connected_plan
+from kvctl.cluster.faults.link_selectors import parse_links, partition_links
 
 NAMES = ("n1", "n2", "n3", "n4", "n5")
 

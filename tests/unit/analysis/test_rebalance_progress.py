@@ -7,14 +7,14 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from kvctl.analysis.cluster_view.observation import NodeResponse
+from kvctl.analysis.cluster_view.reducer import reduce
 from kvctl.analysis.feeds.base import FeedKind
-from kvctl.analysis.model.observation import NodeResponse
-from kvctl.analysis.model.reducer import reduce
 from kvctl.analysis.rebalance_progress import estimate_rebalance
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.header import header_text
 from kvctl_node.protocol.admin_messages import ChangesAnswer
-from tests.unit.analysis.model.scripted_cluster import (
+from tests.unit.analysis.cluster_view.scripted_cluster import (
     BEGAN_MS,
     NAMES,
     all_up,

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.analysis.model.observation import ConflictScan, KeyConflict, SiblingVersion
+from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
 from kvctl.analysis.sibling_clocks import (
     common_past,
     draw_clock_bar,
@@ -16,7 +16,7 @@ from kvctl.analysis.sibling_clocks import (
     merge_lines,
     sibling_clock,
 )
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, all_up, view_after
+from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS, all_up, view_after
 
 SIGNS = ("#", "@", ".")
 

@@ -7,8 +7,8 @@ from unittest.mock import Mock
 import psutil
 import pytest
 
-from kvctl.bench import baseline
-from kvctl.bench.baseline import Baseline, measure_echo, wait_for_compaction
+from kvctl.bench import echo_baseline
+from kvctl.bench.echo_baseline import Baseline, measure_echo, wait_for_compaction
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.status import NodeSnapshot, StorageStats
 
@@ -16,7 +16,7 @@ from kvctl_node.protocol.status import NodeSnapshot, StorageStats
 def test_wait_for_compaction_skips_nodes_that_are_down(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(baseline, "POLL_INTERVAL_S", 0.0)
+    monkeypatch.setattr(echo_baseline, "POLL_INTERVAL_S", 0.0)
     busy, idle = (NodeSnapshot(storage=StorageStats(compaction_due=due)) for due in (True, False))
     down = UnavailableError("n1 does not answer.")
     client = Mock(**{"status.side_effect": [down, busy, busy, down, idle]})

@@ -6,13 +6,13 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cassandra.conditions import check_no_hints, check_noticed, check_ready, check_seen
 from kvctl.cassandra.hint_files import read_hint_files, with_unlisted_hints
 from kvctl.cassandra.reports import cluster_status, gossip_views, pending_hints
 from kvctl.cassandra.snapshot import ClusterSnapshot
 from kvctl.cassandra.token_ring import TokenRange, TokenRing
+from kvctl.cassandra.wait_conditions import check_no_hints, check_noticed, check_ready, check_seen
 from kvctl.engine.capabilities import UnsupportedError
-from kvctl.engine.survey import Liveness, NodeReport, PeerView, PendingHints
+from kvctl.engine.node_survey import Liveness, NodeReport, PeerView, PendingHints
 from kvctl.errors import ClusterUnreachableError
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 

@@ -31,7 +31,7 @@ def modules_after(statement: str) -> set[str]:
         ("kvctl.paths", ("zmq", "sqlite3", "platformdirs")),
         ("kvctl.client", ("multiprocessing", "rich", "secrets", "sqlite3", "subprocess")),
         ("kvctl.pytest_plugin", (*NODE, "kvctl.errors")),
-        ("kvctl.analysis.model.reducer", ("rich", "zmq")),
+        ("kvctl.analysis.cluster_view.reducer", ("rich", "zmq")),
         ("kvctl.analysis.availability", ("rich", "zmq")),
         ("kvctl_node.server", ("kvctl",)),
     ],

@@ -18,8 +18,8 @@ from kvctl.dashboard.widgets.narration_pane import (
     Narration,
     NarrationPane,
 )
+from kvctl.demos.command_executor import run_in_subprocess
 from kvctl.demos.dashboard_reporter import DashboardReporter, run_with_app
-from kvctl.demos.executor import run_in_subprocess
 from kvctl.demos.scenario import parse_scenario
 from kvctl.errors import ClusterUnreachableError
 from kvctl.schemas.demos import CheckResult, Result, Verdict

@@ -13,12 +13,12 @@ import pytest
 
 from kvctl.cli.app import main
 from kvctl.demos import play
+from kvctl.demos.cluster_fixture import ClusterFixture, existing_fixture, temporary_home
+from kvctl.demos.command_executor import CommandResult, run_in_process
 from kvctl.demos.console_reporter import ConsoleReporter
-from kvctl.demos.executor import CommandResult, run_in_process
-from kvctl.demos.fixture import ClusterFixture, existing_fixture, temporary_home
-from kvctl.demos.rendering import build_transcript
 from kvctl.demos.runner import ScenarioRunner
 from kvctl.demos.scenario import Scenario, parse_scenario
+from kvctl.demos.transcript import build_transcript
 from kvctl.errors import ClusterNotFoundError, ContradictionError
 from kvctl.schemas.demos import CheckResult, Result, Verdict
 from kvctl.terminal.output import Output, OutputFormat
@@ -71,7 +71,9 @@ def test_destructive_or_mismatched_scenario_rejects_an_existing_cluster(
         name = "mine"
 
     config = parse_scenario(text.format("", 3, "sloppy"), source="s").cluster.to_config()
-    monkeypatch.setattr("kvctl.demos.fixture.open_cluster", lambda name: (Directory, config))
+    monkeypatch.setattr(
+        "kvctl.demos.cluster_fixture.open_cluster", lambda name: (Directory, config)
+    )
     compatible = parse_scenario(text.format("keys=['k']", 3, "sloppy"), source="s")
     fixture = existing_fixture(compatible, "mine")
     assert fixture.needs_cleanup
@@ -103,14 +105,14 @@ def test_cluster_is_passed_through_the_environment_to_keep_hints_short(
         sys.stdout.write(f"{os.environ['KVCTL_CLUSTER']} {'mine' in arguments}")
         return 0
 
-    monkeypatch.setattr("kvctl.demos.executor.main", echo)
+    monkeypatch.setattr("kvctl.demos.command_executor.main", echo)
     assert run_in_process("mine", ["get", "k"], b"").stdout == b"mine False"
     assert run_in_process("mine", ["check"], b"").stdout == b"mine True", "or it starts its own"
     assert "KVCTL_CLUSTER" not in os.environ
 
 
 def test_interrupted_command_interrupts_the_scenario(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("kvctl.demos.executor.main", lambda arguments: 130)
+    monkeypatch.setattr("kvctl.demos.command_executor.main", lambda arguments: 130)
     with pytest.raises(KeyboardInterrupt):
         run_in_process("c", ["ls"], b"")
 

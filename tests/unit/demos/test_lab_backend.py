@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from msgspec.structs import replace
 
-from kvctl.demos.executor import run_in_process, run_on_engine
+from kvctl.demos.command_executor import run_in_process, run_on_engine
 from kvctl.demos.lab_backend import create_lab_run, create_lab_runner
 from kvctl.demos.library import load_bundled_scenario, scenario_names
 from kvctl.demos.runner import ScenarioReporter

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from kvctl.demos.executor import CommandResult
+from kvctl.demos.command_executor import CommandResult
 from kvctl.demos.runner import ScenarioReporter, ScenarioRunner
 from kvctl.demos.scenario import parse_scenario
 from kvctl.schemas.demos import Result, Verdict

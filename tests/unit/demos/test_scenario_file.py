@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.demos.fixture import fast_timing
+from kvctl.demos.cluster_fixture import fast_timing
 from kvctl.demos.library import load_bundled_scenario, scenario_names, scenario_text
 from kvctl.demos.scenario import (
     SCENARIO_BYTES_MAX,

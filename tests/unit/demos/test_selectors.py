@@ -6,7 +6,12 @@ from typing import Any
 
 import pytest
 
-from kvctl.demos.selectors import NothingThereError, SelectionSyntaxError, select, validate_selector
+from kvctl.demos.output_selectors import (
+    NothingThereError,
+    SelectionSyntaxError,
+    select,
+    validate_selector,
+)
 
 DOCUMENT: dict[str, Any] = {
     "siblings": [{"value": "bread", "dot": ["n1", 2]}, {"value": "milk", "dot": ["n4", 1]}],

@@ -9,7 +9,7 @@ from typing import Any, cast
 from kvctl.client.batch import Batch
 from kvctl.client.request import Page
 from kvctl.client.results import GetResult
-from kvctl.gateway.context import GatewayContext
+from kvctl.gateway.command_context import GatewayContext
 from kvctl.gateway.dispatch import COMMANDS, dispatch
 from kvctl.gateway.session import RedisSession
 from kvctl_node.causality.dvvset import EMPTY_OBJECT, StoredObject, encode_object

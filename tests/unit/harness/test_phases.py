@@ -16,10 +16,10 @@ from kvctl.check import Guarantee, History, Result, check
 from kvctl.check.history.recorder import HistoryRecorder
 from kvctl.check.verdict import Verdict
 from kvctl.errors import WaitTimeoutError
-from kvctl.harness import phases as trial
+from kvctl.harness import run_phases as trial
 from kvctl.harness.nemesis import Nemesis
 from kvctl.harness.options import Plan
-from kvctl.harness.phases import Trial, TrialProgress
+from kvctl.harness.run_phases import Trial, TrialProgress
 from kvctl.harness.runner import ViolationMonitor
 from kvctl.harness.workloads import WORKLOADS
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault, generate_schedule

@@ -17,7 +17,7 @@ pytest.importorskip("matplotlib", reason="kvctl[report] is not installed")
 from kvctl.harness.report import plots
 from kvctl.harness.report.html import render_report
 from kvctl.harness.report.plots import plot_run
-from kvctl.harness.report.timeline import draw_violation
+from kvctl.harness.report.violation_timeline import draw_violation
 
 pytestmark = pytest.mark.slow  # matplotlib takes a second to load
 

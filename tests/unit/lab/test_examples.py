@@ -8,7 +8,7 @@ from functools import cache
 import pytest
 
 from kvctl.lab.examples import EXAMPLES, example_summary, example_text
-from kvctl.lab.steps.diagram import draw
+from kvctl.lab.steps.mermaid_export import draw
 from kvctl.lab.steps.script import parse_script
 from kvctl.lab.steps.session import Run
 

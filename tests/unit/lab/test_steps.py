@@ -11,12 +11,12 @@ from functools import partial
 import pytest
 
 from kvctl.lab.examples import EXAMPLES, example_text
-from kvctl.lab.steps.diagram import draw
-from kvctl.lab.steps.journal import EVENTS_MAX, EntryKind, JournalEntry, event_lines
+from kvctl.lab.steps.event_log import EVENTS_MAX, EntryKind, JournalEntry, event_lines
+from kvctl.lab.steps.mermaid_export import draw
 from kvctl.lab.steps.script import ScriptError, parse_script
 from kvctl.lab.steps.session import FOLLOWERS, Run
 from kvctl.lab.steps.settings import parse_settings
-from kvctl.lab.steps.state import run_document
+from kvctl.lab.steps.state_document import run_document
 from kvctl_node.errors import StoreError
 
 CRASH = """\

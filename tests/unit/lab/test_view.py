@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvctl.lab.steps.session import Run
+from kvctl.lab.tui.cluster_view import build_view
 from kvctl.lab.tui.lookups import LabLookups
-from kvctl.lab.tui.view import build_view
 
 
 def test_log_shows_node_messages_and_rewinds_on_undo() -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from kvctl.check import Guarantee, Result
 from kvctl.check.verdict import Verdict
-from kvctl.harness import phases, runner
+from kvctl.harness import run_phases, runner
 from kvctl.harness.options import Plan
 from kvctl_node.errors import UnavailableError
 from tests.unit.harness.memory_target import MemoryTarget
@@ -28,7 +28,7 @@ def target() -> MemoryTarget:
 @pytest.fixture
 def check(target: MemoryTarget, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Check:
     """Return a function that runs a short check on `target` as if it were an external store."""
-    monkeypatch.setattr(phases, "POLL_INTERVAL_S", 0.01)
+    monkeypatch.setattr(run_phases, "POLL_INTERVAL_S", 0.01)
     monkeypatch.setattr(runner, "open_target", lambda url, asked: target)
     plan = Plan(workload="set", seed=1, seconds=600, clients=2, rate_hz=2000, target="memory")
     return lambda **options: (

@@ -8,7 +8,7 @@ import msgspec
 
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.errors import ConfigError, FailureKind
-from kvctl_node.membership.expiry_gate import ExpiryGate
+from kvctl_node.membership.expiry_feature_gate import ExpiryGate
 from kvctl_node.ports import Instant
 from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.ports.outbox import Outbox
@@ -34,7 +34,7 @@ from kvctl_node.protocol.client_messages import (
 )
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
-from kvctl_node.topology.active import ActiveRing, QuorumDefaults
+from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 from kvctl_node.topology.addresses import AddressBook
 
 

@@ -17,7 +17,7 @@ from kvctl_node.ports import Instant
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot, PeerSnapshot, QuorumSnapshot
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.topology.active import ActiveRing, QuorumDefaults
+from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 
 
 def build_liveness_view(membership: MembershipService, now: Instant) -> dict[str, MemberBelief]:

@@ -11,9 +11,9 @@ from collections.abc import Collection, Sequence
 import msgspec
 from msgspec import structs
 
-from kvctl_node.consensus.coordinator import ConsensusCoordinator
+from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
 from kvctl_node.errors import InvalidRequestError, UnavailableError
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant
 from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.protocol.admin_messages import (
@@ -30,13 +30,13 @@ from kvctl_node.protocol.admin_messages import (
     PlanAnswer,
     ShareChange,
 )
-from kvctl_node.replication.handoff.cleanup import StrayCleanup
+from kvctl_node.replication.handoff.unowned_record_cleanup import StrayCleanup
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.ring.node_spec import RingNode
-from kvctl_node.topology.active import ActiveRing, QuorumDefaults
+from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
 from kvctl_node.topology.addresses import AddressBook
 from kvctl_node.topology.cluster_map import ClusterMap, Phase, can_decide
-from kvctl_node.topology.planning import RebalancePlan, plan_rebalance
+from kvctl_node.topology.rebalance_planning import RebalancePlan, plan_rebalance
 from kvctl_node.topology.transitions import cancel_change, declare_lost, force_lost
 
 

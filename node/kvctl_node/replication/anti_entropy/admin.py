@@ -40,7 +40,7 @@ from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel, PairTre
 from kvctl_node.replication.anti_entropy.scheduler import AntiEntropyScheduler
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 
 PARENTS_MAX = 64
 """The most parents in one request, which limits their children's hashes to 64 KiB."""

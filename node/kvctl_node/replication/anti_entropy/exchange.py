@@ -47,10 +47,10 @@ from kvctl_node.replication.anti_entropy.exchange_plan import (
 from kvctl_node.replication.anti_entropy.key_listing import KEYS_EXAMINED_MAX, list_keys
 from kvctl_node.replication.anti_entropy.merkle_pair import MerkleLevel, PairTree
 from kvctl_node.replication.anti_entropy.repair_batch import RepairBatch
+from kvctl_node.replication.coroutine_task import A, Awaited, Task, TaskRunner
 from kvctl_node.replication.replica.bulk_insert import merge_records
 from kvctl_node.replication.replica.local_replica import NO_RECORD
 from kvctl_node.replication.replica.reap_watermark import advance_reap_watermark
-from kvctl_node.replication.task import A, Awaited, Task, TaskRunner
 from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION, leaf_of
 
 ATTEMPTS_MAX = 3

@@ -16,10 +16,10 @@ from enum import Enum
 import msgspec
 
 from kvctl_node.config import ClusterConfig
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 
 BURST_S = 0.05
 """The most unused budget that can accumulate, so that small steps can run back to back."""

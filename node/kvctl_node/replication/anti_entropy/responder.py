@@ -31,7 +31,7 @@ from kvctl_node.replication.replica.bulk_insert import merge_records
 from kvctl_node.replication.replica.local_replica import NO_RECORD, Replica
 from kvctl_node.replication.replica.merkle_tree import HASH_BYTES
 from kvctl_node.replication.replica.reap_watermark import reaped_through_ms
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 
 INLINE_RECORD_BYTES_MAX = 2048
 """Records up to this size are sent along with their digests. One response holds only a few."""

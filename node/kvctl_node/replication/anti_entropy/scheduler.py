@@ -26,7 +26,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from kvctl_node.config import ClusterConfig
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.admin_messages import ComparisonRow
@@ -41,10 +41,10 @@ from kvctl_node.replication.anti_entropy.exchange_plan import (
 )
 from kvctl_node.replication.anti_entropy.merkle_pair import PairTree, shared_partitions
 from kvctl_node.replication.anti_entropy.responder import AntiEntropyResponder
-from kvctl_node.replication.bootstrap.quarantine import Quarantine
-from kvctl_node.replication.bootstrap.rebuild import BootstrapTracker
+from kvctl_node.replication.bootstrap.sstable_quarantine import Quarantine
+from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 
 POLL_INTERVAL_S = 0.5
 """How often the scheduler checks for exchanges to start when nothing else is due."""

@@ -5,9 +5,9 @@ up, it may lack acknowledged writes. It still accepts and sends records, but it 
 authoritative: a missing key does not prove that the key is absent, and its responses do not count
 toward R. Status output and peer messages call such a partition `unproven`.
 
-* `rebuild`: tracks which partitions need streaming and when they have caught up.
-* `progress`: reports this node's progress on a membership change.
-* `quarantine`: holds a corrupt SSTable until its partitions can be rebuilt.
+* `streaming_tracker`: tracks which partitions need streaming and when they have caught up.
+* `streaming_progress`: reports this node's progress on a membership change.
+* `sstable_quarantine`: holds a corrupt SSTable until its partitions can be rebuilt.
 * `stale_disk_scrub`: removes keys from a restored disk that have since been deleted and reaped.
 
 These components report to `replica.authority`, which lists every reason why a replica is not

@@ -55,17 +55,17 @@ from kvctl_node.ports import Instant, Position
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import ScreenAnswer, ScreenQuestion
 from kvctl_node.protocol.status import NodeSnapshot
+from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.replica.local_replica import Replica
-from kvctl_node.replication.replica.paging import read_page
 from kvctl_node.replication.replica.reap_watermark import (
     newest_stamp_ms,
     oldest_stamp_ms,
     pruned_through_ms,
     reaped_through_ms,
 )
-from kvctl_node.replication.task import Task, TaskRunner
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.replication.replica.record_iterator import read_page
+from kvctl_node.topology.active_ring import ActiveRing
 
 PAGE_KEYS = 256
 PAGE_BYTES_MAX = 4 * 1024 * 1024

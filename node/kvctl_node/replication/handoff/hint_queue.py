@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from kvctl_node.ports import Hint, HintedKey, Instant
 from kvctl_node.ports.outbox import Outbox, format_event_keys
 from kvctl_node.protocol.admin_messages import HintQueueRow
-from kvctl_node.replication.task import TaskRunner
+from kvctl_node.replication.coroutine_task import TaskRunner
 
 DC_PREFIX: Final = "@"
 """The prefix that marks a hint target as a data center."""

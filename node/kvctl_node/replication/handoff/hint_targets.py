@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 from kvctl_node.replication.handoff.hint_queue import DC_PREFIX
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 
 
 class HintTargets(msgspec.Struct, frozen=True):

@@ -37,15 +37,15 @@ from msgspec import structs
 
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Hint, HintedKey, Instant, Record, StorageEngine
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import HintQueueRow
 from kvctl_node.protocol.repair_messages import HandoffAck, HandoffPut
+from kvctl_node.replication.coroutine_task import Task, TaskRunner
 from kvctl_node.replication.handoff.hint_queue import DC_PREFIX, HintDeliveryQueue, SentHint
 from kvctl_node.replication.handoff.hint_targets import HintTargets
-from kvctl_node.replication.task import Task, TaskRunner
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 
 REMOTE_WINDOW_FACTOR = 8
 """The window multiplier for a remote data center, whose latency may be 100 ms."""

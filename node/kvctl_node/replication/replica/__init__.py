@@ -3,12 +3,13 @@
 * `local_replica`: reads a record, merges into it, and mints new versions.
 * `authority`: decides whether this replica may answer for a key.
 * `overwrite_fixups`: gives a version a second dot, or retracts it.
-* `service`: handles requests from the coordinators on other nodes.
-* `paging`: iterates over all local records, skipping corrupt data.
+* `peer_request_handlers`: handles requests from the coordinators on other nodes.
+* `record_iterator`: iterates over all local records, skipping corrupt data.
 * `range_scan`: reads one page of local records for a client scan.
 * `bulk_insert`: the batched fast path for new keys.
 * `conflicts`: tracks the keys that have siblings, with counts per replica set.
-* `stability`: tracks the records that all N primaries hold, whose metadata can be pruned.
+* `fully_replicated_records`: tracks the records that all N primaries hold, whose metadata can be
+  pruned.
 * `merkle_tree`: the incrementally updated hashes of all local records.
 * `unverified_keys`: the keys whose record replaced a corrupt one and is not authoritative yet.
 * `reap_watermark`: the durable watermarks of tombstone GC and vector clock pruning.

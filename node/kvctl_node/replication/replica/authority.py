@@ -16,7 +16,7 @@ from kvctl_node.membership.identity import (
 )
 from kvctl_node.ports import StorageEngine
 from kvctl_node.replication.replica.unverified_keys import UnverifiedKeys
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(list[int])

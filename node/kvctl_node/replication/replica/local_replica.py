@@ -44,11 +44,11 @@ from kvctl_node.protocol.client_messages import ClientPut
 from kvctl_node.protocol.peer_messages import ObjectPut
 from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.conflicts import ConflictTracker
+from kvctl_node.replication.replica.fully_replicated_records import StabilityTracker
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.reap_watermark import advance_prune_watermark
-from kvctl_node.replication.replica.stability import StabilityTracker
 from kvctl_node.ring.partitioner import PlacedKeys
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 
 NO_RECORD: Final = Record(b"", b"")
 """A placeholder for a missing record."""

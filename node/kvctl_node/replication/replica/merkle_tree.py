@@ -32,7 +32,7 @@ import mmh3
 
 from kvctl_node.causality.dvvset import is_deleted
 from kvctl_node.ports import Position, Record, StorageEngine, StoredEntry
-from kvctl_node.replication.replica.paging import read_page
+from kvctl_node.replication.replica.record_iterator import read_page
 from kvctl_node.ring.partitioner import LEAF_SHIFT, LEAVES_PER_PARTITION, PlacedKeys, hash_of
 
 HASH_BYTES = 16

@@ -18,14 +18,6 @@ from kvctl_node.membership.identity import IS_COPY
 from kvctl_node.ports import Record
 from kvctl_node.storage.commit_log import LogEntry, decode_batch, read_log
 from kvctl_node.storage.crash_points import CrashPoint
-from kvctl_node.storage.database import (
-    HINTS_TABLE,
-    PAGE_BYTES,
-    WAL_SUFFIX,
-    Database,
-    adapt_table_sql,
-    translate_open_error,
-)
 from kvctl_node.storage.disk.commit_marker import MARKER_INODE_KEY, REASON_LOG_TRUNCATED
 from kvctl_node.storage.disk.directory_lock import lock_directory
 from kvctl_node.storage.disk.wal_tail import read_frames
@@ -38,6 +30,14 @@ from kvctl_node.storage.migrations.v5_hints import (
     LegacyHint,
     attach_hint,
     read_legacy_hints,
+)
+from kvctl_node.storage.sqlite_database import (
+    HINTS_TABLE,
+    PAGE_BYTES,
+    WAL_SUFFIX,
+    Database,
+    adapt_table_sql,
+    translate_open_error,
 )
 from kvctl_node.storage.sstable.manifest import update_manifest
 from kvctl_node.storage.sstable.reader import SSTable

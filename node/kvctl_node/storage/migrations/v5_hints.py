@@ -10,7 +10,7 @@ import msgspec
 from kvctl_node.causality.dvvset import compute_digest, decode_object, encode_object, merge_objects
 from kvctl_node.causality.idempotency import decode_idempotency_log, encode_idempotency_log
 from kvctl_node.ports import Hint, HintQueues, Record
-from kvctl_node.storage.database import Database
+from kvctl_node.storage.sqlite_database import Database
 
 
 class LegacyHint(msgspec.Struct, array_like=True):

@@ -17,7 +17,7 @@ from zlib import crc32
 import msgspec
 
 from kvctl_node.errors import CorruptRecordError
-from kvctl_node.storage.database import Database
+from kvctl_node.storage.sqlite_database import Database
 from kvctl_node.storage.sstable.bloom_filter import BloomFilter
 from kvctl_node.storage.sstable.reader import SSTable, TableDescription
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from kvctl_node.errors import CorruptRecordError
 from kvctl_node.ports import Record
 from kvctl_node.ring.partitioner import KeyHash, hash_of
-from kvctl_node.storage.database import Database
+from kvctl_node.storage.sqlite_database import Database
 from kvctl_node.storage.sstable.block import encode_sort_key
 from kvctl_node.storage.sstable.manifest import load_manifest, update_manifest
 from kvctl_node.storage.sstable.reader import SSTable

@@ -17,7 +17,7 @@ from kvctl.analysis.diagrams.ring_raster import (
     ring_strip,
 )
 from kvctl.analysis.diagrams.sparkline import sparkline
-from tests.unit.analysis.model.scripted_cluster import NAMES, make_ring
+from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
 
 
 @pytest.mark.parametrize("size", [(38, 18), (60, 30), (20, 8), (11, 5)])

@@ -13,7 +13,7 @@ from kvctl.analysis.diagrams.space_time import (
     timeline_text,
 )
 from kvctl_node.protocol.events import NodeEvent
-from tests.unit.analysis.model.scripted_cluster import BEGAN_MS, NAMES
+from tests.unit.analysis.cluster_view.scripted_cluster import BEGAN_MS, NAMES
 
 COLORS = ["#111111"] * len(NAMES)
 

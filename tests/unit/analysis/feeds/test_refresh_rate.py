@@ -7,7 +7,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from kvctl.analysis.feeds.refresh_rate import (
+from kvctl.analysis.cluster_view.observation import NodeResponse
+from kvctl.analysis.feeds.polling_rate import (
     BUSY_INTERVAL_MS,
     IDLE_AFTER_MS,
     IDLE_INTERVAL_MS,
@@ -15,7 +16,6 @@ from kvctl.analysis.feeds.refresh_rate import (
     PollSchedule,
     next_paint_delay_s,
 )
-from kvctl.analysis.model.observation import NodeResponse
 from kvctl_node.protocol.events import NodeEvent
 
 BEGAN_MS = 1_700_000_000_000

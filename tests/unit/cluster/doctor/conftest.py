@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.state.registry import ClusterRun, Registry
+from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl_node.runtime.curve_keys import create_keys
 from tests.unit.cluster.doctor.findings import CONFIG

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from kvctl.api import Cluster
 from kvctl.cluster.state.lock import hold_lock
-from kvctl.cluster.state.registry import ClusterRun, NodeRun, Registry
+from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry
 from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory, cluster_directory
 from kvctl_node.config import NodeSpec

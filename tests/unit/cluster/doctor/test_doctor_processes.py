@@ -27,7 +27,7 @@ from kvctl.cluster.processes.orphans import stop_orphans
 from kvctl.cluster.processes.spawn import spawn_background
 from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.registry import ClusterRun, NodeRun, Registry, ScheduledAction
+from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry, ScheduledAction
 from kvctl.errors import AlreadyRunningError, ClusterNotFoundError
 from kvctl.paths import ClusterDirectory, cluster_directory
 from tests.unit.cluster.doctor.findings import CONFIG, assert_fixable, examine

@@ -22,7 +22,7 @@ from kvctl.cluster.membership.change_request import (
 from kvctl.cluster.membership.finalize import removable_nodes
 from kvctl.cluster.membership.manager import EMPTY_PLAN, Members
 from kvctl.cluster.membership.propose import begin_change, plan_change
-from kvctl.cluster.membership.readmit import admission_coordinator
+from kvctl.cluster.membership.restore_votes import admission_coordinator
 from kvctl.cluster.state.lock import Caller
 from kvctl.errors import (
     ClusterUnreachableError,

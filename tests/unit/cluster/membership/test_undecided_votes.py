@@ -12,7 +12,7 @@ from kvctl.cluster.membership import cancel
 from kvctl.cluster.membership.cancel import roll_back
 from kvctl.cluster.membership.finalize import removable_nodes
 from kvctl.cluster.membership.propose import INDETERMINATE_ERRORS, plan_change
-from kvctl.cluster.state.registry import ClusterRun, NodeRun
+from kvctl.cluster.state.process_registry import ClusterRun, NodeRun
 from kvctl.errors import WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import RETRY_HINT, ChangeRequest, ChangesAnswer

@@ -8,7 +8,7 @@ import pytest
 
 from kvctl.cluster.monitoring.status import _node_health
 from kvctl.cluster.processes.discovery import ProcessState
-from kvctl.cluster.state.registry import ClusterRun
+from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.paths import ClusterDirectory
 from kvctl_node.protocol.status import NodeSnapshot
 

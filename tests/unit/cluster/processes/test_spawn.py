@@ -19,7 +19,7 @@ from kvctl.cluster.processes.discovery import (
     wait_for_state,
 )
 from kvctl.cluster.processes.spawn import spawn_detached, spawn_node
-from kvctl.cluster.state.registry import NodeRun
+from kvctl.cluster.state.process_registry import NodeRun
 from kvctl.errors import NodeStartError
 from kvctl.paths import ClusterDirectory
 from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE

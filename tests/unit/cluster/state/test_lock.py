@@ -15,7 +15,7 @@ import psutil
 import pytest
 
 from kvctl.cluster.state.lock import hold_lock, is_held, read_holder
-from kvctl.cluster.state.registry import Registry
+from kvctl.cluster.state.process_registry import Registry
 from kvctl.errors import ClusterNotFoundError, HomeError, LockedError, exit_code_of
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.storage.disk.directory_lock import lock_directory

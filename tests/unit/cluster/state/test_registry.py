@@ -10,7 +10,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from kvctl.cluster.state.registry import (
+from kvctl.cluster.state.process_registry import (
     ClusterRun,
     NodeRun,
     Registry,

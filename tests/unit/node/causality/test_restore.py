@@ -11,6 +11,13 @@ from hypothesis import strategies as st
 
 from kvctl.client.results import GetResult
 from kvctl.transfer.jsonl import parse_backup_line, to_backup_object
+from kvctl_node.causality.backup_restore import (
+    CLOCK_MAX,
+    COUNT_MAX,
+    BackupObject,
+    encode_backup_object,
+    restore_object,
+)
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext
 from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
@@ -20,13 +27,6 @@ from kvctl_node.causality.dvvset import (
     put_version,
 )
 from kvctl_node.causality.pruning import prune_context
-from kvctl_node.causality.restore import (
-    CLOCK_MAX,
-    COUNT_MAX,
-    BackupObject,
-    encode_backup_object,
-    restore_object,
-)
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import InvalidRequestError
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl_node.membership.peer_liveness import PeerLiveness
+from kvctl_node.membership.peer_health_check import PeerLiveness
 from kvctl_node.ports import Instant
 
 

@@ -13,7 +13,7 @@ from kvctl_node.replication.replica.authority import (
     ReplicaAuthority,
 )
 from kvctl_node.replication.replica.unverified_keys import UNVERIFIED_KEYS_MAX
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 from tests.unit.node.topology.cluster_maps import founding_map
 
 RING = ActiveRing("n1", founding_map(4, partitions=8).ring)

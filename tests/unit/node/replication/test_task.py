@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvctl_node.ports import Instant
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.repair_messages import HandoffAck, HomeCopies, HomeHeld
-from kvctl_node.replication.task import Task, TaskRunner
+from kvctl_node.replication.coroutine_task import Task, TaskRunner
 
 HELD = HomeHeld(7, ())
 

@@ -23,7 +23,6 @@ from kvctl_node.errors import CorruptRecordError, DataFormatError
 from kvctl_node.membership.identity import IS_COPY
 from kvctl_node.ports import Position, Record
 from kvctl_node.ring.partitioner import partition_of
-from kvctl_node.storage.database import PAGE_BYTES, Database
 from kvctl_node.storage.disk.commit_marker import REASON_LOG_TRUNCATED
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.metadata import metadata_checksum
@@ -35,6 +34,7 @@ from kvctl_node.storage.migrations.runner import (
     run_migration,
 )
 from kvctl_node.storage.migrations.v5_hints import LegacyHint
+from kvctl_node.storage.sqlite_database import PAGE_BYTES, Database
 from tests.old_formats.stores import expected_values, unpack
 
 PARTITIONS = 64

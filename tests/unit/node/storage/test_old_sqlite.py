@@ -10,9 +10,9 @@ import pytest
 
 from kvctl_node.config import StorageConfig
 from kvctl_node.errors import DataDirectoryError
-from kvctl_node.storage.database import translate_open_error
 from kvctl_node.storage.engine import SqliteStorageEngine
 from kvctl_node.storage.migrations.runner import run_migration
+from kvctl_node.storage.sqlite_database import translate_open_error
 from tests.old_formats.stores import unpack
 
 

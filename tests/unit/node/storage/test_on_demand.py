@@ -14,7 +14,7 @@ from kvctl_node.ports import Instant
 from kvctl_node.protocol.admin_messages import StorageProgress, StorageRequest
 from kvctl_node.runtime.logs.node_log import close_node_log, open_node_log
 from kvctl_node.storage.engine import SqliteStorageEngine
-from kvctl_node.storage.on_demand import StorageCommands
+from kvctl_node.storage.flush_compact_commands import StorageCommands
 from tests.unit.node.storage.stores import fill, has_records, open_engine, write_tables
 
 NOW = Instant(0.0, 0)

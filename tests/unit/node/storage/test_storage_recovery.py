@@ -16,8 +16,8 @@ import pytest
 from kvctl_node.config import StorageConfig
 from kvctl_node.errors import CorruptRecordError, DataDirectoryError, DataFormatError
 from kvctl_node.storage.crash_points import CrashPoint
-from kvctl_node.storage.database import PAGE_BYTES
 from kvctl_node.storage.engine import SqliteStorageEngine
+from kvctl_node.storage.sqlite_database import PAGE_BYTES
 from tests.unit.node.storage.stores import (
     CONFIG,
     fill,

@@ -11,7 +11,7 @@ from kvctl_node.ring.claim import claim_partitions
 from kvctl_node.ring.node_spec import MemberRole, RingNode
 from kvctl_node.topology.cluster_map import ClusterMap, Phase
 from kvctl_node.topology.placement import ReplicaPlacement
-from kvctl_node.topology.planning import RebalancePlan, plan_rebalance
+from kvctl_node.topology.rebalance_planning import RebalancePlan, plan_rebalance
 from kvctl_node.topology.transitions import (
     admit_disk,
     begin_change,

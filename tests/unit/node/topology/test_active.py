@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from kvctl_node.topology.active import ActiveRing
+from kvctl_node.topology.active_ring import ActiveRing
 from kvctl_node.topology.cluster_map import Goal
 from kvctl_node.topology.transitions import begin_change, finish_change, switch_reads
 from tests.unit.node.topology.cluster_maps import founding_map

@@ -12,7 +12,7 @@ from kvctl_node.errors import ConfigError, InvalidRequestError
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.topology.next_change import next_placement
 from kvctl_node.topology.placement import ReplicaPlacement, max_incoming_replicas, split_by_dc
-from kvctl_node.topology.planning import plan_rebalance
+from kvctl_node.topology.rebalance_planning import plan_rebalance
 from kvctl_node.topology.transitions import finish_change, switch_reads
 from tests.unit.node.topology.cluster_maps import founding_map, plan_removal
 

@@ -12,7 +12,7 @@ from kvctl_node.runtime.curve_keys import create_keys, key_path, load_key
 from kvctl_node.runtime.transport.peer_links import PeerLinks
 from kvctl_node.runtime.transport.poller import SocketPoll
 from kvctl_node.topology.addresses import AddressBook
-from kvctl_node.topology.planning import plan_rebalance
+from kvctl_node.topology.rebalance_planning import plan_rebalance
 from kvctl_node.topology.transitions import cancel_change
 from tests.unit.node.runtime.runtime_fixtures import make_config, make_keys
 from tests.unit.node.topology.cluster_maps import founding_map

@@ -1,0 +1,9 @@
+"""The immutable `ClusterView` and the observations that update it.
+
+* `snapshot`: the view.
+* `observation`: the values that a feed delivers.
+* `reducer`: computes the next view from a view and an observation.
+* `connectivity`: which nodes are up, and which can reach each other.
+* `multi_dc_quorum`: quorum settings for a cluster with several data centers.
+* `event_sequence`: the order of a node's events.
+"""

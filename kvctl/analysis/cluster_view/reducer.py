@@ -1,0 +1,249 @@
+"""The pure function `reduce(view, observation)`, which is the only way to update a view.
+
+A node's state in the view changes only when the node is polled. Events just extend the timeline,
+although an important event makes the live feed poll the node immediately.
+
+A duplicate or outdated observation returns the same view object.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from msgspec.structs import asdict, replace
+
+from kvctl.analysis.cluster_view.connectivity import liveness_reports
+from kvctl.analysis.cluster_view.event_sequence import EventPosition
+from kvctl.analysis.cluster_view.multi_dc_quorum import with_data_centers
+from kvctl.analysis.cluster_view.observation import (
+    ClusterObservation,
+    ConflictScan,
+    EventsMissed,
+    NodeResponse,
+    NodeSilent,
+    Observation,
+    OperationObservation,
+    ProcessStatus,
+)
+from kvctl.analysis.cluster_view.snapshot import (
+    EVENTS_MAX,
+    HISTORY_MAX,
+    LOAD_MAX,
+    OPERATIONS_MAX,
+    ClusterView,
+    HintQueueView,
+    LoadSample,
+    NodeView,
+    Rates,
+)
+from kvctl_node.config import QuorumConfig
+from kvctl_node.protocol.admin_messages import HintQueueRow
+from kvctl_node.protocol.events import KEY_EVENTS, NodeEvent
+from kvctl_node.ring.ownership import replica_shares
+from kvctl_node.ring.partition_map import PartitionMap
+
+SUCCESS_OUTCOMES = frozenset(("ok", "degraded", "not found", "conflict"))
+"""The operation outcomes that do not count as failures."""
+EMPTY_QUEUE_RETENTION_MS = 60_000
+"""How long a hint queue stays visible after it has drained."""
+
+
+def reduce(view: ClusterView, observation: Observation) -> ClusterView:
+    """Return the view with `observation` applied. Raise `ProtocolError` for a malformed ring."""
+    return _REDUCERS[type(observation)](view, observation)
+
+
+def _on_cluster(view: ClusterView, cluster: ClusterObservation) -> ClusterView:
+    if view.cluster_id != cluster.cluster_id and view.cluster_id:
+        view = ClusterView()  # a new cluster has reused the name
+    ring = view.ring
+    if ring is None or ring.to_document() != cluster.ring:
+        ring = PartitionMap.from_document(cluster.ring)
+    shares = replica_shares(ring.owners)
+    nodes = {}
+    for declared in cluster.nodes:
+        node = view.nodes.get(declared.name, NodeView(declared=declared))
+        share = shares.get(declared.name, 0.0)
+        nodes[declared.name] = replace(node, declared=declared, share=share)
+    quorum = QuorumConfig(cluster.n, cluster.r, cluster.w, cluster.mode)
+    node_dcs = {member.name: member.dc for member in cluster.nodes}
+    return replace(
+        view,
+        cluster=cluster.cluster,
+        cluster_id=cluster.cluster_id,
+        at_ms=max(view.at_ms, cluster.at_ms),
+        ring=ring,
+        quorum=with_data_centers(quorum, node_dcs, cluster.level),
+        nodes=nodes,
+    )
+
+
+# ---------------------------------------------------------------- poll results
+
+
+def _on_response(view: ClusterView, response: NodeResponse) -> ClusterView:
+    node = view.nodes.get(response.node)
+    if node is None or response.at_ms <= node.seen_ms:
+        return view
+    updated = replace(
+        node,
+        process=ProcessStatus.RUNNING,
+        answers=True,
+        version=response.version,
+        answer=response,
+        rates=_compute_rates(response, node.answer),
+        load=_extend_load(view, node, response),
+    )
+    reported = response.snapshot.quorum
+    quorum = replace(view.quorum, n=reported.n, r=reported.r, w=reported.w, mode=reported.mode)
+    # Sequence numbers are only the feed's cursor, so they are cleared here.
+    traced = [replace(row, coordinator=response.node, number=0) for row in response.operations]
+    operations = [OperationObservation(**asdict(row)) for row in traced]
+    return replace(
+        _with_node(view, updated, response.at_ms),
+        quorum=quorum,
+        hints=_update_hints(view, response),
+        merkle={**view.merkle, **{(row.a, row.b): row for row in response.repair}},
+        operations=_merge_operations(view, operations),
+    )
+
+
+def _on_silence(view: ClusterView, silence: NodeSilent) -> ClusterView:
+    node = view.nodes.get(silence.node)
+    if node is None or silence.at_ms <= node.seen_ms:
+        return view
+    updated = replace(node, process=silence.process, answers=False, version=silence.version)
+    return _with_node(view, updated, silence.at_ms)
+
+
+def _with_node(view: ClusterView, node: NodeView, at_ms: int) -> ClusterView:
+    """Return the view with `node` updated and a heartbeat age sample appended to it.
+
+    The sample is the lowest heartbeat age that any responding peer reports for the node.
+    """
+    name, ages_ms = node.declared.name, node.heartbeat_ages_ms
+    reported_ms = [report.age_ms for report in liveness_reports(view, name).values()]
+    if reported_ms:
+        ages_ms = (*ages_ms[-(HISTORY_MAX - 1) :], min(reported_ms))
+    updated = replace(node, seen_ms=at_ms, heartbeat_ages_ms=ages_ms)
+    return replace(view, at_ms=max(view.at_ms, at_ms), nodes={**view.nodes, name: updated})
+
+
+def _compute_rates(response: NodeResponse, previous: NodeResponse) -> Rates:
+    """Return the node's rates since its previous response, or zeros if it has restarted."""
+    now, before, elapsed_s = (
+        response.snapshot,
+        previous.snapshot,
+        (response.at_ms - previous.at_ms) / 1000,
+    )
+    if before.generation != now.generation or now.turns < before.turns:
+        return Rates()
+    (peer_count, client_count), (peer_before, client_before) = (
+        (snapshot.transport.peers.messages_in, snapshot.transport.clients.messages_in)
+        for snapshot in (now, before)
+    )
+    return Rates(
+        cpu_share=(now.cpu_s - before.cpu_s) / elapsed_s,
+        turns=(now.turns - before.turns) / elapsed_s,
+        messages=(peer_count + client_count - peer_before - client_before) / elapsed_s,
+    )
+
+
+def _extend_load(
+    view: ClusterView, node: NodeView, response: NodeResponse
+) -> tuple[LoadSample, ...]:
+    """Return the node's load history with a new sample for the time since its last response."""
+    if not node.answers:
+        return node.load  # the interval that the count covers is unknown
+    # A restart resets the count.
+    before = node.answer.answered if response.answered >= node.answer.answered else 0
+    sample = LoadSample(
+        response.at_ms,
+        (response.answered - before) * 1000 / (response.at_ms - node.responded_ms),
+        tuple(item.took_ms for item in response.operations),
+        sum(item.outcome not in SUCCESS_OUTCOMES for item in response.operations),
+        bool(view.faults) or not all(item.answers for item in view.nodes.values()),
+    )
+    return (*node.load[-(LOAD_MAX - 1) :], sample)
+
+
+def _update_hints(
+    view: ClusterView, response: NodeResponse
+) -> Mapping[tuple[str, str], HintQueueView]:
+    """Return all hint queues, with those of the responding node updated.
+
+    A queue that the response omits has drained, and remains visible for `EMPTY_QUEUE_RETENTION_MS`.
+    """
+    hints = {
+        pair: queue
+        for pair, queue in view.hints.items()
+        if queue.latest.count or response.at_ms - queue.at_ms < EMPTY_QUEUE_RETENTION_MS
+    }
+    known = {target for holder, target in hints if holder == response.node}
+    reported = {row.target: row for row in response.hints if row.count}
+    for target in known | reported.keys():
+        queue = hints.get((response.node, target))
+        history = queue.told if queue is not None and queue.latest.count else ()
+        if history or target in reported:
+            row = reported.get(target, HintQueueRow(target=target, count=0))
+            history = (*history[-(HISTORY_MAX - 1) :], (response.at_ms, row))
+            hints[response.node, target] = HintQueueView(response.node, history)
+    return hints
+
+
+# ---------------------------------------------------------------- events, operations and scans
+
+
+def _on_event(view: ClusterView, event: NodeEvent) -> ClusterView:
+    node = view.nodes.get(event.node)
+    position = EventPosition(event.generation, event.seq)
+    if node is None or (node.last_event is not None and position <= node.last_event):
+        return view
+    is_kept = event.kind not in KEY_EVENTS  # per-key events would crowd out rarer ones
+    return replace(
+        view,
+        at_ms=max(view.at_ms, event.at_ms),
+        nodes={**view.nodes, event.node: replace(node, last_event=position)},
+        events=(*view.events[-(EVENTS_MAX - 1) :], event) if is_kept else view.events,
+    )
+
+
+def _merge_operations(
+    view: ClusterView, reported: list[OperationObservation]
+) -> tuple[OperationObservation, ...]:
+    unseen = [operation for operation in reported if operation not in view.operations]
+    operations = sorted((*view.operations, *unseen), key=lambda operation: operation.at_ms)
+    return tuple(operations[-OPERATIONS_MAX:])
+
+
+def _on_operation(view: ClusterView, operation: OperationObservation) -> ClusterView:
+    """Add an operation to the view, unless a client reported it.
+
+    Recordings from earlier releases include client reports, which do not list the replicas that
+    were contacted. The coordinators report the same operations in full.
+    """
+    operations = _merge_operations(view, [operation] if operation.asked else [])
+    return view if operations == view.operations else replace(view, operations=operations)
+
+
+def _on_conflicts(view: ClusterView, scan: ConflictScan) -> ClusterView:
+    previous = view.siblings
+    if previous is not None and scan.at_ms <= previous.at_ms:
+        return view
+    return replace(view, siblings=scan)
+
+
+def _on_missed(view: ClusterView, missed: EventsMissed) -> ClusterView:
+    return replace(view, events_missed=view.events_missed + missed.count)
+
+
+_REDUCERS: dict[type, Callable[[ClusterView, Any], ClusterView]] = {
+    ClusterObservation: _on_cluster,
+    NodeResponse: _on_response,
+    NodeSilent: _on_silence,
+    NodeEvent: _on_event,
+    OperationObservation: _on_operation,
+    EventsMissed: _on_missed,
+    ConflictScan: _on_conflicts,
+}

@@ -1,0 +1,228 @@
+"""`ClusterView`, an immutable snapshot of what the dashboard knows about a cluster.
+
+A view stores each node's latest response. Values that combine those responses, such as `liveness`
+and `faults`, are computed on first use and cached for that view.
+
+`NodeView` holds first-hand facts from a node's process and its responses, whereas
+`ClusterView.liveness` holds the nodes' gossip state about each other. The `connectivity` module
+combines the two into one `Condition` per node.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from enum import Enum
+from functools import cached_property
+
+import msgspec
+
+from kvctl.analysis.cluster_view.event_sequence import EventPosition
+from kvctl.analysis.cluster_view.observation import (
+    ConflictScan,
+    DeclaredNode,
+    NodeResponse,
+    OperationObservation,
+    ProcessStatus,
+)
+from kvctl_node.config import QuorumConfig
+from kvctl_node.protocol.admin_messages import ChangesAnswer, ComparisonRow, HintQueueRow
+from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.protocol.link_fault import LinkFault, merge_fault_reports
+from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
+from kvctl_node.ring.partition_map import PartitionMap
+
+HISTORY_MAX = 32
+"""Maximum number of samples for a sparkline."""
+LOAD_MAX = 300
+"""Maximum number of load samples for a node."""
+EVENTS_MAX = 2000
+OPERATIONS_MAX = 32
+
+
+class Condition(Enum):
+    """A node's state as shown to the user."""
+
+    UP = "up"
+    SUSPECT = "suspect"
+    """The node is not responding, or most responding peers have lost contact with it."""
+    DOWN = "down"
+    """The node's process has exited, or most responding peers have marked the node down."""
+    PAUSED = "paused"
+    CUT = "cut"
+    """The node is responding, but faults cut it off from every other responding node."""
+    UNKNOWN = "unknown"
+    """The node has not been polled yet."""
+
+
+class Rates(msgspec.Struct, frozen=True):
+    """A node's per-second rates between its last two responses."""
+
+    cpu_share: float = 0.0
+    """CPU usage as a fraction of one core."""
+    turns: float = 0.0
+    messages: float = 0.0
+    """Messages received from clients and peers."""
+
+
+class LoadSample(msgspec.Struct, frozen=True):
+    """A node's load between two consecutive responses."""
+
+    at_ms: int
+    operations_per_s: float
+    """The rate of operations that the node coordinated."""
+    took_ms: tuple[float, ...] = ()
+    """The latencies of a sample of those operations."""
+    failed: int = 0
+    """The number of failed operations in the sample."""
+    is_disturbed: bool = False
+    """Whether a fault was active or any node was not responding."""
+
+
+class NodeView(msgspec.Struct, frozen=True, kw_only=True):
+    """One node's configuration, latest response and recent history."""
+
+    declared: DeclaredNode
+    share: float = 0.0
+    """The node's ring ownership, as a fraction of all range replicas."""
+    process: ProcessStatus | None = None
+    """The process state: None before the first poll, and `RUNNING` after a response."""
+    answers: bool = False
+    """Whether the node responded to the last poll."""
+    version: str = ""
+    """The kvctl version that the node runs, or "" if it matches the observer's."""
+    seen_ms: int = 0
+    """The time of the last poll result, whether it was a response or a timeout."""
+    answer: NodeResponse = NodeResponse(0, "", 0.0, NodeSnapshot())
+    """The latest response, or a placeholder with `at_ms` 0 if there has been none."""
+    rates: Rates = Rates()
+    heartbeat_ages_ms: tuple[int, ...] = ()
+    """Samples of the lowest heartbeat age that any peer reported for the node, oldest first."""
+    last_event: EventPosition | None = None
+    load: tuple[LoadSample, ...] = ()
+    """Load samples, oldest first."""
+
+    @property
+    def responded_ms(self) -> int:
+        """The time of the latest response, or 0 if the node has never responded."""
+        return self.answer.at_ms
+
+    @property
+    def snapshot(self) -> NodeSnapshot:
+        """The status snapshot from the latest response."""
+        return self.answer.snapshot
+
+
+class HintQueueView(msgspec.Struct, frozen=True):
+    """The queue of hints that one node stores for another."""
+
+    holder: str
+    told: tuple[tuple[int, HintQueueRow], ...]
+    """The holder's timestamped reports, oldest first, from the first hint until the queue drains.
+    """
+
+    @property
+    def latest(self) -> HintQueueRow:
+        """The holder's most recent report."""
+        return self.told[-1][1]
+
+    @property
+    def at_ms(self) -> int:
+        """The time of the most recent report."""
+        return self.told[-1][0]
+
+    @property
+    def peak(self) -> tuple[int, HintQueueRow]:
+        """The time and contents of the last report in which the queue was at its longest."""
+        return max(reversed(self.told), key=lambda report: report[1].count)
+
+    @property
+    def drained_per_s(self) -> float:
+        """The number of hints delivered per second since the peak."""
+        since_ms, before = self.peak
+        delivered = max(0, self.latest.delivered - before.delivered)
+        return delivered * 1000 / max(1, self.at_ms - since_ms)
+
+    @property
+    def eta_s(self) -> float | None:
+        """The estimated seconds until the queue is empty, or None if it is not draining."""
+        return self.latest.count / self.drained_per_s if self.drained_per_s else None
+
+
+class ClusterView(msgspec.Struct, frozen=True, kw_only=True, dict=True):
+    """The observed state of a cluster."""
+
+    cluster: str = ""
+    cluster_id: str = ""
+    """The ID that distinguishes this cluster from a purged one of the same name, or ""."""
+    at_ms: int = 0
+    """Time of the latest observation."""
+    ring: PartitionMap | None = None
+    quorum: QuorumConfig = QuorumConfig()
+    nodes: Mapping[str, NodeView] = {}
+    """The nodes by name, in configuration order."""
+    hints: Mapping[tuple[str, str], HintQueueView] = {}
+    """The hint queues that were non-empty within the last minute, by (holder, target)."""
+    merkle: Mapping[tuple[str, str], ComparisonRow] = {}
+    """The latest anti-entropy exchange of each node pair, keyed by (initiator, peer)."""
+    operations: tuple[OperationObservation, ...] = ()
+    """The most recent operations, oldest first."""
+    events: tuple[NodeEvent, ...] = ()
+    """The most recent events, in order of arrival."""
+    events_missed: int = 0
+    siblings: ConflictScan | None = None
+    """The latest scan for keys with siblings, or None before the first scan."""
+    lost_links: frozenset[tuple[str, str]] = frozenset()
+    """The directed links that are known to be broken, whether or not a fault explains it."""
+    has_totals: bool = True
+    """Whether the nodes report the counts behind `hints_total` and `conflicts`."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every node has been polled at least once."""
+        return bool(self.nodes) and all(node.process is not None for node in self.nodes.values())
+
+    @property
+    def data_centers(self) -> Mapping[str, list[str]]:
+        """The nodes in each data center. Empty if the cluster has no named data centers."""
+        nodes_by_dc: dict[str, list[str]] = {}
+        for name, node in self.nodes.items():
+            if node.declared.dc:
+                nodes_by_dc.setdefault(node.declared.dc, []).append(name)
+        return nodes_by_dc
+
+    @cached_property
+    def liveness(self) -> Mapping[str, Mapping[str, MemberBelief]]:
+        """Each node's liveness view of its peers, indexed by observer and then by member."""
+        return {name: node.snapshot.members for name, node in self.nodes.items()}
+
+    @cached_property
+    def faults(self) -> Mapping[str, LinkFault]:
+        """The active faults that any node has reported, by ID."""
+        known = (fault for node in self.nodes.values() for fault in node.answer.faults)
+        return {fault.id: fault for fault in merge_fault_reports(known)}
+
+    @cached_property
+    def changes(self) -> Mapping[str, ChangesAnswer]:
+        """Each responding node's progress in the pending topology change, if there is one."""
+        reported = {name: node.answer.changes for name, node in self.nodes.items() if node.answers}
+        return {name: changes for name, changes in reported.items() if changes is not None}
+
+    @property
+    def hints_total(self) -> int:
+        """The number of pending hints across all nodes."""
+        return sum(queue.latest.count for queue in self.hints.values())
+
+    @property
+    def conflicts(self) -> int:
+        """The number of keys with siblings.
+
+        A key is counted by each of its replicas. To avoid counting it several times, this takes the
+        highest count within each replica set and adds those up.
+        """
+        snapshots = [node.snapshot for node in self.nodes.values() if node.answers]
+        snapshots = snapshots or [node.snapshot for node in self.nodes.values()]
+        highest: dict[str, int] = {}
+        for snapshot in snapshots:
+            for replicas, count in snapshot.conflicts_of.items():
+                highest[replicas] = max(count, highest.get(replicas, 0))
+        return sum(highest.values())

@@ -1,0 +1,283 @@
+"""Explanations for the dashboard's help, phrased in terms of the cluster being shown.
+
+* Why is this node suspect, and since when?
+* What do the current values of N, R and W guarantee?
+* What do the counters in a key's vector clocks mean?
+* How did a Merkle tree comparison find this key?
+* Why do some nodes run a different version of kvctl, and how are they upgraded?
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from kvctl.analysis.cluster_view.connectivity import liveness_reports
+from kvctl.analysis.cluster_view.multi_dc_quorum import MultiDcQuorum
+from kvctl.analysis.cluster_view.observation import KeyConflict, ProcessStatus
+from kvctl.analysis.cluster_view.snapshot import ClusterView, Condition
+from kvctl.analysis.diagrams.space_time import format_local_time
+from kvctl.analysis.event_format import OUTAGE_KINDS, group_events, liveness_subject, outage_reason
+from kvctl.analysis.merkle_diff import LevelDiff, Pair, TreeLevel, TreePosition
+from kvctl.analysis.sibling_clocks import common_past
+from kvctl.cluster.config.explain import explain
+from kvctl.text.durations import format_duration
+from kvctl.text.node_names import describe_outdated_nodes, format_names, natural_order
+from kvctl.text.plural import pluralize
+from kvctl.text.width import stabilize_width, truncate_middle
+from kvctl_node import VERSION
+from kvctl_node.config import QuorumConfig
+from kvctl_node.protocol.events import NodeEvent
+from kvctl_node.ring.partition_map import PartitionMap
+from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION, leaf_of
+
+
+class Explanation(NamedTuple):
+    """A question and its answer."""
+
+    question: str
+    sentences: tuple[str, ...]
+
+
+# ---------------------------------------------------------------- node outages
+
+
+_CAUSES = {
+    ProcessStatus.DEAD: ("The {} process has exited.", " Press R to restart it."),
+    ProcessStatus.STOPPED: ("{} was stopped.", " Press R to start it."),
+    ProcessStatus.PAUSED: ("{} is paused and cannot respond.", " Press P to resume it."),
+}
+"""Templates for the cause and the remedy of each process state."""
+
+
+def explain_outage(
+    view: ClusterView, name: str, condition: Condition, now_ms: int, *, can_act: bool = True
+) -> Explanation | None:
+    """Explain why a node is suspect, down, paused or cut off. Return None if it is up or unknown.
+
+    Remedies are suggested only if `can_act` is true, which means that the dashboard is writable.
+    """
+    if condition in (Condition.UP, Condition.UNKNOWN):
+        return None
+    sentences = (
+        *_describe_lost_contact(view, name, now_ms),
+        *_describe_causes(view, name, can_act),
+        _describe_failure_detection(view, name),
+    )
+    state = "cut off" if condition is Condition.CUT else condition.value
+    return Explanation(f"Why is {name} {state}?", sentences)
+
+
+def _describe_lost_contact(view: ClusterView, name: str, now_ms: int) -> Iterator[str]:
+    outage = _last_outage(view, name)
+    liveness = liveness_reports(view, name)
+    suspecting = [
+        observer for observer, entry in liveness.items() if entry.state in ("suspect", "down")
+    ]
+    if outage and suspecting:
+        reason, since_ms = outage_reason(outage), outage[0].at_ms
+        yield (
+            f"{format_names(suspecting)} lost contact with {name} at "
+            f"{format_local_time(since_ms)[:8]} "
+            f"({_format_ago(now_ms - since_ms)}){reason and f': {reason}'}."
+        )
+    elif suspecting:
+        observers = format_names(suspecting)
+        yield f"{observers} lost contact with {name} before the dashboard was opened."
+    elif liveness:
+        yield "The other nodes have not detected the failure yet."
+    if liveness:
+        age_ms = min(entry.age_ms for entry in liveness.values())
+        last_heartbeat = format_local_time(now_ms - age_ms)[:8]
+        yield (
+            f"The last heartbeat from {name} was seen at {last_heartbeat} ({_format_ago(age_ms)})."
+        )
+
+
+def _last_outage(view: ClusterView, name: str) -> list[NodeEvent]:
+    """Return the events of the node's most recent outage, or an empty list if it has had none."""
+    events = [event for event in view.events if liveness_subject(event) == name]
+    groups = group_events(events)
+    return next((group for group in reversed(groups) if group[0].kind in OUTAGE_KINDS), [])
+
+
+def _describe_causes(view: ClusterView, name: str, can_act: bool) -> Iterator[str]:
+    node = view.nodes[name]
+    if node.process in _CAUSES:
+        cause, remedy = _CAUSES[node.process]
+        yield cause.format(name) + remedy * can_act
+    for fault in view.faults.values():
+        others = {endpoint for link in fault.links if name in link for endpoint in link} - {name}
+        if fault.cuts and others:
+            cause = f"Fault {fault.id} cuts links between {name} and {format_names(others)}."
+            yield cause + f" Type `:heal {fault.id}` to remove the fault." * can_act
+
+
+def _describe_failure_detection(view: ClusterView, name: str) -> str:
+    """Describe the rule by which nodes mark a peer as suspect or down."""
+    down = [row for row in view.liveness.values() if name in row and row[name].state == "down"]
+    if down:
+        uses_fallbacks = view.quorum.mode == "sloppy" and len(view.nodes) > view.quorum.n
+        handoff = (
+            "Fallback nodes accept writes on its behalf and store them as hints."
+            if uses_fallbacks
+            else "The remaining replicas store hints for the writes that it misses."
+        )
+        return (
+            f"{name} is marked down because two nodes have received no heartbeat from it, "
+            f"directly or through gossip. {handoff}"
+        )
+    return (
+        "The dashboard shows a node as suspect when most responding nodes suspect it. A node is "
+        "marked down when two nodes have received no heartbeat from it, directly or through "
+        "gossip, for the time set by `timing.suspect_after_ms`."
+    )
+
+
+def _format_ago(duration_ms: int) -> str:
+    return f"{format_duration(max(1000, duration_ms // 1000 * 1000) / 1000)} ago"
+
+
+# ---------------------------------------------------------------- version skew
+
+
+def other_versions(view: ClusterView) -> dict[str, str]:
+    """Map each node that runs a different version of kvctl to that version."""
+    return {name: node.version for name, node in view.nodes.items() if node.version}
+
+
+def explain_versions(view: ClusterView) -> Explanation | None:
+    """Explain version skew, or return None if no node is known to run a different version."""
+    others = other_versions(view)
+    if not others:
+        return None
+    return Explanation(
+        "Why do some nodes show a version number?",
+        (
+            f"{describe_outdated_nodes(others)}, but this dashboard is version {VERSION}.",
+            "After a kvctl upgrade, each node keeps running the old version until it is restarted.",
+            "Run `kvctl restart --all --rolling` to restart the nodes one at a time.",
+        ),
+    )
+
+
+# ---------------------------------------------------------------- N, R and W
+
+
+_LEVELS = {
+    "local": "At consistency level `local`, reads and writes wait for a majority of the replicas "
+    "in one data center, regardless of R and W. A read sees writes made in the same data center.",
+    "each": "At consistency level `each`, a write waits for a majority in every data center and a "
+    "read waits for a majority in one data center, regardless of R and W. A read sees every "
+    "write made at this level.",
+}
+
+
+def explain_quorum(quorum: QuorumConfig) -> Explanation:
+    """Explain whether the quorum settings guarantee that a read sees the preceding write."""
+    n, r, w = quorum.n, quorum.r, quorum.w
+    sentences = [
+        f"Each key is stored on N={n} {'node' if n == 1 else 'nodes'}. A write waits for W={w} of "
+        f"the replicas, and a read waits for R={r}.",
+        *(guarantee.text for guarantee in explain(quorum).guarantees[:2]),
+    ]
+    if isinstance(quorum, MultiDcQuorum) and quorum.level in _LEVELS:
+        sentences = [_LEVELS[quorum.level], "Run `kvctl config explain` for details."]
+    return Explanation(f"What do N={n}, R={r} and W={w} mean?", tuple(sentences))
+
+
+# ---------------------------------------------------------------- vector clocks
+
+
+VERSIONS_MAX = 3
+"""The maximum number of siblings to describe individually."""
+KEY_WIDTH = 24
+
+
+def explain_siblings(conflict: KeyConflict) -> Explanation:
+    """Explain which writes each sibling has seen, and why none supersedes the others."""
+    return Explanation("How do I read a vector clock?", tuple(_describe_siblings(conflict)))
+
+
+def _describe_siblings(conflict: KeyConflict) -> Iterator[str]:
+    key, (node, count) = (
+        truncate_middle(stabilize_width(conflict.key), KEY_WIDTH),
+        conflict.versions[0].dot,
+    )
+    yield "A vector clock records how many writes to a key each node has coordinated."
+    yield (
+        f"A version of {key} is identified by its coordinator and a counter, such as "
+        f"{node}:{count}."
+    )
+    past = {actor: seen for actor, seen in common_past(conflict).items() if seen}
+    if past:
+        counts = " ".join(f"{actor}:{past[actor]}" for actor in sorted(past, key=natural_order))
+        yield f"All the siblings share the same history up to {counts}."
+    dots = [f"{node}:{count}" for node, count in (version.dot for version in conflict.versions)]
+    for index, dot in enumerate(dots[:VERSIONS_MAX]):
+        others = [*dots[:index], *dots[index + 1 :]][:VERSIONS_MAX]
+        yield f"Write {dot} had not seen {' or '.join(others)}."
+    yield "A version supersedes another if its clock includes every write in the other's clock."
+    yield "Each sibling includes a write that the others lack, so none supersedes another."
+
+
+# ---------------------------------------------------------------- Merkle tree comparisons
+
+
+KEYS_NAMED_MAX = 3
+_MERKLE_OVERVIEW = (
+    "Each node hashes every key with its vector clock, then combines the hashes by leaf, by token "
+    "range, and so on up to the root. The nodes compare their roots and descend only into the "
+    "branches whose hashes differ."
+)
+
+
+def explain_comparison(
+    pair: Pair, ring: PartitionMap, diff: LevelDiff | None, repair: NodeEvent | None
+) -> Explanation:
+    """Explain how a pair of nodes finds the keys that differ.
+
+    `diff` is the tree level being displayed, if it has been fetched. `repair` is the pair's most
+    recent `keys_repaired` event, if any.
+    """
+    return Explanation(
+        f"How do {pair[0]} and {pair[1]} find the keys that differ?",
+        (_MERKLE_OVERVIEW, *_describe_repair(pair, ring, repair), *_describe_differences(diff)),
+    )
+
+
+def merkle_path(pair: Pair, key: bytes, ring: PartitionMap) -> list[str]:
+    """Return the names of the subtrees that contain `key`, from the root down."""
+    leaf = ring.partition_of(key) * LEAVES_PER_PARTITION + leaf_of(key)
+    return TreePosition(pair, TreeLevel.KEYS, leaf).path
+
+
+def _describe_differences(diff: LevelDiff | None) -> Iterator[str]:
+    if diff is None or diff.problem:
+        return
+    if diff.position.level is TreeLevel.ROOT and not diff.differing:
+        yield "The root hashes match, so one small request confirmed that the nodes are in sync."
+    leaf = diff.leaf or diff
+    for key in [entry for entry in leaf.keys if not entry.is_equal][:KEYS_NAMED_MAX]:
+        first, second = (
+            "is missing" if clock is None else f"has vector clock {clock}" for clock in key.clocks
+        )
+        node, peer = leaf.position.pair
+        yield (
+            f"Key {key.key} ({' > '.join(leaf.position.path)}) {first} on {node} and {second} on "
+            f"{peer}."
+        )
+
+
+def _describe_repair(pair: Pair, ring: PartitionMap, repair: NodeEvent | None) -> Iterator[str]:
+    if repair is None:
+        return
+    keys = repair.fields.get("keys")
+    names = [key for key in keys if isinstance(key, str)] if isinstance(keys, list) else []
+    repaired_at = format_local_time(repair.at_ms)[:8]
+    for name in names[:KEYS_NAMED_MAX]:
+        path = " > ".join(merkle_path(pair, name.encode(), ring))
+        yield f"Key {name} was repaired at {repaired_at} after the hashes differed along {path}."
+    more = int(repair.fields.get("count", len(names))) - len(names[:KEYS_NAMED_MAX])
+    if more > 0:
+        yield f"{pluralize(more, 'more key was', 'more keys were')} repaired at the same time."

@@ -1,0 +1,163 @@
+"""The directory of a local Cassandra cluster.
+
+    engine            `cassandra`
+    format            3, so that releases without this engine refuse to open the cluster
+    cluster.json      the nodes, ports and quorums; a node's `event_port` is its JMX port
+    cassandra.json    `LocalState`
+    network.json      the proxy's routes and faults (see `proxy`)
+    nodes/NAME/       a node's generated configuration, log and data
+
+Process IDs are not stored, because `processes` finds processes by their command lines.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from enum import StrEnum
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from kvctl.cluster.state.lock import Caller
+from kvctl.cluster.state.process_registry import ScheduledAction
+from kvctl.errors import HomeError
+from kvctl.paths import ClusterDirectory, write_private_file
+from kvctl_node.config import ClusterConfig
+from kvctl_node.config.node_layout import LOG_FILE
+from kvctl_node.config.parsing import DECODE_ERRORS
+
+ENGINE = "cassandra"
+FORMAT_VERSION = 3
+HOST = "127.0.0.1"
+"""The address of the nodes' client and JMX ports, and of the proxy."""
+DEFAULT_DC = "datacenter1"
+DEFAULT_RACK = "rack1"
+_OWN_ENTRIES = frozenset(
+    {"cassandra.json", "network.json", "proxy.json", "proxy.log", "tasks.log"}
+    | {".cassandra", "logback-nodetool.xml"}
+)
+
+Document = TypeVar("Document")
+
+
+class JoinMode(StrEnum):
+    """How a node enters the ring when it next starts."""
+
+    MEMBER = "member"
+    """With the data that it has."""
+    BOOTSTRAP = "bootstrap"
+    """As a new node that streams its ranges from the other nodes."""
+    REPLACE = "replace"
+    """As the replacement of its own wiped disk, streaming from the other replicas."""
+
+
+class NodeState(msgspec.Struct, kw_only=True):
+    """What kvctl records about a node in addition to its `NodeSpec`."""
+
+    tokens: tuple[int, ...]
+    join: JoinMode = JoinMode.MEMBER
+    stopped: bool = True
+    """Whether the node was stopped on request. Otherwise, a node without a process is dead."""
+    scheduled: ScheduledAction | None = None
+    """The action that ends a `--for`."""
+
+
+class PendingChange(msgspec.Struct, kw_only=True):
+    """The remaining steps of a membership change."""
+
+    joining: list[str] = []
+    leaving: list[str] = []
+    lost: bool = False
+    """Whether the leaving nodes are force-removed."""
+    error: str | None = None
+    """The reason that the change failed."""
+
+
+class LocalState(msgspec.Struct, kw_only=True):
+    """The contents of `cassandra.json`. Modify it only under the cluster's lock."""
+
+    listen_host: str
+    """The loopback address on which the nodes receive the traffic that the proxy forwards."""
+    nodes: dict[str, NodeState]
+    ephemeral: bool = False
+    has_schema: bool = False
+    """Whether the `kvctl` keyspace has been created."""
+    expiry: ScheduledAction | None = None
+    epoch: int = 1
+    """A counter that increases whenever a node joins or leaves."""
+    change: PendingChange | None = None
+
+
+class CassandraDirectory(ClusterDirectory):
+    """The paths and files of a local Cassandra cluster, which may not exist yet."""
+
+    engine = ENGINE
+    format_version = FORMAT_VERSION
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(path)
+        self.state_path = path / "cassandra.json"
+        self.network_path = path / "network.json"
+        self.proxy_status_path = path / "proxy.json"
+
+    def foreign_entries(self) -> list[str]:
+        """Return the sorted names of entries that kvctl did not create. Raises `HomeError`."""
+        return [name for name in super().foreign_entries() if name not in _OWN_ENTRIES]
+
+    def log_path(self, name: str) -> Path:
+        """Return the file that holds a node's log and anything else that its JVM prints."""
+        return self.node(name) / LOG_FILE
+
+    def load_state(self) -> LocalState:
+        """Load `cassandra.json`. Raises `HomeError`."""
+        state = read_document(self.state_path, LocalState)
+        if state is None:
+            raise HomeError(f"{self.state_path} is missing", hint=_PURGE_HINT)
+        return state
+
+
+class LocalCluster:
+    """A snapshot of a cluster's configuration and state."""
+
+    def __init__(self, directory: CassandraDirectory, caller: Caller = Caller()) -> None:  # noqa: B008
+        """Load the cluster. Raises the same errors as `ClusterDirectory.load`."""
+        self.directory = directory
+        self.caller = caller
+        self.config: ClusterConfig = directory.load()
+        self.state = directory.load_state()
+        if unknown := [name for name in self.config.names if name not in self.state.nodes]:
+            raise HomeError(f"{directory.state_path} lacks node {unknown[0]}", hint=_PURGE_HINT)
+
+    def save(self) -> None:
+        """Write `state` to disk."""
+        write_document(self.directory.state_path, self.state)
+
+
+_PURGE_HINT = "restore the file, or run `kvctl down --purge` to delete the cluster and its data"
+
+
+@contextmanager
+def lock_cluster(directory: CassandraDirectory, caller: Caller) -> Iterator[LocalCluster]:
+    """Hold the cluster's lock, and yield its current configuration and state."""
+    directory.load()  # fail first, so that a missing cluster gets no lock file
+    with caller.lock(directory.lock_path):
+        yield LocalCluster(directory, caller)
+
+
+def read_document(path: Path, kind: type[Document]) -> Document | None:
+    """Decode a JSON file, or return None if it does not exist. Raises `HomeError`."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=kind)
+    except FileNotFoundError:
+        return None
+    except OSError as error:
+        raise HomeError(f"cannot read {path}: {error.strerror}") from error
+    except DECODE_ERRORS as error:
+        raise HomeError(f"{path} is corrupt: {error}", hint=_PURGE_HINT) from error
+
+
+def write_document(path: Path, document: msgspec.Struct) -> None:
+    """Replace a JSON file atomically. Raises `HomeError`."""
+    write_private_file(path, msgspec.json.encode(document) + b"\n")

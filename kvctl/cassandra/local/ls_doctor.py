@@ -1,0 +1,94 @@
+"""What `kvctl ls` and `kvctl doctor` report about local Cassandra clusters.
+
+This module implements `kvctl.cluster.other_engines.Inventory`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from pathlib import Path
+
+from kvctl.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster
+from kvctl.cassandra.local.network import ProxiedNetwork
+from kvctl.cassandra.local.node_log import failure_lines
+from kvctl.cassandra.local.processes import PROXY, find_processes, node_processes, with_role
+from kvctl.cassandra.local.up_down import take_down
+from kvctl.cluster.monitoring.models import ClusterSummary
+from kvctl.cluster.permissions import Diagnosis
+from kvctl.cluster.processes.discovery import kill_processes
+from kvctl.cluster.state.lock import Caller
+from kvctl_node.errors import StoreError
+from kvctl_node.protocol.link_fault import LinkFault
+
+
+def summarize(path: Path) -> ClusterSummary:
+    """Return a cluster's row in `kvctl ls`."""
+    directory = CassandraDirectory(path)
+    running = len(node_processes(directory))
+    summary = partial(ClusterSummary, name=directory.name, running=running, directory=str(path))
+    try:
+        cluster = LocalCluster(directory)
+    except StoreError as error:
+        return summary(nodes=0, problem=error.message)
+    state = cluster.state
+    expires_ms = state.expiry.due_ms if state.expiry else 0
+    return summary(
+        nodes=len(cluster.config.nodes), ephemeral=state.ephemeral, expires_ms=expires_ms
+    )
+
+
+def active_faults(path: Path) -> tuple[LinkFault, ...]:
+    """Return a cluster's network faults, or none if its files are unreadable."""
+    try:
+        return ProxiedNetwork(LocalCluster(CassandraDirectory(path))).faults()
+    except StoreError:
+        return ()  # `diagnose` reports the error
+
+
+def purge(path: Path, caller: Caller) -> None:
+    """Kill a cluster's processes and delete its directory."""
+    take_down(CassandraDirectory(path), caller, purge=True, grace_s=0.0)
+
+
+def diagnose(path: Path) -> Iterator[Diagnosis]:
+    """Yield a cluster's problems. The caller holds the cluster's lock."""
+    directory = CassandraDirectory(path)
+    name = directory.name
+    try:
+        cluster = LocalCluster(directory)
+        network = ProxiedNetwork(cluster)
+        network.faults()
+    except StoreError as error:
+        advice = f"fix the file, or run `kvctl -c {name} down --purge` to delete the cluster"
+        yield Diagnosis("unreadable_config", name, error.message, advice)
+        return
+    running = node_processes(directory)
+    if running and not with_role(directory, PROXY):
+        message = "the network proxy is not running, so the nodes cannot reach each other"
+        yield Diagnosis("missing_proxy", name, message, "start it", network.connect_nodes)
+    for node in cluster.config.names:
+        if node not in running and not cluster.state.nodes[node].stopped:
+            last = "".join(failure_lines(directory.log_path(node), 1))
+            if "OutOfMemoryError" in last:
+                yield Diagnosis(
+                    "out_of_memory",
+                    f"{name}/{node}",
+                    f"{node} ran out of heap memory and exited",
+                    f"raise KVCTL_CASSANDRA_HEAP_MB, then run `kvctl -c {name} start {node}`",
+                )
+
+
+def diagnose_orphans(home: Path) -> Iterator[Diagnosis]:
+    """Yield the processes whose cluster directory in this home has been deleted."""
+    for found in find_processes():
+        if found.directory.parent.parent == home.resolve() and not found.directory.exists():
+            pid = found.identity.pid
+            role = f"Cassandra node {found.role}" if found.is_node else "a helper process"
+            yield Diagnosis(
+                "orphan_process",
+                str(pid),
+                f"process {pid} is {role} of a cluster that no longer exists ({found.directory})",
+                "stop the process",
+                partial(kill_processes, [found.identity]),
+            )

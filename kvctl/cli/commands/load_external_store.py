@@ -1,0 +1,139 @@
+"""Loading of records into an external store: Redis, etcd or Cassandra.
+
+These stores hold one value per key, so a record with siblings is rejected unless the user supplies
+a merge command. The error suggests how to resolve the siblings. After the load, all records are
+read back and verified.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast
+
+from kvctl.cli.commands.conflicts import run_merge_command
+from kvctl.cli.commands.load_verify import LISTED_KEYS_MAX, LoadVerifier
+from kvctl.client.results import encode_value
+from kvctl.schemas.data import DefinitionDocument
+from kvctl.stores.base import encode_key
+from kvctl.stores.client_adapter import connect_external
+from kvctl.stores.target import RequestOptions
+from kvctl.terminal.output import Table, escape_line
+from kvctl.text.command_hints import kvctl_command
+from kvctl.text.plural import pluralize
+from kvctl.transfer.loader import Loader, OnRejection
+from kvctl.transfer.reader_types import LoadedRecord, pack_expiry
+from kvctl_node.config.data_centers import Quorum
+from kvctl_node.errors import IndeterminateError, InvalidRequestError, StoreError, UnavailableError
+
+if TYPE_CHECKING:
+    from kvctl.cli.context import Invocation
+    from kvctl.cli.options import DcOptions
+    from kvctl.client import Batch, Client
+    from kvctl.stores.client_adapter import StoreClient
+
+
+def connect(
+    run: Invocation, target: str, at: DcOptions, *, r: Quorum | None = None, w: Quorum | None = None
+) -> Client:
+    """Return a client for the external store at the URL `target`.
+
+    If `target` is empty, connect to the selected cluster instead. The client is a context manager.
+    Raises `InvalidRequestError` if a consistency level is combined with `r` or `w`.
+    """
+    if not target:
+        return run.connect_full(at, r=r, w=w)
+    at.reject_explicit_quorums(r, w)
+    return connect_external(target, RequestOptions(r, w, at.level, at.dc, run.options.timeout))
+
+
+def ensure_schema(run: Invocation, client: Client, *, dry_run: bool) -> None:
+    """Print and run the statements that create any missing schema. A dry run only prints them."""
+    target = cast("StoreClient", client).target
+    statements = [f"{statement};" for statement in target.missing_schema()]
+    if not dry_run:
+        for statement in statements:
+            run.out.note(statement)
+        target.create_schema()
+        return
+    rows = [(statement,) for statement in statements]
+    run.out.result(DefinitionDocument(definition=statements), Table(("DEFINITION",), rows))
+    if not statements:
+        run.out.note("the target store needs no schema changes")
+
+
+class ExternalLoader(Loader):
+    """A loader that writes records to an external store and then verifies them."""
+
+    outage_errors = (IndeterminateError, UnavailableError)  # This includes refused connections.
+    outage_hint = "check that the target store is running and has free space"
+
+    def __init__(self, on_rejection: OnRejection, *, in_flight: int, merge: str | None) -> None:
+        """Create a loader. `merge` is a shell command that merges siblings into one value."""
+        super().__init__(on_rejection, in_flight=in_flight)
+        self._merge = merge
+        self._verifier = LoadVerifier()
+
+    def flush(self, batch: Batch) -> None:
+        """Do nothing: an external store's batch sends each write from a background thread."""
+
+    def finish(self, client: Client) -> None:
+        """Read all records back, which also determines the outcome of indeterminate writes."""
+        self._verifier.verify(client, self.in_flight)
+        self.mismatched = self._verifier.mismatched + self._verifier.unreadable
+        if not self.mismatched:
+            self.loaded, self.indeterminate = self.loaded + self.indeterminate, 0
+
+    def counts(self) -> dict[str, int]:
+        return {**super().counts(), "differing": self.mismatched}
+
+    def summary(self) -> str:
+        verifier = self._verifier
+        if not (verifier.matched or verifier.expired or self.mismatched):
+            return super().summary()  # Nothing was read back.
+        parts = [
+            super().summary(),
+            f"verified {pluralize(verifier.matched, 'key')} in the target store",
+        ]
+        if verifier.expired:
+            parts.append(f"{verifier.expired:,} expired before verification")
+        if verifier.mismatched:
+            keys = ", ".join(map(escape_line, map(encode_key, verifier.mismatched_keys)))
+            parts.append(
+                f"{verifier.mismatched:,} did not match: {keys}"
+                f"{', ...' * (verifier.mismatched > LISTED_KEYS_MAX)}"
+            )
+        if verifier.unreadable:
+            parts.append(f"{verifier.unreadable:,} could not be read back")
+        return "; ".join(parts)
+
+    def submit(self, batch: Batch, number: int, record: LoadedRecord) -> None:
+        try:
+            value = (
+                record.versions[0] if len(record.versions) == 1 else self._merge_siblings(record)
+            )
+        except StoreError as error:
+            self.reject(number, record.key, error)
+            return
+        # A merged value lives as long as the longest-lived value that it was merged from.
+        times = [expires_ms for version, expires_ms in record.with_expiry() if version is not None]
+        expires_ms = None if None in times else max(filter(None, times), default=None)
+        self._verifier.record(encode_key(record.key), value, expires_ms)
+        super().submit(batch, number, LoadedRecord(record.key, (value,), pack_expiry([expires_ms])))
+
+    def reject(self, number: int, key: str, error: StoreError) -> None:
+        if key and not isinstance(error, IndeterminateError):
+            self._verifier.discard(encode_key(key))
+        super().reject(number, key, error)
+
+    def _merge_siblings(self, record: LoadedRecord) -> bytes:
+        """Return a record's merged value. Raises `InvalidRequestError` without `--merge`."""
+        if self._merge is None:
+            raise InvalidRequestError(
+                f"the record has {len(record.versions)} siblings, but the target store holds only "
+                "one value per key",
+                hint=f"run `{kvctl_command('resolve', record.key)}` first, or pass --merge",
+            )
+        values = ((value is None, *encode_value(value)) for value in record.versions)
+        documents = (
+            {"value": text, "enc": enc, "deleted": deleted} for deleted, text, enc in values
+        )
+        return run_merge_command(record.key, documents, self._merge)

@@ -1,0 +1,53 @@
+"""The environment variables that point a program at a cluster.
+
+A gateway's URL is exported only while the cluster's own gateway holds the port. Otherwise a program
+could write to an unrelated server that uses the same port.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from kvctl.cluster.lifecycle.sidecars import is_serving
+from kvctl.cluster.processes.ports import check_port
+from kvctl.errors import NodeStartError, PortTakenError
+from kvctl.gateway.gateway_types import GATEWAYS, GatewayKind
+from kvctl.gateway.settings import HOST
+from kvctl.paths import ClusterDirectory
+from kvctl_node.errors import ConfigError
+
+
+def cluster_environment(directory: ClusterDirectory) -> dict[str, str]:
+    """Return `KVCTL_CLUSTER`, `KVCTL_HOME` and the variables of each enabled gateway.
+
+    Raises `NodeStartError` if a gateway is enabled but not running, and `ConfigError` if its
+    settings, password or token cannot be read.
+    """
+    environment = {"KVCTL_CLUSTER": directory.name, "KVCTL_HOME": str(directory.home)}
+    for kind in GATEWAYS:
+        settings = kind.read_settings(directory)
+        if settings is not None:
+            if not is_serving(directory, settings, kind):
+                raise _not_running_error(directory.name, kind, settings.port)
+            environment |= kind.environment(settings)
+        elif (path := kind.settings_path(directory)).exists():
+            raise ConfigError(
+                f"cannot read the {kind.label}'s settings in {path}",
+                hint=f"run `kvctl -c {directory.name} gateway {kind.name}` to replace them, or "
+                f"`kvctl -c {directory.name} gateway off {kind.name}` to disable the gateway",
+            )
+    return environment
+
+
+def _not_running_error(cluster: str, kind: GatewayKind[Any], port: int) -> NodeStartError:
+    """Build the error for a gateway that is down, naming any process that holds its port."""
+    message = f"the {kind.label} of cluster {cluster!r} is not running"
+    remedy = f"run `kvctl -c {cluster} {kind.start_command}` to start it"
+    try:
+        check_port(HOST, port, kind.label)
+    except PortTakenError as error:
+        message += f": {error.message}"
+        remedy = f"run `kvctl -c {cluster} gateway {kind.name} --port PORT` to use another port"
+    return NodeStartError(
+        message, hint=f"{remedy}, or `kvctl -c {cluster} gateway off {kind.name}` to disable it"
+    )

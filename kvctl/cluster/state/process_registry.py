@@ -1,0 +1,242 @@
+"""The registry, which stores the run state of all clusters between commands.
+
+Each cluster has one document. It records which nodes should be running, their processes, and the
+highest generation and actor epoch seen for each node. `doctor --fix` can rebuild all of it from the
+command lines of running processes (pids and nonces) and from the node directories (generations).
+After a rebuild, a node that is down counts as stopped, and an ephemeral cluster becomes persistent.
+
+The registry uses sqlitedict, but the nodes' storage does not. Per row, the standard library's
+sqlite3 takes 13.9 µs to write in batches of 64 and 4.3 µs to read, against 26.9 µs and 45.8 µs for
+sqlitedict. sqlitedict also sets `synchronous=OFF`, which is unsafe for acknowledged writes, and
+uses pickle by default, which executes code from a tampered file. Speed and durability do not matter
+for a dozen small documents that can be rebuilt, so a file-backed dictionary with a JSON encoder is
+the simplest choice here.
+
+If a commit fails, sqlitedict's worker thread dies and its caller hangs. Each access therefore holds
+a file lock for a few milliseconds to serialize transactions, and the file is checked before
+sqlitedict opens it.
+
+The rollback journal is kept between transactions (`journal_mode=PERSIST`). A transaction then needs
+no new disk space, so nodes can be stopped and wiped on a full disk.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import sqlite3
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+
+import msgspec
+from sqlitedict import SqliteDict
+
+from kvctl.cluster.faults.link_selectors import LinkSelector
+from kvctl.cluster.processes.discovery import ProcessIdentity
+from kvctl.cluster.state.lock import lock_file
+from kvctl.errors import HomeError
+from kvctl.paths import make_private_directory
+from kvctl_node import VERSION
+from kvctl_node.config.parsing import DECODE_ERRORS
+
+REGISTRY_NAME = "registry.sqlite"
+_TABLE = "run_state"
+
+RUNNING = "running"
+STOPPED = "stopped"
+
+# sqlitedict's errors arrive as exceptions, so its log messages and tracebacks are redundant.
+logging.getLogger("sqlitedict").setLevel(logging.CRITICAL + 1)
+
+
+class RegistryError(HomeError):
+    """The registry cannot be read or written."""
+
+
+class ScheduledAction(msgspec.Struct, frozen=True):
+    """An action that a detached process will run later, unless another command cancels it."""
+
+    id: str
+    action: str
+    """One of `start`, `resume` or `down`."""
+    due_ms: int
+    """The wall-clock time at which the action is due."""
+
+
+class NodeRun(msgspec.Struct, frozen=True):
+    """The run state of one node."""
+
+    wanted: str = STOPPED
+    """The desired state that the last command set: `running` or `stopped`."""
+    pid: int = 0
+    started_s: float = 0.0
+    nonce: str = ""
+    generation: int = 0
+    """The highest generation seen. A node that starts with a lower one has a stale disk."""
+    actor_epoch: int = 0
+    """The highest actor epoch seen. See `kvctl_node.membership.identity`."""
+    deferred: ScheduledAction | None = None
+    given_up: bool = False
+    """Whether force-removal was requested. If so, no change waits for the node's data.
+
+    This remains true even if the node is started again.
+    """
+    ring_epoch: int = 0
+    """Ring epoch that the node last reported, or 0 if it has not reported one."""
+    proposed_epoch: int = 0
+    """Epoch of the topology that was proposed to add this node, or 0 if there was no proposal."""
+
+    @property
+    def identity(self) -> ProcessIdentity | None:
+        """The process that was last started for the node, or None if none is recorded."""
+        return ProcessIdentity(self.pid, self.started_s, self.nonce) if self.pid else None
+
+
+class ClusterRun(msgspec.Struct, frozen=True):
+    """The run state of one cluster. It is immutable, so methods return modified copies."""
+
+    cluster_id: str = ""
+    ephemeral: bool = False
+    expiry: ScheduledAction | None = None
+    nodes: Mapping[str, NodeRun] = {}
+    faults: Mapping[str, LinkSelector] = {}
+    """The selectors of injected faults, by ID. Only the nodes know which are still active."""
+    faults_made: int = 0
+    """The number of faults ever injected, which keeps IDs unique."""
+
+    def node(self, name: str) -> NodeRun:
+        """Return a node's run state, or an empty one if none is recorded."""
+        return self.nodes.get(name, NodeRun())
+
+    def for_cluster(self, cluster_id: str) -> ClusterRun:
+        """Return this state if it belongs to the cluster with `cluster_id`.
+
+        Otherwise, it belongs to an earlier cluster with the same name, and an empty state is
+        returned.
+        """
+        return self if self.cluster_id == cluster_id else ClusterRun(cluster_id=cluster_id)
+
+    def with_nodes(self, changed: Mapping[str, NodeRun]) -> ClusterRun:
+        """Return a copy in which the given nodes are replaced or added."""
+        return msgspec.structs.replace(self, nodes={**self.nodes, **changed})
+
+    def for_copy(self, cluster_id: str) -> ClusterRun:
+        """Return the run state for an adopted copy of this cluster with a new ID.
+
+        The copy keeps the nodes' generations and epochs and the faults, but not the processes,
+        which belong to the original.
+        """
+        nodes = {
+            name: NodeRun(
+                generation=node.generation,
+                actor_epoch=node.actor_epoch,
+                ring_epoch=node.ring_epoch,
+                proposed_epoch=node.proposed_epoch,
+            )
+            for name, node in self.nodes.items()
+        }
+        return msgspec.structs.replace(self, cluster_id=cluster_id, expiry=None, nodes=nodes)
+
+
+class Registry:
+    """The run state of all clusters of one home directory."""
+
+    def __init__(self, home: Path) -> None:
+        self._home = home
+        self.path = home / REGISTRY_NAME
+
+    def read(self, cluster: str) -> ClusterRun:
+        """Return a cluster's run state, or an empty one if it has none. Raises `RegistryError`."""
+        return self.read_all().get(cluster, ClusterRun())
+
+    def read_all(self) -> dict[str, ClusterRun]:
+        """Return the run state of every cluster by name. Raises `RegistryError`."""
+        if not self.path.exists():
+            return {}
+        with self._open() as table:
+            return {str(name): run for name, run in table.items()}
+
+    def update(self, cluster: str, change: Callable[[ClusterRun], ClusterRun]) -> ClusterRun:
+        """Apply `change` to a cluster's run state atomically. Raises `RegistryError`."""
+        with self._open() as table:
+            changed = change(table.get(cluster, ClusterRun()))
+            table[cluster] = changed
+            if table[cluster] != changed:  # also makes the worker thread report a failed write
+                raise RegistryError(
+                    f"failed to write to the registry {self.path}: the data read back does not "
+                    "match"
+                )
+        return changed
+
+    def delete(self, cluster: str) -> None:
+        """Delete a cluster's run state. Raises `RegistryError`."""
+        if not self.path.exists():
+            return
+        with self._open() as table:
+            table.pop(cluster, None)
+
+    def set_aside(self) -> None:
+        """Rename an unreadable registry file, keeping it for inspection."""
+        self.path.replace(self.path.with_suffix(".unreadable"))
+
+    @contextmanager
+    def _open(self) -> Iterator[SqliteDict]:
+        make_private_directory(self._home)
+        with _exclusive_lock(self.path.with_suffix(".lock")):
+            try:
+                _check_database(self.path)
+                with SqliteDict(
+                    str(self.path),
+                    tablename=_TABLE,
+                    autocommit=True,
+                    journal_mode="PERSIST",
+                    encode=lambda run: msgspec.json.encode(run).decode(),
+                    decode=msgspec.json.Decoder(ClusterRun).decode,
+                    outer_stack=False,
+                ) as table:
+                    yield table
+            except (sqlite3.Error, OSError, *DECODE_ERRORS) as error:
+                raise self._unusable_error(error) from error
+
+    def _unusable_error(self, error: Exception) -> RegistryError:
+        hint = "run `kvctl doctor --fix` to rebuild the registry from the cluster directories"
+        if isinstance(error, msgspec.ValidationError):
+            return RegistryError(
+                f"registry {self.path} is corrupt or was written by a kvctl release other than "
+                f"{VERSION}",
+                hint=f"use the newest kvctl release that has used this directory, or {hint}",
+            )
+        if getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL:
+            hint = "free some disk space, then try again"
+        return RegistryError(f"cannot use registry {self.path}: {error}", hint=hint)
+
+
+def _check_database(path: Path) -> None:
+    """Raise `sqlite3.Error` if the file is not a database.
+
+    A missing file is created with mode 0600.
+    """
+    os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
+    connection = sqlite3.connect(path)
+    try:
+        connection.execute("PRAGMA schema_version").fetchone()
+    finally:
+        connection.close()
+
+
+@contextmanager
+def _exclusive_lock(path: Path) -> Iterator[None]:
+    """Hold a lock on `path`. Raises `RegistryError` or `HomeError` if it cannot be locked."""
+    try:
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+    except OSError as error:
+        raise RegistryError(
+            f"cannot open lock file {path}: {error.strerror}",
+            hint="make the directory writable, or set KVCTL_HOME to another directory",
+        ) from error
+    try:
+        lock_file(descriptor, path, blocking=True)
+        yield
+    finally:
+        os.close(descriptor)

@@ -1,0 +1,106 @@
+"""Context menus for the item under the cursor, opened with Enter.
+
+A menu also shows the full text of a truncated row, so it may have no items at all.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from rich.text import Text
+
+from kvctl.analysis.cluster_view.observation import OperationObservation, ProcessStatus
+from kvctl.analysis.cluster_view.snapshot import Condition
+from kvctl.dashboard.render_context import RenderContext
+from kvctl.dashboard.widgets.glyphs import condition_label, condition_style
+from kvctl.text.durations import format_duration
+from kvctl.text.node_names import format_names
+
+
+class MenuItem(NamedTuple):
+    """A selectable entry in a menu."""
+
+    key: str
+    """The shortcut key. Capital letters match the key bindings on the page itself."""
+    label: str
+    command: str | tuple[str, ...]
+    """A Textual action string for the page or application, or a command as a tuple."""
+
+    @property
+    def modifies_cluster(self) -> bool:
+        """Whether the item changes the cluster."""
+        return not isinstance(self.command, str) and self.command[0] != "get"
+
+
+class Menu(NamedTuple):
+    """A context menu with a title, descriptive lines and selectable items."""
+
+    title: str
+    lines: Sequence[str | Text] = ()
+    choices: Sequence[MenuItem] = ()
+
+
+def node_menu(context: RenderContext, name: str) -> Menu | None:
+    """Return the menu for a node, or None if the node does not exist."""
+    if name not in context.view.nodes:
+        return None
+    condition = context.conditions[name]
+    state = Text(condition_label(condition), condition_style(condition))
+    return Menu(name, [state], node_menu_items(context, name))
+
+
+def node_menu_items(context: RenderContext, name: str) -> list[MenuItem]:
+    """Return a node's menu items, with read-only ones first and irreversible ones last."""
+    node = context.view.nodes[name]
+    choices = [
+        MenuItem("d", f"show details of {name}", f"app.show_node('nodes', {name!r})"),
+        MenuItem("l", f"show the log of {name}", f"app.show_node('logs', {name!r})"),
+    ]
+    if context.conditions[name] is not Condition.UP:
+        choices.append(MenuItem("?", f"explain the state of {name}", "app.help"))
+    if node.process in (ProcessStatus.DEAD, ProcessStatus.STOPPED):
+        choices.append(MenuItem("R", f"start {name}", ("start", name)))
+    elif node.process is ProcessStatus.PAUSED:
+        choices.append(MenuItem("P", f"resume {name}", ("resume", name)))
+        choices.append(MenuItem("K", f"kill {name}", ("kill", name)))
+    else:
+        choices += [
+            MenuItem("K", f"kill {name}", ("kill", name)),
+            MenuItem("P", f"pause {name}", ("pause", name)),
+            MenuItem("S", f"stop {name} gracefully", ("stop", name)),
+            MenuItem("R", f"restart {name}", ("restart", name)),
+        ]
+    return [
+        *choices,
+        MenuItem("X", "partition the network", "app.partition"),
+        MenuItem("D", f"decommission {name}", ("node", "rm", name)),
+        MenuItem("W", f"wipe the disk of {name}", ("wipe", name)),
+    ]
+
+
+def operation_menu(operation: OperationObservation, context: RenderContext) -> Menu:
+    """Return a menu with a request's details and the actions for its key."""
+    ago = format_duration(max(1000, context.now_ms - operation.at_ms) / 1000)
+    lines = [
+        f"{operation.coordinator} coordinated this request {ago} ago.",
+        f"Outcome: {operation.outcome}.",
+        f"Latency: {format_duration(operation.took_ms / 1000)}.",
+        f"Counted toward the quorum: {format_names(operation.answered) or 'none'}.",
+    ]
+    if others := set(operation.asked).difference(operation.answered):
+        lines.append(f"Contacted but not counted toward the quorum: {format_names(others)}.")
+    lines += [
+        f"{node} was the fallback node for {primary}." for node, primary in operation.hinted.items()
+    ]
+    if operation.missing:
+        lines.append(f"Unreachable, with no fallback node: {format_names(operation.missing)}.")
+    return Menu(f"{operation.op} {operation.key}", lines, key_menu_items(operation.key))
+
+
+def key_menu_items(key: str) -> list[MenuItem]:
+    """Return the menu items that locate and read a key."""
+    return [
+        MenuItem("w", "locate the key on the ring", f"app.walk_key({key!r})"),
+        MenuItem("r", "read the key", ("get", key)),
+    ]

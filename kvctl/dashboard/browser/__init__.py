@@ -1,6 +1,0 @@
-"""The key browser, which lists, shows, writes and deletes keys through the cluster's engine.
-
-* `store`: the blocking requests, including the paged scan.
-* `details`: the description of one key.
-* `dialog`: the user interface, which `launch` opens.
-"""

@@ -1,0 +1,6 @@
+"""The key browser, which lists, shows, writes and deletes keys through the cluster's engine.
+
+* `requests`: the blocking requests, including the paged scan.
+* `details`: the description of one key.
+* `dialog`: the user interface, which `launch` opens.
+"""

@@ -1,0 +1,96 @@
+"""The description of one key: its versions, vector clock, replicas and write history."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from rich.text import Text
+
+from kvctl.analysis.cluster_view.snapshot import Condition
+from kvctl.analysis.diagrams.space_time import format_local_time
+from kvctl.analysis.key_history import (
+    describe_replication_event,
+    describe_write,
+    extract_writes,
+    format_dot,
+    trace_effects,
+)
+from kvctl.client import GetResult
+from kvctl.dashboard.key_browser.requests import KeyDetails
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, WARN, condition_style
+from kvctl.schemas.cluster import PlaceDocument
+from kvctl.text.plural import pluralize
+from kvctl_node.errors import StoreError
+from kvctl_node.protocol.events import NodeEvent
+
+VALUE_BYTES_MAX = 4096
+HISTORY_MAX = 50
+_LABEL_WIDTH = 14
+
+
+def describe_key(details: KeyDetails, conditions: Mapping[str, Condition]) -> Iterator[Text]:
+    """Yield the lines that describe a key. `conditions` holds the state of each node."""
+    result = details.result
+    if details.place is not None:
+        yield _replicas(details.place, conditions)
+    if isinstance(result, StoreError):
+        yield _field("Value", Text(f"cannot be read: {result.message}", BAD))
+    elif not result.found:
+        yield _field("Value", Text("not found", DIM))
+    else:
+        yield from _versions(result, has_clock=details.has_clock)
+    if details.events is not None:
+        yield Text()
+        yield from _history(details.events)
+
+
+def _field(label: str, content: Text) -> Text:
+    return Text.assemble((f"{label:<{_LABEL_WIDTH}}", "bold"), content)
+
+
+def _replicas(place: PlaceDocument, conditions: Mapping[str, Condition]) -> Text:
+    nodes = []
+    for name in place.primaries:
+        condition = conditions.get(name, Condition.UNKNOWN)
+        nodes.append(Text.assemble(f"{name} ", (condition.value, condition_style(condition))))
+    return _field("Replicas", Text(", ").join(nodes).append(f"  (range {place.partition})", DIM))
+
+
+def _versions(result: GetResult, *, has_clock: bool) -> Iterator[Text]:
+    siblings = result.siblings
+    if has_clock:
+        clock = ", ".join(map(format_dot, siblings[0].version))
+        yield _field("Vector clock", Text(f"{{{clock}}}"))
+    if len(siblings) > 1:
+        yield _field("Siblings", Text(f"{len(siblings)} concurrent versions", WARN))
+    for number, sibling in enumerate(siblings, 1):
+        size = "tombstone" if sibling.value is None else pluralize(len(sibling.value), "byte")
+        about = f"version {format_dot(sibling.dot)}, {size}" if has_clock else size
+        yield Text()
+        yield _field("Value" if len(siblings) == 1 else f"Sibling {number}", Text(about, DIM))
+        if sibling.value is not None:
+            text = sibling.value[:VALUE_BYTES_MAX].decode("utf-8", "backslashreplace")
+            yield from (Text(f"  {line}") for line in text.split("\n"))
+            if len(sibling.value) > VALUE_BYTES_MAX:
+                yield Text("  (truncated; run `kvctl get` for the complete value)", DIM)
+
+
+def _history(events: Sequence[NodeEvent]) -> Iterator[Text]:
+    effects = trace_effects(extract_writes(events))
+    entries = [(effect.write.at_ms, describe_write(effect)) for effect in effects]
+    entries += [
+        (event.at_ms, text) for event in events if (text := describe_replication_event(event))
+    ]
+    if not entries:
+        yield _field(
+            "History",
+            Text("no events for this key (under load, only a sample of events is recorded)", DIM),
+        )
+        return
+    shown = sorted(entries, key=lambda entry: entry[0])[-HISTORY_MAX:]
+    omitted = f"the last {len(shown)} of {len(entries)} events" if len(shown) < len(entries) else ""
+    yield _field("History", Text(omitted, DIM))
+    for at_ms, text in shown:
+        for index, fact in enumerate(text.split("\n")):
+            when = "" if index else format_local_time(at_ms)
+            yield Text.assemble((f"{when:<{_LABEL_WIDTH}}", DIM), fact)

@@ -1,0 +1,360 @@
+"""The key browser's screen, which shows either a page of keys or the details of one key.
+
+Requests run one at a time in a worker thread, in the order of the key presses.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from typing import ClassVar, TypeVar
+
+from rich.text import Text
+from textual.app import ComposeResult
+from textual.binding import Binding, BindingType
+from textual.containers import Horizontal, Vertical, VerticalScroll
+from textual.widgets import Input
+
+from kvctl.analysis.cluster_view.connectivity import node_conditions
+from kvctl.analysis.cluster_view.snapshot import ClusterView
+from kvctl.client import GetResult
+from kvctl.dashboard.actions.action import abbreviate
+from kvctl.dashboard.dialogs.common import ConfirmDialog
+from kvctl.dashboard.dialogs.edit import EditDialog
+from kvctl.dashboard.key_browser.details import describe_key
+from kvctl.dashboard.key_browser.requests import KeyDetails, KeyEntry, KeyListing, KeyPage, KeyStore
+from kvctl.dashboard.screens import Dialog, is_typing
+from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, Cell, Column, FixedTable, Row
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
+from kvctl.dashboard.widgets.key_hints import key_hints
+from kvctl.dashboard.widgets.prompt import TextField
+from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
+from kvctl.text.command_hints import command_arguments
+from kvctl.text.plural import pluralize
+from kvctl_node.errors import InvalidRequestError, StoreError
+
+COLUMNS = (
+    Column("KEY", 20, max_width=48),
+    Column("BYTES", 9, right=True),
+    Column("VALUE", 10, max_width=FILL_WIDTH),
+)
+_PREFIX_LABEL, _PUT_LABEL = "prefix: ", "key to write: "
+_Result = TypeVar("_Result")
+
+
+class KeyBrowser(Dialog[None]):
+    """Lists keys by prefix, and shows, writes and deletes them."""
+
+    yields_to = frozenset({"command"})
+
+    DEFAULT_CSS = """
+    KeyBrowser > Vertical { width: 100%; max-width: 100%; height: 1fr; max-height: 100%; }
+    KeyBrowser > Vertical { margin-top: 1; background: $background; }
+    KeyBrowser FixedTable, KeyBrowser #key-details { height: 1fr; overflow-x: hidden; }
+    KeyBrowser #key-prompt { height: 1; background: $panel; }
+    KeyBrowser #key-prompt WrappedText { width: auto; }
+    KeyBrowser #key-prompt Input { width: 1fr; background: $panel; }
+    KeyBrowser #key-status { min-height: 1; max-height: 3; }
+    """
+    BINDINGS: ClassVar[list[BindingType]] = [
+        Binding("escape,q", "back", "back"),
+        Binding("enter", "open", "open"),
+        # These take priority over the table, and over the text that is typed right after them.
+        Binding("slash", "ask_prefix", "prefix", priority=True),
+        Binding("p", "ask_key", "put", priority=True),
+        Binding("left,less_than_sign", "turn(-1)", "previous page", priority=True),
+        Binding("right,greater_than_sign", "turn(1)", "next page", priority=True),
+        Binding("e", "edit", "edit"),
+        Binding("D", "delete", "delete"),
+        Binding("r", "reload", "reload"),
+    ]
+
+    def __init__(
+        self, store: KeyStore, view: Callable[[], ClusterView], *, read_only: bool, cluster: str
+    ) -> None:
+        """Create the browser. `cluster` is the cluster name to show in commands, or ""."""
+        super().__init__()
+        self._store = store
+        self._view = view
+        self._read_only = read_only
+        self._cluster = cluster
+        self._thread = ThreadPoolExecutor(1, "key-browser")
+        self._task_lock = asyncio.Lock()
+        self._prefix = ""
+        self._listing: KeyListing | None = None
+        self._page: KeyPage | None = None
+        self._details: KeyDetails | None = None
+        """The open key, or None while the list is shown."""
+        self._drafts: dict[str, str] = {}
+        """The edited values that could not be written, by key."""
+        self._table = FixedTable(id="key-list")
+        self._details_pane = VerticalScroll(WrappedText(id="key-text"), id="key-details")
+        self._label = WrappedText()
+        self._field = TextField(compact=True)
+        self._prompt = Horizontal(self._label, self._field, id="key-prompt")
+        self._details_pane.display = self._prompt.display = False
+
+    def compose(self) -> ComposeResult:
+        with Vertical() as frame:
+            frame.border_title = "keys"
+            yield TextPane(id="key-title")
+            yield self._table
+            yield self._details_pane
+            yield WrappedText(id="key-status")
+            yield self._prompt
+            yield TextPane(id="key-hints")
+
+    def on_mount(self) -> None:
+        self._redraw()
+        self._start(self._rescan)
+
+    def on_unmount(self) -> None:
+        self._thread.submit(self._store.close)
+        self._thread.shutdown(wait=False)
+
+    def check_action(self, action: str, parameters: tuple[object, ...]) -> bool | None:
+        """Disable all key bindings except Escape while the prompt is open."""
+        return action == "back" or not is_typing(self.app)
+
+    # ------------------------------------------------------------ drawing
+
+    def _redraw(self) -> None:
+        is_list = self._details is None
+        self._table.display, self._details_pane.display = is_list, not is_list
+        entries = self._page.entries if self._page else ()
+        self._table.show(COLUMNS, [*map(_row, entries)], "no keys found" if self._page else "")
+        self.query_one("#key-title", TextPane).show(self._title())
+        self.update_content()
+        keys = [("enter", "open"), ("/", "prefix"), ("< >", "page")] if is_list else []
+        if not self._read_only:
+            keys += [("p", "put"), ("e", "edit"), ("D", "delete")]
+        keys += [("esc", "back"), ("r", "reload")]
+        self.query_one("#key-hints", TextPane).show(key_hints(*keys, style=DIM))
+        if not self._prompt.display:
+            self.set_focus(self._table if is_list else self._details_pane)
+
+    def update_content(self) -> None:
+        """Show the open key with the current state of its replicas."""
+        if self._details is not None:
+            lines = describe_key(self._details, node_conditions(self._view()))
+            self.query_one("#key-text", WrappedText).show(*lines)
+
+    def _title(self) -> Text:
+        if self._details is not None:
+            return Text(self._details.key, "bold")
+        title = Text.assemble((f"{abbreviate(self._prefix)}*", "bold"))
+        if (page := self._page) is not None:
+            position = f"page {page.number + 1}{' (last)' if page.is_last else ''}"
+            title.append(f"  {position}, {pluralize(len(page.entries), 'key')} in token order", DIM)
+        return title
+
+    def _report(self, message: str = "", style: str = "", hint: str = "") -> None:
+        self.query_one("#key-status", WrappedText).show(
+            Text.assemble((message, style), (f"  {hint}" if hint else "", DIM))
+        )
+
+    # ------------------------------------------------------------ requests
+
+    def _start(self, task: Callable[[], Awaitable[None]]) -> None:
+        """Run `task` after the earlier ones, and show its result or error."""
+
+        async def run() -> None:
+            async with self._task_lock:
+                self._report("loading...", DIM)
+                try:
+                    await task()
+                except StoreError as error:
+                    self._report(error.message, BAD, error.hint)
+                self._redraw()
+
+        self.run_worker(run())
+
+    async def _call(self, function: Callable[..., _Result], *args: object) -> _Result:
+        return await asyncio.wrap_future(self._thread.submit(function, *args))
+
+    async def _rescan(self) -> None:
+        self._details = self._page = self._listing = None
+        self._listing = await self._call(self._store.list_keys, self._prefix)
+        await self._turn(0)
+
+    async def _turn(self, by: int) -> None:
+        if self._listing is None or self._details is not None:
+            self._report()
+            return
+        before = self._page
+        self._page = await self._call(self._listing.page, before.number + by if before else 0)
+        self._report(self._page.warning or "", WARN)
+        if self._page.entries and (before is None or before.number != self._page.number):
+            self._redraw()
+            self._table.move_to(self._page.entries[0].key)
+
+    async def _open(self, key: str) -> None:
+        self._details = await self._call(self._store.details, key)
+        if isinstance(self._details.result, GetResult):
+            self._update_row(self._details.result)
+        self._details_pane.scroll_home(animate=False)
+        self._report()
+
+    def _update_row(self, result: GetResult) -> None:
+        if self._listing is not None and self._page is not None:
+            self._listing.update(KeyEntry.from_result(result), self._page.number)
+            self._page = self._listing.page(self._page.number)
+
+    async def _current_versions(self, key: str) -> GetResult:
+        """Return the versions of `key`.
+
+        If the key is open in the details view, return the versions on display. Otherwise read the
+        key from the cluster.
+        """
+        details = self._details
+        if details is not None and details.key == key and isinstance(details.result, GetResult):
+            return details.result
+        return await self._call(self._store.read, key)
+
+    async def _edit(self, key: str) -> None:
+        seen = await self._current_versions(key)
+        text = self._drafts.get(key, _editable_text(seen))
+        self._report()
+        edited = await self.app.push_screen_wait(EditDialog(key, text))
+        if edited is None:
+            return
+        self._drafts[key] = edited
+        if len(seen.siblings) > 1:
+            question = f"The new value replaces all {len(seen.siblings)} siblings:"
+            if not await self._confirm((), question, seen):
+                return
+        await self._write(seen, edited.encode())
+        del self._drafts[key]
+
+    async def _delete(self, key: str) -> None:
+        seen = await self._current_versions(key)
+        if not seen.found:
+            self._update_row(seen)
+            self._report(f"key '{abbreviate(key)}' was not found", DIM)
+        elif await self._confirm(
+            command_arguments("del", [key]), "This permanently deletes:", seen
+        ):
+            await self._write(seen, None)
+
+    async def _confirm(self, command: tuple[str, ...], question: str, seen: GetResult) -> bool:
+        lines = [question, *(f"  {_summary(value)}" for value in seen.values)]
+        self._report()
+        dialog = ConfirmDialog(command, lines, cluster=self._cluster)
+        confirmed: bool = await self.app.push_screen_wait(dialog)
+        return confirmed
+
+    async def _write(self, seen: GetResult, value: bytes | None) -> None:
+        written = await self._call(self._store.write, seen, value)
+        message = f"{'deleted' if value is None else 'wrote'} {abbreviate(seen.text)}"
+        try:
+            if self._details is None:
+                self._update_row(await self._call(self._store.read, seen.text))
+            else:
+                await self._open(seen.text)
+        except StoreError as error:
+            self._report(f"{message}, but reading the key back failed: {error.message}", WARN)
+            return
+        self._redraw()
+        self._table.move_to(seen.text)
+        if written.siblings > 1:
+            self._report(f"{message}; a concurrent write was kept as a sibling", WARN)
+        else:
+            self._report(message, OK)
+
+    # ------------------------------------------------------------ keys
+
+    def _start_on_selection(self, task: Callable[[str], Awaitable[None]]) -> None:
+        async def run() -> None:
+            key = self._table.cursor_key if self._details is None else self._details.key
+            if key:
+                await task(key)
+            else:
+                self._report("no key is selected", DIM)
+
+        self._start(run)
+
+    def _reject_if_read_only(self) -> bool:
+        if self._read_only:
+            self._report("this dashboard is read-only", DIM)
+        return self._read_only
+
+    def action_turn(self, by: int) -> None:
+        self._start(partial(self._turn, by))
+
+    def action_open(self) -> None:
+        self._start_on_selection(self._open)
+
+    def action_reload(self) -> None:
+        if self._details is None:
+            self._start(self._rescan)
+        else:
+            self.action_open()
+
+    def action_edit(self) -> None:
+        if not self._reject_if_read_only():
+            self._start_on_selection(self._edit)
+
+    def action_delete(self) -> None:
+        if not self._reject_if_read_only():
+            self._start_on_selection(self._delete)
+
+    def action_back(self) -> None:
+        """Close the prompt, the open key or the browser, whichever is on top."""
+        if self._prompt.display:
+            self._prompt.display = False
+        elif self._details is not None:
+            self._details = None
+        else:
+            self.dismiss()
+            return
+        self._redraw()
+
+    def action_ask_prefix(self) -> None:
+        self._ask(_PREFIX_LABEL)
+
+    def action_ask_key(self) -> None:
+        if not self._reject_if_read_only():
+            self._ask(_PUT_LABEL)
+
+    def _ask(self, label: str) -> None:
+        self._label.show(label)
+        self._field.select_on_focus = label == _PREFIX_LABEL  # A new key extends the prefix.
+        self._field.value = self._prefix
+        self._field.cursor_position = len(self._prefix)
+        self._prompt.display = True
+        self.set_focus(self._field)
+
+    def on_input_submitted(self, event: Input.Submitted) -> None:
+        self.action_back()
+        if self._label.plain == _PREFIX_LABEL:
+            self._prefix = event.value
+            self._start(self._rescan)
+        elif event.value:
+            self._start(partial(self._edit, event.value))
+
+
+def _row(entry: KeyEntry) -> Row:
+    if entry.versions == 1:
+        value = Cell(entry.preview)
+    else:
+        value = Cell(f"{entry.versions} siblings", WARN) if entry.versions else Cell("deleted", DIM)
+    return Row(entry.key, (Cell(entry.key), Cell(f"{entry.size:,}", DIM), value))
+
+
+def _summary(value: bytes | None) -> str:
+    if value is None:
+        return "(tombstone)"
+    return abbreviate(value.decode("utf-8", "backslashreplace")) or "(empty value)"
+
+
+def _editable_text(result: GetResult) -> str:
+    """Return the first value as text. Raise `InvalidRequestError` if it is binary."""
+    value = next((value for value in result.values if value is not None), b"")
+    try:
+        return value.decode("utf-8")
+    except UnicodeDecodeError as error:
+        raise InvalidRequestError(
+            "cannot edit a binary value", hint="run `kvctl put KEY -` in a shell"
+        ) from error

@@ -1,0 +1,108 @@
+"""On-demand queries of the nodes and their log files.
+
+The feed delivers the data that every page needs. Expensive data for a single page is fetched here,
+and only while that page is visible.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import deque
+from functools import cached_property
+from typing import TYPE_CHECKING, NamedTuple
+
+from kvctl.analysis.cluster_view.observation import ConflictScan, KeyConflict, SiblingVersion
+from kvctl.analysis.feeds.merkle_lookup import fetch_level
+from kvctl.analysis.merkle_diff import LevelDiff, TreePosition
+from kvctl.client import ScanGaps
+from kvctl.cluster.monitoring.logs import NodeLogTails, with_timestamps
+from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S
+from kvctl_node.config.node_layout import LOG_FILE
+
+if TYPE_CHECKING:
+    from kvctl.api import Cluster
+    from kvctl.client import GetResult
+    from kvctl.engine.protocols import NodeLogs
+
+CONFLICTS_MAX = 20_000
+"""The maximum number of keys with siblings to list."""
+VALUE_CHARACTERS_MAX = 4096
+"""The length at which values are truncated."""
+LOG_LINES_MAX = 2000
+"""Maximum number of lines kept for each node."""
+
+
+class LogLine(NamedTuple):
+    """A line of a node's log."""
+
+    node: str
+    number: int
+    """The line's position in its node's log, counted from the first line that was read."""
+    at: str
+    """The timestamp. A continuation line inherits the timestamp of the previous line."""
+    text: str
+
+
+class Lookups:
+    """Read-only queries against one cluster. Every method may block or raise `StoreError`."""
+
+    def __init__(self, cluster: Cluster, logs: NodeLogs | None = None) -> None:
+        """Create the object. `logs` replaces the log files of the built-in engine's nodes."""
+        self._engine_logs = logs
+        self._cluster = cluster
+        self._lines_read: dict[str, int] = {}
+        self._stamps: dict[str, str] = {}
+
+    @cached_property
+    def _logs(self) -> NodeLogs:
+        return self._engine_logs or NodeLogTails(self._cluster.directory, LOG_FILE)
+
+    def conflicts(self) -> ConflictScan:
+        """Scan the reachable ranges for keys with siblings."""
+        gaps = ScanGaps()
+        with self._cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
+            found = list(client.scan("", conflicts_only=True, limit=CONFLICTS_MAX + 1, gaps=gaps))
+        keys = [to_key_conflict(item) for item in found[:CONFLICTS_MAX] if len(item.siblings) > 1]
+        return ConflictScan(
+            time.time_ns() // 1_000_000,
+            tuple(sorted(keys, key=lambda item: item.key)),
+            len(found) > CONFLICTS_MAX,
+            str(gaps) if gaps else "",
+        )
+
+    def merkle_level(self, position: TreePosition) -> LevelDiff:
+        """Fetch both nodes' hashes or keys at `position` in their Merkle trees."""
+        with self._cluster.admin_client() as nodes:
+            return fetch_level(nodes, position)
+
+    def new_log_lines(self) -> list[LogLine]:
+        """Return new log lines sorted by time. The first call returns the tail of each log."""
+        lines: list[LogLine] = []
+        self._logs.refresh_nodes()
+        for name, file in self._logs.by_name.items():
+            tail = deque(file.new_lines(), maxlen=LOG_LINES_MAX)
+            for timestamp, line in with_timestamps(tail, self._stamps.get(name, "")):
+                self._stamps[name] = timestamp
+                self._lines_read[name] = number = self._lines_read.get(name, 0) + 1
+                lines.append(
+                    LogLine(name, number, timestamp, line.decode("utf-8", "backslashreplace"))
+                )
+        return sorted(lines, key=lambda line: line.at)
+
+
+def to_key_conflict(result: GetResult) -> KeyConflict:
+    """Convert a read result to a `KeyConflict`, truncating long values."""
+    key = result.key.decode("utf-8", "backslashreplace")
+    versions, written_ms = [], result.written_ms
+    for version in result.siblings:
+        document = version.to_json()
+        value = document["value"]
+        is_truncated = value is not None and len(value) > VALUE_CHARACTERS_MAX
+        text = value[:VALUE_CHARACTERS_MAX] if is_truncated else value
+        size = 0 if version.value is None else len(version.value)
+        at_ms = written_ms.get(version.dot, 0)
+        versions.append(
+            SiblingVersion(version.dot, text, document["enc"], is_truncated, size, at_ms)
+        )
+    clock = result.siblings[0].version if result.siblings else []
+    return KeyConflict(key, tuple(clock), tuple(versions))

@@ -1,0 +1,172 @@
+"""Conversion of a lab run to the `ClusterView` that dashboard pages display.
+
+Simulated nodes report the same status as real ones. Querying them does not run a turn, so
+displaying a run never changes its outcome.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from kvctl.analysis.cluster_view.observation import (
+    ClusterObservation,
+    DeclaredNode,
+    NodeResponse,
+    NodeSilent,
+    Observation,
+    OperationObservation,
+    ProcessStatus,
+)
+from kvctl.analysis.cluster_view.reducer import reduce
+from kvctl.analysis.cluster_view.snapshot import (
+    EVENTS_MAX,
+    LOAD_MAX,
+    OPERATIONS_MAX,
+    ClusterView,
+    LoadSample,
+)
+from kvctl.analysis.feeds.base import FeedKind, Sink
+from kvctl.lab.assertions.client_request_log import LoggedReply, LoggedRequest
+from kvctl.lab.steps.admin_client import LabAdminClient
+from kvctl.lab.steps.message_labels import format_bytes
+from kvctl.lab.steps.session import Run
+from kvctl.lab.steps.stepped_cluster import SteppedCluster
+from kvctl.sim.hosts import WALL_START_MS
+from kvctl_node.coordinator.recent_operations import acknowledging_nodes, describe_outcome
+from kvctl_node.protocol.admin_messages import (
+    CHANGES,
+    FAULTS,
+    HINTS,
+    REPAIR_STATUS,
+    SessionsRequest,
+)
+from kvctl_node.protocol.client_messages import ClientPut, Failed, GetDone, PutDone
+from kvctl_node.protocol.events import KEY_EVENTS
+
+NAME = "lab"
+
+
+def build_view(run: Run) -> ClusterView:
+    """Return the current state of a run as a dashboard view."""
+    cluster = run.cluster
+    view = reduce(ClusterView(), _cluster_observation(cluster))
+    for observation in _node_observations(cluster):
+        view = reduce(view, observation)
+    events = [event for event in cluster.node_events if event.kind not in KEY_EVENTS]
+    requests, replies = cluster.log.requests[-OPERATIONS_MAX:], cluster.log.replies
+    completed = [logged for logged in requests if logged.request.id in replies]
+    operations = [
+        _operation_observation(cluster, logged, replies[logged.request.id]) for logged in completed
+    ]
+    loads = _load_samples(cluster)
+    nodes = {name: replace(node, load=loads[name]) for name, node in view.nodes.items()}
+    return replace(
+        view, events=tuple(events[-EVENTS_MAX:]), operations=tuple(operations), nodes=nodes
+    )
+
+
+def _load_samples(cluster: SteppedCluster) -> dict[str, tuple[LoadSample, ...]]:
+    """Return each node's recent client load, with one sample per second."""
+    seconds = range(len(cluster.degraded_by_second))[-LOAD_MAX:]
+    took_ms: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
+    failed: Counter[tuple[str, int]] = Counter()
+    for logged in reversed(cluster.log.requests):
+        second = (logged.at_ms - WALL_START_MS) // 1000
+        if second < seconds.start:
+            break
+        logged_reply = cluster.log.replies.get(logged.request.id)
+        if logged_reply is not None:
+            took_ms[logged.node, second].append(logged_reply.at_ms - logged.at_ms)
+            if isinstance(logged_reply.reply, Failed):
+                failed[logged.node, second] += 1
+
+    def sample(name: str, second: int) -> LoadSample:
+        return LoadSample(
+            at_ms=WALL_START_MS + 1000 * second,
+            operations_per_s=len(took_ms[name, second]),
+            took_ms=tuple(took_ms[name, second]),
+            failed=failed[name, second],
+            is_disturbed=cluster.degraded_by_second[second],
+        )
+
+    return {
+        name: tuple(sample(name, second) for second in seconds) for name in cluster.config.names
+    }
+
+
+def _operation_observation(
+    cluster: SteppedCluster, logged: LoggedRequest, logged_reply: LoggedReply
+) -> OperationObservation:
+    """Describe a completed request from the client's point of view."""
+    request, reply = logged.request, logged_reply.reply
+    assert isinstance(reply, PutDone | GetDone | Failed)
+    op = "get"
+    if isinstance(request, ClientPut):
+        op = "del" if request.value is None else "put"
+    return OperationObservation(
+        logged_reply.at_ms,
+        op,
+        format_bytes(request.key),
+        "" if isinstance(reply, Failed) else reply.coordinator,
+        acknowledging_nodes(reply),
+        reply.hinted if isinstance(reply, PutDone) else {},
+        describe_outcome(reply),
+        logged_reply.at_ms - logged.at_ms,
+        partition=cluster.ring.partition_of(request.key),
+    )
+
+
+def _cluster_observation(cluster: SteppedCluster) -> ClusterObservation:
+    config = cluster.quorum
+    nodes = tuple(
+        DeclaredNode(spec.name, endpoint="", zone=spec.zone, capacity=spec.capacity, dc=spec.dc)
+        for spec in cluster.config.nodes
+    )
+    quorum = (config.n, config.r, config.w, config.mode)
+    document = cluster.ring.to_document()
+    return ClusterObservation(cluster.wall_ms, NAME, nodes, document, *quorum, cluster_id=NAME)
+
+
+def _node_observations(cluster: SteppedCluster) -> Iterator[Observation]:
+    nodes, at_ms = LabAdminClient(cluster), cluster.wall_ms
+    hints, changes, faults = (
+        nodes.broadcast(HINTS),
+        nodes.broadcast(CHANGES),
+        nodes.broadcast(FAULTS),
+    )
+    repair = nodes.query(dict.fromkeys(hints, SessionsRequest()), REPAIR_STATUS)
+    for name in cluster.config.names:
+        host = cluster.hosts[name]
+        if name in hints:
+            snapshot = cluster.node(name).snapshot(cluster.host_time(host))
+            responses = (hints[name].queues, repair[name].pairs, faults[name].faults)
+            pending_changes = changes[name] if changes[name].pending else None
+            yield NodeResponse(at_ms, name, 0.0, snapshot, *responses, changes=pending_changes)
+        else:
+            process_state = ProcessStatus.DEAD if host.node is None else ProcessStatus.PAUSED
+            yield NodeSilent(at_ms, name, process_state)
+
+
+class LabFeed:
+    """A dashboard feed that publishes a run's state on demand."""
+
+    kind = FeedKind.LIVE
+
+    def __init__(self, run: Run) -> None:
+        self.lab_run = run
+        self._sink: Sink | None = None
+
+    async def run(self, sink: Sink) -> None:
+        """Publish the initial view, then wait until canceled."""
+        self._sink = sink
+        self.publish()
+        await asyncio.Event().wait()
+
+    def publish(self) -> None:
+        """Publish the run's current state."""
+        if self._sink is not None:
+            self._sink.replace(build_view(self.lab_run))

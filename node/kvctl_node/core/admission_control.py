@@ -1,0 +1,122 @@
+"""Admission control: the messages that a node handles when it is not in normal service.
+
+    condition                           handled
+    the sender's ring epoch differs     messages that do not depend on the ring (see `FENCED`)
+    this node's disk may be stale       only messages that need no data (`WITHOUT_DATA`)
+    this node is not a member           only messages that need no data
+
+In the last two cases, data requests are rejected so that the sender can immediately try another
+node. Backpressure under overload is applied separately, in `kvctl_node.coordinator.validation`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kvctl_node.consensus.topology_agreement import ConsensusCoordinator
+from kvctl_node.errors import FailureKind
+from kvctl_node.protocol.client_messages import ClientGet, ClientPut, ClientScan, Failed
+from kvctl_node.protocol.consensus_messages import MapMessage
+from kvctl_node.protocol.peer_messages import (
+    Forward,
+    GossipDeltas,
+    GossipDigest,
+    GossipReply,
+    PeerFrame,
+    PeerMessage,
+    PingAck,
+    RelayedPut,
+    ReplicaGet,
+    ReplicaGetReply,
+    ReplicaGets,
+    ReplicaPut,
+    ReplicaPutAck,
+    ReplicaPutReport,
+    ReplicaPuts,
+    ReplicaSame,
+    ReplicaScan,
+)
+from kvctl_node.protocol.repair_messages import CoOwnerMessage, ScreenAnswer, ScreenQuestion
+from kvctl_node.replication.replica.authority import Refusal
+from kvctl_node.topology.active_ring import ActiveRing
+
+PEER_REQUESTS = ReplicaPut | ReplicaPuts | ReplicaGet | ReplicaGets | ReplicaScan | Forward
+"""Messages whose sender waits for a response."""
+FENCED = (
+    ReplicaPut | ReplicaPuts | RelayedPut | ReplicaGet | ReplicaGets | ReplicaScan | CoOwnerMessage
+)
+"""Messages that are valid only between nodes on the same ring epoch."""
+DATA_PATH_MESSAGES = frozenset(
+    {ReplicaPut, ReplicaPuts, ReplicaPutAck, ReplicaPutReport}
+    | {ReplicaGet, ReplicaGets, ReplicaGetReply, ReplicaSame}
+)
+"""Put and get messages, which create no follow-up work for the timers."""
+WITHOUT_DATA = (
+    PingAck | GossipDigest | GossipReply | GossipDeltas | ScreenQuestion | ScreenAnswer | MapMessage
+)
+"""Messages that a node handles before it trusts its disk.
+
+`Ping` is excluded so that the node appears to be down during the stale-disk scrub
+(`kvctl_node.replication.bootstrap.stale_disk_scrub`).
+"""
+DEFERRED_FRAMES_MAX = 1024
+"""Maximum number of frames buffered until this node catches up with the sender's topology."""
+DATA_REQUESTS = ClientPut | ClientGet | ClientScan
+
+
+class EpochFence:
+    """A filter that holds back ring-dependent messages from peers on a different ring epoch."""
+
+    def __init__(self, ring: ActiveRing, consensus: ConsensusCoordinator) -> None:
+        self._ring = ring
+        self._agreement = consensus
+        self._deferred: list[PeerFrame] = []
+        """Frames that require a newer ring than this node has."""
+
+    def admit(self, frame: PeerFrame) -> Sequence[PeerMessage]:
+        """Return the messages in `frame` that can be handled despite the epoch mismatch.
+
+        If this node is behind, the other messages are deferred. If the sender is behind, they are
+        dropped and the sender is sent the newer topology, after which it retries.
+        """
+        is_behind = frame.ring_epoch > self._ring.map.epoch
+        allowed: list[PeerMessage] = []
+        fenced: list[PeerMessage] = []
+        for message in frame.messages:
+            needs_ring = isinstance(message, FENCED) or (
+                is_behind and self._is_premature_forward(message)
+            )
+            (fenced if needs_ring else allowed).append(message)
+        if fenced and is_behind:
+            self._agreement.on_link(frame.sender)
+            if len(self._deferred) < DEFERRED_FRAMES_MAX:
+                self._deferred.append(PeerFrame(frame.sender, frame.ring_epoch, fenced))
+        elif fenced:
+            self._agreement.push(frame.sender)
+        return allowed
+
+    def _is_premature_forward(self, message: PeerMessage) -> bool:
+        """Return whether `message` was forwarded for a range that this node does not own yet."""
+        if not isinstance(message, Forward):
+            return False
+        return not self._ring.owns(self._ring.map.partition_of(message.request.key))
+
+    def take_deferred(self) -> list[PeerFrame]:
+        """Remove and return the frames that were waiting for a ring change."""
+        deferred, self._deferred = self._deferred, []
+        return deferred
+
+
+def admission_rejection(request: DATA_REQUESTS, name: str, refusal: Refusal) -> Failed:
+    """Return the definite failure for a data request that node `name` cannot serve."""
+    if refusal in (Refusal.REMOVED, Refusal.NOT_JOINED):
+        standing = "was removed from" if refusal is Refusal.REMOVED else "has not joined"
+        message = f"{name} {standing} the cluster"
+        hint = "send the request to a current member of the cluster"
+    else:
+        knows_ring = refusal is not Refusal.UNKNOWN_RING
+        missing = "which keys were deleted" if knows_ring else "the current topology"
+        message = f"{name} started from a stale disk and must first learn {missing} from its peers"
+        needed = "another replica of each key" if knows_ring else "a majority of the nodes"
+        hint = f"run `kvctl status` to check for down nodes; {name} needs to reach {needed}"
+    return Failed(request.id, FailureKind.UNAVAILABLE, message, hint)

@@ -1,0 +1,132 @@
+"""Quarantine of corrupt SSTables, from detection until their data is rebuilt.
+
+    corruption ──▶ the engine reports  ──▶ enough replicas reachable? ──no──▶ keep and log why
+    detected       the partitions that         │ yes, for every partition
+                   have holes                  ▼
+                                           DISCARD, in one turn: start a new actor epoch, mark
+                                           the partitions for rebuild, and allow the engine to
+                                           drop the unreadable data
+                                               ▼
+               authoritative ◀── rebuilt ◀── the engine has dropped the data
+
+While a table is quarantined, reads of the keys that it may contain fail instead of returning a
+wrong result. Once the table is discarded, those keys are *missing*, so their partitions are not
+authoritative until they have been rebuilt from the other replicas (see `rebuild`). The counters in
+the lost records are gone too, so the node mints under a new actor. The table's intact records are
+kept.
+
+If too few replicas are reachable, the partitions cannot be rebuilt. The table then stays in
+quarantine, and its keys are repaired individually where possible.
+
+A crash at any step is safe. Before the turn's commit, nothing has changed. After it, the partitions
+are durably marked for rebuild, the table is still quarantined, and the process starts over.
+"""
+
+from __future__ import annotations
+
+from kvctl_node.membership.peer_health_check import PeerLiveness
+from kvctl_node.ports.outbox import Outbox
+from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
+from kvctl_node.replication.replica.local_replica import Replica
+from kvctl_node.topology.active_ring import ActiveRing
+
+
+class Quarantine:
+    """A monitor that discards corrupt SSTables once their data can be rebuilt."""
+
+    def __init__(
+        self,
+        ring: ActiveRing,
+        replica: Replica,
+        liveness: PeerLiveness,
+        outbox: Outbox,
+        bootstrap: BootstrapTracker,
+    ) -> None:
+        self.kept_reason: str | None = None
+        """Why the quarantined tables cannot be discarded, or None if nothing prevents it."""
+        self._ring = ring
+        self._replica = replica
+        self._authority = replica.authority
+        self._liveness = liveness
+        self._outbox = outbox
+        self._identity, self._storage = replica.identity, replica.storage
+        self._bootstrap = bootstrap
+        self._holes = frozenset[int]()
+        """The partitions with unreadable data that have been reported to the Merkle tree."""
+        self._discarding: frozenset[int] | None = None
+        """The partitions whose unreadable data the engine may drop, or None if there are none."""
+
+    def poll(self) -> None:
+        """Check for corrupt SSTables, and discard them if it is safe."""
+        tables = frozenset(self._storage.stats().corrupt_sstables)
+        known = self._authority.quarantined_tables
+        new, replaced = tables - known, known - tables
+        self._authority.update_quarantine(tables)
+        if new or not tables:
+            self._discarding = None
+        if new:
+            self._outbox.record("table_quarantined", tables=sorted(new))
+        if replaced:
+            self._on_tables_replaced(replaced)
+        holes = self._storage.corrupt_partitions() if tables else frozenset[int]()
+        if holes is None:
+            return
+        self._invalidate_tree(holes - self._holes)
+        self._holes = holes
+        if tables and (self._discarding is None or not holes <= self._discarding):
+            self._discard_if_safe(holes)
+
+    def _invalidate_tree(self, partitions: frozenset[int]) -> None:
+        """Invalidate the Merkle leaves of these partitions, because their readable data changed."""
+        for partition in partitions:
+            self._replica.merkle.invalidate(partition)
+
+    def _on_tables_replaced(self, tables: frozenset[str]) -> None:
+        """Restart the rebuild after the engine has replaced these tables with the salvaged data."""
+        self.kept_reason = None
+        self._outbox.record("table_replaced", tables=sorted(tables))
+        self._invalidate_tree(self._holes | self._replica.merkle.corrupt)
+        self._bootstrap.restart_streaming()
+
+    def _discard_if_safe(self, holes: frozenset[int]) -> None:
+        owned = holes.intersection(self._ring.map.partitions_of(self._ring.name))
+        if owned and self._ring.map.n == 1:
+            self._keep_quarantined("the affected keys have no other replicas")
+            return
+        to_rebuild = owned | (holes & self._ring.pending)
+        missing = self._unreachable_sources(to_rebuild)
+        if missing:
+            self._keep_quarantined(
+                "too few replicas of the affected keys are reachable (unreachable: "
+                f"{', '.join(missing)})"
+            )
+            return
+        self.kept_reason = None
+        self._discarding = holes
+        self._identity.raise_actor_epoch(self._storage)
+        if to_rebuild:
+            self._bootstrap.rebuild("a damaged table was given up", to_rebuild)
+        self._storage.discard_quarantined(holes)
+        self._outbox.record(
+            "table_given_up",
+            tables=sorted(self._authority.quarantined_tables),
+            partitions=len(to_rebuild),
+            actor_epoch=self._identity.actor_epoch,
+        )
+
+    def _unreachable_sources(self, partitions: frozenset[int]) -> list[str]:
+        """Return the unreachable replicas of the partitions that cannot be rebuilt without them."""
+        reachable = set(self._liveness.reachable)
+        missing: set[str] = set()
+        for partition in partitions:
+            if not self._bootstrap.has_enough_sources(
+                partition, authoritative=reachable, sources=reachable
+            ):
+                missing.update(self._ring.map.owners[partition])
+        return sorted(missing - reachable - {self._ring.name})
+
+    def _keep_quarantined(self, reason: str) -> None:
+        if reason != self.kept_reason:
+            self.kept_reason = reason
+            tables = sorted(self._authority.quarantined_tables)
+            self._outbox.record("quarantine_kept", tables=tables, reason=reason)

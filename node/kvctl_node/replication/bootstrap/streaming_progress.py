@@ -1,0 +1,32 @@
+"""This node's streaming and decommission progress, as reported to the driver of a change."""
+
+from __future__ import annotations
+
+import msgspec
+
+from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
+from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
+from kvctl_node.replication.handoff.unowned_record_cleanup import StrayCleanup
+from kvctl_node.replication.replica.local_replica import Replica
+
+
+class StreamingProgress(msgspec.Struct, frozen=True):
+    """A `ChangeProgress` that reads its values from the components that do the work."""
+
+    replica: Replica
+    filling: BootstrapTracker
+    handoff: HintedHandoff
+    strays: StrayCleanup
+
+    @property
+    def is_caught_up(self) -> bool:
+        return self.replica.authority.all_authoritative and not self.filling.streaming
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether all hints and stray records have been handed off.
+
+        The node's own former ranges need no check: reads switch only after the new replicas have
+        that data.
+        """
+        return self.handoff.count == 0 and self.strays.is_clean

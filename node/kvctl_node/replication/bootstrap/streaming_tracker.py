@@ -1,0 +1,263 @@
+"""Bootstrap and rebuild tracking: which partitions need streaming, and when they are done.
+
+A node may lack acknowledged writes for four reasons:
+
+* **The disk was wiped or restored from a backup.** All of the node's partitions are rebuilt. This
+  state is durable, so a rebuild resumes after a crash.
+* **A corrupt SSTable was discarded** (see `quarantine`). The partitions that had records in it are
+  rebuilt.
+* **A membership change assigns the partition to this node** (bootstrap). The node receives all
+  writes from the moment its topology says so. A streaming source uses the same topology and rejects
+  writes from older ones, so no write can reach the source later and be missed.
+* **A corrupt record was replaced** (see `replica.unverified_keys`). Only that key is unverified,
+  not its partition.
+
+Data loss affects pending ranges as well as owned ones, because reads can switch to this node at any
+time after it has reported that it is caught up.
+
+Streaming uses anti-entropy exchanges, with one replica at a time so that the same records are not
+sent repeatedly. A partition has caught up once this node has completed exchanges with enough of its
+replicas since the last event that required streaming. A source reports the partitions for which it
+is not authoritative at the end of the exchange, because listing keys can reveal corruption.
+
+**How many sources are enough** (`has_enough_sources`). An acknowledged write is on W of the N
+replicas, and fewer than W disks are lost between two repairs. Any N - W + 1 authoritative replicas
+therefore include one that has the write. Similarly, any R of them include one that has the result
+of a blocking read repair, which ensured N - R + 1 copies. Failing that, all replicas that are not
+permanently lost together hold everything that can be recovered.
+
+With several data centers, the same must hold within this node's data center, to cover writes that
+needed only a local majority. A node that replaces a specific replica needs to stream only from that
+replica.
+
+Replicas that stay must also catch up in some changes, such as when a replica set shrinks
+(`topology.placement.needs_full_catch_up`). They remain authoritative throughout.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection
+from typing import Literal
+
+from kvctl_node.config.data_centers import majority
+from kvctl_node.ports.outbox import Outbox
+from kvctl_node.replication.replica.authority import ReplicaAuthority
+from kvctl_node.topology.active_ring import ActiveRing, QuorumDefaults
+
+StreamingTrigger = Literal["rebuild", "move", "doubt"]
+"""The reason for streaming: data loss, a membership change, or unverified keys."""
+
+
+class BootstrapTracker:
+    """The partitions that this node must bootstrap or rebuild, and its streaming progress."""
+
+    def __init__(
+        self, ring: ActiveRing, quorum: QuorumDefaults, authority: ReplicaAuthority, outbox: Outbox
+    ) -> None:
+        self._ring = ring
+        self._quorum = quorum
+        self._authority = authority
+        self._outbox = outbox
+        self._has_active_topology = False
+        """Until a topology is active, the node may own or gain more than its stored one shows."""
+        self._obsolete_through_id = 0
+        """Exchanges up to this ID no longer count. IDs are assigned in start order."""
+        self._sources: dict[str, frozenset[int]] = {}
+        """The peers with a completed exchange since the last reset.
+
+        Each maps to the partitions for which it was not authoritative in any of those exchanges.
+        """
+        self._attempts: Counter[str] = Counter()
+        """How often each peer has been chosen as a source since the last reset."""
+        self.streaming: set[int] = set()
+        """The partitions that this node must stream before reads switch to the new replicas."""
+        if authority.data_loss is not None:
+            self._start_rebuild(authority.data_loss.description)
+
+    # ------------------------------------------------------------ triggers
+
+    def on_tick(self) -> bool:
+        """React to newly found corrupt records. Return True if streaming must start now."""
+        if self._authority.has_too_many_unverified:
+            self.rebuild("too many of its records were damaged")
+        elif self._authority.has_new_corruption:
+            self._authority.acknowledge_corruption()
+            self.restart_streaming()
+        else:
+            return False
+        return True
+
+    def rebuild(self, reason: str, partitions: Collection[int] | None = None) -> None:
+        """Start rebuilding `partitions` (None for all), which stop counting toward reads.
+
+        The change is durable with this turn. Any rebuild in progress restarts from the beginning.
+        """
+        self._authority.begin_rebuild(reason, partitions)
+        self._start_rebuild(reason)
+
+    def _start_rebuild(self, reason: str) -> None:
+        self._clear_sources()
+        self._update_rebuilding()
+        remaining = len(self._authority.rebuilding)
+        self._outbox.record("rebuild_started", reason=reason, partitions=remaining)
+        self._update_progress()
+
+    def on_first_topology(self) -> None:
+        """Handle the activation of the node's first topology.
+
+        A rebuild ends here if it affects none of the ranges that the topology assigns to this node.
+        """
+        self._has_active_topology = True
+        self._update_progress()
+
+    def on_new_ring(self) -> None:
+        """Start bootstrapping the ranges that the new ring assigns, and reset all progress."""
+        self.streaming = set(self._ring.stream_sources)
+        self._authority.begin_bootstrap(self._ring.pending)
+        if self.streaming:
+            self._outbox.record("gain_started", partitions=len(self.streaming))
+        self.restart_streaming()
+
+    def restart_streaming(self) -> None:
+        """Discard streaming progress, so that earlier exchanges no longer count."""
+        self._clear_sources()
+        self._update_progress()
+
+    def _clear_sources(self) -> None:
+        self._obsolete_through_id = self._outbox.next_id()
+        self._sources.clear()
+        self._attempts.clear()
+
+    # ------------------------------------------------------------ streaming
+
+    @property
+    def trigger(self) -> StreamingTrigger | None:
+        """The reason for streaming, or None if none is needed."""
+        if self._authority.data_loss is not None:
+            return "rebuild"
+        if self.streaming:
+            return "move"
+        return "doubt" if self._authority.unverified_keys else None
+
+    def choose_streaming_source(self, reachable: Collection[str]) -> str:
+        """Return the replica to stream from next, or "" if there is none.
+
+        The least-tried replica goes first, so that an unresponsive or non-authoritative one cannot
+        starve the others. Ties go to the source of the most moving partitions, and then to the
+        local data center.
+        """
+        ring = self._ring
+        candidates = {
+            owner
+            for partition in self._authority.unverified_partitions() | self.streaming
+            for owner in set(ring.map.owners[partition]) - self._authoritative_sources(partition)
+        } - {ring.name}
+        partition_counts = Counter(ring.stream_sources[partition] for partition in self.streaming)
+        local = ring.in_local_dc(tuple(candidates))
+        chosen = min(
+            candidates.intersection(reachable),
+            key=lambda peer: (
+                self._attempts[peer],
+                -partition_counts[peer],
+                peer not in local,
+                peer,
+            ),
+            default="",
+        )
+        self._attempts[chosen] += 1
+        return chosen
+
+    def on_exchange_complete(self, peer: str, session: int, unverified: frozenset[int]) -> None:
+        """Record a completed repair with `peer`.
+
+        `unverified` lists the partitions for which the peer is not authoritative.
+        """
+        is_late = self._authority.has_new_corruption  # a corrupt record was found in this turn
+        if self.trigger and session > self._obsolete_through_id and not is_late:
+            self._sources[peer] = self._sources.get(peer, unverified) & unverified
+            self._update_progress()
+
+    def _authoritative_sources(self, partition: int) -> set[str]:
+        """Return the partition's replicas that completed an exchange while authoritative for it."""
+        owners, sources = self._ring.map.owners[partition], self._sources
+        return {owner for owner in owners if owner in sources and partition not in sources[owner]}
+
+    def has_enough_sources(
+        self, partition: int, *, authoritative: set[str], sources: Collection[str]
+    ) -> bool:
+        """Return whether streaming from these replicas recovers all of a partition's data.
+
+        `sources` holds all the replicas, and `authoritative` those that are not missing data
+        themselves.
+        """
+        ring, quorum, owners = self._ring, self._quorum, self._ring.map.owners[partition]
+        if ({*owners} - ring.lost - {ring.name}).issubset(sources):
+            return True
+        if len(authoritative.intersection(owners)) < max(quorum.r, len(owners) - quorum.w + 1):
+            return False
+        local = {*ring.in_local_dc(owners)} if ring.dc_by_node else set()
+        return local - {ring.name} <= authoritative or len(authoritative & local) >= majority(
+            len(local)
+        )
+
+    def _update_progress(self) -> None:
+        """Mark the partitions and keys that have caught up."""
+        sources = sorted(self._sources)
+        self._update_rebuilding()
+        if not (sources or self._has_active_topology):
+            return
+        if self._authority.data_loss is not None and not self._authority.rebuilding:
+            self._outbox.record("rebuild_finished", compared_with=sources)
+            self._authority.finish_rebuild()
+        if self.streaming:
+            done = {partition for partition in self.streaming if self._is_bootstrapped(partition)}
+            self.streaming -= done
+            self._authority.finish_bootstrap(done)
+            if not self.streaming:
+                self._outbox.record("gain_finished", compared_with=sources)
+        self._verify_keys()
+
+    def _verify_keys(self) -> None:
+        """Make unverified keys authoritative once enough replicas have been consulted."""
+        unverified, partition_of = self._authority.unverified_keys, self._ring.map.partition_of
+        verified = [key for key in unverified if not self._needs_streaming(partition_of(key))]
+        if verified:
+            self._authority.clear_unverified(verified)
+            remaining = len(self._authority.unverified_keys)
+            self._outbox.record("copies_proven", count=len(verified), doubted=remaining)
+
+    def _needs_streaming(self, partition: int) -> bool:
+        """Return whether this node owns or gains the partition and has not caught up on it."""
+        if partition in self._ring.pending:
+            return not self._is_bootstrapped(partition)
+        if not self._ring.owns(partition):
+            return False
+        return not self.has_enough_sources(
+            partition, authoritative=self._authoritative_sources(partition), sources=self._sources
+        )
+
+    def _update_rebuilding(self) -> None:
+        """Recompute the partitions that still need to be rebuilt, if a rebuild is in progress."""
+        loss = self._authority.data_loss
+        if loss is not None:
+            lost = range(self._ring.map.partitions) if loss.partitions is None else loss.partitions
+            self._authority.update_rebuilding(filter(self._needs_streaming, lost))
+
+    def _is_bootstrapped(self, partition: int) -> bool:
+        """Return whether this node has caught up on a moving partition, so reads can switch."""
+        ring = self._ring
+        authoritative = self._authoritative_sources(partition)
+        if ring.stream_sources[partition] in authoritative:
+            return True
+        if ring.owns(partition) and partition not in self._authority.rebuilding:
+            authoritative.add(ring.name)
+        return self.has_enough_sources(
+            partition, authoritative=authoritative, sources=self._sources
+        )
+
+    def check_invariants(self) -> None:
+        """Assert that partitions are marked for rebuild exactly while a rebuild is in progress."""
+        assert (self._authority.data_loss is not None) == bool(
+            self._authority.rebuilding
+        ) or not self._has_active_topology
