@@ -73,7 +73,7 @@ class WriteEffect(NamedTuple):
 
 
 _CLIENT_REASONS = {
-    "blind": "The client used --blind, which never replaces existing versions.",
+    "blind": "The client used --blind, so the write did not replace any existing versions.",
     "context": "The client sent a stale causal context.",
 }
 """The explanation for each write mode in which the client itself caused the siblings."""

@@ -59,7 +59,7 @@ _REMAPPED = (
     ("r", "R", "restart or start a node"),
     ("p", "P", "pause or resume a node"),
     ("a", "A", "add a node"),
-    ("h", "Enter while on the hints page", "pause or resume hint delivery"),
+    ("h", "the Enter key on the hints page", "pause or resume hint delivery"),
 )
 """The version 0.2 keys that have been remapped, as (old key, new key, description).
 

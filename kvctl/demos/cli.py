@@ -23,7 +23,7 @@ from kvctl.terminal.streams import ReaderGoneError
 from kvctl.terminal.tty import check_terminal
 from kvctl_node.errors import InvalidRequestError
 
-ByStep = Annotated[bool, "Wait for Enter before each step."]
+ByStep = Annotated[bool, "Pause before each step until you press Enter."]
 InLab = Annotated[
     bool, "Run on a simulated cluster in `kvctl lab`, where you can inspect every message."
 ]

@@ -154,7 +154,9 @@ def _print_events(out: Output, step: StepResult) -> None:
 @command("find", ignore_broken_pipe=True)
 def search_steps(
     run: Invocation,
-    claim: Annotated[str, "CLAIM", "Assertion to satisfy, such as 'siblings(cart) > 1'."],
+    claim: Annotated[
+        str, "CLAIM", "Assertion that the search tries to make true, such as 'siblings(cart) > 1'."
+    ],
     settings: Annotated[
         Names, "NAME=VALUE", "Cluster settings, such as r=1 w=1.", complete_settings(CHANGEABLE)
     ] = (),

@@ -165,7 +165,9 @@ class LabClient:
         for (client, seen_key), seen in self._driver.cluster.context_tokens.items():
             if seen_key == key and token_to_text(seen) == token:
                 return client
-        raise InvalidRequestError("the causal context was not returned by any request in this run")
+        raise InvalidRequestError(
+            "unknown causal context: use one returned by an earlier request in this run"
+        )
 
 
 class _Outcome(NamedTuple):

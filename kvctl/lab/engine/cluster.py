@@ -218,8 +218,8 @@ class LabEngine(Engine):
 
     def inject_fault(self, links: LinkSelector, options: FaultOptions) -> Injected:
         if not (options.drop or options.loss == 1) or options.first or options.duplicate:
-            error = self.unsupported("partial message loss or duplication")
-            error.hint = "use --drop or --loss 100%"
+            error = self.unsupported("dropping only some messages or duplicating messages")
+            error.hint = "use --drop or --loss 100% to drop all messages on the link"
             raise error
         pairs = links.resolve(self.config.names, nodes_by_dc(self.config))
         words = (f"{sender}>{receiver}" for sender, receiver in pairs)

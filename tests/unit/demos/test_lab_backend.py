@@ -48,7 +48,7 @@ def test_demo_passes_in_the_lab(name: str) -> None:
         (("put cart a", "put cart b --blind", "resolve cart --pick x:1"), "has no version 'x:1'"),
         (("pause n1", "resume n1", "restart n2", "put cart milk", "scan", "dump"), ""),
         (("link n1>n2 --delay 5ms",), "the lab does not support delaying messages"),
-        (("link n1>n2 --loss 5%",), "the lab does not support partial message loss"),
+        (("link n1>n2 --loss 5%",), "the lab does not support dropping only some messages"),
         (("logs",), "cannot use `kvctl logs`: the lab does not support node logs"),
     ],
 )
