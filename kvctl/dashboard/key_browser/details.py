@@ -72,7 +72,7 @@ def _versions(result: GetResult, *, has_clock: bool) -> Iterator[Text]:
             text = sibling.value[:VALUE_BYTES_MAX].decode("utf-8", "backslashreplace")
             yield from (Text(f"  {line}") for line in text.split("\n"))
             if len(sibling.value) > VALUE_BYTES_MAX:
-                yield Text("  (truncated; run `kvctl get` for the complete value)", DIM)
+                yield Text("  (truncated; run `kvctl get KEY` for the complete value)", DIM)
 
 
 def _history(events: Sequence[NodeEvent]) -> Iterator[Text]:
