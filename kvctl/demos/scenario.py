@@ -70,7 +70,7 @@ class ScenarioError(ConfigError):
 
 
 class Lines(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Generated lines for a command's standard input."""
+    """Generates lines to pass to the command's standard input."""
 
     count: int
     """Number of lines, from 1 to 100,000."""

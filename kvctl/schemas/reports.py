@@ -38,7 +38,7 @@ class BenchDocument(Document, kw_only=True):
 
 
 class FaultHits(Document):
-    """The combined effect of all injected faults of one kind."""
+    """The number of messages or processes affected by all injected faults of one kind."""
 
     kind: str
     hits: int
