@@ -148,10 +148,10 @@ class Worker:
         members.detach(change)
 
     def _report(self, nodes: AdminClient, decision: Decision, node_count: int) -> None:
-        """Have a node log the decision as an event.
+        """Ask a node to record the decision in its event log.
 
-        Only two kinds of decision are logged: one that changes the cluster, and one that is blocked
-        for new reasons.
+        A decision to change the cluster is always reported. A blocked decision is reported only if
+        the reasons that block it have changed since the previous decision.
         """
         # Ignore the numbers in parentheses, which change with every sample.
         reasons = tuple(reason.partition(" (")[0] for reason in decision.blocked)

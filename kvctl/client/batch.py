@@ -115,6 +115,9 @@ class Batch:
     ) -> PendingPut:
         """Submit a put, blocking while the batch is full.
 
+        Only the errors listed below are raised. Any other failure is stored in the returned
+        request.
+
         Args:
             key: The key, as text or UTF-8 bytes.
             value: The value. Text is encoded as UTF-8.
@@ -135,8 +138,7 @@ class Batch:
             The request, whose `result()` is a `PutResult`.
 
         Raises:
-            `InvalidRequestError`: An argument is invalid or the client is closed. All other
-                failures are stored in the returned request, except for the following.
+            `InvalidRequestError`: An argument is invalid or the client is closed.
             `UnavailableError`: An expiry was given, but the cluster has not enabled expiry.
         """
         options = self._builder.put_options(w, mode, context, blind, timeout_s=timeout_s)

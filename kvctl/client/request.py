@@ -394,7 +394,7 @@ def _indeterminate_hint(pending: Pending) -> str:
 
 
 def no_response_error(pending: Pending, sent: bool, details: str) -> StoreError:
-    """Return the error for a request that got no response before it ran out of time or nodes.
+    """Return the error for an unanswered request that has timed out or has no nodes left to try.
 
     `sent` is whether the current attempt was sent. `details` describes the state of each node.
     """

@@ -73,7 +73,7 @@ class Engine(ABC):
         """The current node names, data centers, default quorums and size limits."""
 
     def manager(self, *, may_be_new: bool = False) -> ClusterManager:
-        """Return the manager of the cluster's processes, for features of the built-in engine only.
+        """Return the cluster's process manager. Use it only for features of the built-in engine.
 
         Raises `ClusterNotFoundError` if the cluster does not exist, unless `may_be_new` is true.
         """

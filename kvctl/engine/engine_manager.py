@@ -1,4 +1,4 @@
-"""The methods of `kvctl.Cluster` for a cluster of an engine other than the built-in one."""
+"""The implementation of `kvctl.Cluster` for engines other than the built-in one."""
 
 from __future__ import annotations
 

@@ -188,7 +188,7 @@ def _client_line(gateway: GatewayContext, session: RedisSession) -> str:
 
 
 def _field_text(value: bytes) -> str:
-    """Decode a value and replace whitespace with underscores for use in a `name=value` list."""
+    """Decode a value for a `name=value` list, replacing whitespace with underscores."""
     return "_".join(value.decode("utf-8", "replace").split())
 
 

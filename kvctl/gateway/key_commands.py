@@ -182,7 +182,7 @@ def _validate_keys(gateway: GatewayContext, keys: list[bytes]) -> list[bytes]:
 
 
 def _gather_count(reply: ReplySlot, count: int) -> list[OutcomeCallback]:
-    """Return callbacks that reply with the number of keys found once all of them have run."""
+    """Return one callback per key. The last one to run replies with the number of keys found."""
 
     def finish(outcomes: Sequence[Outcome]) -> None:
         reply.set_value(

@@ -38,7 +38,10 @@ CONVERGENCE_POLL_INTERVAL_S = 0.1
 
 
 class ExternalTarget(Target):
-    """The base class for external stores, which keep no siblings. `nodes` are HOST:PORT."""
+    """The base class for targets that test an external store.
+
+    These stores do not keep siblings. Each entry in `nodes` is a HOST:PORT address.
+    """
 
     keeps_siblings = False
     fault_kinds = frozenset({FaultKind.KILL, FaultKind.PAUSE, FaultKind.RESTART})

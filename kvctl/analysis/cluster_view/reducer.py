@@ -153,7 +153,10 @@ def _compute_rates(response: NodeResponse, previous: NodeResponse) -> Rates:
 def _extend_load(
     view: ClusterView, node: NodeView, response: NodeResponse
 ) -> tuple[LoadSample, ...]:
-    """Return the node's load history with a new sample for the time since its last response."""
+    """Return the node's load history with a new sample appended.
+
+    The sample covers the interval between the previous response and this one.
+    """
     if not node.answers:
         return node.load  # the interval that the count covers is unknown
     # A restart resets the count.

@@ -108,7 +108,10 @@ def with_role(directory: ClusterDirectory, role: str) -> list[ProcessIdentity]:
 def spawn(
     command: Sequence[str], log: Path, *, watchdog: subprocess.Popen[bytes] | None = None
 ) -> ProcessIdentity:
-    """Start a tagged command in its own session, in the directory of the log that it appends to."""
+    """Start a tagged command in its own session, and append its output to `log`.
+
+    The command runs in the directory that contains the log.
+    """
     try:
         with log.open("ab") as output:
             child = subprocess.Popen(

@@ -1,4 +1,4 @@
-"""Health checks that combine the nodes' status over CQL with the state of their local processes."""
+"""Health checks that combine each node's CQL status with the state of its local process."""
 
 from __future__ import annotations
 

@@ -95,7 +95,10 @@ def _is_for_elle(lines: list[HistoryLine]) -> bool:
 
 
 def _entry_id(line: HistoryLine) -> tuple[int, str]:
-    """Return an ID that is equal for the lines that came from the same entry."""
+    """Return an ID for the Jepsen history entry that produced `line`.
+
+    A transaction entry can produce several lines, which all get the same ID.
+    """
     return (line.index, "") if line.transaction is None else (-1 - line.transaction, line.type)
 
 

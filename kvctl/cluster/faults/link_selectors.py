@@ -1,11 +1,14 @@
 """Resolution of partitions, isolations and link expressions to directed links.
 
-    partition n1,n2 n3,n4      n1, n2 ┃ n3, n4     no message crosses ┃ in either direction
-                                   └─ n5 ─┘         n5 is in no group, and keeps all its links
-    partition n1,n2            n1, n2 ┃ all other nodes
-    partition @a @b            no message passes between the two data centers
-    isolate n1 --in            every link to n1; messages from n1 still arrive
-    link 'n1>n2' 'n3<>*'       n1 to n2 only; n3 and every other node, in both directions
+These examples show which links each command selects:
+
+* `partition n1,n2 n3,n4` cuts all links between the two groups, in both directions. A fifth node,
+  n5, is in no group and keeps all its links.
+* `partition n1,n2` cuts n1 and n2 off from all other nodes.
+* `partition @a @b` cuts all links between the two data centers.
+* `isolate n1 --in` cuts every link to n1. Messages from n1 still arrive.
+* `link 'n1>n2' 'n3<>*'` selects the one-way link from n1 to n2, and all of n3's links in both
+  directions.
 
 A node in no group is a bridge: each side sees the bridge as up and the other side as down. The
 command prints which nodes are bridges. With a single group, all other nodes form the second one.

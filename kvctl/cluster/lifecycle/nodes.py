@@ -1,11 +1,12 @@
 """Starting, stopping, killing, pausing and wiping nodes. Each function waits for its effect.
 
-    start    the node is serving, and it and the other running nodes can reach each other
-    stop     SIGTERM: the node finishes its turn, commits and exits; SIGKILL after a grace period
-    kill     SIGKILL: the node crashes, and counts as dead until it is started
-    pause    SIGSTOP: the node freezes with its sockets open, like a stalled host
-    resume   SIGCONT: the node continues
-    wipe     the node is stopped and its data deleted; it restarts if it was running or dead
+* Starting waits until the node is serving and has two-way contact with every other running node.
+* Stopping sends SIGTERM, so the node finishes its turn, commits and exits. SIGKILL follows after a
+  grace period.
+* Killing sends SIGKILL. The node crashes, and counts as dead until it is started.
+* Pausing sends SIGSTOP, which freezes the node with its sockets open, like a stalled host. Resuming
+  sends SIGCONT.
+* Wiping stops the node and deletes its data. The node restarts if it was running or dead.
 
 The functions take a `LockedState`, so the caller must hold the cluster's lock. A `timeout_s` of
 None means not to wait for the nodes to become ready.

@@ -1,4 +1,4 @@
-"""Migration of data from earlier kvctl releases to the current format, before nodes start.
+"""Migration of data that an earlier kvctl release wrote. It runs before a node starts.
 
 Every code path that starts a node runs this check. `kvctl_node.storage.migrations` implements the
 steps, and explains why they can be interrupted safely at any point.

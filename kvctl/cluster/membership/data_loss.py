@@ -116,7 +116,10 @@ def count_lost_ranges(ring: PartitionMap, lost: Collection[str]) -> int:
 
 
 def _estimate_keys(partitions: int, responses: Mapping[str, ChangesAnswer]) -> int | None:
-    """Estimate the number of keys in `partitions` ranges from the remaining nodes' average."""
+    """Estimate how many keys `partitions` token ranges hold.
+
+    The estimate uses the average number of keys per range on the remaining nodes.
+    """
     owned = sum(response.owned for response in responses.values())
     if not partitions or not owned:
         return None if partitions else 0

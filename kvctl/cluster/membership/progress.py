@@ -35,7 +35,10 @@ def are_voting(responses: Mapping[str, ChangesAnswer]) -> bool:
 def changes_document(
     responses: Mapping[str, ChangesAnswer], names: Sequence[str]
 ) -> ChangesDocument:
-    """Build the output of `kvctl node changes` from at least one response and all node names."""
+    """Build the output of `kvctl node changes`.
+
+    `responses` must not be empty, and `names` lists all nodes.
+    """
     newest = newest_response(responses)
     assert newest is not None
     # One step is complete, and the next step of the same change is about to begin.

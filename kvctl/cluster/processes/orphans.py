@@ -4,8 +4,8 @@ The cluster ID on a process's command line determines which cluster it belongs t
 not, because a recreated directory has a new ID and a moved directory keeps its ID. The process's
 working directory shows where the cluster directory is now.
 
-    orphaned    no cluster has the process's ID, at either its original or its current path
-    displaced   the cluster exists, but the process uses an old path or its data directory is gone
+A process is *orphaned* if no cluster has its ID, at either the original or the current path. It is
+*displaced* if its cluster exists, but the process uses an old path or its data directory is gone.
 
 Such nodes exit within a second (`kvctl_node.runtime.deleted_directory_check`) unless they are
 paused. Until then they can write to the directory that is now at their path, so no node is started

@@ -5,9 +5,9 @@ another one, the third write of `n1#1` may be a different write. Restored versio
 special actors of the form `n1#~TAG`. The tag is the ID of the restore request, so a retry produces
 the same dots.
 
-    in the backup    n1:4 n2:1             with the siblings n1:3 and n2:1
-    restored         n1#~7.1:4 n2#~7.1:1   displayed as n1:4 n2:1 again
-    the next write   n1#1:1                displayed as n1:5
+For example, suppose that a backup has the clock `n1:4 n2:1` and the siblings `n1:3` and `n2:1`. The
+restored clock is `n1#~7.1:4 n2#~7.1:1`, which is again displayed as `n1:4 n2:1`. The next write
+gets the dot `n1#1:1`, which is displayed as `n1:5`.
 
 A backup stores clocks in their display form, so any gaps in the original context are filled. This
 is safe because no other write can ever use these actors.

@@ -13,24 +13,25 @@ versions, including this one, and no member has any hints (see
 window, up to `PER_CLIENT` per client and `entries_max` in total, so a client that constantly
 overwrites a key does not grow the log.
 
-While a primary is unreachable, no record becomes stable. Eviction then depends on whether the
-request may have a second dot:
+While a primary is unreachable, no record becomes stable, so the log grows. Its *cap* is
+`HARD_CAP_FACTOR` times `entries_max`. Whether a record can be evicted then depends on its request:
 
-    request                    dots                          eviction
-    sent once and answered     one, which any retry finds    above the cap, the older half
-    retried or indeterminate   possibly another, live on     pinned until it is stable
-                               an unreachable replica
+* A request that was sent once and answered has a single dot, which any retry finds. If such records
+  exceed the cap, the oldest are evicted until half of the cap remains. These evictions are logged
+  as events.
+* A request that was retried, or whose outcome was indeterminate, may have a second dot that is live
+  on an unreachable replica. Its record is *pinned*: it is not evicted until it is stable.
 
-After a restart, a node does not know which requests it had answered. Before it evicts any of a
-key's records, it pins the last ones that it applied (`pin_after_restart`). Those records can still
-be evicted if the cap is reached first, either on another node or on this node before it responds. A
-retry that was applied elsewhere can then reappear as a sibling.
+After a restart, a node does not know which requests it had answered. It therefore pins the last
+records that it applied to a key before it evicts any (`pin_after_restart`). This pin can come too
+late: another node may reach the cap first, or this node may have reached it before responding. The
+record is then already evicted, and a retry that was applied elsewhere can reappear as a sibling.
 
-The cap is `HARD_CAP_FACTOR` times `entries_max`, and evictions at the cap are logged as events.
 Below the cap, merging two logs is a set union. `floor_ms` is the timestamp of the newest evicted
-record. If the record for a retry may have been evicted (`proves_not_applied`), the coordinator
-responds with `indeterminate`. It also does so if the number of pinned records has reached the cap
-(`has_room`), because pinned records are never evicted.
+record. The coordinator responds to a retry with `indeterminate` in two cases:
+
+* The record of the request may have been evicted (`proves_not_applied`).
+* The number of pinned records has reached the cap, so no more can be pinned (`has_room`).
 """
 
 from __future__ import annotations

@@ -3,11 +3,15 @@
 The driver reads the current topology and the members' reports, and proposes the next topology. It
 keeps no state between steps, so another node can take over at any point.
 
-    a member has a new disk  ▶ admit the disk first, in any phase, so that the voters can vote
-    PENDING                  ▶ switch reads once streaming is done; cancel if it cannot finish
-    SWITCHED                 ▶ finish once enough old replicas have switched and every
-                               decommissioning node has drained
-    STABLE with a goal       ▶ begin the next change toward the goal
+The proposal depends on the state of the cluster:
+
+* If a member has a new disk, the driver admits that disk first, in any phase, so that the voters
+  can vote.
+* In PENDING, it switches reads once streaming is done. If streaming cannot finish, it cancels the
+  change.
+* In SWITCHED, it finishes the change once enough old replicas have switched and every
+  decommissioning node has drained.
+* In STABLE, if there is a goal, it begins the next change toward that goal.
 
 **Why the switch waits.** An incoming replica has caught up once it has all the data of the replica
 that it replaces, and it can then take that replica's place in every quorum. The remaining replicas

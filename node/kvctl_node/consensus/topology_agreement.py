@@ -1,7 +1,9 @@
 """One node's part in topology consensus: proposing, voting, learning and disseminating.
 
-    MapStatus ◀──▶   compare epochs; the node that is ahead sends its topology   (dissemination)
-    MapPrepare ──▶   promise ──▶ MapAccept ──▶ accepted ──▶ MapNews to all       (Paxos)
+To disseminate a topology, two nodes compare epochs with `MapStatus`, and the node that is ahead
+sends its topology. To decide on a new one, the voters run Paxos:
+
+    MapPrepare ──▶ promise ──▶ MapAccept ──▶ accepted ──▶ MapNews to all
 
 **Choosing the driver.** Any voter may propose the next topology, but simultaneous proposers would
 preempt each other indefinitely. The first reachable voter by name therefore drives a change. If the

@@ -3,10 +3,11 @@
 In the common case, every replica acknowledges every request. The requests in a batch can then share
 one message per replica, a quorum and a deadline, and the batch costs little more than a single
 request. A request that hits any other case is *detached* from the batch. It gets its own
-coordinator, initialized with the batch's current state:
+coordinator, initialized with the batch's current state.
 
-    17 gets ── n2: all match ──▶ 17 responses
-       └─ n3: all but the 5th match ──▶ the 5th is detached: awaits n3's record, merges, repairs
+For example, in a batch of 17 gets, n2's records all match the coordinator's, so all 17 get a
+response. If n3's record differs for the fifth get, only that get is detached. It waits for n3's
+record, merges it and runs read repair.
 
 When a replica becomes unreachable or the deadline passes, all requests that are still waiting are
 detached, and the batch relays any further replies to them. The handling of unusual cases therefore

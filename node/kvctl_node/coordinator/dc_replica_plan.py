@@ -1,12 +1,12 @@
 """Replica planning for clusters with multiple data centers.
 
 A write is sent to the replicas in every data center. Its consistency level determines where it
-waits for a quorum:
+waits for a quorum. Suppose that data centers a and b have three replicas each, and that the
+coordinator is in a:
 
-    range 7          a: n1 n2 n3   b: n4 n5 n6      coordinated in a
-    local            ╰─ 2 of ──╯                    b receives the write asynchronously
-    quorum           ╰────── W of all ──────╯       as with a single data center
-    each             ╰─ 2 of ──╯   ╰─ 2 of ──╯
+* At `local`, the write waits for two replicas in a. Data center b receives it asynchronously.
+* At `quorum`, it waits for any W of the six replicas, as it would in a single data center.
+* At `each`, it waits for two replicas in a and two in b.
 
 A read at `local` or `each` queries only the coordinator's data center, so it causes no traffic
 between data centers. A put is sent to each remote data center once, and a replica there relays it

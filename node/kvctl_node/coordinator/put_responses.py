@@ -93,7 +93,10 @@ def record_write_event(
 
 
 def too_few_reachable(request_id: int, plan: ReplicaPlan, w: int) -> Failed:
-    """Return the failure for a put with fewer than W reachable nodes in either replica set."""
+    """Return the failure for a put that cannot reach W nodes.
+
+    While the key's range is moving, either the old or the new replica set may fall short.
+    """
     read_plan = plan.read_plan
     if read_plan.quorum(w).is_missed:
         return Failed(

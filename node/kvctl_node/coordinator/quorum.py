@@ -1,8 +1,8 @@
 """Quorum counting over one or more groups of nodes.
 
-    normally                 W of the N replicas
-    multiple data centers    a majority of the replicas in each data center that the level names
-    while a range moves      W of its old replicas, and W of its new replicas
+Normally, a write needs W of the N replicas. With multiple data centers, the consistency level can
+require a majority of the replicas in one or more data centers. While a range is moving, a write
+needs both W of its old replicas and W of its new replicas.
 
 Each node's reply is counted once, in every group that contains the node. A group has at most one
 node per preference-list entry: the primary or its fallback (see `replica_plan`). A late reply from

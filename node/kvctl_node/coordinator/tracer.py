@@ -1,10 +1,11 @@
 """On-demand tracing of the work that a node does for requests.
 
-    call site                     hook           records
-    Node.on_peer_frame            on_messages    requests from other nodes
-    a put is stored locally       on_stored      the local write
-    RequestCoordinator.respond    on_response    the coordinator's span
-    the end of the turn           commit         outgoing requests, and the end time of all spans
+The node calls the tracer at four points:
+
+* `Node.on_peer_frame` calls `on_messages`, which records requests from other nodes.
+* Storing a put locally calls `on_stored`, which records the local write.
+* `RequestCoordinator.respond` calls `on_response`, which records the coordinator's span.
+* At the end of the turn, `commit` records outgoing requests and sets the end time of all spans.
 
 While tracing is off, each call site costs a single check of `active`. Tracing is enabled by
 `[tracing] one_in` in the configuration, or by an admin command that takes out a lease of a few

@@ -1,9 +1,11 @@
 """Admission control: the messages that a node handles when it is not in normal service.
 
-    condition                           handled
-    the sender's ring epoch differs     messages that do not depend on the ring (see `FENCED`)
-    this node's disk may be stale       only messages that need no data (`WITHOUT_DATA`)
-    this node is not a member           only messages that need no data
+A node restricts the messages that it handles in three cases:
+
+* If the sender's ring epoch differs, the node handles only messages that do not depend on the ring
+  (see `FENCED`).
+* If the node's disk may be stale, it handles only messages that need no data (`WITHOUT_DATA`).
+* If the node is not a member, it also handles only messages that need no data.
 
 In the last two cases, data requests are rejected so that the sender can immediately try another
 node. Backpressure under overload is applied separately, in `kvctl_node.coordinator.validation`.

@@ -5,10 +5,10 @@ Deadlines and timestamps are sent as wall-clock times, so nodes must agree to wi
 late, or it would execute requests that expired long ago. Each node therefore measures the clock
 offsets of its peers and follows the majority:
 
-    peer offset     = time in the peer's ping response - midpoint of send and receive,
-                      accurate to half the round trip (Cristian 1989; NTP does the same)
-    cluster clock   = local clock + median of all offsets, including the local one (0);
-                      of two middle values, the larger
+* A peer's offset is the time in its ping response minus the midpoint between sending the ping and
+  receiving the response. It is accurate to half the round trip (Cristian 1989; NTP does the same).
+* The cluster clock is the local clock plus the median of all offsets, including the node's own
+  offset of 0. If there are two middle values, the larger one is used.
 
 Nodes measure each other's raw clocks, never the corrected ones, so corrections cause no feedback.
 Offsets within half the skew bound are ignored, so synchronized clocks are not adjusted. A peer

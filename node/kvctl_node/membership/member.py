@@ -1,11 +1,11 @@
 """The gossip record of one cluster member.
 
 Only the member itself writes its record. Other nodes keep copies and pass them on, so two copies
-never conflict, although one may be older:
+never conflict, although one may be older. Three counters show which copy is newer:
 
-    generation   incremented at every start; a higher one replaces the entire record
-    heartbeat    incremented in every round and with every probe response
-    version      incremented with every state change; each value carries its own version
+* The generation increases at every start. A copy with a higher one replaces the entire record.
+* The heartbeat increases in every round and with every probe response.
+* The version increases with every state change. Each value carries its own version.
 
 A copy stores the local time at which its heartbeat was emitted, and a node that relays the
 heartbeat includes its age. Otherwise the last heartbeats of a dead member, which reach different

@@ -109,7 +109,7 @@ class RepairRequest(msgspec.Struct, frozen=True):
 
 
 class RepairStarted(msgspec.Struct, frozen=True):
-    """The session ID of the repair started with each peer, for polling with `REPAIR_STATUS`."""
+    """The repair sessions that were started, one per peer. Poll their IDs with `REPAIR_STATUS`."""
 
     sessions: dict[str, int]
 
@@ -185,7 +185,10 @@ class RootsAnswer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class HashesRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Arguments for reading the child hashes of some nodes in the tree shared with a peer."""
+    """Arguments for reading the child hashes of some Merkle tree nodes.
+
+    The tree covers the ranges that this node shares with a peer.
+    """
 
     peer: str
     level: int
@@ -204,7 +207,10 @@ class HashesAnswer(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class KeysRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """Arguments for listing the keys in one leaf of the Merkle tree shared with a peer."""
+    """Arguments for listing the keys in one Merkle tree leaf.
+
+    The tree covers the ranges that this node shares with a peer.
+    """
 
     peer: str
     leaf: Count

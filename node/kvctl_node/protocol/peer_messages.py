@@ -217,7 +217,10 @@ class Forward(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=72):
 
 
 class ForwardReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=73):
-    """The response to a forwarded request, to be relayed to the client under the client's ID."""
+    """The response to a forwarded request.
+
+    The forwarding node relays it to the client, using the client's request ID.
+    """
 
     id: int
     reply: PutDone | GetDone | Failed

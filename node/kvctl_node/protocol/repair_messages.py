@@ -96,7 +96,9 @@ class MerkleReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=86
 
 
 class MerkleKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=87):
-    """The sender's (key, digest) pairs in some leaves of a partition, from `start` up to `stop`.
+    """A listing of the sender's (key, digest) pairs in some Merkle tree leaves.
+
+    The leaves belong to one partition, and the listing runs from `start` up to `stop`.
 
     A `stop` of None means the end of the partition. If `partition` is -1, only the listed keys are
     compared, whichever partitions they belong to.

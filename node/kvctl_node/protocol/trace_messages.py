@@ -4,11 +4,12 @@ A bit in the request ID marks a request as traced. The client sets the bit, and 
 copies it to the IDs of the resulting messages, so every node knows that the request is traced.
 
 A span ID is derived from the sender of a message and the message ID. Each node can therefore
-compute its parent span's ID without any trace context in the message.
+compute its parent span's ID without any trace context in the message. For example:
 
-    request_span_id("", 7)                  the client's request 7
-    request_span_id("n1", 9)                n1's coordination of it, using messages with ID 9
-    replica_span_id("n1", 9, "n2", "put")   n2's write for that message
+* `request_span_id("", 7)` identifies the client's request 7.
+* `request_span_id("n1", 9)` identifies n1's work as coordinator, for which it sends messages with
+  ID 9.
+* `replica_span_id("n1", 9, "n2", "put")` identifies the write that n2 performs for that message.
 """
 
 from __future__ import annotations

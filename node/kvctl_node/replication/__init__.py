@@ -12,12 +12,15 @@ and responds once the result is durable. Merging is idempotent, so a lost messag
 resent. A record that arrives after its deadline is not merged, because its key may have been
 deleted and reaped in the meantime. The response means something different to each sender:
 
-    sender            message      meaning of the response
-    put               ReplicaPut   counts toward W; for an overwrite, reports other versions
-    read repair       ReplicaPut   only a blocking read repair waits for it
-    hinted handoff    HandoffPut   the target has the record, so the hint is removed
-    stray cleanup     HomeCopies   the replica has the record; after W, the sender drops it
-    anti-entropy      RepairKeys   carries the versions that the sender lacks and then merges
+* A put sends `ReplicaPut`, and the response counts toward W. For an overwrite, the response also
+  reports other versions.
+* Read repair also sends `ReplicaPut`, but only a blocking read repair waits for the response.
+* Hinted handoff sends `HandoffPut`. The response confirms that the target has the record, so the
+  hint is removed.
+* The cleanup of stray records sends `HomeCopies`. Once W replicas have confirmed that they have the
+  record, the sender drops it.
+* Anti-entropy sends `RepairKeys`. The response carries the versions that the sender lacks, and the
+  sender merges them.
 
 Puts can also be batched in one message, or relayed to another data center. A bootstrapping or
 rebuilding node receives small records together with the key listing (`MerkleKeysReply`). Release

@@ -15,9 +15,10 @@ Every result has these properties:
 * Close to the minimum number of replicas move.
 
 Each data center is assigned independently, among its own nodes. A replica set lists the replicas in
-the first data center, then those in the next:
+the first data center, then those in the next.
 
-    a: n1 n2 n3 (N=2)     b: n4 n5 (N=1)     partition 7: n3 n1 │ n5
+For example, suppose that data center a (N=2) has n1, n2 and n3, and that b (N=1) has n4 and n5. One
+possible replica set is n3, n1, n5.
 
 Source: DeCandia et al., "Dynamo", SOSP 2007, section 6.2, strategy 3.
 """

@@ -11,7 +11,8 @@ With several data centers, a replica set lists the replicas in the first data ce
 the next (`kvctl_node.ring.claim`). Quorums are then counted in two ways: R and W among all
 replicas, and a majority within each data center (`kvctl_node.config.data_centers`).
 
-    partition 7   n1 n2 n3 │ n4 n5    R=3 W=3 of all; 2 of n1 n2 n3; 2 of n4 n5
+For example, suppose that a partition has the replicas n1, n2 and n3 in one data center, and n4 and
+n5 in another. Across all five, R=3 and W=3. Within each data center, a majority is two replicas.
 
 Every rule about old and new replica sets must hold for both ways of counting (`moves_by_scope`).
 """

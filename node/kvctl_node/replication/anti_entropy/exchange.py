@@ -231,7 +231,7 @@ class Exchange:
     def _build_page_request(
         self, partition: int, leaves: int, start: bytes, keys_max: int
     ) -> MerkleKeys:
-        """Build the request for the next page of keys in the given leaves of a partition."""
+        """Build the request for the next page of keys, limited to the given leaves."""
         records: Mapping[bytes, Record] = {}
         stop = None
         try:

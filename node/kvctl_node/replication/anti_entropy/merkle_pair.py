@@ -1,9 +1,7 @@
 """The Merkle tree over the partitions that two nodes both replicate.
 
-    ROOT        one hash
-    GROUP       up to 32 adjacent partitions
-    PARTITION   64 leaves
-    LEAF        the keys themselves
+The tree has four levels. `ROOT` is a single hash over all groups. A `GROUP` covers up to 32
+adjacent partitions, a `PARTITION` has 64 leaves, and a `LEAF` covers the keys themselves.
 
 Both nodes derive the same tree shape from the ring, so a query only names the parents, and the
 children's hashes follow in order. Two replicas that are in sync need to compare only the root hash.

@@ -151,7 +151,7 @@ class AntiEntropyScheduler:
         self._next_poll_s = 0.0
 
     def on_peer_reachable(self) -> None:
-        """Look for a streaming source without delay if this node has ranges to bootstrap."""
+        """If this node has ranges to bootstrap, look for a streaming source immediately."""
         if self.bootstrap.streaming:
             self._next_poll_s = 0.0
 
@@ -319,7 +319,7 @@ class AntiEntropyScheduler:
 
     @property
     def rebuild_status(self) -> str:
-        """The cause of the rebuild as status messages carry it: empty if none is in progress."""
+        """The cause of the rebuild, for status messages. It is empty if no rebuild is running."""
         loss = self._authority.data_loss
         return "" if loss is None else loss.description
 

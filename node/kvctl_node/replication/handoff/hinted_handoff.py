@@ -115,7 +115,9 @@ class HintedHandoff:
         *,
         counted: bool,
     ) -> None:
-        """Store a hint in the key's record for each node in `missed_by`, durably with this turn.
+        """Add a hint to the key's record for each node in `missed_by`.
+
+        The hints become durable when this turn commits.
 
         A hint that is not `counted` toward W is dropped at the byte limit. For a counted hint, the
         caller must check `has_room` before it acknowledges the write.
@@ -404,7 +406,7 @@ class HintedHandoff:
         return recipients, tuple(node for node in owners if node not in reachable)
 
     def on_handoff_ack(self, sender: str, message: HandoffAck, now: Instant) -> None:
-        """Pass an acknowledgment to the queues of the sender and of its data center."""
+        """Pass an acknowledgment to two hint queues: the sender's and its data center's."""
         for target in (sender, DC_PREFIX + self._ring.dc_by_node.get(sender, "")):
             if target in self._queues:
                 self._queues[target].runner.on_response(sender, message, now)

@@ -54,27 +54,27 @@ class DataLoss(msgspec.Struct, frozen=True):
 
 
 class ReplicaAuthority:
-    """The single owner of the question "may this replica answer for this key?".
+    """The component that decides whether this replica is authoritative for a key.
 
     An authoritative response counts toward R, and can prove that a key does not exist. These are
     all the reasons why a replica is not authoritative:
 
-        scope      reason                        begins with          ends with
-        node       not joined, or removed        on_topology          on_topology
-        node       ring unknown (*)              startup              on_topology
-        node       stale disk                    begin_scrub          finish_scrub
-        partition  rebuilding after data loss    begin_rebuild        finish_rebuild
-        partition  bootstrapping a new range     begin_bootstrap      finish_bootstrap
-        key        replaced a corrupt record     mark_unverified      clear_unverified
-        read       corrupt or quarantined data   the read fails       repair, or a rebuild
-        read       no record on a non-primary    the read misses      (never)
+    * The node has not joined yet, or was removed. `on_topology` begins and ends this state.
+    * The node does not know the ring, because its disk is new or restored and the membership has
+      changed since the cluster was created. This lasts from startup until `on_topology`.
+    * The node's disk is stale. This lasts from `begin_scrub` until `finish_scrub`.
+    * A partition is rebuilding after data loss, from `begin_rebuild` until `finish_rebuild`.
+    * A new partition is bootstrapping, from `begin_bootstrap` until `finish_bootstrap`.
+    * A key's record replaced a corrupt one. This lasts from `mark_unverified` until
+      `clear_unverified`.
+    * A read fails because the data is corrupt or quarantined. A repair or a rebuild resolves this.
+    * A read finds no record, and the node is not a primary for the key. Such a miss never counts.
 
-    (*) The disk is new or restored, and the membership has changed since the cluster was created.
-
-    A node-wide reason makes the node reject data requests (`refusal`). With any other reason, the
-    node still accepts writes and returns its records, but they do not count (`answers_for`). The
-    last two reasons depend on the result of a read, so `Replica.read_for_quorum` applies them. A
-    stale disk, a data loss and unverified keys are durable with the turn that records them.
+    The first three reasons make the node reject data requests (`refusal`). With any other reason,
+    the node still accepts writes and returns its records, but they do not count (`answers_for`).
+    The last two reasons depend on the result of a read, so `Replica.read_for_quorum` applies them.
+    A stale disk, a data loss and unverified keys become durable when the turn that records them
+    commits.
 
     Other components decide when a reason begins or ends, and call the methods above. They must not
     assign to attributes, which are public only so that the hot path can read them without a call.

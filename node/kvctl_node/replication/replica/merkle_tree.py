@@ -6,9 +6,8 @@ A record's digest covers the causal context and all siblings, so equal leaves im
 A partition's hash is the XOR of its leaves and is updated by the same write. Higher levels are
 computed on demand (`anti_entropy.merkle_pair`).
 
-    partition  ──▶ XOR of its 64 leaves
-      leaf     ──▶ XOR of MurmurHash3(digest + key), 128 bits
-        key    ──▶ read from storage only once the leaf is known to differ
+A leaf hashes each key as the 128-bit MurmurHash3 of `digest + key`. The keys themselves are read
+from storage only once their leaf is known to differ.
 
 Leaves are kept in memory and built from storage in background slices, because persisting them in
 every turn would cost more than rebuilding them once. While a partition is being scanned, writes

@@ -5,9 +5,9 @@ a replacement from read repair, anti-entropy or the next put. The replacement ma
 acknowledged write or lack a sibling. If it counted toward reads, this replica and one that never
 received the write could form a read quorum that misses the write:
 
-    n1  v2, corrupt     n2  v2      n3  v1            v2 was acknowledged by n1 and n2
-    n1  v1 ◀──────────────────────── n3               anti-entropy repairs n1 from n3
-    read R=2 of n1, n3: v1                            v2 is missed, although R + W > N
+1. n1 and n2 acknowledge v2, while n3 still holds v1.
+2. The record on n1 is corrupted, and anti-entropy replaces it with v1 from n3.
+3. A read with R=2 queries n1 and n3. It returns v1 and misses v2, although R + W > N.
 
 The key is therefore *unverified* on that replica. Its record is merged into reads but does not
 count toward R, and it is not authoritative for scans, tombstone GC or the rebuild of other nodes.

@@ -1,9 +1,11 @@
 """A node's sockets, which decode incoming frames and send the outbox's messages.
 
-    client ROUTER   bound      requests in, replies out; never subject to injected faults
-    peer ROUTER     bound      frames from other nodes; receive-only
-    DEALER per peer connected  frames to other nodes (`peer_links`)
-    event PUB       bound      events out
+A node has four kinds of socket:
+
+* A bound ROUTER receives client requests and sends the replies. Injected faults never affect it.
+* A second bound ROUTER receives frames from other nodes, and never sends.
+* One DEALER connects to each peer and sends frames to it (`peer_links`).
+* A bound PUB socket publishes events.
 
 Invariants:
 

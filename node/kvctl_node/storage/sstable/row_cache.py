@@ -31,7 +31,7 @@ CACHE_ENTRY_OVERHEAD_BYTES = 400
 
 
 class RowCache:
-    """A bounded map from key to record, or to None for a key that the SSTables do not hold."""
+    """A bounded cache of records by key. None means that the SSTables do not hold the key."""
 
     def __init__(self, budget_bytes: int = BUDGET_BYTES) -> None:
         self._generation_bytes = budget_bytes // 2

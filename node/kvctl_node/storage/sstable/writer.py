@@ -1,8 +1,8 @@
 """Writing an SSTable to a temporary file that is renamed once it is complete.
 
-    NNNNNNNN.sqlite.tmp   bulk load, no journal, nothing synced yet
-    sync, rename, sync the directory
-    NNNNNNNN.sqlite       complete; not yet in the manifest
+The records are bulk-loaded into `NNNNNNNN.sqlite.tmp`, without a journal or any syncs. The writer
+then syncs the file, renames it to `NNNNNNNN.sqlite` and syncs the directory. At that point the
+SSTable is complete, but the manifest does not list it yet.
 
 A crash leaves an unlisted file, which the node deletes at its next start. Each INSERT writes
 several blocks, so that SQLite processes all of them without holding the GIL. `executemany` would

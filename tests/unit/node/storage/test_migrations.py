@@ -145,7 +145,10 @@ def test_format_6_is_opened_in_place_and_becomes_current_with_the_first_commit(n
 
 
 def read_legacy_hints(home: Path) -> dict[str, set[bytes]]:
-    """Return the hinted keys by target from the hints table and commit log of formats 4 and 5."""
+    """Return a map from each target node to its hinted keys.
+
+    Data formats 4 and 5 store hints in both the hints table and the commit log, so both are read.
+    """
     hinted: dict[str, set[bytes]] = {}
     with closing(sqlite3.connect(home / "data.sqlite")) as database:
         for target, key in database.execute("SELECT target, key FROM hints"):
