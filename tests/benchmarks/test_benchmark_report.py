@@ -1,4 +1,4 @@
-"""The order of the benchmark's runs, its table, and the update of the manual page."""
+"""Tests for the benchmark's run order, its results table, and how it updates the manual page."""
 
 from __future__ import annotations
 

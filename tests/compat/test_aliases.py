@@ -1,4 +1,4 @@
-"""The module paths and names of earlier releases resolve to the current objects."""
+"""Tests that the module paths and names of earlier releases resolve to the current objects."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""`kvctl` exports every type in its public signatures, and loads each one only on first use."""
+"""Tests that `kvctl` exports every type in its public signatures and loads each one lazily."""
 
 from __future__ import annotations
 

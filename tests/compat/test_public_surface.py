@@ -1,4 +1,4 @@
-"""The public surface only grows: commands, flags, JSON fields and Python names all stay."""
+"""Tests that no released command, flag, JSON field or Python name is removed."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""`Cluster().supervisor` stays compatible with programs written for earlier releases."""
+"""Tests that `Cluster().supervisor` stays compatible with programs written for earlier releases."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Running a single seed and summarizing the result."""
+"""Functions that run a single seed and summarize the result."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The oracle accepts a reappearing write only if the cap evicted its request ID."""
+"""Tests that the oracle accepts a reappearing write only if the cap evicted its request ID."""
 
 from __future__ import annotations
 

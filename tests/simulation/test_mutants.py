@@ -1,4 +1,4 @@
-"""The oracle catches every mutant, usually with the first seed.
+"""Tests that the oracle catches every mutant, usually with the first seed.
 
 If a mutant shows only under rare conditions, a profile overrides the options to create them. A few
 seeds are then enough, which keeps the test fast. Each profile also has a control run, in which the

@@ -1,4 +1,4 @@
-"""The put coordinator makes only the transitions that its table declares."""
+"""Tests that the put coordinator makes only the transitions that its table declares."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Simulation runs of the pinned seeds, which cover past failures and every fault type."""
+"""Tests that simulate the pinned seeds, which cover past failures and every fault type."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Import rules: the node's core performs no I/O, and layers import only downward.
+"""Tests that the node's core performs no I/O and that layers import only from lower layers.
 
 Imports are read from the syntax trees, so imports inside functions count too. Imports under
 `if TYPE_CHECKING:` do not run, and count only in tests that say so.
@@ -235,7 +235,7 @@ def test_node_layers_import_only_downward() -> None:
 
 @pytest.mark.parametrize("package", ["kvctl_node", "kvctl"])
 def test_modules_have_no_import_cycles(package: str) -> None:
-    """Type-only imports count, because they also make the modules depend on each other."""
+    """Type-only imports count toward cycles, because they also create dependencies."""
     assert modules_in_cycles(type_imports(package)) == set()
 
 
@@ -294,7 +294,11 @@ def test_checkers_import_neither_clusters_nor_clients() -> None:
 
 
 def test_analysis_imports_no_ui_and_reads_no_clock() -> None:
-    """Type-only imports count. Only the live feed does I/O, and diagrams only format times."""
+    """The analysis package must not import UI code or read a clock.
+
+    The import rule also covers type-only imports. Only the live feed does I/O, and diagrams only
+    format times.
+    """
     allowed = {"live": "zmq", "process_lookup": "time", "space_time": "time"}
     ui_modules = {"textual", "rich", "typer", "kvctl.dashboard", "kvctl.cli"}
     for path in sources("kvctl/analysis"):

@@ -1,4 +1,4 @@
-"""Readers of external documents reject any malformed input with a clear error."""
+"""Tests that readers of external documents reject any malformed input with a clear error."""
 
 from __future__ import annotations
 

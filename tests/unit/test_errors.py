@@ -1,4 +1,4 @@
-"""Error kinds and exit codes are a public interface and must match the documented values."""
+"""Tests that error kinds and exit codes, which are a public interface, match the documentation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Locating the kvctl home, selecting a cluster, and reading cluster directories."""
+"""Tests for locating the kvctl home, selecting a cluster, and reading cluster directories."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every bug report from another project has a description, a kind and an existing test."""
+"""Tests that each bug report from another project has a description, a kind and a test."""
 
 from __future__ import annotations
 

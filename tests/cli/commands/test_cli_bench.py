@@ -1,4 +1,4 @@
-"""`kvctl bench --cleanup` prints a sentence on a terminal and a count in a pipe."""
+"""Tests that `kvctl bench --cleanup` prints a sentence on a terminal and a count in a pipe."""
 
 from __future__ import annotations
 

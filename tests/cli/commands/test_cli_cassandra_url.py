@@ -1,4 +1,4 @@
-"""Commands on a Cassandra URL that fail without a server."""
+"""Tests for how commands fail on a Cassandra URL when no server is running."""
 
 from __future__ import annotations
 

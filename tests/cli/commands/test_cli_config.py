@@ -81,7 +81,10 @@ def test_explain_defaults_to_the_cluster_settings(kvctl: Command) -> None:
 
 
 def test_explain_names_the_consistency_level_of_its_guarantees(kvctl: Command) -> None:
-    """At consistency level `local`, an acknowledged write can be on fewer than W disks."""
+    """The explanation must name the consistency level that its guarantees apply to.
+
+    At consistency level `local`, an acknowledged write can be on fewer than W disks.
+    """
     make_cluster("far", QuorumConfig(5, 3, 3), dc="aaabb")
     first, *others = kvctl("config", "explain").text.splitlines()
     assert first.endswith("; at --level quorum:")

@@ -116,7 +116,7 @@ def test_empty_result_is_explained_on_a_terminal(
 def test_get_prints_raw_bytes_and_prints_json_for_every_outcome(
     kvctl: Command, store: FakeClient
 ) -> None:
-    """The document's fields are tested in `tests/unit/client/test_results.py`."""
+    """The JSON document's fields are tested separately, in `tests/unit/client/test_results.py`."""
     value = bytes(range(256))
     store.objects.update(k=stored_object(value), two=stored_object(b"\xff", b"text", None))
     assert kvctl("get", "k") == (0, value, "")
@@ -271,7 +271,7 @@ def test_explain_reports_each_replica_response() -> None:
 
 
 def test_explain_distinguishes_fallback_nodes_from_primary_replicas() -> None:
-    """R + W > N counts primary replicas, so it does not apply if fewer than R of them respond."""
+    """The R + W > N guarantee does not apply if fewer than R primary replicas respond."""
     response, quorum = {"version": [["n1", 1]], "current": True}, QuorumConfig()
     fallbacks = {"n5": "n3", "n4": "n2"}
     text = " ".join(

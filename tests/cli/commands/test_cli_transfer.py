@@ -213,7 +213,11 @@ def test_load_stops_when_the_cluster_becomes_unreachable(kvctl: Command, store: 
 
 
 def test_load_stops_when_nodes_stop_acknowledging_writes(kvctl: Command, store: FakeClient) -> None:
-    """Each write to paused nodes waits for the full timeout, so a large file would take hours."""
+    """A load must stop when the nodes stop acknowledging writes.
+
+    If it continued, each write to the paused nodes would wait for the full timeout, and a large
+    file would take hours.
+    """
     keys = [f"k{number}" for number in range(100)]
     store.failures.update(dict.fromkeys(keys[1:], IndeterminateError("no answer in time.")))
     outcome = kvctl("load", "--in-flight", "2", stdin=record_lines(*keys))

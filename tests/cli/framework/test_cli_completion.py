@@ -140,7 +140,7 @@ def test_each_shell_has_a_script_and_installing_is_idempotent(
 def test_completions_use_each_shells_format(
     shell: str, typed: str, printed: str, code: int, kvctl: Command, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Also check the environment variable that the scripts of earlier releases set."""
+    """Completion must also work with the environment variable set by earlier releases' scripts."""
     monkeypatch.setenv("_KVCTL_COMPLETE", f"complete_{shell}")
     for name in ("_TYPER_COMPLETE_ARGS", "KVCTL_TYPED"):
         monkeypatch.setenv(name, typed)
@@ -158,7 +158,7 @@ FREE_FORM_METAVARS = {
 
 
 def test_every_enumerable_parameter_has_a_completer() -> None:
-    """Without a completer, the shell would offer file names."""
+    """If a parameter had no completer, the shell would offer file names for it."""
     for command in all_commands():
         for parameter in command.parameters:
             is_text = parameter.kind in (str, bytes, list[str], list[bytes], tuple[str, ...])

@@ -1,4 +1,4 @@
-"""Commands select an engine by URL or cluster directory, and respect its capabilities."""
+"""Tests for selecting an engine by URL or cluster directory, and for its capability checks."""
 
 from __future__ import annotations
 

@@ -87,7 +87,11 @@ def run():
     "run", [INTERRUPT_IN_EXEC, INTERRUPT_IN_FINALIZER], ids=["string", "finalizer"]
 )
 def test_interrupt_always_exits_with_code_130(run: str, tmp_path: Path) -> None:
-    """By default, CPython dies of the signal in the first case and ignores it in the second."""
+    """Ctrl-C must result in exit code 130 regardless of the code that it interrupts.
+
+    By default, CPython dies of the signal if it arrives during `exec` of a string, and ignores the
+    signal if it arrives in a finalizer.
+    """
     (tmp_path / "interrupted.py").write_text(
         "import signal, time\n"
         "from kvctl import __main__\n"

@@ -29,7 +29,7 @@ LARGE = 1_000_000
 def test_quiet_suppresses_results_only_on_a_terminal(
     kvctl: Command, shop: ClusterDirectory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Scripts rely on the piped result."""
+    """`--quiet` must not suppress piped results, because scripts rely on them."""
     healed = Healed((LinkFault(id="f1", kind="link", links=()),), ())
     monkeypatch.setattr(Cluster, "kill", lambda *_, **__: ("n1",))
     monkeypatch.setattr(Network, "heal", lambda *_: healed)

@@ -82,7 +82,7 @@ def test_a_formatted_duration_parses_to_itself(seconds: int) -> None:
 
 
 def test_empty_string_is_rejected_unless_it_is_meaningful() -> None:
-    """An empty argument usually comes from an unset shell variable."""
+    """Empty arguments are rejected because they usually come from an unset shell variable."""
     rejected = 0
     for parameter in (parameter for command in all_commands() for parameter in command.parameters):
         if parameter.kind is bool or parameter.name in MAY_BE_EMPTY:

@@ -33,7 +33,10 @@ def without_reports(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def test_run_artifacts_agree_with_the_verdict(
     three_nodes: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The README's example covers a check that creates its own cluster and kills nodes."""
+    """This test uses an existing cluster.
+
+    The README's example covers a check that creates its own cluster and kills nodes.
+    """
     monkeypatch.setenv("KVCTL_HOME", str(three_nodes.home))
     kvctl, run = Command(monkeypatch), str(tmp_path / "run")
     options = ("--time", "2s", "--rate", "200", "--faults", "partition", "--seed", "5", "--edn")

@@ -69,7 +69,11 @@ def test_single_redis_server_without_faults_is_valid(tmp_path: Path) -> None:
 
 @REDIS
 def test_redis_is_not_killed_if_its_command_line_is_unknown(tmp_path: Path) -> None:
-    """It could not be restarted. By default, Redis replaces its command line with a title."""
+    """The kill fault must not kill a Redis server that it would be unable to restart.
+
+    A restart needs the server's original command line, which Redis replaces with a process title by
+    default.
+    """
     with redis_server(tmp_path / "redis") as url:
         plan = Plan(workload="register", seed=1, seconds=1, faults=(FaultKind.KILL,), target=url)
         verdict = run_check(plan, out=tmp_path / "run").verdict

@@ -1,4 +1,4 @@
-"""`load` stores what a slow pipe has delivered, and its count is accurate after Ctrl-C."""
+"""Tests that `load` stores data from a slow pipe and reports an accurate count after Ctrl-C."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`scan`, `conflicts` and the dashboard's lookup during a network partition."""
+"""Tests for `scan`, `conflicts` and the dashboard's lookup during a network partition."""
 
 from __future__ import annotations
 

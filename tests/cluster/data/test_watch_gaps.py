@@ -1,4 +1,4 @@
-"""With sampling on, `watch` accounts for every write: as a record, or as missed."""
+"""Tests that, with sampling on, `watch` either shows each write or counts it as missed."""
 
 from __future__ import annotations
 

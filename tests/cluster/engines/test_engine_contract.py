@@ -1,4 +1,4 @@
-"""The behavior that commands and the Python client have on every engine.
+"""Tests that commands and the Python client behave consistently on every engine.
 
 The tests share one three-node cluster per engine, and must leave it healthy. The Cassandra cluster
 is used both by name and by URL. To reuse one that is already running, set

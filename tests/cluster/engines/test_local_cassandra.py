@@ -1,4 +1,4 @@
-"""Starting local Cassandra clusters, with a script in place of Java so that no JVM is needed."""
+"""Tests for starting local Cassandra clusters. A script replaces Java, so no JVM is needed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`kvctl_env` and its ini setting keep an application's connections on the test cluster."""
+"""Tests that `kvctl_env` and its ini setting point an application at the test cluster."""
 
 from __future__ import annotations
 

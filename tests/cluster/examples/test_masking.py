@@ -1,4 +1,4 @@
-"""An example may differ from a real run only in the values that vary between runs."""
+"""Tests that an example may differ from a real run only in the values that vary between runs."""
 
 from __future__ import annotations
 

@@ -172,7 +172,10 @@ def test_hung_node_is_unresponsive_and_does_not_block_status(
 def test_start_restarts_a_node_that_dies_during_the_command(
     three_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A process remains visible for a moment after SIGKILL."""
+    """`start` must restart a node that has just been killed.
+
+    A process remains visible for a moment after SIGKILL.
+    """
     locate = LockedState.processes
     killed: list[int] = []
 

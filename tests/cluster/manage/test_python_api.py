@@ -1,4 +1,4 @@
-"""The conveniences of `kvctl.Cluster`: fault blocks, link options, `where` and argument checks."""
+"""Tests for `kvctl.Cluster`: fault context managers, link options, `where` and argument checks."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`Cluster.reset` returns only when the cluster is healthy again."""
+"""Tests that `Cluster.reset` returns only when the cluster is healthy again."""
 
 from __future__ import annotations
 

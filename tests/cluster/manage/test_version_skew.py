@@ -47,7 +47,11 @@ def test_nodes_of_another_version_are_reported_until_restarted(
 def test_first_write_replaces_a_scheduled_action_process_of_an_earlier_release(
     two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The old process could not open the upgraded cluster, so it would never stop it."""
+    """Upgrading a cluster must replace the background process that enforces its TTL.
+
+    If the earlier release's process kept running, it would be unable to open the upgraded cluster,
+    so the cluster would never be stopped.
+    """
     two_nodes.up(UpOptions(ttl_s=600))
     [earlier] = find_background_processes(two_nodes.directory.path)
     monkeypatch.setattr(ClusterDirectory, "written_by", lambda _: EARLIER_VERSION)

@@ -1,4 +1,4 @@
-"""The dashboard on Cassandra, driven by scripted surveys so that no JVM is needed."""
+"""Tests for the dashboard on Cassandra, driven by scripted surveys so that no JVM is needed."""
 
 from __future__ import annotations
 

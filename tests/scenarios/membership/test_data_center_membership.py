@@ -94,7 +94,11 @@ def test_minority_side_rejects_change_and_names_majority_side(
 def test_batched_put_keeps_consistency_level_across_topology_change(
     level: ConsistencyLevel, is_usual: bool
 ) -> None:
-    """Data center b misses the put, but the three replicas in a are a majority of all four."""
+    """A batched put must keep its consistency level when the topology changes.
+
+    Data center b misses the put. The three replicas in data center a are a majority of all four, so
+    a plain majority quorum would be met.
+    """
     cluster = SimulatedCluster(dc="aaabb", replicas={"a": 3, "b": 1}, partitions=8)
     if is_usual:
         defaults = cluster.node("n1").parts.quorum

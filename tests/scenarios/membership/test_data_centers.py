@@ -135,7 +135,7 @@ def test_batched_local_puts_wait_only_for_local_dc(
 
 @pytest.mark.slow
 def test_missed_write_crosses_dc_link_once() -> None:
-    """This holds even if the node that receives the hint is not a replica of the key."""
+    """A missed write crosses the link only once, even if a non-replica receives its hint."""
     cluster = SimulatedCluster(dc="aaabbbb", replicas={"a": 3, "b": 2})
     partition_dcs(cluster)
     keys = put_locally(cluster, 8)

@@ -68,7 +68,10 @@ def test_quorums_follow_cluster_growing_to_three_and_shrinking() -> None:
 
 @pytest.mark.slow
 def test_no_put_fails_while_one_node_grows_to_three() -> None:
-    """Writes suddenly depend on nodes that were unreachable before the change."""
+    """Puts must keep succeeding while a cluster grows from one node to three.
+
+    During the change, writes begin to depend on nodes that were unreachable before it.
+    """
     cluster = SimulatedCluster(1, r=1, w=1, partitions=8)
     joiners = cluster.add_host("n2"), cluster.add_host("n3")
     cluster.run_for(3)

@@ -171,7 +171,10 @@ def test_restored_disk_is_detected_as_stale_through_gossip():
 
 
 def test_nodes_starting_together_connect_immediately(cluster):
-    """n1's link came up first, so n2 could not reply. n1 probes again when n2's link comes up."""
+    """n1 must probe n2 again as soon as n2's link comes up.
+
+    n1's link comes up first, so n2 cannot reply to the first probe.
+    """
     cluster.tap = lambda sender, receiver, message: (
         not ((sender, receiver) == ("n2", "n1") and isinstance(message, PingAck))
     )

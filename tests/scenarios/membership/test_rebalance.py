@@ -166,7 +166,7 @@ def test_in_flight_put_succeeds_when_new_coordinator_has_old_topology() -> None:
 
 @pytest.mark.slow
 def test_only_pending_replicas_start_exchanges_during_move() -> None:
-    """Exchanges started by other nodes would resend data that the pending replica fetches."""
+    """If other nodes started exchanges, they would resend data that the pending replica fetches."""
     cluster = SimulatedCluster(4, partitions=16)
     change_capacities(cluster, "n2", n1=3.0)
     rings = [cluster.node(name).parts.ring for name in cluster.running()]
@@ -183,7 +183,10 @@ def test_only_pending_replicas_start_exchanges_during_move() -> None:
 
 
 def test_cleanup_without_stray_records_does_not_scan(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A node's ranges are rarely adjacent, so each would need its own scan."""
+    """Cleanup must not scan if the node has no stray records.
+
+    A node's ranges are rarely adjacent, so each would need its own scan.
+    """
     cluster = SimulatedCluster(5, partitions=32)
     send_batch(cluster, *puts(cluster, *(f"k{number}" for number in range(40))))
     cluster.run_for(5)

@@ -77,7 +77,7 @@ def test_read_only_exchange_counts_differences_without_repairing():
 
 
 def test_exchange_pauses_for_as_long_as_peer_took_to_respond():
-    """A slow response indicates a busy peer."""
+    """An exchange backs off after a slow response, which indicates that the peer is busy."""
     cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY, latency_s=(0.05, 0.05))
     fill(cluster, 50)
     store(cluster, "n2", b"extra", version(b"only here"))
@@ -211,7 +211,10 @@ def test_exchange_survives_message_loss_and_stops_when_peer_dies():
 
 
 def test_corruption_found_during_listing_is_reported_in_final_reply():
-    """Otherwise the initiator would consider the range caught up without the corrupt key."""
+    """The final reply must report corruption that was found while listing keys.
+
+    If it did not, the initiator would consider the range caught up despite lacking the corrupt key.
+    """
     cluster = SimulatedCluster(3, repair=MANUAL_REPAIR_ONLY)
     store(cluster, "n2", "k", version(b"v"))
     cluster.run_for(1)

@@ -54,7 +54,7 @@ def test_dc_hint_splits_into_node_hints_while_replicas_are_down() -> None:
 def test_oracle_detects_replica_omitted_from_hint_split(
     away: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The oracle must notice even if another replica has received the write."""
+    """The oracle must detect an omitted replica even if another replica has received the write."""
     replace = HintedHandoff._replace_hint
 
     def omit_first(self, hint, missed_by: Sequence[str], now) -> None:

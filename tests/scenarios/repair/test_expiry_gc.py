@@ -39,7 +39,10 @@ def test_the_grace_period_runs_from_the_later_of_the_write_and_the_expiry(cluste
 
 @pytest.mark.parametrize("ttl_ms", [2_000, -DAY_MS])
 def test_a_stale_disk_does_not_resurrect_what_an_expired_value_replaced(cluster, ttl_ms):
-    """The old value's own expiry is far in the future, so the check must use its write time."""
+    """A stale disk must not resurrect a value that an expired value replaced.
+
+    The old value's own expiry is far in the future, so the staleness check must use its write time.
+    """
     cluster.put("n1", "k", "old", expires_ms=cluster.wall_ms + DAY_MS, w=3)
     backup = cluster.snapshot_disk("n3")
     cluster.put("n1", "k", "brief", expires_ms=cluster.wall_ms + ttl_ms, w=3)

@@ -19,7 +19,7 @@ from tests.scenarios.responses import failure_kind, values
 
 @pytest.mark.parametrize("only_peers_remember", [False, True])
 def test_wiped_disk_is_rebuilt_from_other_replicas(only_peers_remember):
-    """The rebuild also resumes after a restart."""
+    """A wiped disk is rebuilt from the other replicas, and the rebuild resumes after a restart."""
     cluster = SimulatedCluster(5)
     keys = [f"k{number}" for number in range(100)]
     for key in keys:

@@ -71,7 +71,7 @@ def await_healthy(cluster: SimulatedCluster) -> None:
 def test_value_reaped_since_backup_is_not_resurrected(
     old_disks: list[str], since: str | None, expected: list[str]
 ) -> None:
-    """The value returns only if every disk is restored from the backup."""
+    """A reaped value reappears only if every disk is restored from the backup."""
     cluster = make_gc_cluster(3)
     cluster.put("n1", "gone", "v", w=3)
     delete_and_reap(cluster, "gone")
@@ -105,7 +105,10 @@ def test_corrupt_record_hides_at_most_one_preceding_record_from_scrub():
 
 
 def test_deleted_value_is_not_resurrected_after_clock_pruning():
-    """Only the key's vector clock covered the old value, and that entry has been pruned."""
+    """A deleted value must stay deleted after vector clock pruning.
+
+    Only the key's vector clock covered the old value, and that entry has been pruned.
+    """
     cluster = make_gc_cluster(3, limits=LimitsConfig(clock_entries=10))
     cluster.put("n1", "k", "old", w=3)
     cluster.put("n1", "kept", "v", w=3)
@@ -135,7 +138,10 @@ def cluster_with_rolled_back_disk() -> SimulatedCluster:
 
 
 def test_node_killed_during_stale_disk_scrub_still_rebuilds():
-    """Peers report the stale disk only once, because the node then has a new generation."""
+    """A node that is killed during the stale-disk scrub must still rebuild.
+
+    Peers report the stale disk only once, because the node then has a new generation.
+    """
     cluster = cluster_with_rolled_back_disk()
     restart(cluster, "n2")
     assert cluster.node("n2").parts.authority.rebuilding
@@ -143,7 +149,7 @@ def test_node_killed_during_stale_disk_scrub_still_rebuilds():
 
 @pytest.mark.parametrize("is_killed", [False, True])
 def test_rolled_back_disk_votes_under_new_uuid(is_killed: bool) -> None:
-    """The disk has lost the Paxos promises that it made under its old UUID."""
+    """A rolled-back disk needs a new UUID, because it has lost its Paxos promises."""
     cluster = cluster_with_rolled_back_disk()
     log = cluster.node("n1").parts.consensus.topology_log
     former = log.newest.by_name["n2"].uuid
@@ -157,9 +163,9 @@ def test_rolled_back_disk_votes_under_new_uuid(is_killed: bool) -> None:
 
 
 def test_backup_from_before_join_is_not_authoritative():
-    """Under the backup's own topology, no data is missing.
+    """A node restored from a backup that predates a join must not be authoritative.
 
-    Only the current topology reveals the loss.
+    No data is missing under the backup's own topology. Only the current topology reveals the loss.
     """
     cluster = make_gc_cluster(3)
     keys = [f"k{number}" for number in range(20)]
@@ -272,9 +278,10 @@ def test_lost_scrub_response_is_requested_again():
 @pytest.mark.slow
 @pytest.mark.parametrize("founders", [1, 2])
 def test_stale_disks_of_all_founders_do_not_form_separate_cluster(founders: int) -> None:
-    """If they consulted only each other, the founders would find no later topology.
+    """Founding nodes with stale disks must not form a separate cluster.
 
-    They would then ignore all other nodes.
+    If they consulted only each other, they would find no later topology and would ignore all other
+    nodes.
     """
     cluster = make_gc_cluster(founders, r=founders, w=founders)
     cluster.put("n1", "k", "old")

@@ -144,7 +144,10 @@ def test_record_in_flight_during_first_query_is_superseded_by_tombstone():
 
 @pytest.mark.slow
 def test_tombstone_is_kept_while_non_replica_has_old_record():
-    """The tombstone is also kept while that node is down, because it might have such a record."""
+    """A tombstone is kept while a non-replica has an older record of the key.
+
+    It is also kept while a non-replica is down, because that node might have such a record.
+    """
     cluster = make_gc_cluster(5)
     delete(cluster, "k")
     outsider = non_replica_for(cluster, "k")

@@ -256,7 +256,7 @@ def test_message_with_invalid_idempotency_log_is_dropped(cluster: SimulatedClust
 
 
 def test_bulk_insert_records_possibly_pruned_clock() -> None:
-    """The stale-disk scrub needs to know about pruned clocks."""
+    """A bulk insert must record that a clock may be pruned, for use by the stale-disk scrub."""
     cluster = SimulatedCluster(3, limits=LimitsConfig(clock_entries=10))
     replica = cluster.node("n1").parts.replica
     context = CausalContext(tuple((f"n{number}#1", 1, 7 + number) for number in range(10)))

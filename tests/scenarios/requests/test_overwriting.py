@@ -137,7 +137,10 @@ def test_overwrite_superseded_between_rounds_waits_for_successor(w):
 
 
 def test_overwrite_is_indeterminate_if_successor_leaves_older_value():
-    """Superseding the older value without a new dot could lose a write."""
+    """An overwrite is indeterminate if the write that superseded it left an older value.
+
+    Superseding the older value without a new dot could lose a write.
+    """
     cluster, overwrite = overwrite_between_rounds()
     cluster.tap = lambda sender, receiver, message: (
         not (isinstance(message, ReplicaPut) and message.report)

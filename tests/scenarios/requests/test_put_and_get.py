@@ -150,7 +150,10 @@ def test_unforwardable_put_is_accepted_only_by_replica():
 
 
 def test_unanswered_forward_gets_no_reply_so_client_can_retry():
-    """An indeterminate reply would end the request, whereas silence lets the client retry."""
+    """A node must not reply to the client if the request that it forwarded gets no response.
+
+    An indeterminate reply would end the request, whereas a timeout lets the client retry.
+    """
     cluster = SimulatedCluster(5)
     outsider = non_replica_for(cluster, "k")
     cluster.tap = lambda sender, receiver, message: not isinstance(message, Forward)
@@ -164,7 +167,10 @@ def test_unanswered_forward_gets_no_reply_so_client_can_retry():
 
 
 def test_replayed_forward_is_rejected_after_target_restarts():
-    """The message may duplicate one that the previous generation already handled."""
+    """A restarted node must reject a request that was forwarded to its previous generation.
+
+    The previous generation may already have handled the request.
+    """
     cluster = SimulatedCluster(5)
     cluster.run_for(2)
     outsider = non_replica_for(cluster, "k")

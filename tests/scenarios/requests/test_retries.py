@@ -49,7 +49,10 @@ def test_delayed_first_attempt_does_not_resurrect_overwritten_value(unaware):
 
 
 def test_delayed_attempt_is_not_rolled_back_if_it_superseded_a_value(cluster):
-    """A rollback would lose that value, because no other write has seen it."""
+    """A delayed attempt must not be rolled back if it superseded a value.
+
+    A rollback would lose the superseded value, because no other write has seen it.
+    """
     cluster.isolate(["n1"])
     cluster.put("n1", "k", "only here", kind=PutKind.BLIND, w=1)
     first = cluster.put_request("k", "old", **FIRST)
@@ -61,7 +64,7 @@ def test_delayed_attempt_is_not_rolled_back_if_it_superseded_a_value(cluster):
 
 
 def test_retry_during_topology_change_mints_no_dot_for_another_node():
-    """The other node would reuse that dot for its next write."""
+    """If a retry created a dot for another node, that node would reuse it for its next write."""
     move = RangeMove()
     cluster = move.cluster
     cluster.put(move.a, KEY, "v", **FIRST)
@@ -124,7 +127,10 @@ def overwrite_and_delete(cluster, via, key, overwrites):
 @pytest.mark.slow
 @pytest.mark.parametrize("overwrites", [0, 400])
 def test_superseded_retried_put_is_not_resurrected(cluster, overwrites):
-    """Only n1 has the first attempt, and it returns after the delete."""
+    """A retried put must stay deleted when its first attempt resurfaces.
+
+    Only n1 stores the first attempt, and n1 is partitioned away until after the delete.
+    """
     cluster.isolate(["n1"])
     assert isinstance(cluster.put("n1", "k", "old", **FIRST), Failed)
     assert isinstance(cluster.put("n2", "k", "old", **RETRY), PutDone)

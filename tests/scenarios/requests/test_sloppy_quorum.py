@@ -174,7 +174,7 @@ def test_held_hints_are_delivered_after_release():
 
 
 def test_hints_are_not_delivered_while_holder_disk_is_full():
-    """Recording a hint's deletion requires disk space."""
+    """A node with a full disk delivers no hints, because it could not record their deletion."""
     cluster = cluster_without_n3(3)
     cluster.put("n1", "k", "v")
     cluster.hosts["n1"].storage.full = True
@@ -245,7 +245,7 @@ def test_rejection_names_unreachable_replicas_and_fallbacks():
 def test_overwrite_supersedes_all_reachable_primaries_from_any_coordinator(
     nodes, r, stopped, value
 ):
-    """Fewer than R primaries are reachable, but the put still waits for all of those."""
+    """An overwrite waits for every reachable primary, even if fewer than R are reachable."""
     cluster = SimulatedCluster(nodes, mode="sloppy", r=r)
     key = key_owned_by(cluster, "n1", "n2", "n3")
     for via in sorted(cluster.hosts.keys() - stopped):

@@ -50,7 +50,7 @@ def test_invalid_request_is_rejected_with_reason(cluster, what, fields, kind, to
 
 @pytest.mark.parametrize(("what", "fields"), [("get", {}), ("put", {"attempt": 1})])
 def test_read_fails_fast_when_replicas_die(what, fields):
-    """A retried put also reads before it stores anything."""
+    """Retried puts must fail fast too, because they read before they store anything."""
     cluster = SimulatedCluster(3)
     request = request_for(cluster, what, **fields)
     cluster.tap = lambda sender, receiver, message: False

@@ -1,4 +1,7 @@
-"""Topology consensus survives random and directed schedules, which also catch every mutant."""
+"""Tests that topology consensus survives random and directed schedules.
+
+The schedules must also catch every mutant.
+"""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
 """Replay of a recorded run's steps in the lab, in their original order.
 
 The lab uses different random numbers and its steps take time, so its nodes may send different
-messages or send them at different times. Each message is delivered in the same way as the most
-similar recorded message.
+messages or send them at different times. The replay therefore matches each message to the most
+similar recorded one. It drops or duplicates the message if the recorded one was dropped or
+duplicated, and schedules delivery for the recorded arrival time.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""A simulation failure exports to a short lab script that opens just before the failing step."""
+"""Tests that a simulation failure is exported as a short lab script.
+
+The lab must open the script just before the failing step.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +63,11 @@ def test_mutant_failure_exports_to_short_script(
 
 
 def test_run_stops_at_first_violation(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Otherwise, a shrunk script could violate another invariant before the step where it opens."""
+    """A run must stop at its first violation.
+
+    If it continued, a shrunk script could violate another invariant before the step at which the
+    lab opens it.
+    """
     mutants.merge_keeps_one_sibling(monkeypatch)
     run = CheckedRun(None, ["put k a --via n1 --blind", "put k b --via n2 --blind", "settle"])
     assert run.violation is not None

@@ -1,11 +1,11 @@
-"""Recognizes the one case in which a superseded write may reappear: an evicted request ID.
+"""Detection of the one case in which a superseded write may reappear: an evicted request ID.
 
 The manual's `guarantees` page documents the case. A replica stores a put, and the client gets no
 acknowledgment. The retry reaches a replica that missed the put, so the write has two dots. Only the
 request ID of the first dot links the two. If the cap evicts that ID, superseding the first dot does
 not supersede the second.
 
-The evidence is the change of a record on a disk, never what a node reports.
+Evictions are detected from changes to the records on disk, never from what a node reports.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Predicted availability must match the coordinator's replica selection for every range."""
+"""Tests that predicted availability matches the coordinator's replica selection in every range."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Formatting events as sentences and grouping related events."""
+"""Tests for formatting events as sentences and grouping related events."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Explanations of outages, quorums, siblings and repairs in the current cluster."""
+"""Tests for explanations of outages, quorums, siblings and repairs in the current cluster."""
 
 from __future__ import annotations
 

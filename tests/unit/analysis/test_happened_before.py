@@ -1,4 +1,4 @@
-"""Deriving causes from trace clocks, and exporting ShiViz logs."""
+"""Tests for deriving causes from trace clocks, and exporting ShiViz logs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Key history: order and siblings follow from causal contexts, not from wall-clock time."""
+"""Tests that a key's history derives order and siblings from causal contexts, not timestamps."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Load history, derived from node counters and sampled operations."""
+"""Tests for load history, derived from node counters and sampled operations."""
 
 from __future__ import annotations
 

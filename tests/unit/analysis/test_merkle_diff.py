@@ -1,4 +1,4 @@
-"""Navigating the Merkle tree of a replica pair and comparing the two nodes' responses."""
+"""Tests for navigating the Merkle tree of a replica pair and comparing the two nodes' responses."""
 
 from __future__ import annotations
 

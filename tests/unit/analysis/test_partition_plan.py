@@ -1,4 +1,4 @@
-"""Planning network partitions: groups, single links, presets, and the equivalent command."""
+"""Tests for planning network partitions: groups, links, presets and the equivalent command."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Rebalance progress as shown in the dashboard."""
+"""Tests for rebalance progress as shown in the dashboard."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sibling vector clocks: their common past, and the entries that make them concurrent."""
+"""Tests for sibling vector clocks: their common past, and the entries that make them concurrent."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The autoscaling policy, exercised over hours of simulated time."""
+"""Tests for the autoscaling policy, exercised over hours of simulated time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Converting cluster status into samples for the autoscaling policy."""
+"""Tests for converting cluster status into samples for the autoscaling policy."""
 
 from __future__ import annotations
 

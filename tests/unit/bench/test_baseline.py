@@ -1,4 +1,4 @@
-"""The baseline is measured while the nodes are idle and leaves no process running."""
+"""Tests that the baseline is measured while the nodes are idle and leaves no process running."""
 
 from __future__ import annotations
 

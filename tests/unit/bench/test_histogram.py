@@ -1,4 +1,4 @@
-"""Histogram percentiles, compared with exact percentiles of the raw samples."""
+"""Tests for histogram percentiles, compared with exact percentiles of the raw samples."""
 
 from __future__ import annotations
 

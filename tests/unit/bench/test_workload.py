@@ -1,4 +1,4 @@
-"""The benchmark workload detects every incorrect response, with no false positives."""
+"""Tests that the benchmark workload detects every incorrect response, with no false positives."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The fault proxy, between plain sockets that stand in for two nodes."""
+"""Tests for the fault proxy, between plain sockets that stand in for two nodes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The JSON output of `repair` and `merkle` on Cassandra, which has no key or byte counts."""
+"""Tests for `repair` and `merkle` JSON output on Cassandra, which has no key or byte counts."""
 
 from __future__ import annotations
 

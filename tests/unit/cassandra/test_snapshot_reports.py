@@ -1,4 +1,4 @@
-"""The ring, reports and wait conditions that are derived from a Cassandra snapshot."""
+"""Tests for the ring, reports and wait conditions that are derived from a Cassandra snapshot."""
 
 from __future__ import annotations
 

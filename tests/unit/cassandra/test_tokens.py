@@ -1,4 +1,4 @@
-"""Token assignment and replica placement of local Cassandra clusters."""
+"""Tests for token assignment and replica placement of local Cassandra clusters."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every checker accepts correct histories and identifies a single violating operation."""
+"""Tests that every checker accepts correct histories and identifies a violating operation."""
 
 from __future__ import annotations
 

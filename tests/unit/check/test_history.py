@@ -1,4 +1,4 @@
-"""Reading and writing histories, including Jepsen's, and reporting invalid lines."""
+"""Tests for reading and writing histories, including Jepsen's, and reporting invalid lines."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A history has the same meaning, and the same errors, in JSON and in EDN."""
+"""Tests that a history has the same meaning, and the same errors, in JSON and in EDN."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The linearizability search, compared with brute force and run on known-bad histories."""
+"""Tests for the linearizability search, using brute force and known-bad histories."""
 
 from __future__ import annotations
 
@@ -184,7 +184,7 @@ def test_ten_thousand_operations_are_checked_within_the_budget() -> None:
 
 @pytest.mark.slow
 def test_large_set_is_checked_with_few_small_states() -> None:
-    """This is Jepsen's usual set workload: add everything to one key, then read it."""
+    """This test uses Jepsen's usual set workload, which adds to one key and then reads it."""
     elements = [f"v{number}" for number in range(5000)]
     added = [f"0 {kind} add {item}" for item in elements for kind in ("invoke", "ok")]
     read = ["1 invoke read -", f"1 ok read [{';'.join(elements)}]"]
@@ -200,7 +200,10 @@ def test_large_set_is_checked_with_few_small_states() -> None:
 def test_register_with_twenty_clients_needs_no_search(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """This holds only without deletes. A search would visit more than 2**20 states."""
+    """A register history without deletes is checked without a search.
+
+    With twenty clients, a search would visit more than 2**20 states.
+    """
     monkeypatch.setitem(WRITE_OPERATIONS, "register", ("write",))
     history = SingleCopyStore(random.Random(5), "register", clients=20, keys=1).run(4000)
     assert is_linearizable(MODELS["register"], history.operations, SearchBudget(0))

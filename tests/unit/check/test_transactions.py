@@ -1,4 +1,4 @@
-"""Serializability of multi-key transactions in Elle's format."""
+"""Tests for serializability of multi-key transactions in Elle's format."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A verdict is valid only if the history tests the guarantees, and always gives a reason."""
+"""Tests that a verdict has a reason, and is valid only if the history tests the guarantees."""
 
 from __future__ import annotations
 

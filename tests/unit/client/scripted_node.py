@@ -290,7 +290,7 @@ class ClientParts(NamedTuple):
     def batch(
         self, in_flight: int = 256, on_done: Callable[[Pending], None] | None = None
     ) -> Batch:
-        """Create a batch in the same way as `Client.batch`."""
+        """Create a batch on this request loop and builder, as `Client.batch` does."""
         self.loop.refresher.start()
         self.loop.refresher.wait_for_topology()
         return Batch(self.loop, self.builder, in_flight, on_done=on_done)

@@ -1,4 +1,4 @@
-"""`AsyncClient` against scripted nodes: parity with `Client`, concurrency and cancellation."""
+"""Tests for `AsyncClient` on scripted nodes: parity with `Client`, concurrency, cancellation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Many requests in flight: coalescing, limits, order, callbacks, routing."""
+"""Tests for batched requests: coalescing, limits, ordering, callbacks and routing."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How the client validates an expiry, derives it from a TTL, and freezes it across retries."""
+"""Tests for how the client validates an expiry, derives it from a TTL and reuses it in retries."""
 
 from __future__ import annotations
 

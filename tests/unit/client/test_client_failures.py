@@ -1,4 +1,4 @@
-"""Client behavior when nodes reject requests, disconnect, stop responding or are down."""
+"""Tests for client behavior when nodes reject requests, disconnect, stop responding or are down."""
 
 from __future__ import annotations
 
@@ -149,7 +149,10 @@ def test_lost_put_is_retried_with_the_same_id_and_applied_once(
 def test_attempt_expires_before_the_next_one_begins(
     cluster: ScriptedCluster,
 ) -> None:
-    """Otherwise a paused node could apply the attempt late and overwrite newer writes."""
+    """An attempt must expire before the client begins the next one.
+
+    If it did not, a paused node could apply the attempt late and overwrite newer writes.
+    """
     loop, builder = cluster.parts()
     pending = builder.put("k", b"v", builder.put_options())
     skew_s = cluster.config().timing.clock_skew_ms / 1000
@@ -172,7 +175,10 @@ def test_attempt_expires_before_the_next_one_begins(
 def test_possibly_forwarded_overwrite_expires_before_it_is_retried(
     cluster: ScriptedCluster, is_owner: bool, blind: bool, timeout_s: float, waits: bool
 ) -> None:
-    """Otherwise the first attempt could replace a write made after the retry was acknowledged."""
+    """An overwrite that may have been forwarded must expire before the client retries it.
+
+    If it did not, the first attempt could replace a write made after the retry was acknowledged.
+    """
     lost_puts: list[ClientPut] = []
 
     def respond(node: ScriptedNode, request: ClientRequest) -> ClientReply:
@@ -352,7 +358,10 @@ def test_rejected_local_put_may_fail_over_to_another_data_center(
 
 
 def test_rejection_from_the_local_data_center_is_the_one_reported(cluster: ScriptedCluster) -> None:
-    """A remote coordinator across a network partition would report the local nodes as missing."""
+    """The client must report the rejection from its own data center.
+
+    A remote coordinator across a network partition would report the local nodes as missing.
+    """
     cluster.nodes["n1"].reject(FailureKind.UNAVAILABLE, "not n2, n3.")
     for remote in ("n2", "n3"):
         cluster.nodes[remote].reject(FailureKind.UNAVAILABLE, "not n1.")

@@ -1,4 +1,4 @@
-"""Client handling of rejections, of `via`, and of node failures over a long lifetime."""
+"""Tests for how the client handles rejections, `via`, and node failures during long-term use."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One request at a time against scripted nodes: results, arguments, scans, administration."""
+"""Tests for single requests to scripted nodes: results, arguments, scans and admin commands."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A client that is left open or inherited through a fork never blocks its process.
+"""Tests that a client that is left open or inherited through a fork never blocks its process.
 
 Failures here are hangs, so each program runs in a subprocess with a timeout.
 """

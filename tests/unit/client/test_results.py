@@ -1,4 +1,4 @@
-"""Get and put results, as Python objects and as JSON."""
+"""Tests for get and put results, as Python objects and as JSON."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Coordinator selection and request coalescing, based on the state of each connection."""
+"""Tests for coordinator selection and request coalescing, based on the state of each connection."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which coordinator a partial scan reads from, and what it records as missing."""
+"""Tests for how a partial scan chooses its coordinator and records the data that it missed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No argument of a client method raises a raw `TypeError` or `AttributeError`."""
+"""Tests that no argument of a client method raises a raw `TypeError` or `AttributeError`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The links affected by a network partition, an isolation or a link expression."""
+"""Tests for the links affected by a network partition, an isolation or a link expression."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Importing kvctl modules loads no heavy dependencies, and every public name resolves."""
+"""Tests that kvctl modules import no heavy dependencies and that every public name resolves."""
 
 from __future__ import annotations
 

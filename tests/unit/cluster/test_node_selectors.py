@@ -1,4 +1,4 @@
-"""Node selectors: lists of names, and data center faults that extend to joining nodes.
+"""Tests for node selectors: lists of names, and data center faults that extend to joining nodes.
 
 No nodes run here. The tests read the fault file that each node loads at startup.
 """

@@ -1,4 +1,4 @@
-"""Evaluating one scenario check as passed, failed or inconclusive."""
+"""Tests for evaluating a scenario check as passed, failed or inconclusive."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Narrating a scenario in the dashboard: paging, commands, and quitting early."""
+"""Tests for narrating a scenario in the dashboard: paging, commands, and quitting early."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The `kvctl demo` and `kvctl run` commands, and their console transcript."""
+"""Tests for the `kvctl demo` and `kvctl run` commands, and their console transcript."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The demos also pass on a simulated cluster, with the same commands and assertions."""
+"""Tests that the demos also pass on a simulated cluster, with the same commands and assertions."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How the scenario runner reaches its verdict, with scripted commands and a fake clock."""
+"""Tests for the scenario runner's verdicts, using scripted commands and a fake clock."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Parsing scenario files and reporting errors in them."""
+"""Tests for parsing scenario files and reporting errors in them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The selector language that extracts values from a command's JSON output."""
+"""Tests for the selector language that extracts values from a command's JSON output."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Gateway commands respond as Redis does, or explain why they are unsupported."""
+"""Tests that gateway commands respond as Redis does, or explain why they are unsupported."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""The gateway's expiry commands. Expected replies without siblings are those of Redis 7.0."""
+"""Tests for the gateway's expiry commands.
+
+For keys without siblings, the expected replies are those of Redis 7.0.
+"""
 
 from __future__ import annotations
 

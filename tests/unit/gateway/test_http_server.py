@@ -1,4 +1,7 @@
-"""The HTTP gateway's guards, limits and status codes, with a real server and a stub client."""
+"""Tests for the HTTP gateway's guards, limits and status codes.
+
+The tests use a real server and a stub client.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The RESP parser handles any split of the stream and rejects malformed frames."""
+"""Tests that the RESP parser handles any split of the stream and rejects malformed frames."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The gateway's event loop, over real sockets."""
+"""Tests for the gateway's event loop, over real sockets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Complete trials on an in-memory store: every workload, with and without bugs and faults."""
+"""Tests that run every workload on an in-memory store, with and without bugs and faults."""
 
 from __future__ import annotations
 

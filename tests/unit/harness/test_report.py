@@ -1,4 +1,4 @@
-"""The report is a self-contained file that shows the verdict first, then every violation."""
+"""Tests that the report is self-contained and shows the verdict, then every violation."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Lab assertions: when they hold, and the reason given either way."""
+"""Tests for when lab assertions hold, and for how they explain their results."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ def test_assertion_gives_the_reason_for_its_result(
 
 
 def test_write_reported_as_lost_never_reappears() -> None:
-    """The assertion must not hold prematurely, so no later read may find the value."""
+    """Once the `lost` assertion holds for a write, no later read may return its value."""
     run = parse_script(LOSE_THE_ONLY_DISK + "settle 10s\nexpect lost(cart)").run_to_end()
     run.take("settle 1m")
     for node in ("n1", "n2", "n3"):

@@ -1,4 +1,4 @@
-"""The bundled lab examples demonstrate their topics and render as diagrams."""
+"""Tests that the bundled lab examples demonstrate their topics and render as diagrams."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`kvctl lab find` searches for a minimal run that satisfies an assertion."""
+"""Tests that `kvctl lab find` searches for a minimal run that satisfies an assertion."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every puzzle is solved by its reference solution, and only at the last step."""
+"""Tests that every puzzle is solved by its reference solution, and only at the last step."""
 
 from __future__ import annotations
 

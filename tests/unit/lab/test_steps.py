@@ -1,4 +1,4 @@
-"""Step-by-step lab runs: what each step reports, and that runs are deterministic."""
+"""Tests for the output of each lab step, and for the determinism of lab runs."""
 
 from __future__ import annotations
 

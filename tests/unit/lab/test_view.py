@@ -1,4 +1,4 @@
-"""The dashboard's view of a lab run."""
+"""Tests for the dashboard's view of a lab run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The manual covers everything in the code and mentions nothing that does not exist."""
+"""Tests that the manual covers everything in the code and mentions nothing that does not exist."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ PAGES = [ROOT / "README.md", *sorted((ROOT / "kvctl/manual/topics").glob("*.md")
 
 @pytest.mark.parametrize("path", PAGES, ids=lambda path: path.stem)
 def test_generated_sections_are_up_to_date(path: Path) -> None:
-    """Run `python -m tests.cluster.examples` to regenerate them."""
+    """If this test fails, run `python -m tests.cluster.examples` to regenerate the sections."""
     page = path.read_text(encoding="utf-8")
     assert page == with_tables(page)
 
 
 @pytest.mark.parametrize("name", topics())
 def test_no_backtick_span_crosses_a_line_break(name: str) -> None:
-    """Man pages are converted line by line."""
+    """A backtick span must fit on one line, because man pages are converted line by line."""
     broken = [line for line in topic_text(name).splitlines() if line.count("`") % 2]
     assert [line for line in broken if not line.startswith("```")] == []
 
@@ -101,7 +101,7 @@ def test_every_glossary_entry_is_reachable_and_names_a_page() -> None:
 
 
 def test_every_global_dashboard_key_is_documented() -> None:
-    """The manual's other lists are generated from the code."""
+    """Only dashboard keys need this test, since the manual's other lists are generated."""
     text = topic_text("dashboard")
     assert [key.name for key in GLOBAL_KEYS if f"`{key.name}`" not in text] == []
 

@@ -110,7 +110,7 @@ def test_existing_records_keep_their_actor_after_epoch_is_raised(
 
 
 def test_wiped_disk_never_inherits_founding_uuid(storage: MemoryStorageEngine) -> None:
-    """This holds even if the node crashes before it learns any topology."""
+    """A wiped disk never gets the founding UUID, even after a crash before it learns a topology."""
     wiped = start(storage, known_generation=7, known_actor_epoch=3)
     assert wiped.generation > 7 and wiped.actor_epoch > 3
     assert storage.metadata(REBUILDING) == b"its disk was wiped"

@@ -1,4 +1,7 @@
-"""The Cassandra adapter without a server: consistency levels, credentials and failures."""
+"""Tests for the Cassandra adapter's consistency levels, credentials and failures.
+
+The tests need no server.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Table scans request pages that a Cassandra node can hold in memory."""
+"""Tests that table scans request pages that a Cassandra node can hold in memory."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Conversion between expiry times and Cassandra's TTLs."""
+"""Tests for conversion between expiry times and Cassandra's TTLs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The adapter that gives an external store the interface of kvctl's client."""
+"""Tests for the adapter that gives an external store the interface of kvctl's client."""
 
 from __future__ import annotations
 

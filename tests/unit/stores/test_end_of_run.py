@@ -1,4 +1,4 @@
-"""After the workload, a check compares the target's replicas and deletes its keys."""
+"""Tests that a check compares the target's replicas and deletes its keys after the workload."""
 
 from __future__ import annotations
 

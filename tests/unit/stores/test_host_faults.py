@@ -1,4 +1,4 @@
-"""Disk and clock faults take effect on a real storage engine, and corruption is detected."""
+"""Tests that disk and clock faults affect a real storage engine, which detects corruption."""
 
 from __future__ import annotations
 
@@ -138,9 +138,10 @@ def test_clearing_a_fault_is_retried_while_the_node_runs(
 def test_corrupted_node_is_restarted_or_wiped_without_waiting_for_readiness(
     opens: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The replicas that must verify the node's records may be down and start later.
+    """A corrupted node must be restarted or wiped without waiting for it to become ready.
 
-    The disk is corrupted even though the node died before it could respond.
+    The replicas that must verify its records may be down and start later. In this test, the disk is
+    corrupted even though the node died before it could respond.
     """
     (tmp_path / f"{DATABASE_FILE}-wal").write_bytes(bytes(100))
     died = Mock(side_effect=ClusterUnreachableError("n1 does not answer."))

@@ -1,4 +1,4 @@
-"""Verifying a load into an external store by reading the keys back."""
+"""Tests for verifying a load into an external store by reading the keys back."""
 
 from __future__ import annotations
 

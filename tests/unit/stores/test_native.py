@@ -1,4 +1,4 @@
-"""What a check requires of an existing kvctl cluster, and what it leaves unchanged."""
+"""Tests for a check's requirements on an existing kvctl cluster, and for the state it preserves."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which errors from external stores guarantee that a write was not applied."""
+"""Tests for identifying the external store errors that guarantee a write was not applied."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Parsing external store URLs without exposing their passwords."""
+"""Tests for parsing external store URLs without exposing their passwords."""
 
 from __future__ import annotations
 

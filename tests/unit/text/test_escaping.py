@@ -1,4 +1,4 @@
-"""Displayed data cannot control the terminal, and displayed commands are quoted correctly."""
+"""Tests that displayed data cannot control the terminal and that commands are quoted."""
 
 from __future__ import annotations
 

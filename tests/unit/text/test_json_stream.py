@@ -1,4 +1,4 @@
-"""Splitting a JSON stream into objects in any layout, and recovering from malformed ones."""
+"""Tests for splitting a JSON stream into objects, and for recovering from malformed ones."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Sorting and formatting node names."""
+"""Tests for sorting and formatting node names."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Problems in an input file are reported once per cause."""
+"""Tests that problems in an input file are reported once per cause."""
 
 from kvctl.text.problem_summary import CAUSES_MAX, ProblemSummary
 

@@ -1,4 +1,4 @@
-"""Splitting a command line by shell quoting rules."""
+"""Tests for splitting a command line by shell quoting rules."""
 
 from __future__ import annotations
 

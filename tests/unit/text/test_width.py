@@ -1,4 +1,4 @@
-"""Measuring and truncating text in terminal cells."""
+"""Tests for measuring and truncating text in terminal cells."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Text wraps between words, and never inside a command."""
+"""Tests that text wraps between words, and never inside a command."""
 
 from __future__ import annotations
 

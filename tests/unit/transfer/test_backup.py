@@ -1,4 +1,4 @@
-"""Concurrent backups, and restores while replicas are lagging."""
+"""Tests for concurrent backups, and restores while replicas are lagging."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Deriving node conditions from process status and liveness views, and routing keys."""
+"""Tests for deriving node conditions from process status and liveness views, and routing keys."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Reducing observations into a cluster view."""
+"""Tests for reducing observations into a cluster view."""
 
 from __future__ import annotations
 

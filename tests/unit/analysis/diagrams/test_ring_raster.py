@@ -1,4 +1,4 @@
-"""Rasterizing the ring into terminal cells and laying out each node's arc."""
+"""Tests for rasterizing the ring into terminal cells and laying out each node's arc."""
 
 from __future__ import annotations
 
@@ -70,7 +70,10 @@ def test_each_node_has_one_arc_with_moving_ranges_at_the_end() -> None:
 
 
 def test_arcs_include_nodes_from_every_data_center() -> None:
-    """The topology lists the replicas of one data center first."""
+    """The arcs must include nodes from every data center.
+
+    The topology lists the replicas of one data center first.
+    """
     ring = make_ring(NAMES[:4], n=4, partitions=1024)
     ring = replace(ring, owners=tuple(tuple(sorted(row)) for row in ring.owners))
     assert [*layout_arcs(ring).midpoints] == ["n1"]

@@ -1,4 +1,4 @@
-"""Mermaid sequence diagrams: a note for each event and an arrow from each of its causes."""
+"""Tests for Mermaid sequence diagrams, which show events as notes and their causes as arrows."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Events as a space-time diagram."""
+"""Tests for rendering events as a space-time diagram."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The live feed polls often while the cluster is busy and rarely while it is idle."""
+"""Tests that the live feed polls often while the cluster is busy and rarely while it is idle."""
 
 from __future__ import annotations
 

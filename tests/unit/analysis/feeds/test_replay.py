@@ -1,4 +1,4 @@
-"""Recording a feed and replaying it from any point in time."""
+"""Tests for recording a feed and replaying it from any point in time."""
 
 from __future__ import annotations
 

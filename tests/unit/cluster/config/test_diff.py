@@ -1,4 +1,4 @@
-"""Every change to a configuration file is either applied and reported, or rejected by name."""
+"""Tests that each configuration file change is applied and reported, or rejected by name."""
 
 from __future__ import annotations
 

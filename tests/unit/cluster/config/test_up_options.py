@@ -1,4 +1,4 @@
-"""`up` merges options with a cluster's existing configuration, or reports the conflict."""
+"""Tests that `up` merges options into an existing configuration or reports the conflict."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`kvctl doctor` finds problems left by crashes and manual edits, and never deletes data."""
+"""Tests that `kvctl doctor` finds damage from crashes and manual edits but deletes no data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which leftover processes `kvctl doctor` stops, and which it leaves running."""
+"""Tests for how `kvctl doctor` decides whether to stop a leftover process."""
 
 from __future__ import annotations
 

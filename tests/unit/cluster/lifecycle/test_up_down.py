@@ -1,4 +1,4 @@
-"""Cluster creation that races with other commands or fails."""
+"""Tests for cluster creation that races with other commands or fails."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Upgrading an earlier release's data before the nodes start. No processes run here."""
+"""Tests for upgrading an earlier release's data before the nodes start. No processes run here."""
 
 from __future__ import annotations
 

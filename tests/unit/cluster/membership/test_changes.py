@@ -1,4 +1,4 @@
-"""Requesting membership changes, and deciding which nodes can be removed afterward."""
+"""Tests for requesting membership changes, and deciding which nodes can be removed afterward."""
 
 from __future__ import annotations
 
@@ -144,7 +144,7 @@ def test_decommissioned_node_is_kept_until_a_majority_knows() -> None:
 
 
 def test_non_member_is_kept_during_a_topology_vote() -> None:
-    """The next topology may include the node.
+    """A non-member is kept during a topology vote, because the next topology may include it.
 
     A vote that only a lagging node reports does not count, because it is already decided.
     """
@@ -161,7 +161,10 @@ def test_non_member_is_kept_during_a_topology_vote() -> None:
 def test_change_is_not_finalized_during_a_vote(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Otherwise nothing would stop the decommissioned node afterward."""
+    """A membership change must not be finalized during a topology vote.
+
+    If it were finalized early, nothing would stop the decommissioned node after the vote.
+    """
     nodes = Mock(names=NAMES, broadcast=lambda _: {"n1": changes_response("n1", voting=True)})
     monkeypatch.setattr(Members, "_admin_client", lambda _: nullcontext(nodes))
     monkeypatch.setattr(Members, "_lock", lambda _: pytest.fail("it is too early to tidy up"))

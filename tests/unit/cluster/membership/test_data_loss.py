@@ -1,4 +1,4 @@
-"""Estimating the data lost by force-removing nodes, from the topology and node reports."""
+"""Tests for estimating a force-removal's data loss from the topology and node reports."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Finalizing a change syncs N and capacities to the configuration and keeps it valid."""
+"""Tests that finalizing a change saves N and capacities and keeps the configuration valid."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Deriving the progress of a membership change from the nodes' responses."""
+"""Tests for deriving the progress of a membership change from the nodes' responses."""
 
 from __future__ import annotations
 

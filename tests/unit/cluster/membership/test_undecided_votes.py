@@ -1,4 +1,4 @@
-"""Canceling a change, and cleaning up joining nodes, while a topology vote is undecided."""
+"""Tests for canceling a change and cleaning up joining nodes during a topology vote."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Admin requests to nodes that are down."""
+"""Tests for admin requests to nodes that are down."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `kvctl status` reports for a node that is up but degraded."""
+"""Tests for how `kvctl status` reports a node that is up but degraded."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The conditions of `kvctl wait` and the progress of `kvctl repair`, against scripted nodes."""
+"""Tests for `kvctl wait` conditions and `kvctl repair` progress, using scripted nodes."""
 
 from __future__ import annotations
 

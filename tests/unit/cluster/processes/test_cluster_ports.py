@@ -1,4 +1,4 @@
-"""Choosing free, distinct ports for nodes, and reporting port conflicts."""
+"""Tests for choosing free, distinct ports for nodes, and reporting port conflicts."""
 
 from __future__ import annotations
 

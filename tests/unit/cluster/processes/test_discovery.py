@@ -1,4 +1,4 @@
-"""A process is identified by its PID, start time and nonce. A zombie counts as dead."""
+"""Tests for identifying a process by its PID, start time and nonce. A zombie counts as dead."""
 
 from __future__ import annotations
 

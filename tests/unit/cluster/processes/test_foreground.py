@@ -1,4 +1,4 @@
-"""Stopping a command that runs a cluster in the foreground."""
+"""Tests for stopping a command that runs a cluster in the foreground."""
 
 import signal
 from unittest.mock import Mock

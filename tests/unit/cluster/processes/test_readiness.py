@@ -1,4 +1,4 @@
-"""Readiness checks, and the error reported when a node fails to start."""
+"""Tests for readiness checks, and the error reported when a node fails to start."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Spawning a node process: leftover exit files and operating system errors."""
+"""Tests for spawning a node process: leftover exit files and operating system errors."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Detecting the version of a running node from its command line."""
+"""Tests for detecting the version of a running node from its command line."""
 
 from __future__ import annotations
 

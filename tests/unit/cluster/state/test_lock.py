@@ -1,4 +1,4 @@
-"""The cluster lock admits one command at a time and names its holder to waiting commands."""
+"""Tests that the cluster lock is exclusive and tells waiting commands which command holds it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The registry stores run state as JSON and never hangs on a corrupt file."""
+"""Tests that the registry stores run state as JSON and never hangs on a corrupt file."""
 
 from __future__ import annotations
 

@@ -137,7 +137,7 @@ def put(stored, value, actor, seen):
 
 
 def test_dynamo_paper_version_history_is_reconciled_by_sx():
-    """Figure 3 of the Dynamo paper (SOSP 2007, section 4.4)."""
+    """This test reproduces Figure 3 of the Dynamo paper (SOSP 2007, section 4.4)."""
     d1 = put(EMPTY_OBJECT, b"D1", "sx#1", EMPTY_CONTEXT)
     assert fold_version(d1.context) == [("sx", 1)]
     d2 = put(d1, b"D2", "sx#1", d1.context)

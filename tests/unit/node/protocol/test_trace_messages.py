@@ -15,7 +15,10 @@ def test_id_sequences_are_sampled_evenly(step: int) -> None:
 
 
 def test_documented_collector_reads_existing_traces() -> None:
-    """By default, the collector starts reading at the end of the file."""
+    """The manual's collector configuration must read the trace file from the beginning.
+
+    By default, the collector starts at the end of the file and would miss existing traces.
+    """
     receiver = topic_text("traces").partition("otlpjsonfile:\n")[2].partition("```")[0]
     assert "traces.jsonl]\n" in receiver
     assert "start_at: beginning\n" in receiver

@@ -1,4 +1,7 @@
-"""Each reason why a replica is not authoritative: its scope, its end and its durability."""
+"""Tests for the conditions that make a replica non-authoritative.
+
+The tests cover what each condition applies to, when it ends, and whether it survives a restart.
+"""
 
 from __future__ import annotations
 

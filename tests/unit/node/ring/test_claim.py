@@ -52,7 +52,7 @@ def gains(before: Sequence[ReplicaSet], now: Sequence[ReplicaSet]) -> Counter[st
 
 
 def test_initial_placement_hash_is_stable() -> None:
-    """If this test fails, nodes of this version disagree with older nodes about placement."""
+    """A change in this hash would mean that nodes disagree with older releases about placement."""
     ring = first_ring(FIVE_NODES[::-1], partitions=1024, n=3)
     assert ring.hash.hex() == "f657f24bf000fe3188d90239655a04bb"
 

@@ -116,7 +116,10 @@ def test_kill_during_commit_does_not_mark_disk_stale(tmp_path: Path, page_bytes:
 
 
 def test_corruption_in_checkpointed_frames_is_detected(tmp_path: Path) -> None:
-    """Replaying the frames before the corruption would overwrite newer pages with older ones."""
+    """Corruption in WAL frames that were already checkpointed must be detected.
+
+    Replaying the frames before the corruption would overwrite newer pages with older ones.
+    """
     directory = simulate_kill(tmp_path / "n1", checkpointed=True)
     flip_bit(directory / WAL, -100)
     assert stale_reason(directory) == REASON_LOG_TRUNCATED
@@ -175,7 +178,10 @@ def test_restored_backup_is_reported_as_copy_until_next_commit(
 def test_backup_restored_without_unchanged_files_is_detected_as_copy(
     tmp_path: Path, in_place: bool
 ) -> None:
-    """By default, rsync skips files whose size and modification time are equal."""
+    """A restored backup must be detected even if the restore skipped unchanged files.
+
+    By default, rsync skips files whose size and modification time are equal.
+    """
     node, backup = tmp_path / "n1", tmp_path / "backup"
     stale_reason(node)
     shutil.copytree(node, backup, copy_function=shutil.copy2)

@@ -221,7 +221,11 @@ def test_copied_disk_or_corrupt_log_is_stale_after_migration(nodes: Path) -> Non
 
 
 def test_reading_marker_does_not_advance_last_write_time(nodes: Path) -> None:
-    """The node can have reaped only tombstones that were already old at its last write."""
+    """Reading the commit marker must not advance the node's last write time.
+
+    That time bounds tombstone GC: the node can have reaped only tombstones that were already old at
+    its last write.
+    """
     home = nodes / "n1"
     with closing(sqlite3.connect(home / "data.sqlite")) as database:
         database.execute("PRAGMA wal_checkpoint")  # Simulate a clean stop instead of a kill.

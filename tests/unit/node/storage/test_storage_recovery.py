@@ -67,7 +67,10 @@ database.close()
 @pytest.mark.slow
 @pytest.mark.parametrize("is_new", [True, False])
 def test_other_process_cannot_open_database_and_remove_wal(store: Path, is_new: bool) -> None:
-    """SQLite deletes the write-ahead log when the last connection to a database closes."""
+    """Another process must not be able to open the database and remove its write-ahead log.
+
+    SQLite deletes the write-ahead log when the last connection to a database closes.
+    """
     directory = store / "new" if is_new else store
     engine = open_engine(directory)
     engine.sync()

@@ -260,7 +260,10 @@ def test_leftover_input_makes_next_poll_return_immediately(
 
 
 def test_request_arriving_during_send_is_not_missed(cluster: Cluster) -> None:
-    """Sending consumes the socket's pending notifications, which clears its descriptor."""
+    """The transport must notice a request that arrives during a send.
+
+    Sending consumes the socket's pending notifications, which clears its descriptor.
+    """
     served = cluster.serve("n1")
     transport, client = served.transport, cluster.client()
     assert_served(client, served, 0)

@@ -51,7 +51,10 @@ def test_false_positive_rate_is_within_measured_bounds(bits_per_key: int, rate_m
 
 
 def test_false_positive_rate_holds_within_one_token_range() -> None:
-    """The partitioner and the filter use different bits of the same hash."""
+    """The false positive rate must hold for keys that share a token range.
+
+    The partitioner and the filter use different bits of the same hash.
+    """
     inside = [
         key
         for key in (b"key-%d" % number for number in range(100_000))
@@ -64,7 +67,7 @@ def test_false_positive_rate_holds_within_one_token_range() -> None:
 
 
 def test_bit_patterns_are_stable_across_releases() -> None:
-    """Filters are stored on disk, so different patterns would cause false negatives."""
+    """Filters are stored on disk, so changing the bit patterns would cause false negatives."""
     patterns = [pattern_bits(number) for number in range(PATTERN_COUNT)]
     assert {len(set(bits)) for bits in patterns} == {PATTERN_BITS}
     assert len(patterns) == PATTERN_COUNT

@@ -158,7 +158,10 @@ def check_salvaged(engine: SqliteStorageEngine, before: Collection[int]) -> None
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(9))
 def test_salvage_keeps_readable_records(tmp_path: Path, seed: int) -> None:
-    """The table has random bytes overwritten or is truncated."""
+    """Salvaging a corrupt table must keep its readable records.
+
+    The table has random bytes overwritten or is truncated.
+    """
     rng = random.Random(seed)
     path = write_two_tables(tmp_path)
     data = bytearray(path.read_bytes())
@@ -283,7 +286,10 @@ def test_intact_tables_compact_while_salvage_lacks_disk_space(tmp_path: Path) ->
 
 
 def test_quarantined_table_leaves_no_extra_files(tmp_path: Path) -> None:
-    """A table stays quarantined when its keys have no other replicas."""
+    """A table that remains in quarantine must leave no extra files on disk.
+
+    A table stays quarantined when its keys have no other replicas.
+    """
     corrupt_block(write_two_tables(tmp_path), 1201)
     files = set((tmp_path / "sstables").iterdir())
     engine = open_engine(tmp_path)
