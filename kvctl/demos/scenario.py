@@ -18,9 +18,9 @@
     within = "10s"                       # retry until the checks pass, for up to 10 seconds
     require = [{ claim = "messages were lost", value = "sum(faults[*].hits)", at_least = 1 }]
 
-See `assertions` for `check` and `require`, and `selectors` for `value`. `exit` asserts the exit
-code; without it, a nonzero code makes the scenario undecided. `[[finally]]` steps undo changes to
-an existing cluster.
+See `assertions` for `check` and `require`, and `output_selectors` for `value`. `exit` asserts the
+exit code; without it, a nonzero code makes the scenario undecided. `[[finally]]` steps undo changes
+to an existing cluster.
 """
 
 from __future__ import annotations

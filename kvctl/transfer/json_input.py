@@ -3,7 +3,7 @@
 * kvctl's own records (`jsonl`);
 * arbitrary objects, with the fields that `--key` and `--value` name (`json_objects`);
 * one object that maps keys to values (`json_map`);
-* an export of etcd or Consul (`store_exports`).
+* an export of etcd or Consul (`etcd_consul_input`).
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ from kvctl.errors import KvctlError
 STALE_AFTER_MS = 4000
 """How long a live view may go without an observation before it is stale.
 
-A live feed observes every node every one or two seconds (see `refresh_rate`), and a failure to
+A live feed observes every node every one or two seconds (see `polling_rate`), and a failure to
 respond also counts as an observation.
 """
 

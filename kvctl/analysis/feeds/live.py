@@ -7,7 +7,7 @@ line reveals its version.
 
 Events are read from the nodes' event files, as in `kvctl events`, so the feed starts with recent
 history. A second host does not have those files and subscribes to the nodes instead. An event about
-a node's state triggers an immediate poll of that node. Otherwise, `refresh_rate` sets the schedule.
+a node's state triggers an immediate poll of that node. Otherwise, `polling_rate` sets the schedule.
 
 The feed never modifies the cluster. All of its sockets are opened and closed inside `run`.
 """

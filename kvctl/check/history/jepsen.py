@@ -8,7 +8,7 @@ with the value and splits the history by key before checking:
     Elle       {:f :txn, :value [[:w "k1" "2.1"]]}       lists, and registers without deletes
     others     {:f :add, :value ["k1" "2.1"]}            after the split: {:f :add, :value "2.1"}
 
-`entries` reads all of these from JSON or EDN, and also single-key histories with plain values.
+`entry_parser` reads all of these from JSON or EDN, and also single-key histories with plain values.
 
 A multi-step transaction is split into one operation per step, because models check one key at a
 time:

@@ -7,8 +7,8 @@ Exchanges have these triggers:
   a pause.
 * **command**: an operator requested the exchange. Differences are merged immediately in both
   directions.
-* **rebuild**, **move**, **doubt**: this node may be missing data (see `bootstrap.rebuild`), and
-  streams it from one replica at a time.
+* **rebuild**, **move**, **doubt**: this node may be missing data (see
+  `bootstrap.streaming_tracker`), and streams it from one replica at a time.
 
 A more urgent exchange preempts a background exchange.
 

@@ -11,9 +11,9 @@
 
 While a table is quarantined, reads of the keys that it may contain fail instead of returning a
 wrong result. Once the table is discarded, those keys are *missing*, so their partitions are not
-authoritative until they have been rebuilt from the other replicas (see `rebuild`). The counters in
-the lost records are gone too, so the node mints under a new actor. The table's intact records are
-kept.
+authoritative until they have been rebuilt from the other replicas (see `streaming_tracker`). The
+counters in the lost records are gone too, so the node mints under a new actor. The table's intact
+records are kept.
 
 If too few replicas are reachable, the partitions cannot be rebuilt. The table then stays in
 quarantine, and its keys are repaired individually where possible.

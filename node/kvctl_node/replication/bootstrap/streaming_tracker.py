@@ -4,8 +4,8 @@ A node may lack acknowledged writes for four reasons:
 
 * **The disk was wiped or restored from a backup.** All of the node's partitions are rebuilt. This
   state is durable, so a rebuild resumes after a crash.
-* **A corrupt SSTable was discarded** (see `quarantine`). The partitions that had records in it are
-  rebuilt.
+* **A corrupt SSTable was discarded** (see `sstable_quarantine`). The partitions that had records in
+  it are rebuilt.
 * **A membership change assigns the partition to this node** (bootstrap). The node receives all
   writes from the moment its topology says so. A streaming source uses the same topology and rejects
   writes from older ones, so no write can reach the source later and be missed.
