@@ -420,9 +420,7 @@ class PutCoordinator(RequestCoordinator):
             and len(self._quorum.acked) == len(self._plan.by_node)
         ):
             # All primaries have stored the put, and all previously matched the local record.
-            self.here.replica.fully_replicated_records.mark_stable(
-                self._request.key, self._minted.record
-            )
+            self.here.replica.stability.mark_stable(self._request.key, self._minted.record)
 
     # ------------------------------------------------------------ OVERWRITING and SUPERSEDING
 

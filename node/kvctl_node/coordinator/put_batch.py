@@ -125,7 +125,7 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
         acked, plan = self._quorum.acked, self.plan
         is_fully_replicated = len(acked) == len(plan.by_node) and not plan.degraded
         if self.overwrites and is_fully_replicated and not plan.pending_groups:
-            note, detached = self.here.replica.fully_replicated_records.mark_stable, self._detached
+            note, detached = self.here.replica.stability.mark_stable, self._detached
             for index, minted in enumerate(self._local_results):
                 if minted.may_shrink and index not in detached:
                     note(self._requests[index].key, minted.record)

@@ -267,7 +267,7 @@ class Node:
         parts.cleanup.on_new_ring()
         parts.handoff.on_new_ring()
         parts.tombstone_gc.on_new_ring()
-        parts.replica.fully_replicated_records.clear()
+        parts.replica.stability.clear()
         parts.anti_entropy.on_new_ring(now)
         for request, origin in self._in_flight.take_unfinished(now):
             self._router.resume(request, origin, now)

@@ -21,7 +21,4 @@ def test_a_report_that_arrives_after_the_response_prevents_stability(cluster, di
     assert "n3" not in cluster.await_reply(puts[0].id).acked
     cluster.run_for(0.2)
     digest = cluster.hosts["n1"].storage.get(*position_of(cluster, "k")).digest
-    assert (
-        cluster.node("n1").parts.replica.fully_replicated_records.is_stable(b"k", digest)
-        is not differs
-    )
+    assert cluster.node("n1").parts.replica.stability.is_stable(b"k", digest) is not differs
