@@ -166,7 +166,8 @@ def explain_versions(view: ClusterView) -> Explanation | None:
 
 _LEVELS = {
     "local": "At consistency level `local`, reads and writes wait for a majority of the replicas "
-    "in one data center, regardless of R and W. A read sees writes made in the same data center.",
+    "in the local data center, regardless of R and W. A read sees the writes that were "
+    "acknowledged in the same data center.",
     "each": "At consistency level `each`, a write waits for a majority in every data center and a "
     "read waits for a majority in one data center, regardless of R and W. A read sees every "
     "write made at this level.",

@@ -285,6 +285,6 @@ def load_renderer() -> ModuleType:
 def escape_line(data: bytes) -> str:
     r"""Decode bytes as UTF-8 into one unambiguous line, with escapes such as `\n` and `\x1b`.
 
-    Use this when several values share a stream. A single value is written unchanged instead.
+    Use this when several values share a stream. For a single value, write the raw bytes instead.
     """
     return data.decode("utf-8", "surrogateescape").translate(_ESCAPES)

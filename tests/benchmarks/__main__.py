@@ -63,7 +63,7 @@ def warm_up(load: Load, workload: str, seconds: float) -> None:
 def run_rounds(
     loads: Sequence[Load], rounds: int, seconds: float, warm_up_s: float
 ) -> dict[tuple[str, str], list[Result]]:
-    """Warm up, run the loads in alternating order, and return the results by workload and load."""
+    """Warm up, run each entry of `loads` in turn, and return the results of every round."""
     results: dict[tuple[str, str], list[Result]] = {
         (workload, load.name): [] for workload in WORKLOADS for load in loads
     }

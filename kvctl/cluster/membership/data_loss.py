@@ -116,7 +116,7 @@ def count_lost_ranges(ring: PartitionMap, lost: Collection[str]) -> int:
 
 
 def _estimate_keys(partitions: int, responses: Mapping[str, ChangesAnswer]) -> int | None:
-    """Estimate how many keys `partitions` token ranges hold.
+    """Estimate the number of keys in the given number of token ranges.
 
     The estimate uses the average number of keys per range on the remaining nodes.
     """

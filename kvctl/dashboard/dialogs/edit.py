@@ -137,7 +137,7 @@ class EditDialog(Dialog[str | None]):
 
     def on_steady_text_area_refused(self) -> None:
         """Explain why the input was rejected."""
-        self._show_warning("cannot insert text that contains control or other special characters")
+        self._show_warning("cannot insert text that contains non-printable characters")
 
     def _show_warning(self, message: str) -> None:
         self.query_one("#ways-out", WrappedText).show(Text(message, WARN), KEY_HINTS)

@@ -118,5 +118,5 @@ class Quorum:
 
     @property
     def is_pending(self) -> bool:
-        """Whether a reply is still outstanding from a node that belongs to a group."""
+        """Whether any node that counts toward the quorum has yet to reply."""
         return any(self.is_waiting_for(node) for group in self.groups for node in group.nodes)

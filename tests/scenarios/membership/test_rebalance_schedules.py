@@ -188,7 +188,7 @@ def tombstone_gc_does_not_pause(patch: pytest.MonkeyPatch) -> None:
 
 @caught_by(reaping.test_tombstone_is_kept_while_non_replica_has_old_record)
 def tombstone_gc_queries_only_replicas(patch: pytest.MonkeyPatch) -> None:
-    """Assume that only replicas can have a record of the key."""
+    """Make tombstone GC query only the key's replicas, as if no other node could hold it."""
 
     def replicas_only(self: TombstoneGC, _: Any, key: bytes) -> list[str]:
         return [name for name in self._replicas_for(key) if name != self._ring.name]

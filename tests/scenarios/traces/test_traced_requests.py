@@ -227,7 +227,7 @@ def test_spans_are_recorded_only_during_lease() -> None:
     assert cluster.spans(cluster.trace_put("n1", "k", "v"))[1:]
     cluster.run_for(LEASE_S + 1)
     assert not tracer.active
-    assert [response.spans for response in cluster.told().values()] == [[], [], []]
+    assert [response.spans for response in cluster.poll_traces().values()] == [[], [], []]
 
 
 # ---------------------------------------------------------------- sampled tracing

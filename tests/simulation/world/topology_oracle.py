@@ -74,7 +74,7 @@ class TopologyOracle:
     # ------------------------------------------------------------ Records
 
     def _check_readable(self, key: bytes, history: KeyHistory) -> None:
-        """Check that, in each active ring, fewer than R authoritative replicas lack any write."""
+        """Check that each write is missing from fewer than R authoritative replicas of a ring."""
         by_ring: dict[int, list[str]] = {}
         for name, host in self._world.hosts.items():
             node = host.node

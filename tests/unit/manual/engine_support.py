@@ -29,7 +29,7 @@ def support(command: Command, capabilities: frozenset[Capability]) -> str:
 
 
 def engine_support() -> str:
-    """Tabulate the commands that use a cluster. Commands with the same support share a row."""
+    """Tabulate which engines support each command. Commands with the same engines share a row."""
     groups: dict[tuple[str, ...], list[str]] = {}
     for command in all_commands():
         if command.needs is not None:

@@ -1,4 +1,4 @@
-"""Hypothesis strategies for clusters and assertions about replica placement."""
+"""Hypothesis strategies that generate clusters, and assertions about replica placement."""
 
 from __future__ import annotations
 
