@@ -148,7 +148,9 @@ def _write_facts(effect: WriteEffect) -> Iterator[str]:
     subject = f"{noun.capitalize()} {format_dot(write.dot)}"
     yield f"{write.node} coordinated {noun} {format_dot(write.dot)}."
     if effect.replaced:
-        yield f"{subject} replaced {_format_dots(effect.replaced)}, which it had seen."
+        verb = "was" if len(effect.replaced) == 1 else "were"
+        replaced = _format_dots(effect.replaced)
+        yield f"{subject} replaced {replaced}, which {verb} in its causal context."
     elif effect.seen:
         yield f"{subject} had seen {_format_dots(effect.seen)}."
     elif write.seen_count > 1:

@@ -79,8 +79,8 @@ def explain_ring(document: RingDocument, n: int) -> Iterator[str]:
     yield "A key belongs to the range that contains its hash (see `kvctl where KEY --explain`)."
     replicas = sum(owner.replicas for owner in document.owners)
     yield (
-        f"The replication factor is {n}, so the ring has {replicas} range replicas, also called "
-        "virtual nodes."
+        f"The replication factor is {n}, so each token range has {pluralize(n, 'replica')} "
+        f"({replicas} in total, called virtual nodes in Dynamo and Riak)."
     )
     yield "The replicas of a range are always on different nodes."
     yield "Each node is assigned replicas in proportion to its capacity (the TARGET column)."
@@ -269,7 +269,7 @@ def _describe_traffic(row: ComparisonRow) -> str:
     kinds = " of hashes, keys and records" if row.state == "repaired" else " of hashes and keys"
     sent = f"{row.a} and {row.b} exchanged {row.bytes:,} bytes{kinds if row.keys_differing else ''}"
     if row.full_copy_bytes <= row.bytes:
-        return f"{sent}; with so little data, a full copy would not have been any larger."
+        return f"{sent}; sending all the data would have taken no more bytes."
     saved = 1 - row.bytes / row.full_copy_bytes
     share = f"{saved:.1%}" if saved < 0.999 else "over 99.9%"  # Never round up to 100%.
     return f"{sent}, {share} less than a full copy ({row.full_copy_bytes:,} bytes)."

@@ -138,7 +138,8 @@ def test_vector_clocks_dots_and_ring_shares_are_described() -> None:
     assert describe_dot("n1:3") == "version n1:3 is the 3rd write to its key coordinated by n1"
     owners = [OwnerDocument("n1", 20, 7, 0.41, 0.4), OwnerDocument("n2", 28, 9, 0.59, 0.6)]
     lines = list(explain_ring(RingDocument(4, "ab", 16, owners), 3))
-    assert "16 equal token ranges" in lines[0] and "48 range replicas" in lines[2]
+    assert "16 equal token ranges" in lines[0]
+    assert "each token range has 3 replicas (48 in total, called virtual nodes" in lines[2]
     assert "n1 is furthest above its target, with 20 replicas: 41.00% instead of 40.00%." in lines
     even = [OwnerDocument(node, 16, 8, 0.5, 0.5) for node in ("n1", "n2")]
     lines = list(explain_ring(RingDocument(4, "ab", 16, even), 2))
@@ -213,6 +214,11 @@ def test_high_exchange_cost_for_few_small_keys_is_explained(
         [replace(row, bytes=size_bytes, full_copy_bytes=full_copy_bytes)]
     )
     assert last_line.startswith("Finding one differing leaf takes") == explained
+
+
+def test_comparison_that_saves_no_bytes_says_so() -> None:
+    text = " ".join(explain_exchanges([replace(PAIR, full_copy_bytes=PAIR.bytes)]))
+    assert "90 bytes; sending all the data would have taken no more bytes." in text
 
 
 @pytest.mark.parametrize(

@@ -46,13 +46,14 @@ def test_description_covers_context_siblings_and_replicas() -> None:
     ]
     assert "Write n1:1 had not seen n3:1, so both are kept as siblings." in concurrent
     assert last.startswith("n1 coordinated delete n1:2.\nDelete n1:2 replaced n3:1 and n1:1")
+    assert "n3:1 and n1:1, which were in its causal context." in last
 
 
 def test_concurrent_writes_both_report_their_common_ancestor() -> None:
     left = write_event("n1", 1000, 2, version=[["n1", 2]])
     right = write_event("n3", 1001, 1, version=[["n1", 1], ["n3", 1]])
     _, first, second = map(describe_write, trace_effects(extract_writes([FIRST, left, right])))
-    assert "replaced n1:1, which it had seen" in first
+    assert "replaced n1:1, which was in its causal context" in first
     assert "had seen n1:1.\nWrite n3:1 had not seen n1:2, so both are kept as siblings" in second
 
 
