@@ -11,7 +11,6 @@ import sys
 import tempfile
 from pathlib import Path
 
-import kvctl
 from tests.cluster.examples.shown_commands import open_reader, shown_commands
 from tests.unit.manual.generated import with_tables
 
@@ -22,12 +21,14 @@ PAGES = {README: ROOT / "README.md"} | {
 }
 
 
-def with_outputs(page: str, shared: kvctl.Cluster) -> str:
+def with_outputs(page: str) -> str:
     """Return the page with the current output of its commands."""
     lines = page.splitlines()
     examples = shown_commands(page)
+    if not examples:
+        return page
     printed = []
-    with tempfile.TemporaryDirectory() as folder, open_reader(page, shared, Path(folder)) as reader:
+    with tempfile.TemporaryDirectory() as folder, open_reader(page, Path(folder)) as reader:
         for example in examples:
             text, code = reader.type(example)
             printed.append(text)
@@ -42,11 +43,10 @@ def with_outputs(page: str, shared: kvctl.Cluster) -> str:
 
 def main() -> None:
     """Regenerate the pages named on the command line."""
-    with kvctl.Cluster(nodes=3) as shared:
-        for name in sys.argv[1:] or PAGES:
-            print(name)
-            page = with_tables(PAGES[name].read_text(encoding="utf-8"))
-            PAGES[name].write_text(with_outputs(page, shared), encoding="utf-8")
+    for name in sys.argv[1:] or PAGES:
+        print(name)
+        page = with_tables(PAGES[name].read_text(encoding="utf-8"))
+        PAGES[name].write_text(with_outputs(page), encoding="utf-8")
 
 
 if __name__ == "__main__":

@@ -50,6 +50,7 @@ _EXTRA_OPTIONS = {
 }
 """Options to append, by command prefix. If an option is repeated, the last value wins."""
 _CLUSTER_CREATING_COMMANDS = ("kvctl up", "kvctl check", "kvctl run")
+_TERMINAL_VARIABLES = ("COLUMNS", "LINES", "TERM")
 _INTERRUPT = "^C"
 _INTERRUPTED_EXIT_CODE = 130
 _PYTHON = re.compile(r"```python\n(.*?)```", re.DOTALL)
@@ -126,7 +127,10 @@ class Reader:
         self._ports = dict(zip(_PORTS, map(str, free_ports(len(_PORTS))), strict=True))
         self._cluster = re.compile(rf"(?<!level )\b{cluster}\b") if cluster else None
         self.environment = {
-            **os.environ,
+            # A pytest-xdist worker sets COLUMNS, which would override the terminal's width.
+            **{
+                name: value for name, value in os.environ.items() if name not in _TERMINAL_VARIABLES
+            },
             "PATH": f"{folder}{os.pathsep}{os.environ['PATH']}",
             "HOME": str(folder),
             "KVCTL_HOME": str(home),
@@ -175,17 +179,18 @@ def has_own_cluster(page: str) -> bool:
 
 
 @contextmanager
-def open_reader(page: str, shared: Cluster, folder: Path) -> Iterator[Reader]:
+def open_reader(page: str, folder: Path) -> Iterator[Reader]:
     """Yield a reader for the page.
 
-    A page that creates its own cluster gets an empty home. Other pages use the shared cluster,
-    which is reset first.
+    A page that creates its own cluster gets an empty home. Any other page gets a new three-node
+    cluster, because `Cluster.reset` leaves tombstones, events and settings that affect the output.
     """
     for file in _TOML.findall(page):
         (folder / "mine.toml").write_text(file, encoding="utf-8")
     if not has_own_cluster(page):
-        shared.reset()
-        yield Reader(shared.home, folder, shared.name)
+        with Cluster(nodes=3) as cluster:
+            cluster.wait("converged", timeout_s=DEADLINE_S)
+            yield Reader(cluster.home, folder, cluster.name)
         return
     home = folder / "home"
     try:
@@ -200,12 +205,12 @@ def has_examples(page: str) -> bool:
     return bool(shown_commands(page) or _PYTHON.search(page))
 
 
-def check_page(page: str, shared: Cluster, folder: Path, *, seen_in: str = "") -> None:
+def check_page(page: str, folder: Path, *, seen_in: str = "") -> None:
     """Run a page's commands and then its Python blocks, and fail if the page is wrong.
 
     Python blocks that also appear in the page `seen_in` are skipped, because they run there.
     """
-    with open_reader(page, shared, folder) as reader:
+    with open_reader(page, folder) as reader:
         for shown in shown_commands(page):
             printed, code = reader.type(shown)
             checks_output = shown.output or shown.command.endswith(" -q")  # -q must be silent.

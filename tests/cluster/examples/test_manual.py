@@ -1,6 +1,6 @@
 """Tests that the manual's examples work on real nodes.
 
-These pages share a cluster. `test_manual_from_nothing.py` covers the pages that create their own.
+Each page gets a new cluster. `test_manual_from_nothing.py` covers the pages that create their own.
 """
 
 from __future__ import annotations
@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.api import Cluster
 from tests.cluster.examples.__main__ import PAGES, README
 from tests.cluster.examples.shown_commands import (
     check_page,
@@ -19,16 +18,14 @@ from tests.cluster.examples.shown_commands import (
 )
 
 TEXTS = {name: path.read_text(encoding="utf-8") for name, path in PAGES.items() if name != README}
-SHARED_CLUSTER_PAGES = [
+PAGES_THAT_NEED_A_CLUSTER = [
     name for name, text in TEXTS.items() if has_examples(text) and not has_own_cluster(text)
 ]
 
 
-@pytest.mark.parametrize("name", SHARED_CLUSTER_PAGES)
-def test_page_examples_run_and_print_the_documented_output(
-    name: str, three_nodes: Cluster, tmp_path: Path
-) -> None:
-    check_page(TEXTS[name], three_nodes, tmp_path)
+@pytest.mark.parametrize("name", PAGES_THAT_NEED_A_CLUSTER)
+def test_page_examples_run_and_print_the_documented_output(name: str, tmp_path: Path) -> None:
+    check_page(TEXTS[name], tmp_path)
 
 
 def test_examples_are_found_in_indented_and_fenced_blocks() -> None:

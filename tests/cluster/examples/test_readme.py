@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from kvctl.api import Cluster
 from tests.cluster.examples.__main__ import PAGES, README
 from tests.cluster.examples.shown_commands import check_page
 
 
 def test_readme_examples_run_and_print_the_documented_output(tmp_path: Path) -> None:
     readme, testing = (PAGES[name].read_text(encoding="utf-8") for name in (README, "testing"))
-    check_page(readme, Cluster(), tmp_path, seen_in=testing)
+    check_page(readme, tmp_path, seen_in=testing)
