@@ -53,7 +53,10 @@ class WorkerConfig(msgspec.Struct, frozen=True):
             client = connect_external(
                 self.target, RequestOptions(self.r, self.w, self.level, self.dc)
             )
-            cast(StoreClient, client).target.create_schema()
+            with ExitStack() as on_error:
+                on_error.push(client)
+                cast(StoreClient, client).target.create_schema()
+                on_error.pop_all()
             return client
         return connect(self.cluster, timeout_s=self.timeout_s, dc=self.dc, level=self.level)
 

@@ -47,7 +47,8 @@ def _wait_for_local_pool(session: Session) -> None:
 class Connection:
     """A connection to a cluster, which is opened on first use.
 
-    Any member can raise `ClusterUnreachableError` if no contact point accepts the connection.
+    Any member can raise `ClusterUnreachableError` if no contact point accepts the connection, or
+    `InvalidRequestError` after `close`.
     """
 
     def __init__(self, url: StoreUrl, namer: NodeNamer, *, dc: str | None = None) -> None:
@@ -55,9 +56,12 @@ class Connection:
         self._namer = namer
         self._dc = dc
         self._session: Session | None = None
+        self._closed = False
 
     @property
     def session(self) -> Session:
+        if self._closed:
+            raise InvalidRequestError("the connection is closed")
         if self._session is None:
             options = RequestOptions(dc=self._dc)
             try:
@@ -75,6 +79,7 @@ class Connection:
         return self._session
 
     def close(self) -> None:
+        self._closed = True
         if self._session is not None:
             self._session.cluster.shutdown()
             self._session = None

@@ -12,6 +12,7 @@ from __future__ import annotations
 import inspect
 import re
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from contextlib import ExitStack
 from functools import cache, cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, Annotated, Any, Concatenate, ParamSpec, cast, get_type_hints
@@ -190,7 +191,10 @@ class Invocation:
         """
         at.reject_explicit_quorums(r, w)
         client = self.engine.connect(timeout_s=self.request_timeout_s, dc=at.dc, level=at.level)
-        client.check_replicas(r=r, w=w)
+        with ExitStack() as on_error:
+            on_error.push(client)
+            client.check_replicas(r=r, w=w)
+            on_error.pop_all()
         return client
 
     def connect_full(

@@ -52,6 +52,7 @@ class FakeClient:
         self.calls: list[tuple[str, str, dict[str, Any]]] = []
         self.connected: dict[str, Any] = {}
         self.usual_in_flight = 500
+        self.closed = False
 
     def connect(self, cluster: str | None = None, **options: Any) -> FakeClient:
         self.connected = {"cluster": cluster, **options}
@@ -61,7 +62,7 @@ class FakeClient:
         return self
 
     def __exit__(self, *exception: object) -> None:
-        return None
+        self.closed = True
 
     def check_replicas(self, *, r: int | None, w: int | None) -> None:
         if max(r or 0, w or 0) > REPLICAS:

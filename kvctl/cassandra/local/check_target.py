@@ -23,9 +23,9 @@ class LocalCassandraTarget(CassandraTarget):
     fault_kinds = CassandraTarget.fault_kinds | {FaultKind.PARTITION}
 
     def __init__(self, engine: Engine, url: StoreUrl, options: RequestOptions) -> None:
-        super().__init__(url, options)
         self._engine = engine
         self._names = {spec.client_port: spec.name for spec in engine.config.nodes}
+        super().__init__(url, options)  # Connect last, so that an error leaves no session open.
 
     def fault_lifecycle(self, fault: PlannedFault) -> FaultLifecycle:
         engine = self._engine

@@ -93,6 +93,9 @@ def open_session(
                 f"unknown data center {options.dc!r}", hint=f"choose one of: {choices}"
             ) from error
         raise connection_error(error) from error
+    except BaseException:
+        cluster.shutdown()
+        raise
 
 
 def _build_cluster(

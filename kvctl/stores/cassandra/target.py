@@ -36,7 +36,7 @@ from kvctl.stores.url import StoreUrl
 from kvctl.text.durations import parse_duration
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.data_centers import Quorum, majority, quorum_size
-from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.errors import InvalidRequestError
 
 CONSISTENCY_LEVELS = {"local": "LOCAL_QUORUM", "quorum": "QUORUM", "each": "EACH_QUORUM"}
 HINT_SETTINGS = {"write_request_timeout": "2s", "hints_flush_period": "10s"}
@@ -58,7 +58,7 @@ class CassandraTarget(ExternalTarget):
             self._keyspace = schema.resolve_keyspace(self._metadata, url.database)
             replicas = schema.replication_factor(self._metadata, self._keyspace)
             self._levels = resolve_levels(options, replicas)
-        except StoreError:
+        except BaseException:
             self.close()
             raise
         self._table = schema.table_name(self._keyspace)

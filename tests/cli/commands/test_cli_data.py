@@ -284,3 +284,11 @@ def test_explain_distinguishes_fallback_nodes_from_primary_replicas() -> None:
         explain_lines(quorum, answers={"n1": response, "n2": response}, stand_ins=fallbacks)
     )
     assert describe_overlap(3, 2, 2, quorum.mode) in text
+
+
+@pytest.mark.parametrize("line", ["get key -r 4", "put key value -w 4"])
+def test_client_is_closed_if_the_quorum_is_rejected(
+    line: str, kvctl: Command, store: FakeClient
+) -> None:
+    assert kvctl(*line.split()).code == 2
+    assert store.closed

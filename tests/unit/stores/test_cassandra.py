@@ -29,6 +29,7 @@ from cassandra.cluster import NoHostAvailable
 from cassandra.connection import ConnectionShutdown
 from cassandra.protocol import OverloadedErrorMessage
 
+from kvctl.cassandra.connection import Connection
 from kvctl.check.guarantees import Guarantee
 from kvctl.stores.base import ReadResult, StoreRequest
 from kvctl.stores.cassandra import connection
@@ -101,6 +102,26 @@ def test_concurrent_query_plans_each_visit_every_replica_before_other_nodes() ->
     first_hosts = [next(plan) for plan in plans]
     for first, (second, third, last) in zip(first_hosts, plans, strict=True):
         assert ({first, second, third}, last) == (set(replicas), other)
+
+
+@pytest.mark.usefixtures("home")
+def test_an_interrupted_connect_shuts_down_the_driver(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Mock(connect=Mock(side_effect=KeyboardInterrupt))
+    monkeypatch.setattr(connection, "Cluster", Mock(return_value=cluster))
+    with pytest.raises(KeyboardInterrupt):
+        connection.open_session(URL, RequestOptions())
+    cluster.shutdown.assert_called_once()
+
+
+@pytest.mark.usefixtures("home")
+def test_a_closed_connection_does_not_reconnect(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Mock()
+    monkeypatch.setattr(connection, "Cluster", cluster)
+    closed = Connection(URL, lambda *_: None)
+    closed.close()
+    with pytest.raises(InvalidRequestError, match="closed"):
+        closed.hosts()
+    cluster.assert_not_called()
 
 
 @pytest.mark.usefixtures("home")
