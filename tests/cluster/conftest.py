@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import time
+import traceback
 from collections.abc import Callable, Iterator
+from typing import Any
 
 import pytest
 
 from kvctl.api import Cluster
 
 DEADLINE_S = 60.0
+STACK_FRAMES = 20
 
 
 @pytest.fixture(scope="module")
@@ -36,3 +39,34 @@ def eventually() -> Callable[[Callable[[], object]], None]:
             poll_started_s = time.monotonic()
 
     return wait
+
+
+@pytest.fixture(scope="module")
+def no_open_driver_clusters() -> Iterator[None]:
+    """Shut down the driver clusters that a file leaves open, and fail with their creation stacks.
+
+    An open `cassandra.cluster.Cluster` keeps reconnecting to stopped nodes from its own threads,
+    which disturbs unrelated tests in the same process.
+    """
+    try:
+        from cassandra.cluster import Cluster as DriverCluster  # an optional dependency
+    except ImportError:
+        yield
+        return
+    created: list[tuple[DriverCluster, list[str]]] = []
+    initialize = DriverCluster.__init__
+
+    def record(cluster: DriverCluster, *args: Any, **options: Any) -> None:
+        initialize(cluster, *args, **options)
+        created.append((cluster, traceback.format_stack(limit=STACK_FRAMES)))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(DriverCluster, "__init__", record)
+        yield
+    reports = []
+    for cluster, stack in created:
+        if not cluster.is_shutdown:
+            cluster.shutdown()
+            reports.append("driver cluster was not shut down; created at:\n" + "".join(stack))
+    if reports:
+        pytest.fail("\n".join(reports), pytrace=False)

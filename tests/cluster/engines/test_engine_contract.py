@@ -28,6 +28,8 @@ from kvctl.engine.registry import EngineOptions, open_engine
 from kvctl.errors import ExitCode
 from tests.cli.cli_run import Command, CommandResult
 
+pytestmark = pytest.mark.usefixtures("no_open_driver_clusters")
+
 TIMEOUT_S = 180.0
 PATIENCE = ("--timeout", f"{TIMEOUT_S:g}s")
 Eventually = Callable[[Callable[[], object]], None]
