@@ -167,9 +167,9 @@ def _start_background(directory: ClusterDirectory, log_name: str, arguments: lis
 
 
 def restart_background_processes(directory: ClusterDirectory) -> None:
-    """Restart an earlier release's background processes with the same arguments.
+    """Restart another release's background processes with the same arguments.
 
-    That release is about to be locked out of the cluster. Raises `NodeStartError`.
+    Raises `NodeStartError`.
     """
     earlier = background_arguments(directory.path)
     others = {

@@ -64,6 +64,8 @@ class LockedState:
                 f"upgrading cluster {config.name!r}: kvctl releases before {VERSION} will no "
                 "longer be able to open it; see `kvctl help upgrade`"
             )
+        if self.directory.exists() and self.directory.written_by() != VERSION:
+            # A gateway or autoscaler from another release might not understand this one's data.
             restart_background_processes(self.directory)
         self.config = self.directory.save(config)
 

@@ -44,8 +44,9 @@ def test_nodes_of_another_version_are_reported_until_restarted(
     assert not any(node.reason for node in two_nodes.status().nodes)
 
 
+@pytest.mark.parametrize("has_older_layout", [True, False])
 def test_first_write_replaces_a_scheduled_action_process_of_an_earlier_release(
-    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch
+    two_nodes: Cluster, monkeypatch: pytest.MonkeyPatch, has_older_layout: bool
 ) -> None:
     """Upgrading a cluster must replace the background process that enforces its TTL.
 
@@ -55,7 +56,7 @@ def test_first_write_replaces_a_scheduled_action_process_of_an_earlier_release(
     two_nodes.up(UpOptions(ttl_s=600))
     [earlier] = find_background_processes(two_nodes.directory.path)
     monkeypatch.setattr(ClusterDirectory, "written_by", lambda _: EARLIER_VERSION)
-    monkeypatch.setattr(ClusterDirectory, "has_older_layout", lambda _: True)
+    monkeypatch.setattr(ClusterDirectory, "has_older_layout", lambda _: has_older_layout)
     two_nodes.restart("n1")
     [waiting] = find_background_processes(two_nodes.directory.path)
     terminate_processes([waiting])
