@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from functools import wraps
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, cast
 
@@ -46,6 +47,7 @@ class Cluster(ClusterManager):
     Every kvctl error is a subclass of `StoreError`.
     """
 
+    @wraps(ClusterManager.__init__, assigned=())  # so that `inspect` shows the real parameters
     def __new__(cls, *arguments: Any, **options: Any) -> Self:
         """Return an instance of the class that implements the cluster's engine."""
         engine, name, home = (options.get(key) for key in ("engine", "name", "home"))

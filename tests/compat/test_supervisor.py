@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -70,3 +71,7 @@ def test_the_import_path_and_constructor_of_0_2_0_work(monkeypatch, tmp_path):
 
 def test_cluster_accepts_none_as_its_timeout():
     assert Cluster(nodes=1, timeout_s=None).timeout_s is None
+
+
+def test_the_signature_of_cluster_names_its_parameters():
+    assert list(inspect.signature(Cluster).parameters)[:2] == ["nodes", "name"]
