@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from functools import wraps
+from functools import update_wrapper
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self, cast
 
@@ -47,7 +47,6 @@ class Cluster(ClusterManager):
     Every kvctl error is a subclass of `StoreError`.
     """
 
-    @wraps(ClusterManager.__init__, assigned=())  # so that `inspect` shows the real parameters
     def __new__(cls, *arguments: Any, **options: Any) -> Self:
         """Return an instance of the class that implements the cluster's engine."""
         engine, name, home = (options.get(key) for key in ("engine", "name", "home"))
@@ -98,6 +97,10 @@ class Cluster(ClusterManager):
     def supervisor(self) -> Supervisor:
         """The interface of releases before 0.3.0, kept for compatibility."""
         return Supervisor(self.home, lambda name: Cluster(name=name, home=self.home))
+
+
+# Make `inspect.signature(Cluster)` show the parameters of `__init__`.
+update_wrapper(Cluster.__new__, ClusterManager.__init__, assigned=())
 
 
 class _EngineCluster(EngineManager, Cluster):
