@@ -180,7 +180,7 @@ class CassandraMembers:
         """Start the background process if a change is pending and the process is not running."""
         change = self._directory.load_state().change
         if change and change.error is None and not with_role(self._directory, MEMBERSHIP):
-            command = python_command(self._directory, MEMBERSHIP, "tasks", "membership")
+            command = python_command(self._directory, MEMBERSHIP, "background_tasks", "membership")
             spawn(command, self._directory.path / "tasks.log")
 
     def cancel(self, *, timeout_s: float) -> None:

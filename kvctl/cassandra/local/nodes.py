@@ -193,7 +193,7 @@ def schedule(cluster: LocalCluster, action: str, after_s: float) -> ScheduledAct
     """
     scheduled = ScheduledAction(secrets.token_hex(8), action, round((time.time() + after_s) * 1000))
     words = ("timer", scheduled.id, str(scheduled.due_ms))
-    command = python_command(cluster.directory, TIMER, "tasks", *words)
+    command = python_command(cluster.directory, TIMER, "background_tasks", *words)
     spawn(command, cluster.directory.path / "tasks.log")
     return scheduled
 
