@@ -16,6 +16,6 @@ jobs:
         with:
           python-version: "3.13"
       - run: pip install build pipx && python -m build
-      - name: The tag is the version, and the wheel runs by itself
+      - name: Check the tag against the version, and test the wheel
         run: test "$(pipx run --spec dist/*.whl kvctl --version)" = "kvctl ${GITHUB_REF_NAME#v}"
       - uses: pypa/gh-action-pypi-publish@release/v1

@@ -24,7 +24,7 @@ from kvctl.cassandra.local.cluster_directory import (
 )
 from kvctl.cassandra.local.keyspace import estimate_size, serving_nodes
 from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.node_log import current_run, peer_verdicts
+from kvctl.cassandra.local.node_log import current_run, has_joined_ring, peer_verdicts
 from kvctl.cassandra.local.nodetool import require_running, run_nodetool
 from kvctl.cassandra.local.processes import (
     MEMBERSHIP,
@@ -295,7 +295,12 @@ def _abandon(cluster: LocalCluster, reason: str) -> None:
     """End the change with an error, and remove the nodes that have not joined the ring."""
     nodes.settle_joins(cluster)
     for name in cluster.config.names:
-        if cluster.state.nodes[name].join is JoinMode.BOOTSTRAP:
+        node = cluster.state.nodes[name]
+        if node.join is not JoinMode.BOOTSTRAP:
+            continue
+        if has_joined_ring(cluster, name):  # It owns tokens, even if it has been killed since.
+            node.join = JoinMode.MEMBER
+        else:
             _forget(cluster, name)
     cluster.state.change = PendingChange(error=reason)
     cluster.save()

@@ -55,6 +55,13 @@ def is_serving(cluster: LocalCluster, name: str) -> bool:
     return "Starting listening for CQL clients" in current_run(cluster.directory.log_path(name))
 
 
+def has_joined_ring(cluster: LocalCluster, name: str) -> bool:
+    """Return True if the node finished bootstrapping in its current or last run."""
+    port = cluster.config.node(name).peer_port
+    log = current_run(cluster.directory.log_path(name))
+    return f":{port} state jump to NORMAL" in log or is_serving(cluster, name)
+
+
 def peer_verdicts(cluster: LocalCluster, observer: str) -> dict[str, bool]:
     """Return whether a running node considers each of its peers up."""
     latest = dict(_VERDICT.findall(current_run(cluster.directory.log_path(observer))))
