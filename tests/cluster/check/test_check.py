@@ -98,8 +98,11 @@ def test_cluster_check_method_runs_a_check(three_nodes: Cluster, tmp_path: Path)
 
 
 def test_node_recovers_writes_lost_from_the_tail_of_its_disk(three_nodes: Cluster) -> None:
+    # After a checkpoint, SQLite reuses the log from its start, so its tail holds no live data.
+    # Start with an empty log, and write too little to trigger a checkpoint.
+    three_nodes.restart("n2")
     client = three_nodes.client()
-    keys = [f"kept{number}" for number in range(100)]
+    keys = [f"kept{number}" for number in range(30)]
     for key in keys:
         client.put(key, b"x" * 1000, w=3)
     fault = PlannedFault(4, FaultKind.DISK, 0.0, 1.0, ("n2",), disk_fault=DiskFault.TAIL)
