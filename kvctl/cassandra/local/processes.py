@@ -6,9 +6,10 @@ if the command that started it was killed, or the directory was deleted. A node'
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -33,15 +34,15 @@ TIMER = "+timer"
 """The roles of processes other than nodes. A node name cannot start with `+`."""
 _DIRECTORY, _ROLE = "kvctl.directory=", "kvctl.role="
 _WATCHDOG = """
-pids=
 while read -r line; do
     [ "$line" = done ] && exit
-    pids="$pids $line"
+    set -- "$@" "$line"
 done
-[ -z "$pids" ] || kill -9 $pids
+exec "$@"
 """
-_REGISTER = 'echo $$ >&0 && exec "$@" </dev/null'
-"""A wrapper that reports its pid to the watchdog on standard input, then becomes the command."""
+"""A script that runs its command with the input lines as arguments, unless one line is `done`."""
+_GATE = 'read -r _ && exec "$@" </dev/null'
+"""A wrapper that becomes the command once it reads a line, and exits if its input closes first."""
 
 
 class ClusterProcess(NamedTuple):
@@ -106,27 +107,34 @@ def with_role(directory: ClusterDirectory, role: str) -> list[ProcessIdentity]:
 
 
 def spawn(
-    command: Sequence[str], log: Path, *, watchdog: subprocess.Popen[bytes] | None = None
+    command: Sequence[str], log: Path, *, register: Callable[[ProcessIdentity], None] | None = None
 ) -> ProcessIdentity:
     """Start a tagged command in its own session, and append its output to `log`.
 
-    The command runs in the directory that contains the log.
+    The command runs in the directory that contains the log. If `register` is given, the command
+    runs only after that function has received the process's identity and returned.
     """
     try:
         with log.open("ab") as output:
             child = subprocess.Popen(
-                command if watchdog is None else ["/bin/sh", "-c", _REGISTER, "sh", *command],
-                stdin=subprocess.DEVNULL if watchdog is None else watchdog.stdin,
+                command if register is None else ["/bin/sh", "-c", _GATE, "sh", *command],
+                stdin=subprocess.DEVNULL if register is None else subprocess.PIPE,
                 stdout=output,
                 stderr=output,
                 cwd=log.parent,
                 start_new_session=True,
             )
+        # The child has not been reaped, so its pid cannot have been reused.
+        identity = ProcessIdentity(child.pid, start_time_s(child.pid), command[1])
+        track_child(child)
+        child.returncode = 0  # `reap` waits for it; this suppresses Popen's ResourceWarning
+        if register is not None and child.stdin is not None:
+            with child.stdin as gate:
+                register(identity)
+                gate.write(b"\n")
     except OSError as error:
         raise NodeStartError(f"cannot start {command[0]}: {error}") from error
-    track_child(child)
-    child.returncode = 0  # `reap` waits for it; this suppresses Popen's ResourceWarning
-    return ProcessIdentity(child.pid, start_time_s(child.pid), command[1])
+    return identity
 
 
 class Launch:
@@ -138,18 +146,23 @@ class Launch:
 
     def spawn(self, command: Sequence[str], log: Path) -> ProcessIdentity:
         """Start a process as part of this group."""
-        self.started.append(spawn(command, log, watchdog=self._watchdog))
-        return self.started[-1]
+        return spawn(command, log, register=self._register)
+
+    def _register(self, identity: ProcessIdentity) -> None:
+        self.started.append(identity)
+        assert self._watchdog.stdin is not None
+        self._watchdog.stdin.write(f"{json.dumps(identity)}\n".encode())
 
 
 @contextmanager
 def launching() -> Iterator[Launch]:
     """Yield a `Launch` whose processes are killed unless the block finishes normally.
 
-    If this process is killed, a watchdog shell sees its pipe close and kills them instead.
+    If this process is killed, a shell sees its pipe close and runs `watchdog` to kill them instead.
     """
     watchdog = subprocess.Popen(
-        ["/bin/sh", "-c", _WATCHDOG],
+        ["/bin/sh", "-c", _WATCHDOG, "sh", sys.executable, "-P", "-m", f"{__package__}.watchdog"],
+        bufsize=0,
         stdin=subprocess.PIPE,
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
@@ -163,7 +176,7 @@ def launching() -> Iterator[Launch]:
         kill_processes(launch.started)
         raise
     finally:
-        # A wrapper that has not reported its pid yet would fail if the pipe had no reader.
+        # `find_processes` does not recognize a wrapper until it has become its command.
         _wait_for_wrappers(launch.started)
         watchdog.communicate(b"done\n")
 
@@ -173,5 +186,5 @@ def _wait_for_wrappers(processes: Sequence[ProcessIdentity]) -> None:
         with suppress(psutil.Error):  # the process has exited
             process = psutil.Process(identity.pid)
             for _ in poll(5.0, every_s=0.01):
-                if _REGISTER not in process_arguments(process):
+                if _GATE not in process_arguments(process):
                     break

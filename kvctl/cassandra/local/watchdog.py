@@ -1,0 +1,17 @@
+"""Kills the processes of a startup whose command was killed. See `processes.launching`.
+
+    python -m kvctl.cassandra.local.watchdog IDENTITY...
+
+Each argument is a `ProcessIdentity` in JSON. A process that does not match its identity is left
+alone, because its pid may have been reused.
+"""
+
+from __future__ import annotations
+
+import json
+import sys
+
+from kvctl.cluster.processes.discovery import ProcessIdentity, kill_processes
+
+if __name__ == "__main__":
+    kill_processes([ProcessIdentity(*json.loads(word)) for word in sys.argv[1:]])
