@@ -14,7 +14,7 @@ from functools import cache, wraps
 from numbers import Integral, Real
 from pathlib import Path
 from types import NoneType, SimpleNamespace, UnionType
-from typing import Any, TypeVar, Union, get_args, get_origin, get_type_hints
+from typing import Any, Literal, TypeVar, Union, get_args, get_origin, get_type_hints
 
 from kvctl_node.errors import InvalidRequestError
 
@@ -120,6 +120,8 @@ def _fits_exactly(value: object, kind: object) -> bool:
     origin, parameters = get_origin(kind), get_args(kind)
     if kind in _SIMPLE_TYPES:
         return isinstance(value, _SIMPLE_TYPES[kind][0])
+    if origin is Literal:
+        return value in parameters
     if origin is Mapping:
         return isinstance(value, Mapping) and all(
             _fits(key, parameters[0]) and _fits(item, parameters[1]) for key, item in value.items()
@@ -139,6 +141,8 @@ def _describe(annotation: object) -> str:
         origin, parameters = get_origin(kind), get_args(kind)
         if kind in _SIMPLE_TYPES:
             descriptions.append(_SIMPLE_TYPES[kind][1])
+        elif origin is Literal:
+            descriptions.extend(map(repr, parameters))
         elif origin in (Mapping, Sequence):
             names = ", ".join(getattr(parameter, "__name__", "...") for parameter in parameters)
             descriptions.append(f"a {'dict' if origin is Mapping else 'list'}[{names}]")

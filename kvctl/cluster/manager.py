@@ -59,6 +59,7 @@ from kvctl.schemas.settings import QuorumChange
 from kvctl.schemas.storage import StorageDocument
 from kvctl.transfer import backup as backups
 from kvctl_node.config import ClusterConfig, QuorumConfig
+from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.admin_messages import COMPACT, FLUSH
 from kvctl_node.protocol.link_fault import LinkFault
@@ -93,8 +94,8 @@ class ClusterManager:
         home: Path | None = None,
         engine: str | None = None,
         replicas: int | None = None,
-        r: int | None = None,
-        w: int | None = None,
+        r: Quorum | None = None,
+        w: Quorum | None = None,
         mode: str | None = None,
         dc: Mapping[str, int] | None = None,
         level: str | None = None,
@@ -121,8 +122,8 @@ class ClusterManager:
                 otherwise `"builtin"`.
             replicas: The replication factor (N), per data center if `dc` is given. The default is
                 3, or the number of nodes if that is lower.
-            r: The read quorum. The default is a majority of N.
-            w: The write quorum. The default is a majority of N.
+            r: The read quorum: a number of replicas, `"one"`, `"quorum"` (the default) or `"all"`.
+            w: The write quorum, with the same values as `r`.
             mode: `"sloppy"` to count fallback nodes toward R and W, or `"strict"` to count only
                 primary replicas.
             dc: The number of nodes in each data center, such as `{"a": 3, "b": 3}`.

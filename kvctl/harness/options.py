@@ -11,6 +11,7 @@ import msgspec
 
 from kvctl.stores.fault_schedule import FaultKind
 from kvctl.stores.url import without_password
+from kvctl_node.config.data_centers import Quorum
 
 DEFAULT_NODES = 5
 
@@ -34,8 +35,8 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     """Whether each client uses a private key."""
     faults: tuple[FaultKind, ...] = ()
     nodes: int = DEFAULT_NODES
-    r: int | None = None
-    w: int | None = None
+    r: Quorum | None = None
+    w: Quorum | None = None
     mode: str | None = None
     """The quorum mode of a new cluster.
 

@@ -36,6 +36,7 @@ from kvctl.transfer.reader_types import InputEntry, LoadedRecord, pack_expiry
 from kvctl.transfer.token_sort import bounded_groups
 from kvctl_node.causality.backup_restore import BackupObject
 from kvctl_node.config import QuorumConfig
+from kvctl_node.config.data_centers import Quorum
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import InvalidRequestError, StoreError
 
@@ -87,7 +88,7 @@ def write_backup(
     cluster: str,
     directory: Path,
     *,
-    r: int | None,
+    r: Quorum | None,
     on_key: Callable[[], None] = lambda: None,
 ) -> BackupDocument:
     """Write a backup of every key to `directory`, calling `on_key` after each key.
@@ -126,7 +127,7 @@ def write_backup(
 
 
 def _write_records(
-    path: Path, client: Client, r: int | None, on_key: Callable[[], None]
+    path: Path, client: Client, r: Quorum | None, on_key: Callable[[], None]
 ) -> tuple[int, int, bool]:
     """Write all records to `path`.
 

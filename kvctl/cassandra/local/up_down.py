@@ -111,7 +111,6 @@ def _reject_unsupported(options: UpOptions) -> None:
     given = {
         "--mode sloppy": options.mode == "sloppy",
         "--durability os": options.durability == "os",
-        "default quorums (-r and -w)": options.r is not None or options.w is not None,
         "--partitions": options.partitions is not None,
         "--capacity": bool(options.capacity),
         "--config": options.config is not None,
@@ -121,6 +120,11 @@ def _reject_unsupported(options: UpOptions) -> None:
             raise UnsupportedError(
                 f"the Cassandra engine does not support {option}", hint="see `kvctl help cassandra`"
             )
+    if not {options.r, options.w} <= {None, "quorum"}:
+        raise UnsupportedError(
+            "the Cassandra engine does not support default quorums other than `quorum`",
+            hint="pass -r or -w to each command, as in `kvctl get KEY -r one`",
+        )
 
 
 def _new_config(name: str, options: UpOptions) -> tuple[ClusterConfig, tuple[str, ...]]:

@@ -7,8 +7,7 @@ from pathlib import Path
 from typing import Annotated
 
 from kvctl.cli.context import Invocation, command
-from kvctl.cli.options import DcOptions, check_directory_path
-from kvctl.cli.parameters import Between
+from kvctl.cli.options import DcOptions, check_directory_path, complete_from
 from kvctl.cli.render.load_summary import LoadReporter, load_exit_code
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
@@ -25,6 +24,7 @@ from kvctl.transfer.backup import (
     require_no_backup,
     write_backup,
 )
+from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 
 
 @command("backup", needs=Capability.BACKUP)
@@ -33,10 +33,11 @@ def backup(
     directory: Annotated[Path, "DIR", "Backup directory; created if it does not exist."],
     *,
     r: Annotated[
-        int | None,
-        "-r",
-        "Read quorum (default: large enough to see every acknowledged write).",
-        Between(1),
+        Quorum | None,
+        *("-r", "N"),
+        "Read quorum: a number of replicas, or `one`, `quorum` or `all` (default: large enough to "
+        "see every acknowledged write).",
+        complete_from(QUORUM_NAMES),
     ] = None,
     at: DcOptions,
 ) -> None:

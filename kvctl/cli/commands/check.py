@@ -26,7 +26,9 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import (
     Level,
     Mode,
+    ReadQuorum,
     Target,
+    WriteQuorum,
     check_directory_path,
     check_mutually_exclusive,
     complete_from,
@@ -76,12 +78,8 @@ class NewRunOptions(Struct, frozen=True):
         "Quorum mode: `sloppy` counts fallback nodes toward R and W, and `strict` counts only "
         "primary replicas.",
     ] = None
-    r: Annotated[
-        int | None, "-r", "Read quorum: the number of replicas that must respond.", Between(1)
-    ] = None
-    w: Annotated[
-        int | None, "-w", "Write quorum: the number of replicas that must acknowledge.", Between(1)
-    ] = None
+    r: ReadQuorum = None
+    w: WriteQuorum = None
     clients: Annotated[int, "C", "Number of concurrent clients.", Between(1, 256)] = 8
     rate_hz: Annotated[
         float, "--rate", "HZ", "Maximum operations per second across all clients.", Between(0)

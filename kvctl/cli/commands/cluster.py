@@ -31,6 +31,7 @@ from kvctl.schemas.cluster import UpDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.durations import format_duration
 from kvctl.text.plural import pluralize
+from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
 from kvctl_node.config.loader import load_config
 
 
@@ -49,8 +50,18 @@ class ClusterOptions(Struct, frozen=True):
         "Replication factor (default: 3). With --dc, you can set one for each data center, "
         "such as a=3,b=2.",
     ] = ""
-    r: Annotated[int | None, "-r", "Read quorum (default: a majority of N).", Between(1)] = None
-    w: Annotated[int | None, "-w", "Write quorum (default: a majority of N).", Between(1)] = None
+    r: Annotated[
+        Quorum | None,
+        *("-r", "N"),
+        "Read quorum: a number of replicas, or `one`, `quorum` (default) or `all`.",
+        lambda _: QUORUM_NAMES,
+    ] = None
+    w: Annotated[
+        Quorum | None,
+        *("-w", "N"),
+        "Write quorum: a number of replicas, or `one`, `quorum` (default) or `all`.",
+        lambda _: QUORUM_NAMES,
+    ] = None
     mode: Annotated[
         Mode | None,
         "Quorum mode: `sloppy` (default) counts fallback nodes toward R and W, and `strict` "

@@ -26,7 +26,7 @@ from kvctl.cluster.config.diff import (
 )
 from kvctl.errors import ContradictionError
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig, StorageConfig
-from kvctl_node.config.data_centers import default_dc_replicas, majority
+from kvctl_node.config.data_centers import Quorum, default_dc_replicas, majority, quorum_size
 from kvctl_node.errors import ConfigError
 
 PORTS_PER_NODE = 3
@@ -43,8 +43,10 @@ class UpOptions:
 
     nodes: int | None = None
     replicas: int | None = None
-    r: int | None = None
-    w: int | None = None
+    r: Quorum | None = None
+    """The read quorum. A name is stored as the number of replicas that it stands for."""
+    w: Quorum | None = None
+    """The write quorum, with the same values as `r`."""
     mode: str | None = None
     level: str | None = None
     """The consistency level, which determines where a request needs a quorum."""
@@ -140,10 +142,11 @@ def _small_cluster_message(count: int, quorum: QuorumConfig) -> str:
 def overlay(base: ClusterConfig, options: UpOptions) -> ClusterConfig:
     """Return `base` with the given options applied. Raises `ConfigError`."""
     replicas = None if base.replicas else options.replicas  # N is per data center there
+    n = _or_default(replicas, base.quorum.n)
     quorum = QuorumConfig(
-        n=_or_default(replicas, base.quorum.n),
-        r=_or_default(options.r, base.quorum.r),
-        w=_or_default(options.w, base.quorum.w),
+        n=n,
+        r=base.quorum.r if options.r is None else quorum_size(options.r, n),
+        w=base.quorum.w if options.w is None else quorum_size(options.w, n),
         mode=_or_default(options.mode, base.quorum.mode),
     )
     storage: StorageConfig = msgspec.structs.replace(
@@ -234,8 +237,10 @@ def _compare_options(
     actuals = set(config.replicas.values()) or {config.quorum.n}
     actual = next(iter(actuals)) if len(actuals) == 1 else 0
     yield ConfigDifference("--replicas", actual, options.replicas, IMMUTABLE_HINT)
-    yield ConfigDifference("-r", config.quorum.r, options.r, SET_LIVE_HINT)
-    yield ConfigDifference("-w", config.quorum.w, options.w, SET_LIVE_HINT)
+    quorum = config.quorum
+    for option, current, given in (("-r", quorum.r, options.r), ("-w", quorum.w, options.w)):
+        size = None if given is None else quorum_size(given, quorum.n)
+        yield ConfigDifference(option, current, size, SET_LIVE_HINT)
     yield ConfigDifference("--mode", config.quorum.mode, options.mode, SET_LIVE_HINT)
     yield ConfigDifference("--level", config.level, options.level, SET_AT_START_HINT)
     yield ConfigDifference(

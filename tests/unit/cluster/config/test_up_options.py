@@ -174,3 +174,17 @@ def test_data_centers_share_node_numbering_and_have_their_own_replicas() -> None
 def test_dc_options_that_conflict_with_other_options_are_rejected(options: UpOptions) -> None:
     with pytest.raises(ContradictionError):
         new_config("shop", options)
+
+
+@pytest.mark.parametrize(
+    ("options", "n"),
+    [(UpOptions(), 3), (UpOptions(replicas=5), 5), (UpOptions(dc={"a": 2, "b": 2}), 4)],
+)
+def test_named_quorums_are_stored_as_numbers(options: UpOptions, n: int) -> None:
+    named = replace(options, r="one", w="all")
+    config = config_for(named)
+    assert (config.quorum.r, config.quorum.w) == (1, n)
+    assert config_for(replace(options, r="quorum")).quorum.r == n // 2 + 1
+    check_contradictions(config, named, ephemeral=False)
+    with pytest.raises(ContradictionError):
+        check_contradictions(config, UpOptions(r="all"), ephemeral=False)
