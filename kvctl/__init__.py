@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from kvctl.check.guarantees import Guarantee
     from kvctl.check.history.operation import Fault, Operation, Outcome
     from kvctl.check.verdict import Finding, Result, Verdict, Violation
-    from kvctl.client.async_client import AsyncClient, connect_async
+    from kvctl.client.async_client import AsyncClient
     from kvctl.client.batch import Batch
     from kvctl.client.client import Client
     from kvctl.client.request import Page, Pending, PendingGet, PendingPage, PendingPut
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from kvctl.cluster.repair import Replicas
     from kvctl.cluster.state.autoscale import AutoscaleDocument
     from kvctl.cluster.state.lock import Caller
-    from kvctl.engine.registry import connect
+    from kvctl.engine.registry import connect, connect_async
     from kvctl.errors import (
         ClusterNotFoundError,
         ClusterUnreachableError,
@@ -145,7 +145,7 @@ _EXPORTS = {
     "kvctl.check.guarantees": ("Guarantee",),
     "kvctl.check.history.operation": ("Fault", "Operation", "Outcome"),
     "kvctl.check.verdict": ("Finding", "Result", "Verdict", "Violation"),
-    "kvctl.client.async_client": ("AsyncClient", "connect_async"),
+    "kvctl.client.async_client": ("AsyncClient",),
     "kvctl.client.batch": ("Batch",),
     "kvctl.client.client": ("Client",),
     "kvctl.client.request": ("Page", "Pending", "PendingGet", "PendingPage", "PendingPut"),
@@ -171,7 +171,7 @@ _EXPORTS = {
     "kvctl.cluster.repair": ("Replicas",),
     "kvctl.cluster.state.autoscale": ("AutoscaleDocument",),
     "kvctl.cluster.state.lock": ("Caller",),
-    "kvctl.engine.registry": ("connect",),
+    "kvctl.engine.registry": ("connect", "connect_async"),
     "kvctl.errors": (
         "ClusterNotFoundError",
         "ClusterUnreachableError",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
-from typing import Any, cast
+from typing import Any, NoReturn, cast
 
 from kvctl.client import Client
 from kvctl.client.request_builder import as_bytes
@@ -21,7 +21,7 @@ from kvctl.cluster.monitoring.models import ClusterStatus, UpReport
 from kvctl.cluster.node_selectors import select_nodes
 from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.engine.base import Engine
-from kvctl.engine.registry import EngineOptions, open_engine
+from kvctl.engine.registry import EngineOptions, no_async_client_error, open_engine, recorded_engine
 from kvctl.schemas.cluster import DownDocument, PlaceDocument
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.link_fault import LinkFault
@@ -58,6 +58,9 @@ class EngineManager(ClusterManager):
             client = cast("Client", engine.connect(**{"timeout_s": _REQUEST_TIMEOUT_S, **options}))
         self._clients = [*self.clients, client]
         return client
+
+    def async_client(self, **options: Any) -> NoReturn:
+        raise no_async_client_error(self._engine or recorded_engine(self.name, self.home))
 
     # ------------------------------------------------------------------ lifecycle
 

@@ -13,11 +13,13 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 
 from kvctl.cluster.state.lock import Caller
 from kvctl.engine.base import Engine
+from kvctl.errors import WrongEngineError
 from kvctl.paths import DEFAULT_ENGINE, check_selection, choose_cluster, cluster_directory
 from kvctl_node.errors import ConfigError, StoreError
 
 if TYPE_CHECKING:
     from kvctl.client import Client
+    from kvctl.client.async_client import AsyncClient
 
 LOCAL_ENGINES = {
     DEFAULT_ENGINE: "kvctl.engine.builtin:BuiltinEngine",
@@ -112,6 +114,53 @@ def connect(
 
     return client.connect(
         cluster, home=home, timeout_s=timeout_s, dc=dc, level=level, remember=remember
+    )
+
+
+def connect_async(
+    cluster: str | None = None,
+    *,
+    home: Path | None = None,
+    timeout_s: float = 5.0,
+    dc: str | None = None,
+    level: str | None = None,
+    remember: int = 0,
+) -> AsyncClient:
+    """Create an asyncio client for a cluster on this host that uses the built-in engine.
+
+    No connection is made until the first request, so you can call this function without a running
+    event loop. Awaiting its result is optional.
+
+    Args:
+        cluster: The cluster's name, as in `connect`.
+        home: The directory that holds the clusters, as in `connect`.
+        timeout_s: Default timeout of a request in seconds, including retries.
+        dc: The client's data center, as in `connect`.
+        level: Default consistency level, as in `connect`.
+        remember: Number of recent requests to keep in `AsyncClient.remembered`.
+
+    Returns:
+        An `AsyncClient`. Close it, or use it in an `async with` block. Raises `WrongEngineError`
+        for a Cassandra cluster, and otherwise the same errors as `connect`.
+    """
+    home = check_selection(cluster, home)
+    url = _selected_url(cluster)
+    engine = url.partition("://")[0] if url else recorded_engine(cluster, home)
+    if engine != DEFAULT_ENGINE:
+        raise no_async_client_error(engine)
+    from kvctl.client import async_client  # noqa: PLC0415 - loads asyncio
+
+    return async_client.connect_async(
+        cluster, home=home, timeout_s=timeout_s, dc=dc, level=level, remember=remember
+    )
+
+
+def no_async_client_error(engine: str) -> WrongEngineError:
+    """Return the error for requesting an asyncio client from an engine that has none."""
+    return WrongEngineError(
+        f"the asyncio client does not support the {engine!r} engine",
+        hint="use the blocking client from `kvctl.connect()`, and call its methods with "
+        "`asyncio.to_thread()`",
     )
 
 
