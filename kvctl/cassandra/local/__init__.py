@@ -9,12 +9,13 @@ address and advertise another, where a proxy forwards their traffic and applies 
 * `install`, `requirements`: the server's jars, and the checks for Java and memory.
 * `cluster_directory`: the cluster's directory and files.
 * `tokens`, `node_config`, `jvm`: each node's tokens, configuration files and command line.
-* `processes`: starts and finds the cluster's processes.
+* `processes`, `watchdog`: start and find the cluster's processes, and clean up after a killed `up`.
 * `node_log`, `readiness`: what a node's log says about it, and waiting for nodes to start.
 * `up_down`, `nodes`, `membership`: the cluster's and the nodes' lifecycle.
 * `proxy`, `network`: the fault proxy, and the commands' side of it.
 * `nodetool`, `repair`, `keyspace`: operations on running nodes.
 * `background_tasks`: the background process for `--for`, `--ttl` and membership changes.
+* `timer_failures`: finds the `--for` and `--ttl` timers that failed.
 * `status`: adds the state of the processes to a health check.
 * `ls_doctor`: what `kvctl ls` and `kvctl doctor` report.
 """

@@ -101,6 +101,7 @@ class CassandraDirectory(ClusterDirectory):
         self.state_path = path / "cassandra.json"
         self.network_path = path / "network.json"
         self.proxy_status_path = path / "proxy.json"
+        self.tasks_log_path = path / "tasks.log"
 
     def foreign_entries(self) -> list[str]:
         """Return the sorted names of entries that kvctl did not create. Raises `HomeError`."""

@@ -10,9 +10,11 @@ from functools import partial
 from pathlib import Path
 
 from kvctl.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster
+from kvctl.cassandra.local.membership import CANCELED
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_log import failure_lines
 from kvctl.cassandra.local.processes import PROXY, find_processes, node_processes, with_role
+from kvctl.cassandra.local.timer_failures import timer_failures
 from kvctl.cassandra.local.up_down import take_down
 from kvctl.cluster.monitoring.models import ClusterSummary
 from kvctl.cluster.permissions import Diagnosis
@@ -67,6 +69,7 @@ def diagnose(path: Path) -> Iterator[Diagnosis]:
     if running and not with_role(directory, PROXY):
         message = "the network proxy is not running, so the nodes cannot reach each other"
         yield Diagnosis("missing_proxy", name, message, "start it", network.connect_nodes)
+    yield from _diagnose_background_tasks(cluster)
     for node in cluster.config.names:
         if node not in running and not cluster.state.nodes[node].stopped:
             last = "".join(failure_lines(directory.log_path(node), 1))
@@ -77,6 +80,22 @@ def diagnose(path: Path) -> Iterator[Diagnosis]:
                     f"{node} ran out of heap memory and exited",
                     f"raise KVCTL_CASSANDRA_HEAP_MB, then run `kvctl -c {name} start {node}`",
                 )
+
+
+def _diagnose_background_tasks(cluster: LocalCluster) -> Iterator[Diagnosis]:
+    name, change = cluster.directory.name, cluster.state.change
+    for failure in timer_failures(cluster):
+        subject = name if failure.node is None else f"{name}/{failure.node}"
+        advice = f"run `kvctl -c {name} {failure.command}`"
+        yield Diagnosis("failed_timer", subject, failure.message, advice)
+
+    def dismiss() -> None:
+        cluster.state.change = None
+        cluster.save()
+
+    if change is not None and change.error not in (None, CANCELED):
+        message = f"the last membership change failed: {change.error}"
+        yield Diagnosis("failed_change", name, message, "dismiss this report", dismiss)
 
 
 def diagnose_orphans(home: Path) -> Iterator[Diagnosis]:

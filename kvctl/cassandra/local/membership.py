@@ -25,7 +25,7 @@ from kvctl.cassandra.local.cluster_directory import (
 from kvctl.cassandra.local.keyspace import estimate_size, serving_nodes
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_log import current_run, has_joined_ring, peer_verdicts
-from kvctl.cassandra.local.nodetool import require_running, run_nodetool
+from kvctl.cassandra.local.nodetool import Deadline, require_running, run_nodetool
 from kvctl.cassandra.local.processes import (
     MEMBERSHIP,
     launching,
@@ -40,7 +40,7 @@ from kvctl.cassandra.local.tokens import Tokens, replica_sets, shares, tokens_fo
 from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.cluster.membership.data_loss import DataLossEstimate
 from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import kill_processes
+from kvctl.cluster.processes.discovery import ProcessState, kill_processes, process_state
 from kvctl.cluster.state.create import find_ports
 from kvctl.cluster.state.lock import Caller
 from kvctl.engine.capabilities import UnsupportedError
@@ -51,6 +51,8 @@ from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError, StoreError
 from kvctl_node.protocol.admin_messages import PlanAnswer, ShareChange
 
+CANCELED = "it was canceled"
+"""The error of a change that `kvctl node cancel` ended."""
 _STEP_TIMEOUT_S = 120.0
 _FOLLOW_HINT = "run `kvctl node changes --watch` to follow it"
 
@@ -76,6 +78,11 @@ class CassandraMembers:
         suffix = "" if with_role(self._directory, MEMBERSHIP) else "; run `kvctl up` to continue"
         steps = [BlockedBy(name, f"bootstrapping{suffix}") for name in change.joining]
         steps += [BlockedBy(name, f"leaving the ring{suffix}") for name in change.leaving]
+        steps += [
+            BlockedBy(name, f"paused; run `kvctl resume {name}`")
+            for name, process in sorted(node_processes(self._directory).items())
+            if process_state(process) is ProcessState.PAUSED
+        ]
         return ChangesDocument(epoch=state.epoch, phase="pending", blocked_by=tuple(steps))
 
     def plan(self, wanted: MembershipChange) -> PlanAnswer:
@@ -181,7 +188,7 @@ class CassandraMembers:
         change = self._directory.load_state().change
         if change and change.error is None and not with_role(self._directory, MEMBERSHIP):
             command = python_command(self._directory, MEMBERSHIP, "background_tasks", "membership")
-            spawn(command, self._directory.path / "tasks.log")
+            spawn(command, self._directory.tasks_log_path)
 
     def cancel(self, *, timeout_s: float) -> None:
         """Remove the nodes that have not finished bootstrapping."""
@@ -194,7 +201,7 @@ class CassandraMembers:
                     "Cassandra cannot cancel the removal of a node", hint=_FOLLOW_HINT
                 )
             kill_processes(with_role(self._directory, MEMBERSHIP))
-            _abandon(cluster, "it was canceled")
+            _abandon(cluster, CANCELED)
 
 
 def _config_after(config: ClusterConfig, wanted: MembershipChange) -> ClusterConfig:
@@ -264,7 +271,7 @@ def _remove(directory: CassandraDirectory, caller: Caller, name: str, *, lost: b
     elif "DECOMMISSIONED" not in current_run(directory.log_path(name)):
         # `_config_after` has checked the replication factor. Without --force, Cassandra would also
         # check those of its own keyspaces, which exceed the size of a small cluster.
-        run_nodetool(cluster, name, "decommission", "--force")
+        _stream(cluster, name, "decommission", "--force")
     with lock_cluster(directory, caller) as cluster:
         _forget(cluster, name)
         _complete_step(cluster, name)
@@ -277,9 +284,19 @@ def _force_remove(cluster: LocalCluster, name: str) -> None:
         if not peer_verdicts(cluster, survivor)[name]:
             break
     address = f"{HOST}:{cluster.config.node(name).peer_port}"
-    for line in run_nodetool(cluster, survivor, "status"):
+    deadline = Deadline(_STEP_TIMEOUT_S)
+    for line in run_nodetool(cluster, survivor, "status", deadline=deadline, needs=[survivor]):
         if address in (words := line.split()):
-            run_nodetool(cluster, survivor, "removenode", words[-2])  # the Host ID column
+            _stream(cluster, survivor, "removenode", words[-2])  # the Host ID column
+
+
+def _stream(cluster: LocalCluster, name: str, *arguments: str) -> None:
+    """Run a nodetool command that changes the ring, however long it takes.
+
+    A paused node continues the operation when it resumes, so giving up would leave the ring and the
+    configuration in disagreement. Commands only `follow` this process, with their own timeout.
+    """
+    run_nodetool(cluster, name, *arguments, deadline=Deadline(None), needs=())
 
 
 def _complete_step(cluster: LocalCluster, name: str) -> None:

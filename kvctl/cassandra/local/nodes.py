@@ -194,7 +194,7 @@ def schedule(cluster: LocalCluster, action: str, after_s: float) -> ScheduledAct
     scheduled = ScheduledAction(secrets.token_hex(8), action, round((time.time() + after_s) * 1000))
     words = ("timer", scheduled.id, str(scheduled.due_ms))
     command = python_command(cluster.directory, TIMER, "background_tasks", *words)
-    spawn(command, cluster.directory.path / "tasks.log")
+    spawn(command, cluster.directory.tasks_log_path)
     return scheduled
 
 

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import math
 import subprocess
 import threading
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Sequence
 
 from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
 from kvctl.cassandra.local.jvm import FAST_START, Jvm
 from kvctl.cassandra.local.processes import NODETOOL, java_tags, node_processes
-from kvctl.cluster.processes.discovery import ProcessState, process_state
+from kvctl.cluster.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.errors import ClusterUnreachableError, KvctlError, WaitTimeoutError
 from kvctl.paths import write_private_file
 from kvctl.text.escaping import escape_unprintable
 
 _NODETOOL_CLASS = "org.apache.cassandra.tools.NodeTool"
+_WATCH_INTERVAL_S = 0.1
 _SILENT_LOGBACK = b'<configuration><root level="OFF"/></configuration>\n'
 
 
@@ -22,13 +25,17 @@ def require_running(cluster: LocalCluster, *names: str) -> None:
     """Raise `ClusterUnreachableError` if a node is paused or has no process."""
     processes = node_processes(cluster.directory)
     for name in names:
-        state = process_state(processes.get(cluster.config.node(name).name))
-        if state is ProcessState.PAUSED:
-            raise ClusterUnreachableError(f"{name} is paused", hint=f"run `kvctl resume {name}`")
-        if state is ProcessState.GONE:
-            raise ClusterUnreachableError(
-                f"{name} is not running", hint=f"run `kvctl start {name}` to start it"
-            )
+        _require_process(name, processes.get(cluster.config.node(name).name))
+
+
+def _require_process(name: str, process: ProcessIdentity | None) -> None:
+    state = process_state(process)
+    if state is ProcessState.PAUSED:
+        raise ClusterUnreachableError(f"{name} is paused", hint=f"run `kvctl resume {name}`")
+    if state is ProcessState.GONE:
+        raise ClusterUnreachableError(
+            f"{name} is not running", hint=f"run `kvctl start {name}` to start it"
+        )
 
 
 def nodetool_command(cluster: LocalCluster, name: str, *arguments: str) -> list[str]:
@@ -53,41 +60,77 @@ def nodetool_command(cluster: LocalCluster, name: str, *arguments: str) -> list[
     return [*java, _NODETOOL_CLASS, "--host", HOST, "--port", port, "--print-port", *arguments]
 
 
+class Deadline:
+    """A time limit that several nodetool runs can share. A timeout of None means no limit."""
+
+    def __init__(self, timeout_s: float | None) -> None:
+        self.timeout_s = math.inf if timeout_s is None else timeout_s
+        self._due_s = time.monotonic() + self.timeout_s
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether the time is up."""
+        return time.monotonic() >= self._due_s
+
+
 def run_nodetool(
     cluster: LocalCluster,
     name: str,
     *arguments: str,
-    timeout_s: float | None = None,
+    deadline: Deadline,
+    needs: Sequence[str],
     on_line: Callable[[str], None] = lambda line: None,
 ) -> list[str]:
-    """Run nodetool and return its output lines. Raises `KvctlError` or `WaitTimeoutError`."""
-    lines = []
+    """Run nodetool and return its output lines.
+
+    Raises `WaitTimeoutError` at the deadline, and `KvctlError` if nodetool fails. JMX calls have no
+    timeout, so this also raises `ClusterUnreachableError` as soon as a node in `needs` is paused or
+    exits.
+    """
+    action = f"`nodetool {arguments[0]}` on {name}"
+    command = nodetool_command(cluster, name, *arguments)
+    processes = node_processes(cluster.directory)
+    lines: list[str] = []
+    interruptions: list[KvctlError] = []
+    finished = threading.Event()
+
+    def watch(process: subprocess.Popen[str]) -> None:
+        while not finished.wait(_WATCH_INTERVAL_S):
+            try:
+                for needed in needs:
+                    _require_process(needed, processes.get(needed))
+                if deadline.has_passed:
+                    raise WaitTimeoutError(
+                        f"timed out after {deadline.timeout_s:g}s waiting for {action}",
+                        hint="the operation continues on the node; increase --timeout to wait "
+                        "for it",
+                    )
+            except KvctlError as error:
+                interruptions.append(error)
+                process.kill()
+                return
+
     with subprocess.Popen(
-        nodetool_command(cluster, name, *arguments),
+        command,
         stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
         errors="replace",
     ) as process:
-        timer = threading.Timer(timeout_s or threading.TIMEOUT_MAX, process.kill)
-        timer.start()
+        threading.Thread(target=watch, args=(process,), daemon=True).start()
         try:
             for line in process.stdout or ():
                 lines.append(line.rstrip())
                 on_line(lines[-1])
             process.wait()
         finally:
-            timer.cancel()
+            finished.set()
             process.kill()
     if process.returncode == 0:
         return lines
-    action = f"`nodetool {arguments[0]}` on {name}"
-    if timeout_s and process.returncode < 0:
-        raise WaitTimeoutError(
-            f"timed out after {timeout_s:g}s waiting for {action}",
-            hint="the operation continues on the node; increase --timeout to wait for it",
-        )
+    if interruptions:
+        raise interruptions[0]
     errors = [line for line in lines if line.startswith(("error: ", "nodetool: "))]
     reason = errors[0].partition(": ")[2] if errors else f"exit code {process.returncode}"
     raise KvctlError(

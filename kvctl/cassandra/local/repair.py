@@ -10,12 +10,13 @@ import re
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from itertools import combinations
 
 from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
 from kvctl.cassandra.local.keyspace import user_keyspaces
 from kvctl.cassandra.local.node_log import current_run
-from kvctl.cassandra.local.nodetool import require_running, run_nodetool
+from kvctl.cassandra.local.nodetool import Deadline, require_running, run_nodetool
 from kvctl.cassandra.local.tokens import replica_sets
 from kvctl.cluster.node_selectors import DC_PREFIX, select_nodes
 from kvctl.cluster.repair_sessions import Rows
@@ -36,6 +37,7 @@ def compare_nodes(
     """Compare two nodes with a preview repair. Return None if they share no ranges."""
     if one == other:
         raise InvalidRequestError(f"cannot compare {one} with itself", hint="name two nodes")
+    deadline = Deadline(timeout_s)
     require_running(cluster, one, other)
     shared = _shared_ranges(cluster)[_pair(one, other)]
     if not shared:
@@ -44,7 +46,7 @@ def compare_nodes(
     differing: Counter[Pair] = Counter()
     for keyspace in user_keyspaces(cluster):
         options = ("--preview", "--ignore-unreplicated-keyspaces", "--in-hosts", hosts, keyspace)
-        differing += _run_repair(cluster, one, options, timeout_s)
+        differing += _run_repair(cluster, one, options, deadline, (one, other))
     count = differing.total()
     state = "different" if count else "equal"
     return RangeComparison(
@@ -55,13 +57,21 @@ def compare_nodes(
 def wait_until_equal(cluster: LocalCluster, left_s: Callable[[], float]) -> None:
     """Compare each pair of nodes until it is equal. Raises `WaitTimeoutError` if time runs out."""
     for one, other in sorted(_shared_ranges(cluster)):
-        while (row := compare_nodes(cluster, one, other, timeout_s=None)) and row.leaves_differing:
-            if left_s() <= _RECHECK_INTERVAL_S:
-                raise WaitTimeoutError(
-                    f"timed out waiting for 'converged': {one} and {other} have different data",
-                    hint="run `kvctl repair`; Cassandra does not repair in the background",
-                )
-            time.sleep(_RECHECK_INTERVAL_S)
+        obstacle = f"the comparison of {one} and {other} did not finish"
+        hint = "increase --timeout; each pair of nodes takes a few seconds to compare"
+        is_equal = False
+        with suppress(WaitTimeoutError):
+            while not is_equal:
+                row = compare_nodes(cluster, one, other, timeout_s=left_s())
+                is_equal = row is None or not row.leaves_differing
+                if not is_equal:
+                    obstacle = f"{one} and {other} have different data"
+                    hint = "run `kvctl repair`; Cassandra does not repair in the background"
+                    if left_s() <= _RECHECK_INTERVAL_S:
+                        break
+                    time.sleep(_RECHECK_INTERVAL_S)
+        if not is_equal:
+            raise WaitTimeoutError(f"timed out waiting for 'converged': {obstacle}", hint=hint)
 
 
 def repair_nodes(
@@ -77,7 +87,8 @@ def repair_nodes(
         raise InvalidRequestError("--dc cannot be used together with node names")
     names = select_nodes(cluster.config, [f"{DC_PREFIX}{dc}"] if dc else selectors)
     shared = {pair: count for pair, count in _shared_ranges(cluster).items() if {*pair} & {*names}}
-    require_running(cluster, *sorted({name for pair in shared for name in pair}))
+    deadline, replicas = Deadline(timeout_s), sorted({name for pair in shared for name in pair})
+    require_running(cluster, *replicas)
     # When all nodes take part, their primary ranges cover the ring exactly once.
     scope = ["--partitioner-range"] if len(names) == len(cluster.config.names) else []
     differing: Counter[Pair] = Counter()
@@ -109,7 +120,7 @@ def repair_nodes(
         show(0)
         try:
             options = (*scope, "--ignore-unreplicated-keyspaces", keyspace)
-            differing.update(_run_repair(cluster, name, options, timeout_s, show))
+            differing.update(_run_repair(cluster, name, options, deadline, replicas, show))
         except WaitTimeoutError:
             raise
         except KvctlError as error:
@@ -121,7 +132,8 @@ def _run_repair(
     cluster: LocalCluster,
     name: str,
     options: Sequence[str],
-    timeout_s: float | None,
+    deadline: Deadline,
+    replicas: Sequence[str],
     on_percent: Callable[[int], None] = lambda percent: None,
 ) -> Counter[Pair]:
     """Run a full repair on a node, and return the number of differing leaves for each pair."""
@@ -132,7 +144,8 @@ def _run_repair(
 
     log = cluster.directory.log_path(name)
     offset = len(current_run(log))
-    run_nodetool(cluster, name, "repair", "--full", *options, timeout_s=timeout_s, on_line=on_line)
+    arguments = ("repair", "--full", *options)
+    run_nodetool(cluster, name, *arguments, deadline=deadline, needs=replicas, on_line=on_line)
     names = {str(spec.peer_port): spec.name for spec in cluster.config.nodes}
     differing: Counter[Pair] = Counter()
     for one, other, count in _OUT_OF_SYNC.findall(current_run(log)[offset:]):

@@ -8,6 +8,7 @@ from kvctl.cassandra.local.cluster_directory import HOST, JoinMode, LocalCluster
 from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_log import is_serving
 from kvctl.cassandra.local.processes import PROXY, node_processes, with_role
+from kvctl.cassandra.local.timer_failures import timer_failures
 from kvctl.cassandra.local.tokens import shares
 from kvctl.cluster.monitoring.models import (
     DEAD,
@@ -27,6 +28,7 @@ def local_status(cluster: LocalCluster, over_cql: ClusterStatus | None) -> Clust
     owned = shares(config, {name: node.tokens for name, node in cluster.state.nodes.items()})
     reported = {node.id: node for node in over_cql.nodes} if over_cql else {}
     has_proxy = bool(with_role(cluster.directory, PROXY))
+    failures = {failure.node: failure for failure in timer_failures(cluster)}
     nodes = []
     for spec in config.nodes:
         node = reported.get(spec.name) or NodeStatus(
@@ -47,6 +49,10 @@ def local_status(cluster: LocalCluster, over_cql: ClusterStatus | None) -> Clust
         node = _with_process(cluster, node, processes.get(spec.name))
         if node.pid and not has_proxy:
             node = replace(node, reason="the network proxy is not running; run `kvctl up`")
+        # A failed --ttl affects every node that is still running.
+        if failure := failures.get(spec.name, failures.get(None) if node.pid else None):
+            reason = f"{failure.message}; run `kvctl {failure.command}`"
+            node = replace(node, reason="; ".join(filter(None, (node.reason, reason))))
         nodes.append(node)
     status = ClusterStatus(
         cluster=config.name, quorum=config.quorum, epoch=cluster.state.epoch, nodes=tuple(nodes)

@@ -12,9 +12,16 @@ from pathlib import Path
 import pytest
 
 import kvctl
-from kvctl.cassandra.local.cluster_directory import CassandraDirectory
-from kvctl.cassandra.local.processes import find_processes, node_processes
-from kvctl.cluster.processes.discovery import kill_processes
+from kvctl.cassandra.local import background_tasks, repair
+from kvctl.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster, PendingChange
+from kvctl.cassandra.local.processes import (
+    NODETOOL,
+    TIMER,
+    find_processes,
+    node_processes,
+    with_role,
+)
+from kvctl.cluster.processes.discovery import kill_processes, running_nodes
 from kvctl.errors import ExitCode, NewerFormatError
 from kvctl.paths import ClusterDirectory
 from tests.cli.cli_run import Command
@@ -90,6 +97,34 @@ def test_options_of_the_built_in_engine_are_rejected(
     for options in (("--mode", "sloppy"), ("--partitions", "64"), ("-w", "1"), ("--redis",)):
         assert run(*UP, *options).code == ExitCode.USAGE
     assert not directory.path.exists()
+
+
+def test_only_majority_quorums_can_be_the_default(
+    run: Command, directory: CassandraDirectory
+) -> None:
+    assert "each command" in run(*UP, "-r", "all", "-o", "json").error["hint"]
+    assert not directory.exists()
+    assert "boom" in run(*UP, "-r", "quorum", "-w", "QUORUM").stderr
+
+
+def test_the_distribution_must_be_of_the_supported_series(run: Command, tmp_path: Path) -> None:
+    jars = tmp_path / "server" / "lib"
+    (jars / "apache-cassandra-5.0.4.jar").rename(jars / "apache-cassandra-4.1.7.jar")
+    assert "unsupported Cassandra 4.1" in run(*UP).stderr
+
+
+def test_the_asyncio_client_is_refused(run: Command, monkeypatch: pytest.MonkeyPatch) -> None:
+    def check_refused(connect: Callable[[], object]) -> None:
+        with pytest.raises(kvctl.WrongEngineError, match="asyncio client") as raised:
+            connect()
+        assert "kvctl.connect()" in raised.value.hint
+
+    run(*UP)
+    check_refused(lambda: kvctl.connect_async("cassandra://127.0.0.1:1/shop"))
+    check_refused(lambda: kvctl.connect_async("default"))
+    check_refused(kvctl.Cluster(name="default").async_client)
+    monkeypatch.setenv("KVCTL_CLUSTER", "cassandra://127.0.0.1:1")
+    check_refused(kvctl.connect_async)
 
 
 def test_a_node_that_exits_is_reported_with_its_log_and_the_others_are_stopped(
@@ -181,3 +216,112 @@ def test_a_temporary_cluster_that_fails_to_start_is_removed(directory: Cassandra
         pass
     with pytest.raises(kvctl.ClusterNotFoundError):
         _ = cluster.home
+
+
+# ------------------------------------------------------------------ running nodes
+
+
+@pytest.fixture
+def cluster(
+    run: Command,
+    directory: CassandraDirectory,
+    tmp_path: Path,
+    eventually: Eventually,
+    monkeypatch: pytest.MonkeyPatch,
+) -> LocalCluster:
+    """Return a cluster of two processes that never serve, and whose nodetool never returns."""
+    run(*UP)
+    install_java(tmp_path, HANG)
+    created = LocalCluster(directory)
+    created.state.has_schema = True
+    created.save()
+    assert run("start", "--all", "--no-wait").code == ExitCode.DONE
+    eventually(lambda: len(node_processes(directory)) == 2)
+    monkeypatch.setattr(repair, "user_keyspaces", lambda cluster: ["kvctl"])
+    return LocalCluster(directory)
+
+
+def test_waiting_for_convergence_stops_nodetool_at_the_timeout(cluster: LocalCluster) -> None:
+    with pytest.raises(kvctl.WaitTimeoutError, match="'converged': the comparison of n1 and n2"):
+        repair.wait_until_equal(cluster, lambda: 0.1)
+    assert with_role(cluster.directory, NODETOOL) == []
+
+
+@pytest.mark.parametrize("node", ["n1", "n2"])
+def test_pausing_a_node_interrupts_a_repair(
+    cluster: LocalCluster, run: Command, tmp_path: Path, node: str
+) -> None:
+    pid = node_processes(cluster.directory)[node].pid
+    install_java(tmp_path, f"kill -STOP {pid}\n{HANG}")
+    result = run("repair", "-o", "json")
+    [pair] = result.document["pairs"]
+    assert (result.code, pair["state"]) == (ExitCode.NO, "interrupted")
+    assert pair["reason"] == f"{node} is paused"
+
+
+def failed_timers(run: Command) -> dict[str, str]:
+    findings = run("doctor", "-o", "json").document["findings"]
+    return {one["subject"]: one["message"] for one in findings if one["kind"] == "failed_timer"}
+
+
+def reason(run: Command, node: str) -> str:
+    nodes = run("status", "-o", "json").document["nodes"]
+    return str(next(one.get("reason", "") for one in nodes if one["id"] == node))
+
+
+def test_a_killed_timer_is_reported_until_its_action_is_done(
+    cluster: LocalCluster, run: Command
+) -> None:
+    run("pause", "n1", "--for", "5m")
+    assert (failed_timers(run), reason(run, "n1")) == ({}, "")
+    kill_processes(with_role(cluster.directory, TIMER))
+    assert list(failed_timers(run)) == ["default/n1"]
+    assert "kvctl resume n1" in reason(run, "n1")
+    run("resume", "n1")
+    assert failed_timers(run) == {}
+
+
+def test_a_killed_ttl_timer_is_reported(cluster: LocalCluster, run: Command) -> None:
+    assert run("up", "--ttl", "5m", "--no-wait").code == ExitCode.DONE
+    kill_processes(with_role(cluster.directory, TIMER))
+    assert list(failed_timers(run)) == ["default"]
+    assert "kvctl down" in reason(run, "n2")
+
+
+@pytest.mark.parametrize(("version", "cause"), [("21.0.2", "is Java 21"), ("17.0.1", "boom")])
+def test_a_failed_restart_is_reported_with_its_cause(
+    cluster: LocalCluster,
+    run: Command,
+    tmp_path: Path,
+    eventually: Eventually,
+    version: str,
+    cause: str,
+) -> None:
+    install_java(tmp_path, CRASH, version)
+    run("kill", "n1", "--for", "1ms")
+    eventually(lambda: not with_role(cluster.directory, TIMER))
+    assert cause in failed_timers(run)["default/n1"]
+    assert cause in reason(run, "n1")
+
+
+def test_a_timer_resumes_the_other_nodes_if_one_has_died(
+    cluster: LocalCluster, run: Command
+) -> None:
+    run("pause", "n1", "n2", "--for", "5m")
+    scheduled = cluster.directory.load_state().nodes["n2"].scheduled
+    assert scheduled is not None
+    kill_processes([node_processes(cluster.directory)["n1"]])
+    background_tasks.run_timer(cluster.directory, scheduled.id, 0)
+    assert running_nodes(node_processes(cluster.directory)) == ["n2"]
+
+
+def test_doctor_reports_a_failed_membership_change_until_it_is_dismissed(
+    run: Command, directory: CassandraDirectory
+) -> None:
+    run(*UP)
+    cluster = LocalCluster(directory)
+    cluster.state.change = PendingChange(error="n3 exited during startup")
+    cluster.save()
+    [finding] = run("doctor", "--fix", "-o", "json").document["findings"]
+    assert "n3 exited during startup" in finding["message"]
+    assert run("doctor").code == ExitCode.DONE

@@ -1,0 +1,83 @@
+"""Detecting the timers of `--for` and `--ttl` that did not do their job.
+
+A timer has failed if its action is still scheduled and still needed, but its process is gone. That
+covers a timer that was killed or could not take the lock, neither of which can update the state.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import NamedTuple
+
+import psutil
+
+from kvctl.cassandra.local.cluster_directory import LocalCluster
+from kvctl.cassandra.local.node_log import current_run
+from kvctl.cassandra.local.processes import TIMER, node_processes, with_role
+from kvctl.cluster.lifecycle.scheduled_actions import RESUME, START
+from kvctl.cluster.processes.discovery import ProcessState, process_arguments, process_state
+from kvctl.text.escaping import escape_unprintable
+
+_UNDONE_STATES = {RESUME: ProcessState.PAUSED, START: ProcessState.GONE}
+"""The state of a node's process while each action is still needed."""
+
+
+class TimerFailure(NamedTuple):
+    """A scheduled action that will not happen."""
+
+    node: str | None
+    """The node to start or resume, or None if the action stops the cluster."""
+    action: str
+    cause: str
+
+    @property
+    def message(self) -> str:
+        """A description of the failure."""
+        option = "--ttl" if self.node is None else "--for"
+        return f"the {option} timer failed: {self.cause}"
+
+    @property
+    def command(self) -> str:
+        """The kvctl subcommand that performs the action."""
+        return self.action if self.node is None else f"{self.action} {self.node}"
+
+
+def failure_line(action_id: str, cause: str) -> str:
+    """Return the line with which a timer reports an error in `tasks.log`."""
+    return f"timer {action_id} failed: {escape_unprintable(cause)}"
+
+
+def timer_failures(cluster: LocalCluster) -> list[TimerFailure]:
+    """Return the cluster's failed timers."""
+    actions = [(name, node.scheduled) for name, node in cluster.state.nodes.items()]
+    scheduled = [(name, one) for name, one in [*actions, (None, cluster.state.expiry)] if one]
+    if not scheduled:
+        return []
+    # Look for the timers first, so that the effect of one that has just finished is visible.
+    live_ids = _timer_arguments(cluster)
+    processes = node_processes(cluster.directory)
+
+    def is_needed(name: str | None, action: str) -> bool:
+        if name is None:
+            return bool(processes)
+        return process_state(processes.get(name)) is _UNDONE_STATES.get(action)
+
+    return [
+        TimerFailure(name, one.action, _cause(cluster, one.id))
+        for name, one in scheduled
+        if one.id not in live_ids and is_needed(name, one.action)
+    ]
+
+
+def _timer_arguments(cluster: LocalCluster) -> set[str]:
+    arguments: set[str] = set()
+    for timer in with_role(cluster.directory, TIMER):
+        with suppress(psutil.Error):  # the process has exited
+            arguments.update(process_arguments(psutil.Process(timer.pid)))
+    return arguments
+
+
+def _cause(cluster: LocalCluster, action_id: str) -> str:
+    path = cluster.directory.tasks_log_path
+    _, found, rest = current_run(path).partition(failure_line(action_id, ""))
+    return rest.partition("\n")[0] if found else f"its process exited early (see {path})"
