@@ -71,7 +71,7 @@ def wait_until(condition: Callable[[], bool], description: str) -> None:
     """Poll until another thread makes `condition` true."""
     deadline = time.monotonic() + DEADLINE_S
     while not condition():
-        assert time.monotonic() < deadline, f"waited in vain until {description}"
+        assert time.monotonic() < deadline, f"timed out waiting until {description}"
         time.sleep(0.001)
 
 

@@ -51,7 +51,7 @@ def make_put(kind: PutKind) -> Pending:
 
 
 @pytest.mark.parametrize(
-    ("under_way", "chosen"),
+    ("in_flight", "chosen"),
     [
         ((CONGESTION_FACTOR * 40, 50, 40), "n3"),
         ((CONGESTION_FACTOR * 40, 40, 50), "n2"),
@@ -62,9 +62,9 @@ def make_put(kind: PutKind) -> Pending:
     ],
 )
 def test_put_avoids_a_congested_node_unless_it_overwrites(
-    under_way: tuple[int | None, ...], chosen: str, router: Router
+    in_flight: tuple[int | None, ...], chosen: str, router: Router
 ) -> None:
-    for connection, count in zip(router.connections.values(), under_way, strict=True):
+    for connection, count in zip(router.connections.values(), in_flight, strict=True):
         connection.silent, connection.in_flight = count is None, count or 0
     router.update_congestion()
     assert router.choose_fast(make_put(PutKind.BLIND), 0) is router.connections[chosen]
@@ -101,11 +101,11 @@ def test_unresponsive_node_does_not_stall_the_batch(cluster: ScriptedCluster) ->
     with client.batch(256, on_done=on_done) as batch:
         batch.put_all(((f"k{number}", b"v") for number in range(3000)), blind=True)
     assert len(done) == 3000
-    assert not any(pending.unanswered_by for pending in done), "somebody had to wait for n1"
+    assert not any(pending.unanswered_by for pending in done), "a request timed out on n1"
 
 
 @pytest.mark.parametrize(
-    ("under_way", "unsent", "waits"),
+    ("in_flight", "unsent", "waits"),
     [
         (COALESCE_MIN_IN_FLIGHT - 1, 1, False),
         (COALESCE_MIN_IN_FLIGHT, 1, True),
@@ -114,10 +114,10 @@ def test_unresponsive_node_does_not_stall_the_batch(cluster: ScriptedCluster) ->
     ],
 )
 def test_requests_coalesce_until_they_match_the_number_in_flight(
-    under_way: int, unsent: int, waits: bool
+    in_flight: int, unsent: int, waits: bool
 ) -> None:
     connection = Connection("n1", "", Mock())
-    connection.in_flight, connection.unsent = under_way, [make_put(PutKind.BLIND)] * unsent
+    connection.in_flight, connection.unsent = in_flight, [make_put(PutKind.BLIND)] * unsent
     assert connection.should_coalesce == waits
 
 

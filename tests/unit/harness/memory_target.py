@@ -65,7 +65,7 @@ class MemoryStore(Store):
                 raise IndeterminateError("no answer.")
             superseded = set(versions) if over is None else over.context or frozenset()
             if not target.keeps_siblings and over is not None and superseded != set(versions):
-                raise ChangedError("somebody was quicker.")
+                raise ChangedError("the key was modified concurrently")
             if not target.loses_every or target.writes % target.loses_every:
                 kept = {
                     number: sibling

@@ -62,24 +62,24 @@ def test_clock_limit_grows_with_the_replication_factor(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("epoch", "pending", "capacity", "is_back"),
+    ("epoch", "pending", "capacity", "is_rolled_back"),
     [
-        pytest.param(5, False, 1.0, True, id="taken back"),
-        pytest.param(5, False, 0.3, False, id="through"),
-        pytest.param(8, False, 2.0, False, id="set again since"),
-        pytest.param(4, True, 1.0, False, id="under way"),
-        pytest.param(0, False, 1.0, False, id="a guess"),
+        pytest.param(5, False, 1.0, True, id="rolled back"),
+        pytest.param(5, False, 0.3, False, id="completed"),
+        pytest.param(8, False, 2.0, False, id="changed again later"),
+        pytest.param(4, True, 1.0, False, id="in progress"),
+        pytest.param(0, False, 1.0, False, id="unknown epoch"),
     ],
 )
 def test_new_capacity_is_kept_unless_the_change_was_rolled_back(
-    tmp_path: Path, epoch: int, pending: bool, capacity: float, is_back: bool
+    tmp_path: Path, epoch: int, pending: bool, capacity: float, is_rolled_back: bool
 ) -> None:
     state = locked_state(tmp_path, UpOptions(nodes=3))
     change = reweight_request(state.config, {"n1": 0.3})
     state.save(with_capacities(state.config, change.capacities))
     newest: Any = SimpleNamespace(epoch=epoch, pending=pending, capacities={"n1": capacity})
     _sync_capacities(state, newest)
-    assert change.was_rolled_back(state.directory.load(), {"n1": 1.0}) == is_back
+    assert change.was_rolled_back(state.directory.load(), {"n1": 1.0}) == is_rolled_back
 
 
 def test_invalid_configuration_is_not_saved(tmp_path: Path) -> None:
