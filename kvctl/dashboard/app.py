@@ -27,7 +27,7 @@ from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.feeds.base import Clock, Feed
 from kvctl.analysis.feeds.recorder import FeedRecorder
 from kvctl.dashboard import keymap
-from kvctl.dashboard.actions.action import Action
+from kvctl.dashboard.actions.action import Action, Task
 from kvctl.dashboard.actions.controller import ActionRunner, ClusterActionRunner
 from kvctl.dashboard.actions.shortcuts import Shortcuts
 from kvctl.dashboard.command_interpreter import CommandInterpreter, DashboardInterpreter
@@ -116,13 +116,7 @@ class KvctlApp(App[None]):
         """
         # Textual omits color codes only if NO_COLOR is combined with ANSI colors.
         super().__init__(ansi_color=True if "NO_COLOR" in os.environ else None)
-        self._terminal_filters: list[LineFilter] = [AsciiFilter()] if ascii else []
-        if self.console.color_system == "standard":
-            # None of the 16 colors is close to the default theme's backgrounds, so use a theme
-            # without backgrounds.
-            self.theme = "ansi-dark"
-            self._terminal_filters.append(BlackBackgroundFilter())
-        self.set_class(ascii, "-ascii")
+        self._adapt_to_terminal(ascii=ascii)
         self.set_class(narration is not None, "-told")
         self.narration = narration
         self._paints_per_s = paints_per_s
@@ -148,15 +142,40 @@ class KvctlApp(App[None]):
             self, self.monitor, self.status, None if read_only else open_engine
         )
         self.menus = Menus(
-            self, self.navigator, self.status, self.interpreter, self.shortcuts, read_only=read_only
+            self,
+            self.navigator,
+            self.status,
+            self.interpreter,
+            self.shortcuts,
+            read_only=not self.can_control_nodes,
         )
         self.painter = Painter(
             self,
             self.monitor,
             self.navigator,
             read_only=read_only,
+            can_act=self.can_control_nodes,
             use_symbols=ascii or self.no_color,
         )
+
+    def _adapt_to_terminal(self, *, ascii: bool) -> None:
+        self._terminal_filters: list[LineFilter] = [AsciiFilter()] if ascii else []
+        if self.console.color_system == "standard":
+            # None of the 16 colors is close to the default theme's backgrounds, so use a theme
+            # without backgrounds.
+            self.theme = "ansi-dark"
+            self._terminal_filters.append(BlackBackgroundFilter())
+        self.set_class(ascii, "-ascii")
+
+    @property
+    def can_control_nodes(self) -> bool:
+        """Whether to offer the keys and menu items that stop nodes and inject faults."""
+        return not self.actions.is_read_only
+
+    @property
+    def unfinished_tasks(self) -> Sequence[Task]:
+        """The long operations that are running, or that were running when the dashboard quit."""
+        return ()
 
     def create_first_page(self) -> Page:
         """Return the page to show at startup."""
@@ -387,7 +406,7 @@ class KvctlApp(App[None]):
 
     def action_tell_of_k(self) -> None:
         """Show a one-time notice that `k` moves the cursor up and that `K` kills a node."""
-        if not self._k_notice_shown and not self.actions.is_read_only:
+        if not self._k_notice_shown and self.can_control_nodes:
             self._k_notice_shown = True
             self.status.show(
                 "the k key moves the cursor up; press K (uppercase) to kill a node", DIM

@@ -140,6 +140,9 @@ def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:
             read_only=options.read_only,
         )
         application.run()
+    for task in application.unfinished_tasks:
+        if task.quit_note is not None:
+            run.out.warn(task.quit_note, hint=task.quit_hint)
     if (prefix := application.traffic.leftover_prefix) is not None:
         kvctl_on_cluster = f"kvctl -c {name}"
         run.out.warn(

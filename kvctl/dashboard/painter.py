@@ -39,6 +39,7 @@ class Painter:
         navigator: Navigator,
         *,
         read_only: bool,
+        can_act: bool,
         use_symbols: bool,
     ) -> None:
         self.render_context: RenderContext | None = None
@@ -47,6 +48,7 @@ class Painter:
         self._monitor = monitor
         self._navigator = navigator
         self._read_only = read_only
+        self._can_act = can_act
         self._use_symbols = use_symbols
         self._painted: tuple[object, ...] = ()
 
@@ -102,8 +104,8 @@ class Painter:
         lines = footer_lines(
             tuple(self._navigator.pages.items()),
             page.NAME,
-            global_footer_keys(can_act=not self._read_only),
-            active_keys(page, can_act=not self._read_only, is_replay=replay is not None),
+            global_footer_keys(can_act=self._can_act),
+            active_keys(page, can_act=self._can_act, is_replay=replay is not None),
             self._app.size,
         )
         self._app.query_one("#keys", WrappedText).show(*lines)

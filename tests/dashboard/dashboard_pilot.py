@@ -86,7 +86,7 @@ class FakeCluster:
         shares = {"n1": ShareChange(before=0.2, after=0.25)}
         return PlanAnswer(version="7-ab", epoch=7, moves=12, keys=340, bytes=0, shares=shares)
 
-    def begin(self, change: MembershipChange, *, version: str) -> None:
+    def begin(self, change: MembershipChange, *, version: str, timeout_s: float) -> None:
         self._do("begin", version, *change.leaving, *(node.dc for node in change.joining))
 
     def detach(self, change: MembershipChange) -> None:

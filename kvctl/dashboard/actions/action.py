@@ -19,14 +19,33 @@ from kvctl_node.config import QuorumConfig
 
 if TYPE_CHECKING:
     from kvctl.api import Cluster
+    from kvctl.engine.base import Engine
 
 BRIEF_WIDTH = 40
 OnDone = Callable[[bool], None]
 """A function that is called with True if a command succeeded, and otherwise with False."""
+OnProgress = Callable[[str], None]
+"""A function that is called with a short description of a task's progress, such as `40%`."""
 
 
 def ignore_outcome(succeeded: bool) -> None:
     """Do nothing. This is the default `OnDone`."""
+
+
+class Task(NamedTuple):
+    """The long part of an action, which runs while other actions proceed."""
+
+    label: str
+    """What the task is doing, such as `repairing n1`."""
+    run: Callable[[Engine, OnProgress], str]
+    """The function that blocks until the end, and returns a message. It may raise `StoreError`."""
+    group: str | None = None
+    """The name of a kind of task of which only one may run at a time."""
+    locks_nodes: bool = False
+    """Whether the task holds the cluster's lock, which node and membership commands also need."""
+    quit_note: str | None = None
+    """The warning to print if the dashboard quits before the task ends."""
+    quit_hint: str = ""
 
 
 class ActionResult(NamedTuple):
@@ -41,6 +60,8 @@ class ActionResult(NamedTuple):
     """The action to confirm next, if this action only produced a plan."""
     processes: Mapping[str, ProcessStatus] = {}
     """The new process state of each affected node."""
+    task: Task | None = None
+    """The remaining work. Only a polled dashboard runs it; node events report it otherwise."""
 
 
 class Action(NamedTuple):
@@ -61,7 +82,9 @@ class Action(NamedTuple):
     is_read_only: bool = False
     """Whether the action is allowed in a read-only dashboard."""
     on_done: OnDone = ignore_outcome
-    """Called once, when the action and its follow-up have finished, failed or been canceled."""
+    """Called once, when the action and its follow-up or task have ended or been canceled."""
+    on_engine: Callable[[Engine], ActionResult] | None = None
+    """The function that replaces `perform` in a polled dashboard, if the two differ."""
 
 
 def abbreviate(text: str) -> str:

@@ -18,9 +18,10 @@ from kvctl.cli.commands.lifecycle import check_selection
 from kvctl.cluster.config.explain import update_quorum
 from kvctl.cluster.node_selectors import check_names, expand_selectors
 from kvctl.dashboard.actions import faults
-from kvctl.dashboard.actions.action import BRIEF_WIDTH, Action, ActionResult, abbreviate
-from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S, write
+from kvctl.dashboard.actions.action import Action, ActionResult
+from kvctl.dashboard.actions.key_commands import read_key, write_key
 from kvctl.dashboard.actions.members import change_members, wipe
+from kvctl.dashboard.actions.repair import compare, repair
 from kvctl.dashboard.actions.syntax import CommandLine, Syntax, parse_line, shell_only_error
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names, split_list
@@ -222,23 +223,6 @@ def _quorum_action(view: ClusterView, changes: dict[str, Any]) -> Action:
     return Action(words, perform, quorum=update_quorum(view.cluster, before, changes))
 
 
-def _write(line: CommandLine, value: str | None) -> Action:
-    """Build an action that writes `value` to the key, or deletes the key if `value` is None."""
-    key, options = fsdecode(line.values["key"]), line.given("w", "mode", "blind", "via")
-
-    def perform(cluster: Cluster) -> ActionResult:
-        with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
-            result = write(client, key, None if value is None else value.encode("utf-8"), **options)
-        message = f"{line.path} {abbreviate(key)}: acknowledged by {', '.join(result.acked)}"
-        hints = [
-            f"{holder} stored a hint for {primary}" for holder, primary in result.hinted.items()
-        ]
-        message += f"; {', '.join(hints)}" if hints else ""
-        return ActionResult(message, irreversible_reason="the previous value was not saved")
-
-    return Action(line.words([key] if value is None else [key, value]), perform)
-
-
 def _put(_: ClusterView, line: CommandLine) -> Action:
     value = line.values["value"]
     if value is None:
@@ -248,26 +232,11 @@ def _put(_: ClusterView, line: CommandLine) -> Action:
             "the dashboard cannot read a value from standard input",
             hint="run `kvctl put KEY -` in a shell",
         )
-    return _write(line, fsdecode(value))
+    return write_key(line, fsdecode(value))
 
 
 def _get(_: ClusterView, line: CommandLine) -> Action:
-    key = fsdecode(_one(line.values["keys"], line, "key"))
-
-    def perform(cluster: Cluster) -> ActionResult:
-        with cluster.client(timeout_s=REQUEST_TIMEOUT_S) as client:
-            result = client.get(key, **line.given("r", "mode", "via"))
-        values = [version.value for version in result.siblings]
-        if len(values) > 1:
-            text = f"{len(values)} siblings"
-        elif not result.found or values[0] is None:
-            text = "not found"
-        else:
-            text = values[0].decode("utf-8", "backslashreplace")
-        size = f" ({len(text)} characters)" if len(text) > BRIEF_WIDTH else ""
-        return ActionResult(f"{abbreviate(key)}: {abbreviate(text)}{size}")
-
-    return Action(line.words([key]), perform, is_read_only=True)
+    return read_key(line, fsdecode(_one(line.values["keys"], line, "key")))
 
 
 # ---------------------------------------------------------------- replicas
@@ -312,29 +281,13 @@ def _handoff(view: ClusterView, line: CommandLine) -> Action:
 
 
 def _merkle(view: ClusterView, line: CommandLine) -> Action:
-    """Build an action that compares two nodes' Merkle trees without repairing them."""
     pair = line.values["one"], line.values["other"]
     check_names(tuple(view.nodes), pair)
-
-    def perform(cluster: Cluster) -> ActionResult:
-        cluster.replicas.begin_comparison(*pair)
-        return ActionResult(f"comparing the Merkle trees of {' and '.join(pair)}")
-
-    return Action(command_arguments("merkle", pair), perform)
+    return compare(*pair)
 
 
 def _repair(view: ClusterView, line: CommandLine) -> Action:
-    """Build an action that runs anti-entropy repair between the given nodes and their peers.
-
-    If no nodes are given, the action repairs the entire cluster.
-    """
-    names = _expand_nodes(view, line.values["nodes"])
-
-    def perform(cluster: Cluster) -> ActionResult:
-        cluster.replicas.begin_repair(*names)
-        return ActionResult(f"started anti-entropy repair of {', '.join(names) or 'all nodes'}")
-
-    return Action(command_arguments("repair", names), perform)
+    return repair(_expand_nodes(view, line.values["nodes"]))
 
 
 # ---------------------------------------------------------------- command table
@@ -400,7 +353,7 @@ COMMANDS: dict[str, DashboardCommand] = {
     ),
     "put": _runs("put", "key value w mode blind via", _put),
     "get": _runs("get", "keys r mode via", _get),
-    "del": _runs("del", "key w mode via", lambda _, line: _write(line, None)),
+    "del": _runs("del", "key w mode via", lambda _, line: write_key(line, None)),
     "where": _runs("where", "keys", _where),
     "status": _page_command("status", "nodes"),
     "ring": _page_command("ring", "overview"),

@@ -15,7 +15,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from threading import Thread
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from textual.app import App
 
@@ -41,6 +41,7 @@ CONFIRM_RETRY_S = 0.1
 """How long to postpone a confirmation dialog while the user is typing."""
 UNDO_MAX = 50
 FIRST_USE_TIP = "press K to kill a node, X to partition the network, U to undo, ? for help"
+_Result = TypeVar("_Result")
 
 
 class ActionRunner(Protocol):
@@ -181,7 +182,7 @@ class ClusterActionRunner:
         """Run an action after all earlier ones have finished, and report its result."""
         try:
             async with self._action_lock:
-                result = await self._perform_in_thread(action)
+                result = await run_in_thread(partial(self._perform, action))
         except StoreError as error:
             for page in self._app.query(Page):
                 page.on_refused(action)
@@ -206,23 +207,32 @@ class ClusterActionRunner:
             hint = "press U to undo" if result.undo is not None and not is_undo else ""
             self._status.show(result.message, OK, hint, action.words)
             self._repaint()
-            action.on_done(True)
+            self._complete(action, result)
 
-    async def _perform_in_thread(self, action: Action) -> ActionResult:
-        """Perform an action in a daemon thread, so that quitting does not have to wait for it."""
-        result = Future[ActionResult]()
+    def _perform(self, action: Action) -> ActionResult:
+        """Perform an action in the calling thread."""
+        assert self._open_cluster is not None
+        self._cluster = self._cluster or self._open_cluster()
+        return action.perform(self._cluster)
 
-        def perform() -> None:
-            result.set_running_or_notify_cancel()
-            try:
-                assert self._open_cluster is not None
-                self._cluster = self._cluster or self._open_cluster()
-                result.set_result(action.perform(self._cluster))
-            except Exception as error:  # noqa: BLE001 - re-raised in the awaiting task
-                result.set_exception(error)
+    def _complete(self, action: Action, result: ActionResult) -> None:
+        """Report that an action succeeded."""
+        action.on_done(True)
 
-        Thread(target=perform, name="action", daemon=True).start()
-        return await asyncio.wrap_future(result)
+
+def run_in_thread(function: Callable[[], _Result]) -> asyncio.Future[_Result]:
+    """Call `function` in a daemon thread, so that quitting does not have to wait for it."""
+    result = Future[_Result]()
+    result.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            result.set_result(function())
+        except Exception as error:  # noqa: BLE001 - re-raised in the awaiting task
+            result.set_exception(error)
+
+    Thread(target=run, name="action", daemon=True).start()
+    return asyncio.wrap_future(result)
 
 
 def notify_read_only(

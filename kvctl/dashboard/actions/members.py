@@ -7,10 +7,12 @@ name.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from kvctl.cli.context import WAIT_TIMEOUT_S
 from kvctl.cluster.membership import change_request as wanted
-from kvctl.dashboard.actions.action import Action, ActionResult
+from kvctl.dashboard.actions.action import Action, ActionResult, OnProgress, Task
 from kvctl.text.command_hints import command_arguments
 from kvctl.text.node_names import format_names
 from kvctl.text.plural import pluralize
@@ -19,6 +21,10 @@ from kvctl_node.protocol.admin_messages import PlanAnswer
 if TYPE_CHECKING:
     from kvctl.api import Cluster
     from kvctl.cluster.membership.change_request import MembershipChange
+    from kvctl.engine.base import Engine
+    from kvctl.engine.protocols import Membership
+
+_FOLLOW_TIMEOUT_S = 24 * 3600.0
 
 
 def change_members(leaving: str = "", *, dc: str = "") -> Action:
@@ -30,53 +36,93 @@ def change_members(leaving: str = "", *, dc: str = "") -> Action:
     command, names = ("node rm", [leaving]) if leaving else ("node add", [])
     options = ["--dc", dc] if dc else []
 
-    def change(cluster: Cluster) -> MembershipChange:
-        config = cluster.config
+    alternative = (
+        "press A to add a node instead" if leaving else "press D to decommission the node instead"
+    )
+
+    def change(members: Membership) -> MembershipChange:
         return (
-            wanted.decommission_request(config, names)
+            wanted.decommission_request(members.config, names)
             if leaving
-            else wanted.bootstrap_request(config, dc=dc)
+            else wanted.bootstrap_request(members.config, dc=dc)
         )
 
-    def plan(cluster: Cluster) -> ActionResult:
-        plan = cluster.members.plan(change(cluster))
+    def plan(members: Membership) -> ActionResult:
+        plan = members.plan(change(members))
 
-        def commit(cluster: Cluster) -> ActionResult:
-            request = change(cluster)
-            cluster.members.begin(request, version=plan.version)
-            cluster.members.detach(request)
+        def commit(members: Membership) -> ActionResult:
+            request = change(members)
+            begun = members.begin(request, version=plan.version, timeout_s=WAIT_TIMEOUT_S)
+            members.detach(request)
             summary = f"decommissioning {leaving}" if leaving else "adding a node"
-            alternative = (
-                "press A to add a node instead"
-                if leaving
-                else "press D to decommission the node instead"
-            )
             return ActionResult(
-                f"{summary}; streaming data in the background", irreversible_reason=alternative
+                f"{summary}; streaming data in the background",
+                irreversible_reason=alternative,
+                task=_follow(request, begun),
             )
 
         words = command_arguments(command, names, [*options, "--commit", plan.version])
-        follow_up = Action(words, commit, preview=_describe_plan(plan), confirmation_text=leaving)
+        follow_up = _membership_action(words, commit)._replace(
+            preview=_describe_plan(plan), confirmation_text=leaving
+        )
         return ActionResult("the rebalance plan is ready", follow_up=follow_up)
 
-    return Action(command_arguments(command, names, [*options, "--plan"]), plan)
+    return _membership_action(command_arguments(command, names, [*options, "--plan"]), plan)
+
+
+def _membership_action(
+    words: tuple[str, ...], step: Callable[[Membership], ActionResult]
+) -> Action:
+    return Action(
+        words,
+        lambda cluster: step(cluster.members),
+        on_engine=lambda engine: step(engine.members()),
+    )
+
+
+def _follow(change: MembershipChange, begun: PlanAnswer) -> Task:
+    """Return a task that reports the progress of a change, which does not depend on the task."""
+    nodes = ", ".join(change.leaving or [spec.name for spec in change.joining])
+
+    def run(engine: Engine, on_progress: OnProgress) -> str:
+        for document in engine.members().follow(change, begun, timeout_s=_FOLLOW_TIMEOUT_S):
+            on_progress("; ".join(entry.why for entry in document.blocked_by))
+        return f"{'decommissioned' if change.leaving else 'added'} {nodes}"
+
+    return Task(
+        f"{'decommissioning' if change.leaving else 'adding'} {nodes}",
+        run,
+        quit_note="the membership change continues in the background",
+        quit_hint="run `kvctl node changes --watch` to follow it",
+    )
 
 
 def wipe(node: str) -> Action:
     """Build an action that deletes a node's data, which is then rebuilt from other replicas."""
+    wiped = ActionResult(f"wiped {node}", irreversible_reason="wiped data is permanently deleted")
 
     def perform(cluster: Cluster) -> ActionResult:
         cluster.wipe(node, wait=False)
-        return ActionResult(
-            f"wiped {node}", irreversible_reason="wiped data is permanently deleted"
-        )
+        return wiped
 
+    def run(engine: Engine, _: OnProgress) -> str:
+        engine.wipe(node)
+        return wiped.message
+
+    task = Task(
+        f"wiping and rebuilding {node}",
+        run,
+        locks_nodes=True,
+        quit_note=f"the rebuild of {node} was interrupted",
+        quit_hint=f"run `kvctl start {node}` to finish it",
+    )
     return Action(
         command_arguments("wipe", [node]),
         perform,
         frozenset({node}),
         preview=(f"All data on {node} will be deleted, then rebuilt from the other replicas.",),
         confirmation_text=node,
+        on_engine=lambda _: wiped._replace(message=f"wiping {node}", task=task),
     )
 
 

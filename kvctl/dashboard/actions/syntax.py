@@ -6,13 +6,16 @@ A definition's module is imported when the command is first used, which keeps st
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from kvctl.cli.app import find_command
 from kvctl.cli.context import Command
 from kvctl.cli.parameters import Parameter, RawValues
 from kvctl.text.command_hints import command_arguments, command_line
 from kvctl_node.errors import InvalidRequestError
+
+if TYPE_CHECKING:
+    from kvctl.engine.base import Engine
 
 
 class CommandLine(NamedTuple):
@@ -103,6 +106,20 @@ def parse_line(words: Sequence[str], syntaxes: Collection[Syntax], cluster: str)
         if param.flags:
             options += [str(param)] if param.kind is bool else [str(param), given[param.name][-1]]
     return CommandLine(command.path, values, tuple(options))
+
+
+def check_capabilities(engine: Engine, words: Sequence[str]) -> Command:
+    """Return a command's definition, or raise `UnsupportedError` if the engine cannot run it.
+
+    `words` is a valid command line, or just the name of a command.
+    """
+    given: RawValues = {}
+    command, rest = find_command(words, given)
+    assert isinstance(command, Command)
+    if arguments := command.parse_options(rest, given):
+        command.parse_arguments(arguments, given)
+    command.check_capabilities(engine, given)
+    return command
 
 
 def shell_only_error(what: str, words: Sequence[str]) -> InvalidRequestError:

@@ -7,5 +7,6 @@ survey contains, with `-` for an unknown value.
 * `feed`: the polling thread.
 * `rows` and `pages`: the tables, and the pages that hold them.
 * `actions`: the changes that the engine's capabilities allow.
+* `tasks`: the long operations, which run concurrently with other actions.
 * `app`: the application.
 """

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from kvctl.analysis.feeds.base import Feed
+from kvctl.dashboard.actions.action import Task
 from kvctl.dashboard.actions.controller import ActionRunner
 from kvctl.dashboard.app import KvctlApp
 from kvctl.dashboard.pages.base import Page
@@ -29,21 +30,21 @@ _PAGE_NEEDS = {
 class PolledApp(KvctlApp):
     """A dashboard whose pages and keys follow the engine's capabilities."""
 
-    def __init__(
-        self,
-        feed: Feed,
-        *,
-        open_engine: Callable[[], Engine],
-        read_only: bool = False,
-        **options: Any,
-    ) -> None:
-        """Create the application, which is read-only if the engine cannot control its nodes."""
+    def __init__(self, feed: Feed, *, open_engine: Callable[[], Engine], **options: Any) -> None:
         self._new_engine = open_engine
         self._engine = open_engine()
         """An engine that is only asked for its capabilities, and so never connects."""
-        read_only = read_only or Capability.NODE_CONTROL not in self._engine.capabilities
-        super().__init__(feed, open_engine=open_engine, read_only=read_only, **options)
+        self._is_managed = Capability.NODE_CONTROL in self._engine.capabilities
+        super().__init__(feed, open_engine=open_engine, **options)
         self.monitor.view = SurveyedView(cluster=self._engine.name)
+
+    @property
+    def can_control_nodes(self) -> bool:
+        return super().can_control_nodes and self._is_managed
+
+    @property
+    def unfinished_tasks(self) -> Sequence[Task]:
+        return self._runner.tasks.running
 
     def create_first_page(self) -> Page:
         return SurveyOverviewPage()
@@ -66,7 +67,8 @@ class PolledApp(KvctlApp):
             repaint=self.paint,
             open_cluster=open_cluster,
             read_only=read_only,
-            usage_marker=usage_marker,
+            # The tip for new users is about killing nodes.
+            usage_marker=usage_marker if self._is_managed else None,
         )
         return self._runner
 
@@ -79,5 +81,13 @@ class PolledApp(KvctlApp):
             await super().action_link()
 
     def action_quorum(self) -> None:
-        if not self._runner.refuse(["config"]):
+        if not self._runner.refuse(["config", "set"]):
             super().action_quorum()
+
+    def action_traffic(self) -> None:
+        """Toggle the traffic, unless one keystroke would write to a cluster that others manage."""
+        if self._is_managed:
+            super().action_traffic()
+        else:
+            feature = Capability.NODE_CONTROL.value
+            self.status.show_error(self._engine.unsupported(feature, "background traffic"))

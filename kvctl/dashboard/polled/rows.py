@@ -7,7 +7,6 @@ from typing import TypeVar
 
 from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX
 from kvctl.analysis.diagrams.sparkline import sparkline
-from kvctl.cluster.monitoring.models import JOINING, LEAVING
 from kvctl.dashboard.polled.view import RequestKind, SurveyedView
 from kvctl.dashboard.render_context import RenderContext
 from kvctl.dashboard.widgets.fixed_table import FILL_WIDTH, SCROLLBAR_WIDTH, Cell, Column, Row
@@ -114,8 +113,8 @@ def _latest(rates: Sequence[float | None]) -> float | None:
 
 
 def _state(context: RenderContext, view: SurveyedView, name: str) -> Cell:
-    condition, state = context.conditions[name], view.surveys[-1].status.node(name).state
-    if state in (JOINING, LEAVING):
+    condition, state = context.conditions[name], view.transition(name)
+    if state is not None:
         return Cell(f"{condition_symbol(condition)} {state}", WARN)
     return Cell(condition_label(condition), condition_style(condition))
 
@@ -138,7 +137,7 @@ def node_rows(context: RenderContext, view: SurveyedView) -> list[Row]:
         pulse = sparkline(view.heartbeat_rates(name), PULSE_WIDTH, top=1.0)
         cells = (
             _state(context, view, name),
-            Cell(f"{view.nodes[name].share:.1%}"),
+            Cell(f"{0 if view.is_outside_ring(name) else view.nodes[name].share:.1%}"),
             _number(view.heartbeat(name), str),
             Cell(pulse, condition_style(context.conditions[name])),
             _hint_files(report),

@@ -8,7 +8,15 @@ from typing import Literal
 
 from kvctl.analysis.cluster_view.observation import DeclaredNode, NodeResponse, ProcessStatus
 from kvctl.analysis.cluster_view.snapshot import HISTORY_MAX, ClusterView, NodeView
-from kvctl.cluster.monitoring.models import DEAD, PAUSED, STOPPED, NodeStatus
+from kvctl.cluster.monitoring.models import (
+    DEAD,
+    JOINING,
+    LEAVING,
+    PAUSED,
+    STOPPED,
+    UNRESPONSIVE,
+    NodeStatus,
+)
 from kvctl.engine.node_survey import NodeReport, PeerView, Survey
 from kvctl_node.protocol.status import MemberBelief, NodeSnapshot
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
@@ -35,6 +43,22 @@ class SurveyedView(ClusterView, frozen=True, kw_only=True, dict=True):
     def report(self, name: str) -> NodeReport | None:
         """Return a node's latest report, or None if the node is not responding."""
         return _report(self.surveys[-1], name) if self.nodes[name].answers else None
+
+    def is_outside_ring(self, name: str) -> bool:
+        """Return True if a node holds no ranges, because it has not joined yet or has left."""
+        return self.ring is not None and name not in self.ring.members
+
+    def transition(self, name: str) -> str | None:
+        """Return `JOINING` or `LEAVING` if a node is in that state, or else None.
+
+        A node that has left the ring stops responding, but counts as leaving until it is removed.
+        """
+        state = self.surveys[-1].status.node(name).state
+        if state in (JOINING, LEAVING):
+            return state
+        past = (node for survey in self.surveys for node in survey.status.nodes if node.id == name)
+        has_left = self.is_outside_ring(name) and any(node.state == LEAVING for node in past)
+        return LEAVING if has_left and state == UNRESPONSIVE else None
 
     def heartbeat(self, name: str) -> int | None:
         """Return the newest heartbeat of a node that any node has received."""

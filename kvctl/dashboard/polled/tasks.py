@@ -1,0 +1,104 @@
+"""Long operations that run beside the action queue, and the lines that show their progress.
+
+    repairing n1  40%  12s
+    adding n4  bootstrapping  31s
+
+Each task has its own thread and engine, so it does not hold up the queue.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import closing
+
+from rich.text import Text
+from textual.app import App
+
+from kvctl.dashboard.actions.action import Action, Task
+from kvctl.dashboard.actions.controller import run_in_thread
+from kvctl.dashboard.status_messages import StatusReporter
+from kvctl.dashboard.widgets.glyphs import BAD, DIM, OK, WARN
+from kvctl.dashboard.widgets.status_bar import MESSAGE_TIMEOUT_S
+from kvctl.dashboard.widgets.wrapped_text import TextPane
+from kvctl.engine.base import Engine
+from kvctl.errors import ContradictionError
+from kvctl.text.durations import format_duration
+from kvctl_node.errors import StoreError
+
+REFRESH_S = 0.5
+
+
+class TaskRunner:
+    """Runs tasks concurrently, and reports how each one ends."""
+
+    def __init__(
+        self, app: App[None], status: StatusReporter, open_engine: Callable[[], Engine]
+    ) -> None:
+        self._app = app
+        self._status = status
+        self._open_engine = open_engine
+        self.running: tuple[Task, ...] = ()
+        """The unfinished tasks. After the dashboard quits, these are the ones it left behind."""
+
+    def check_can_start(self, task: Task) -> None:
+        """Raise `ContradictionError` if another task in the same group is running."""
+        if task.group is not None and any(other.group == task.group for other in self.running):
+            raise ContradictionError(
+                f"another {task.group} is in progress", hint="wait for it to finish"
+            )
+
+    def check_unlocked(self, command: str) -> None:
+        """Raise `ContradictionError` if `command` would have to wait for a task's lock."""
+        for task in self.running:
+            if task.locks_nodes:
+                raise ContradictionError(
+                    f"cannot run `{command}` while {task.label}", hint="wait for it to finish"
+                )
+
+    def start(self, action: Action, task: Task) -> None:
+        """Run the task of `action`, and call `action.on_done` when it ends."""
+        self.running += (task,)
+        self._app.run_worker(self._run(action, task), name="task")
+
+    async def _run(self, action: Action, task: Task) -> None:
+        progress, started_s = "", time.monotonic()
+
+        def on_progress(text: str) -> None:
+            nonlocal progress
+            progress = text
+
+        def run() -> str:
+            with closing(self._open_engine()) as engine:
+                return task.run(engine, on_progress)
+
+        line = TextPane(_progress_text(task, progress, 0))
+        await self._app.query_one("#bottom").mount(line, before="#notice")
+        outcome = run_in_thread(run)
+        try:
+            while not outcome.done():
+                line.show(_progress_text(task, progress, time.monotonic() - started_s))
+                await asyncio.wait([outcome], timeout=REFRESH_S)
+        finally:
+            outcome.cancel()  # On quit, discard the result of the thread.
+        self.running = tuple(other for other in self.running if other is not task)
+        if not self._app.is_running:
+            return
+        try:
+            self._status.show(outcome.result(), OK, command=action.words)
+        except StoreError as error:
+            self._status.show_error(error)
+            action.on_done(False)
+            # Keep the line, because the action that caused the failure may replace the message.
+            line.show(Text.assemble((task.label, "bold"), (f"  failed: {error.message}", BAD)))
+            await asyncio.sleep(MESSAGE_TIMEOUT_S)
+        else:
+            action.on_done(True)
+        await line.remove()
+
+
+def _progress_text(task: Task, progress: str, elapsed_s: float) -> Text:
+    elapsed = format_duration(int(elapsed_s)) if elapsed_s >= 1 else ""
+    parts = ((task.label, "bold"), (progress, WARN), (elapsed, DIM))
+    return Text("  ").join(Text(text, style) for text, style in parts if text)
