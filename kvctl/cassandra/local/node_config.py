@@ -41,8 +41,6 @@ _SETTINGS = {
 }
 # Do not add `cassandra.test.flush_local_schema_changes=false` to start faster. A node loads its
 # schema before it replays the commit log, so after a crash it would skip the writes to new tables.
-# Do not disable `cassandra.test.flush_local_schema_changes`. A node loads its schema before it
-# replays the commit log, so after a kill it would restart without the recently created keyspaces.
 _FLAGS = (
     "-XX:+ExitOnOutOfMemoryError",
     # Gossip on one host needs much less than the default 30 s to spread a ring change.
