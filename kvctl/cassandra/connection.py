@@ -30,20 +30,6 @@ NodeNamer = Callable[[str, int], str | None]
 """A function from a node's CQL address and port to its name, or to None for the default name."""
 
 
-def _wait_for_local_pool(session: Session) -> None:
-    """Wait until a node that requests are routed to is connected, unless all of them are down.
-
-    The driver returns a session as soon as any node is connected, even one in another data center.
-    """
-    policy = session.cluster.profile_manager.default.load_balancing_policy
-    deadline = time.monotonic() + CONNECT_TIMEOUT_S
-    while time.monotonic() < deadline:
-        hosts = {host for host in policy.make_query_plan() if host.is_up is not False}
-        if not hosts or not hosts.isdisjoint(session.get_pool_state()):
-            return
-        time.sleep(_POOL_POLL_S)
-
-
 class Connection:
     """A connection to a cluster, which is opened on first use.
 
@@ -75,7 +61,6 @@ class Connection:
                 ) from error
             # Otherwise, one node that hangs would delay every statement's first use.
             self._session.cluster.prepare_on_all_hosts = False
-            _wait_for_local_pool(self._session)
         return self._session
 
     def close(self) -> None:

@@ -91,7 +91,7 @@ def check_ready(snapshot: ClusterSnapshot) -> str:
 
 
 def check_no_hints(snapshot: ClusterSnapshot) -> str:
-    """Check that every node responds and has no hint files."""
+    """Check that every node responds and has no hint files for a member of the ring."""
     if missing := _describe_unresponsive(snapshot):
         return missing
     require_table(snapshot, "hints")
@@ -99,6 +99,8 @@ def check_no_hints(snapshot: ClusterSnapshot) -> str:
         if node.hints is None:
             return f"{name} does not report its hints"
         for hints in node.hints:
+            if hints.target not in snapshot.nodes:
+                continue  # Hints for a node that failed to join are never delivered.
             if hints.files is None:
                 return f"{name} cannot reach {hints.target} and may have hints for it"
             return f"{name} has {pluralize(hints.files, 'hint file')} for {hints.target}"

@@ -70,6 +70,7 @@ PROCESS_CAPABILITIES = frozenset(
     }
 )
 """The capabilities that come from running the nodes, rather than from CQL."""
+_HEALTH_TIMEOUT_S = 5.0
 
 
 class LocalCassandraEngine(CassandraEngine):
@@ -129,7 +130,7 @@ class LocalCassandraEngine(CassandraEngine):
         require_cassandra_driver()
         from kvctl.cassandra.local.check_target import LocalCassandraTarget  # noqa: PLC0415 - needs the driver
 
-        for node in self.status(timeout_s=self._options.timeout_s).nodes:
+        for node in self.status(timeout_s=_HEALTH_TIMEOUT_S).nodes:
             if node.state != UP:
                 raise UndecidedError(
                     f"{node.id} is {node.state}, so nothing was checked",

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import logging
 import random
+import time
 from collections.abc import Sequence
 from typing import Any
 
@@ -58,6 +59,7 @@ REQUEST_TIMEOUT_S = 10.0
 """A timeout longer than the servers' own, so that they can report the outcome of a write."""
 SCHEMA_TIMEOUT_S = 60.0
 RECONNECT_S = 1.0
+_POOL_POLL_S = 0.01
 SPECULATION_DELAY_S = 0.5
 """Time without a response after which an idempotent request is also sent to the next node."""
 SPECULATIVE_EXECUTIONS = 2
@@ -83,19 +85,41 @@ def open_session(
     """
     cluster = _build_cluster(url, options, all_dcs, connect_timeout_s)
     try:
-        return cluster.connect()
+        session = cluster.connect()
+        if all_dcs:  # Connecting succeeds even if no node is in the local data center.
+            _check_dc(cluster, options.dc)
+            _wait_for_local_pool(session, connect_timeout_s)
     except (*DRIVER_ERRORS, OSError) as error:
         cluster.shutdown()
-        dcs = {host.datacenter for host in cluster.metadata.all_hosts()} - {None}
-        if options.dc and dcs and options.dc not in dcs:
-            choices = ", ".join(sorted(dcs))
-            raise InvalidRequestError(
-                f"unknown data center {options.dc!r}", hint=f"choose one of: {choices}"
-            ) from error
+        _check_dc(cluster, options.dc)
         raise connection_error(error) from error
     except BaseException:
         cluster.shutdown()
         raise
+    return session
+
+
+def _check_dc(cluster: Cluster, dc: str | None) -> None:
+    """Raise `InvalidRequestError` if the driver has discovered nodes, but none in `dc`."""
+    dcs = {host.datacenter for host in cluster.metadata.all_hosts()} - {None}
+    if dc and dcs and dc not in dcs:
+        raise InvalidRequestError(
+            f"unknown data center {dc!r}", hint=f"choose one of: {', '.join(sorted(dcs))}"
+        )
+
+
+def _wait_for_local_pool(session: Session, timeout_s: float) -> None:
+    """Wait until a node that requests are routed to is connected, unless all of them are down.
+
+    The driver returns a session as soon as any node is connected, even one in another data center.
+    """
+    policy = session.cluster.profile_manager.default.load_balancing_policy
+    deadline = time.monotonic() + timeout_s
+    while time.monotonic() < deadline:
+        hosts = {host for host in policy.make_query_plan() if host.is_up is not False}
+        if not hosts or not hosts.isdisjoint(session.get_pool_state()):
+            return
+        time.sleep(_POOL_POLL_S)
 
 
 def _build_cluster(
@@ -253,8 +277,13 @@ def _describe_error(error: Any) -> str:
     if isinstance(error, NoHostAvailable):
         if not error.errors:
             return "no server is reachable"
+        # A coordinator's report explains more than another node's missing connection does.
+        for reason in error.errors.values():
+            if isinstance(reason, Timeout):
+                return _describe_error(reason)
         server, reason = next(iter(error.errors.items()))
         return f"{getattr(server, 'endpoint', server)} is unavailable: {_describe_error(reason)}"
     text = str(getattr(error, "summary_msg", "") or error)
     _, quoted, message = text.partition('message="')
-    return (message.removesuffix('"') if quoted else text).rstrip(".")
+    message = message.partition('" info={')[0].removesuffix('"')
+    return (message if quoted else text).rstrip(".")

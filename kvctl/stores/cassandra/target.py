@@ -52,7 +52,8 @@ class CassandraTarget(ExternalTarget):
 
     def __init__(self, url: StoreUrl, options: RequestOptions) -> None:
         """Connect. Raise `UnavailableError`, or `InvalidRequestError` for unsupported options."""
-        self.session: Session = open_session(url, options)
+        # A check queries every server, including those in other data centers.
+        self.session: Session = open_session(url, options, all_dcs=True)
         self._metadata = self.session.cluster.metadata
         try:
             self._keyspace = schema.resolve_keyspace(self._metadata, url.database)
@@ -143,10 +144,12 @@ class CassandraTarget(ExternalTarget):
     def convergence_blocker(self) -> str:
         """Check that every server reaches all the others and has no pending hints."""
         keys = list(self._probe_keys())
+        members = {host.host_id for host in self._hosts.values()}
         for node in self.nodes:
             for key in keys:
                 self._query(node, f"SELECT key FROM {self._table} WHERE key = %s", key)
-            if self._read_virtual_table("pending_hints", "host_id, files", node):
+            # Hints for a node that failed to join are never delivered.
+            if members & self._read_virtual_table("pending_hints", "host_id, files", node).keys():
                 return f"{node} has undelivered hints"
         return ""
 

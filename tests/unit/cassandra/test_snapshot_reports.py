@@ -70,6 +70,11 @@ def test_hint_files_are_not_counted_as_hints() -> None:
     assert check_no_hints(cluster) == "a has 2 hint files for c"
 
 
+def test_hints_for_a_node_outside_the_ring_are_not_awaited() -> None:
+    holder = responding("a")._replace(hints=(PendingHints("0f3a8a5e", 1, 5000),))
+    assert check_no_hints(snapshot(holder, responding("b"), responding("c"))) == ""
+
+
 def test_hints_for_an_unreachable_node_are_unknown_rather_than_zero() -> None:
     holder = responding("a", "down")
     holder = holder._replace(hints=with_unlisted_hints(holder))

@@ -21,12 +21,14 @@ from cassandra import (
     ConsistencyLevel,
     InvalidRequest,
     OperationTimedOut,
+    ReadFailure,
     Unauthorized,
     Unavailable,
     WriteTimeout,
 )
 from cassandra.cluster import NoHostAvailable
 from cassandra.connection import ConnectionShutdown
+from cassandra.policies import HostDistance
 from cassandra.protocol import OverloadedErrorMessage
 
 from kvctl.cassandra.connection import Connection
@@ -37,7 +39,7 @@ from kvctl.stores.cassandra.auth import load_credentials, load_tls_context
 from kvctl.stores.cassandra.connection import routing_policy, translate_error
 from kvctl.stores.cassandra.replicas import UnknownTraceFormatError, replicas_differ
 from kvctl.stores.cassandra.store import CassandraStore, HostClock, prepare_statements
-from kvctl.stores.cassandra.target import quorum_guarantees, resolve_levels
+from kvctl.stores.cassandra.target import CassandraTarget, quorum_guarantees, resolve_levels
 from kvctl.stores.target import RequestOptions
 from kvctl.stores.url import parse_url
 from kvctl_node.config import QuorumConfig
@@ -111,6 +113,26 @@ def test_an_interrupted_connect_shuts_down_the_driver(monkeypatch: pytest.Monkey
     with pytest.raises(KeyboardInterrupt):
         connection.open_session(URL, RequestOptions())
     cluster.shutdown.assert_called_once()
+
+
+@pytest.mark.usefixtures("home")
+def test_an_unknown_data_center_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Mock()
+    cluster.metadata.all_hosts.return_value = [Mock(datacenter="a"), Mock(datacenter="b")]
+    monkeypatch.setattr(connection, "Cluster", Mock(return_value=cluster))
+    with pytest.raises(InvalidRequestError, match="unknown data center 'c'"):
+        Connection(URL, lambda *_: None, dc="c").hosts()
+    cluster.shutdown.assert_called_once()
+
+
+@pytest.mark.usefixtures("home")
+def test_a_target_connects_to_other_data_centers(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Mock(return_value=Mock(connect=Mock(side_effect=KeyboardInterrupt)))
+    monkeypatch.setattr(connection, "Cluster", cluster)
+    with pytest.raises(KeyboardInterrupt):
+        CassandraTarget(URL, RequestOptions(dc="a"))
+    [profile] = cluster.call_args.kwargs["execution_profiles"].values()
+    assert profile.load_balancing_policy.distance(Mock(datacenter="b")) == HostDistance.REMOTE
 
 
 @pytest.mark.usefixtures("home")
@@ -231,6 +253,13 @@ def test_failed_write_is_classified_as_rejected_or_indeterminate(
         (Unavailable("", 4, 2, 1), "not enough replicas are up (2 required, 1 alive)"),
         (NoHostAvailable("", {}), "no server is reachable"),
         (NoHostAvailable("", {A: LOST}), "one server is unavailable: closed"),
+        (
+            NoHostAvailable(
+                "", {A: LOST, B: WriteTimeout("", 0, required_responses=3, received_responses=2)}
+            ),
+            "timed out waiting for replicas (3 required, 2 responded)",
+        ),
+        (ReadFailure('code=1300 message="Failed" info={"failures": 1}'), "Failed"),
         (Unauthorized('code=2100 message="You may not"'), "You may not"),
     ],
 )
