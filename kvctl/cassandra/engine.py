@@ -40,6 +40,7 @@ _NEEDS_OWN_CLUSTER = frozenset(
         Capability.CLUSTER_CONTROL,
         Capability.NODE_CONTROL,
         Capability.MEMBERSHIP,
+        Capability.CAPACITIES,
         Capability.NETWORK_FAULTS,
         Capability.REPAIR,
         Capability.LOGS,

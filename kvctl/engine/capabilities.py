@@ -55,6 +55,7 @@ class Capability(Enum):
     TIMED_ACTIONS = "undoing actions automatically"
     MEMBERSHIP = "membership changes"
     """`members`."""
+    CAPACITIES = "node capacities"
     EXEC = "running programs against the cluster"
     """`environment`."""
     NODETOOL = "nodetool"

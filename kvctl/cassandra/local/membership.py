@@ -24,7 +24,13 @@ from kvctl.cassandra.local.cluster_directory import (
 )
 from kvctl.cassandra.local.keyspace import estimate_size, serving_nodes
 from kvctl.cassandra.local.network import ProxiedNetwork
-from kvctl.cassandra.local.node_log import current_run, has_joined_ring, peer_verdicts
+from kvctl.cassandra.local.node_log import (
+    current_run,
+    has_joined_ring,
+    has_seen_peer,
+    is_serving,
+    peer_verdicts,
+)
 from kvctl.cassandra.local.nodetool import Deadline, require_running, run_nodetool
 from kvctl.cassandra.local.processes import (
     MEMBERSHIP,
@@ -40,7 +46,12 @@ from kvctl.cassandra.local.tokens import Tokens, replica_sets, shares, tokens_fo
 from kvctl.cluster.membership.change_request import MembershipChange
 from kvctl.cluster.membership.data_loss import DataLossEstimate
 from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import ProcessState, kill_processes, process_state
+from kvctl.cluster.processes.discovery import (
+    ProcessState,
+    kill_processes,
+    process_state,
+    running_nodes,
+)
 from kvctl.cluster.state.create import find_ports
 from kvctl.cluster.state.lock import Caller
 from kvctl.engine.capabilities import UnsupportedError
@@ -200,8 +211,28 @@ class CassandraMembers:
                 raise UnsupportedError(
                     "Cassandra cannot cancel the removal of a node", hint=_FOLLOW_HINT
                 )
+            if has_joined_ring(cluster, name := change.joining[0]):
+                raise ContradictionError(
+                    f"cannot cancel the change: {name} has already joined the ring",
+                    hint=f"wait for the change to finish, then run `kvctl node rm {name}`",
+                )
             kill_processes(with_role(self._directory, MEMBERSHIP))
+            ports = {spec.name: spec.peer_port for spec in cluster.config.nodes}
             _abandon(cluster, CANCELED)
+        if name not in cluster.config.names:
+            _remove_from_gossip(cluster, ports[name], Deadline(timeout_s))
+
+
+def _remove_from_gossip(cluster: LocalCluster, peer_port: int, deadline: Deadline) -> None:
+    """Make the nodes forget a peer that was killed while it was bootstrapping.
+
+    Otherwise, for about a minute, writes wait for it and no other node can bootstrap.
+    """
+    for name in running_nodes(node_processes(cluster.directory)):
+        if is_serving(cluster, name) and has_seen_peer(cluster, name, peer_port):
+            address = f"{HOST}:{peer_port}"
+            run_nodetool(cluster, name, "assassinate", address, deadline=deadline, needs=[name])
+            return
 
 
 def _config_after(config: ClusterConfig, wanted: MembershipChange) -> ClusterConfig:

@@ -62,6 +62,11 @@ def has_joined_ring(cluster: LocalCluster, name: str) -> bool:
     return f":{port} state jump to NORMAL" in log or is_serving(cluster, name)
 
 
+def has_seen_peer(cluster: LocalCluster, observer: str, peer_port: int) -> bool:
+    """Return True if a node has learned of a peer through gossip in its current run."""
+    return f":{peer_port} is now " in current_run(cluster.directory.log_path(observer))
+
+
 def peer_verdicts(cluster: LocalCluster, observer: str) -> dict[str, bool]:
     """Return whether a running node considers each of its peers up."""
     latest = dict(_VERDICT.findall(current_run(cluster.directory.log_path(observer))))

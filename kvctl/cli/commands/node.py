@@ -221,7 +221,7 @@ def replace(
     )
 
 
-@command("set", needs=Capability.MEMBERSHIP, ignore_broken_pipe=True)
+@command("set", needs=Capability.CAPACITIES, ignore_broken_pipe=True)
 def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: ApplyOptions) -> ExitCode:
     """Change a node's capacity and rebalance the ring.
 

@@ -78,6 +78,7 @@ class LabEngine(Engine):
             Capability.EVENTS,
             Capability.NODE_CONTROL,
             Capability.MEMBERSHIP,
+            Capability.CAPACITIES,
             Capability.NETWORK_FAULTS,
             Capability.MESSAGE_FAULTS,
             Capability.HINTS,

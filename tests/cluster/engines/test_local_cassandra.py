@@ -10,10 +10,18 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 import kvctl
 from kvctl.cassandra.local import background_tasks, repair
-from kvctl.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster, PendingChange
+from kvctl.cassandra.local.cluster_directory import (
+    CassandraDirectory,
+    JoinMode,
+    LocalCluster,
+    PendingChange,
+)
+from kvctl.cassandra.local.jvm import Jvm
+from kvctl.cassandra.local.node_config import prepare_node
 from kvctl.cassandra.local.processes import (
     NODETOOL,
     TIMER,
@@ -24,6 +32,7 @@ from kvctl.cassandra.local.processes import (
 from kvctl.cluster.processes.discovery import kill_processes, running_nodes
 from kvctl.errors import ExitCode, NewerFormatError
 from kvctl.paths import ClusterDirectory
+from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 
 Eventually = Callable[[Callable[[], object]], None]
@@ -253,7 +262,7 @@ def test_pausing_a_node_interrupts_a_repair(
 ) -> None:
     pid = node_processes(cluster.directory)[node].pid
     install_java(tmp_path, f"kill -STOP {pid}\n{HANG}")
-    result = run("repair", "-o", "json")
+    result = run("repair", "n1", "-o", "json")
     [pair] = result.document["pairs"]
     assert (result.code, pair["state"]) == (ExitCode.NO, "interrupted")
     assert pair["reason"] == f"{node} is paused"
@@ -313,6 +322,38 @@ def test_a_timer_resumes_the_other_nodes_if_one_has_died(
     kill_processes([node_processes(cluster.directory)["n1"]])
     background_tasks.run_timer(cluster.directory, scheduled.id, 0)
     assert running_nodes(node_processes(cluster.directory)) == ["n2"]
+
+
+def test_a_node_that_has_joined_cannot_be_canceled(cluster: LocalCluster, run: Command) -> None:
+    change = cluster.state.change = PendingChange(joining=["n2"])
+    cluster.save()
+    with cluster.directory.log_path("n2").open("a") as log:
+        log.write(f"Node /127.0.0.1:{cluster.config.node('n2').peer_port} state jump to NORMAL\n")
+    result = run("node", "cancel")
+    assert (result.code, "already joined" in result.stderr) == (ExitCode.USAGE, True)
+    assert cluster.directory.load_state().change == change
+
+
+def test_a_canceled_node_is_removed_from_gossip(
+    cluster: LocalCluster, run: Command, tmp_path: Path
+) -> None:
+    port, arguments = cluster.config.node("n2").peer_port, tmp_path / "arguments"
+    cluster.state.change = PendingChange(joining=["n2"])
+    cluster.state.nodes["n2"].join = JoinMode.BOOTSTRAP
+    cluster.directory.save(replace(cluster.config, quorum=QuorumConfig(1, 1, 1)))
+    cluster.save()
+    with cluster.directory.log_path("n1").open("a") as log:
+        log.write(f"Starting listening for CQL clients\nInetAddress /127.0.0.1:{port} is now UP\n")
+    install_java(tmp_path, f'echo "$@" > {shlex.quote(str(arguments))}')
+    assert run("node", "cancel").code == ExitCode.DONE
+    assert cluster.directory.load().names == ("n1",)
+    assert arguments.read_text().split()[-2:] == ["assassinate", f"127.0.0.1:{port}"]
+
+
+def test_a_crash_cannot_lose_the_schema(cluster: LocalCluster) -> None:
+    """Commit log replay skips the writes to a table whose definition was never flushed."""
+    command = prepare_node(cluster, "n1", Jvm.locate(print))
+    assert not any("flush_local_schema_changes" in word for word in command)
 
 
 def test_doctor_reports_a_failed_membership_change_until_it_is_dismissed(
