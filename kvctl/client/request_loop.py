@@ -100,7 +100,8 @@ class RequestLoop:
         if self.remembered is not None:
             self.remembered.append(pending)
         if pending.via is None:
-            connection = self.router.choose_fast(pending, request_id)
+            # With at least two frames in flight, the client and the nodes work in parallel.
+            connection = self.router.choose_fast(pending, request_id, len(self._in_flight) // 2)
             if connection is not None:
                 pending.node = connection.name
                 connection.unsent.append(pending)

@@ -1,8 +1,9 @@
 """Coordinator selection. Any node can coordinate a request, but a replica of the key is faster.
 
 A poor choice costs latency, never correctness. A short-lived client has no topology and picks a
-random member. A long-lived client sends puts to the key's first healthy replica, and spreads gets
-over all healthy replicas.
+random member. A long-lived client sends puts to the key's first healthy replica, and gets to the
+least busy one. The following gets join the same frame if they can, because a frame costs a node
+much more than a get does.
 
 A slow node (paused, or busy with a flush) accumulates requests until it holds nearly all of them.
 Requests therefore move from a congested replica to the least busy one, which gives 1.3 times the
@@ -22,7 +23,7 @@ other cases, and prefers connected nodes, then unconnected nodes, then nodes tha
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from operator import attrgetter
 from random import Random
 from typing import TYPE_CHECKING
@@ -64,6 +65,8 @@ class Router:
         self.connections: dict[str, Connection] = {}
         self.topology: ClusterMap | None = None
         self._rng = rng
+        self._read_replica: Connection | None = None
+        """The replica that the last get was queued for."""
         self._partition_of: Callable[[bytes], int] | None = None
         self._healthy_replicas: list[tuple[Connection, ...] | None] = []
         self.node_dcs = {spec.name: spec.dc for spec in config.nodes}
@@ -91,11 +94,12 @@ class Router:
         """Return whether a node is known to be outside the client's data center."""
         return self.node_dcs.get(name, self._local_dc) != self._local_dc
 
-    def choose_fast(self, pending: Pending, rotation: int) -> Connection | None:
+    def choose_fast(self, pending: Pending, rotation: int, queue_max: int = 0) -> Connection | None:
         """Return a healthy replica of the key, or None if none is known. HOT PATH.
 
-        `rotation` spreads reads over the replicas, and can be any number that varies between
-        requests.
+        A read joins the previous read if fewer than `queue_max` requests are queued with that one.
+        `rotation` breaks ties between equally busy replicas, and can be any number that varies
+        between requests.
         """
         if self._partition_of is None:
             return None
@@ -105,10 +109,14 @@ class Router:
             replicas = self._find_healthy_replicas(partition)
         if not replicas:
             return None
-        replica = replicas[0] if pending.writes else replicas[rotation % len(replicas)]
-        if replica.congested and not pending.overwrites:
-            return min(replicas, key=attrgetter("outstanding"))
-        return replica
+        if pending.writes:
+            first = replicas[0]
+            return _least_busy(replicas, 0) if first.congested and not pending.overwrites else first
+        last = self._read_replica
+        if last in replicas and 0 < len(last.unsent) < queue_max:
+            return last
+        self._read_replica = _least_busy(replicas, rotation)
+        return self._read_replica
 
     def choose(
         self,
@@ -214,6 +222,16 @@ class Router:
         healthy = [replica for replica in healthy if not self.is_remote(replica.name)] or healthy
         self._healthy_replicas[partition] = replicas = tuple(healthy)
         return replicas
+
+
+def _least_busy(replicas: Sequence[Connection], rotation: int) -> Connection:
+    """Return the replica with the fewest outstanding requests. `rotation` breaks ties."""
+    best = replicas[rotation % len(replicas)]
+    fewest = best.outstanding
+    for replica in replicas:
+        if (count := replica.outstanding) < fewest:
+            best, fewest = replica, count
+    return best
 
 
 def _rank(connection: Connection, pending: Pending, now: float) -> int | None:

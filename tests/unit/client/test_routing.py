@@ -81,6 +81,32 @@ def test_gets_avoid_a_node_congested_by_in_flight_and_unsent_requests(
     assert {router.choose_fast(get, rotation) for rotation in range(9)} <= {*others}
 
 
+def queue_gets(router: Router, count: int, queue_max: int) -> list[int]:
+    """Route and queue `count` gets, and return the sorted queue lengths."""
+    for number in range(count):
+        get = PendingGet(Mock(), ClientGet(number, KEY, 0), KEY, 0.0, 1.0, 1.0)
+        router.choose_fast(get, number, queue_max).unsent.append(get)
+    return sorted(len(connection.unsent) for connection in router.connections.values())
+
+
+def test_gets_fill_one_queue_before_they_start_another(router: Router) -> None:
+    assert queue_gets(router, 15, queue_max=10) == [0, 5, 10]
+
+
+def test_gets_do_not_join_the_queue_of_an_unresponsive_node(router: Router) -> None:
+    queue_gets(router, 1, queue_max=10)
+    [slow] = [connection for connection in router.connections.values() if connection.unsent]
+    slow.mark_silent()
+    router.invalidate_health_cache()
+    assert queue_gets(router, 5, queue_max=10) == [0, 1, 5]
+    assert len(slow.unsent) == 1
+
+
+def test_sequential_gets_of_one_key_use_every_replica(router: Router) -> None:
+    get = PendingGet(Mock(), ClientGet(1, KEY, 0), KEY, 0.0, 1.0, 1.0)
+    assert {router.choose_fast(get, number, 10).name for number in range(9)} == {*NAMES}
+
+
 def test_unresponsive_node_does_not_stall_the_batch(cluster: ScriptedCluster) -> None:
     node, released = cluster.nodes["n1"], threading.Event()
     done: list[Pending] = []
