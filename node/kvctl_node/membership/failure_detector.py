@@ -181,7 +181,8 @@ class FailureDetector:
     @property
     def not_up(self) -> list[str]:
         """The members that are suspect or down, whose state can change at any moment."""
-        return [name for name, health in self.members.items() if health.belief != Liveness.UP]
+        up = Liveness.UP  # This runs in every turn, and reading an enum member is slow.
+        return [name for name, health in self.members.items() if health.belief != up]
 
     def suspicions(self) -> dict[str, int]:
         """Return this node's observations: the generation of each stale member, by name."""

@@ -117,7 +117,9 @@ class Gossip:
         updated = []
         for delta in deltas:
             check_delta(delta)
-            is_removed = Member(delta.member, values=delta.values).storage_uuid in self.removed
+            is_removed = bool(self.removed) and (
+                Member(delta.member, values=delta.values).storage_uuid in self.removed
+            )
             is_new = delta.member not in self.members
             if is_removed or (is_new and (delta.since or len(self.members) >= MEMBERS_MAX)):
                 continue

@@ -209,8 +209,10 @@ class Member(msgspec.Struct):
 def check_delta(delta: MemberDelta) -> None:
     """Raise `ProtocolError` if a correct member could not have produced the delta."""
     counters = (delta.generation, delta.heartbeat, delta.age_ms, delta.since, delta.version)
-    if not all(0 <= counter <= COUNTER_MAX for counter in counters) or not delta.generation:
+    if min(counters) < 0 or max(counters) > COUNTER_MAX or not delta.generation:
         raise ProtocolError("gossip delta has a counter that is out of range")
+    if delta.since and not delta.values:
+        return  # Most deltas carry only a heartbeat.
     for key, (version, value) in delta.values.items():
         # Keys from a later release are kept and relayed without being interpreted.
         if (
