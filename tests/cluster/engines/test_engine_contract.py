@@ -250,6 +250,17 @@ def test_a_partition_produces_hints_and_heals(
     assert cluster.ok("get", key, "--via", n3, "-r", "one").stdout == b"kept"
 
 
+@pytest.mark.parametrize("cluster", ["builtin", "cassandra"], indirect=True)
+def test_a_killed_node_recovers_its_acknowledged_writes(cluster: Subject, key: str) -> None:
+    """No hint or repair can hide a loss, because every replica acknowledged the write."""
+    cluster.ok("put", key, "kept", "-w", "all")
+    with cluster.broken(("kill", "n3"), undo=("start", "n3")):
+        assert cluster.ok("get", key).stdout == b"kept"
+    with cluster.broken(("isolate", "n3")):
+        cluster.ok("wait", "noticed")
+        assert cluster.ok("get", key, "--via", "n3", "-r", "one").stdout == b"kept"
+
+
 # ------------------------------------------------------------------ Cassandra by URL
 
 
