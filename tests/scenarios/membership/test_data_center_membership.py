@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from kvctl.sim.cluster import SimulatedCluster
 from kvctl_node.config.data_centers import ConsistencyLevel
+from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.admin_messages import CHANGE
 from kvctl_node.protocol.client_messages import ClientAdmin, Failed, PutDone
 from kvctl_node.protocol.consensus_messages import MapNews
@@ -26,15 +27,28 @@ def replicas_by_dc(cluster: SimulatedCluster, name: str) -> dict[str, int]:
     return {dc: part.n for dc, part in split_by_dc(current.old, current.dc_by_node).items()}
 
 
+def send_with_retry(send, *arguments, **options):
+    """Send a request, and retry it once if it was forwarded just as its range moved.
+
+    The former replica rejects such a request without applying it, and the client retries.
+    """
+    reply = send(*arguments, **options)
+    reasons = ("forwarded request: not a replica", "replicas changed while the request was")
+    if isinstance(reply, Failed) and any(reason in reply.message for reason in reasons):
+        assert reply.kind == FailureKind.UNAVAILABLE
+        return send(*arguments, **options)
+    return reply
+
+
 def run_local_load(cluster: SimulatedCluster, via: str, after: int, seconds: float = 90.0) -> int:
     """Write and read at `local` until `via` sees the change finish; return the iteration count."""
     done, ends_s = 0, cluster.time_s + seconds
     while newest_topology(cluster, via).epoch <= after or progress(cluster, via).pending:
         assert cluster.time_s < ends_s, progress(cluster, via)
         done += 1
-        key = f"k{done % 30}"
-        assert isinstance(cluster.put(via, key, f"during{done}", w=ConsistencyLevel.LOCAL), PutDone)
-        assert values(cluster.get(via, key, r=ConsistencyLevel.LOCAL)) == [f"during{done}"]
+        key, value, local = f"k{done % 30}", f"during{done}", ConsistencyLevel.LOCAL
+        assert isinstance(send_with_retry(cluster.put, via, key, value, w=local), PutDone)
+        assert values(send_with_retry(cluster.get, via, key, r=local)) == [value]
         cluster.run_for(0.005)
     return done
 
