@@ -276,7 +276,17 @@ class ConsensusCoordinator:
             )
         if message.asks:
             self._outbox.send(sender, self.status(answers=message.asks))
+        elif not message.answers and message.epoch == self.topology_log.epoch:
+            self._repeat_catch_up_query(sender)
         self._maybe_finish_catch_up()
+
+    def _repeat_catch_up_query(self, peer: str) -> None:
+        """Query a peer again after it has sent an unsolicited status.
+
+        A peer does that when its link to this node opens, so an earlier response was dropped.
+        """
+        if self.topology_log.may_be_stale and self._catch_up_id:
+            self._outbox.send(peer, self.status(asks=self._catch_up_id))
 
     def on_stale_disk(self) -> None:
         """Stop proposing and voting until this stale disk has caught up with the topology log."""
