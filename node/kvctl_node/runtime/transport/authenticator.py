@@ -23,6 +23,7 @@ A rejection is final: after ZAP status 400, libzmq on the connecting side does n
 from __future__ import annotations
 
 import logging
+import math
 from pathlib import Path
 
 import zmq
@@ -52,7 +53,7 @@ class Authenticator:
         self._keys_dir = keys_dir
         self._clock = clock
         self._owners: dict[bytes, str] = {}
-        self._read_at_s = 0.0
+        self._next_reread_s = -math.inf
         self.socket: zmq.Socket[bytes] = context.socket(zmq.REP)
         self.socket.setsockopt(zmq.LINGER, 0)
         self.socket.bind(ZAP_ENDPOINT)
@@ -98,13 +99,13 @@ class Authenticator:
     def _find_owner(self, key: bytes) -> str | None:
         """Return a key's owner. For an unknown key, reread the directory at most once a second."""
         owner = self._owners.get(key)
-        if owner is None and self._clock.now().monotonic_s >= self._read_at_s + REREAD_INTERVAL_S:
+        if owner is None and (now_s := self._clock.now().monotonic_s) >= self._next_reread_s:
+            self._next_reread_s = now_s + REREAD_INTERVAL_S
             self._read_keys()
             owner = self._owners.get(key)
         return owner
 
     def _read_keys(self) -> None:
-        self._read_at_s = self._clock.now().monotonic_s
         self._owners, unreadable = read_public_keys(self._keys_dir)
         for error in unreadable:
             logger.warning("skipped a key file while loading the allowlist: %s", error.message)

@@ -88,7 +88,7 @@ def test_event_socket_requires_client_key(cluster: Cluster) -> None:
 def test_peer_key_created_after_startup_is_accepted(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(authenticator, "REREAD_INTERVAL_S", 0.0)
+    monkeypatch.setattr(authenticator, "REREAD_INTERVAL_S", 3600.0)  # Startup does not count.
     n1 = cluster.serve("n1")
     key_path(cluster.keys, "n2").unlink()
     create_keys(cluster.keys, ["n2"])
@@ -115,7 +115,7 @@ def test_unknown_keys_do_not_trigger_repeated_key_reloads(
     for _ in range(5):
         cluster.client(key=stranger).send([ClientDescribe(1)])
     wait_until(lambda: served.transport.snapshot().handshakes_refused == 5, served.turn)
-    assert reads == []
+    assert len(reads) == 1
 
 
 def test_port_in_use_error_names_port_and_node(cluster: Cluster) -> None:
