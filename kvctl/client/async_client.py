@@ -40,23 +40,7 @@ def connect_async(
     level: str | None = None,
     remember: int = 0,
 ) -> AsyncClient:
-    """Create an asyncio client for a cluster on this host.
-
-    No connection is made until the first request, so you can call this function without a running
-    event loop. Awaiting its result is optional.
-
-    Args:
-        cluster: The cluster's name, as in `connect`.
-        home: The directory that holds the clusters, as in `connect`.
-        timeout_s: Default timeout of a request in seconds, including retries.
-        dc: The client's data center, as in `connect`.
-        level: Default consistency level, as in `connect`.
-        remember: Number of recent requests to keep in `AsyncClient.remembered`.
-
-    Returns:
-        An `AsyncClient`. Close it, or use it in an `async with` block. Raises the same errors as
-        `connect`.
-    """
+    """Create an asyncio client for the built-in engine. See `kvctl.connect_async`."""
     directory, config = open_cluster(cluster, home)
     client = AsyncClient(config, directory.keys, timeout_s=timeout_s, dc=dc, level=level)
     client.remember(remember)

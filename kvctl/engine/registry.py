@@ -67,6 +67,12 @@ def _selected_url(cluster: str | None) -> str | None:
     return selected if is_url and scheme in URL_ENGINES else None
 
 
+def _selected_engine(cluster: str | None, home: Path | None) -> str:
+    """Return the engine name of the selected cluster, which may be given as a URL."""
+    url = _selected_url(cluster)
+    return url.partition("://")[0] if url else recorded_engine(cluster, home)
+
+
 def connect(
     cluster: str | None = None,
     *,
@@ -107,7 +113,7 @@ def connect(
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
     home = check_selection(cluster, home)
-    if _selected_url(cluster) or recorded_engine(cluster, home) != DEFAULT_ENGINE:
+    if _selected_engine(cluster, home) != DEFAULT_ENGINE:
         engine = open_engine(EngineOptions(cluster, home=home))
         return cast("Client", engine.connect(timeout_s=timeout_s, dc=dc, level=level))
     from kvctl import client  # noqa: PLC0415 - most commands need no client
@@ -144,8 +150,7 @@ def connect_async(
         for a Cassandra cluster, and otherwise the same errors as `connect`.
     """
     home = check_selection(cluster, home)
-    url = _selected_url(cluster)
-    engine = url.partition("://")[0] if url else recorded_engine(cluster, home)
+    engine = _selected_engine(cluster, home)
     if engine != DEFAULT_ENGINE:
         raise no_async_client_error(engine)
     from kvctl.client import async_client  # noqa: PLC0415 - loads asyncio
