@@ -1,9 +1,9 @@
 """Coordinator selection. Any node can coordinate a request, but a replica of the key is faster.
 
 A poor choice costs latency, never correctness. A short-lived client has no topology and picks a
-random member. A long-lived client sends puts to the key's first healthy replica, and gets to the
-least busy one. The following gets join the same frame if they can, because a frame costs a node
-much more than a get does.
+random member. A long-lived client routes a write to the key's first healthy replica, and a read to
+the least busy one. Consecutive reads are batched into one frame where possible, because per-frame
+overhead dominates the cost of a read.
 
 A slow node (paused, or busy with a flush) accumulates requests until it holds nearly all of them.
 Requests therefore move from a congested replica to the least busy one, which gives 1.3 times the
@@ -97,7 +97,7 @@ class Router:
     def choose_fast(self, pending: Pending, rotation: int, queue_max: int = 0) -> Connection | None:
         """Return a healthy replica of the key, or None if none is known. HOT PATH.
 
-        A read joins the previous read if fewer than `queue_max` requests are queued with that one.
+        Reads go to the same replica as the previous read until its queue reaches `queue_max`.
         `rotation` breaks ties between equally busy replicas, and can be any number that varies
         between requests.
         """

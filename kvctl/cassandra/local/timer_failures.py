@@ -1,4 +1,4 @@
-"""Detecting the timers of `--for` and `--ttl` that did not do their job.
+"""Detection of failed `--for` and `--ttl` timers.
 
 A timer has failed if its action is still scheduled and still needed, but its process is gone. That
 covers a timer that was killed or could not take the lock, neither of which can update the state.
@@ -50,7 +50,7 @@ def failure_line(action_id: str, cause: str) -> str:
 def timer_failures(cluster: LocalCluster) -> list[TimerFailure]:
     """Return the cluster's failed timers."""
     actions = [(name, node.scheduled) for name, node in cluster.state.nodes.items()]
-    scheduled = [(name, one) for name, one in [*actions, (None, cluster.state.expiry)] if one]
+    scheduled = [(name, timer) for name, timer in [*actions, (None, cluster.state.expiry)] if timer]
     if not scheduled:
         return []
     # Look for the timers first, so that the effect of one that has just finished is visible.
@@ -63,9 +63,9 @@ def timer_failures(cluster: LocalCluster) -> list[TimerFailure]:
         return process_state(processes.get(name)) is _UNDONE_STATES.get(action)
 
     return [
-        TimerFailure(name, one.action, _cause(cluster, one.id))
-        for name, one in scheduled
-        if one.id not in live_ids and is_needed(name, one.action)
+        TimerFailure(name, timer.action, _cause(cluster, timer.id))
+        for name, timer in scheduled
+        if timer.id not in live_ids and is_needed(name, timer.action)
     ]
 
 

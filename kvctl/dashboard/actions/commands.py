@@ -57,7 +57,7 @@ class ClusterCommand(NamedTuple):
         return [(syntax.usage, syntax.summary) for syntax in self.syntaxes]
 
     def completions(self, view: ClusterView) -> Iterable[str]:
-        return [*self.arguments(view), *(flag for one in self.syntaxes for flag in one.flags)]
+        return [*self.arguments(view), *(flag for syntax in self.syntaxes for flag in syntax.flags)]
 
     def resolve(self, view: ClusterView, words: Sequence[str]) -> ResolvedCommand:
         return self.build(view, parse_line(words, self.syntaxes, view.cluster))

@@ -270,12 +270,16 @@ def test_pausing_a_node_interrupts_a_repair(
 
 def failed_timers(run: Command) -> dict[str, str]:
     findings = run("doctor", "-o", "json").document["findings"]
-    return {one["subject"]: one["message"] for one in findings if one["kind"] == "failed_timer"}
+    return {
+        finding["subject"]: finding["message"]
+        for finding in findings
+        if finding["kind"] == "failed_timer"
+    }
 
 
 def reason(run: Command, node: str) -> str:
     nodes = run("status", "-o", "json").document["nodes"]
-    return str(next(one.get("reason", "") for one in nodes if one["id"] == node))
+    return str(next(status.get("reason", "") for status in nodes if status["id"] == node))
 
 
 def test_a_killed_timer_is_reported_until_its_action_is_done(
