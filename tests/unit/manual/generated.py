@@ -235,14 +235,35 @@ def scenario_fields() -> str:
     )
 
 
+def _message_fields(message: type) -> str:
+    """Tabulate a message's fields in wire order, without those of the message that it extends."""
+    rows, intro = _field_rows(message, _MESSAGEPACK_TYPES), ""
+    if len(rows) == 1:
+        return f"Its only field is {rows[0][0]}."
+    if (base := message.__mro__[1]) is not msgspec.Struct:
+        inherited = _field_rows(base, _MESSAGEPACK_TYPES)
+        assert rows[: len(inherited)] == inherited, f"{message.__name__} redefines a field"
+        rows = rows[len(inherited) :]
+        intro = f"It has all the fields of `{base.__name__}`, followed by:\n\n"
+    return intro + _table(("Field", "Type", "Description"), rows)
+
+
 def _messages(union: Any) -> str:
-    return _structs(
-        (
-            (f"### {message.__struct_config__.tag} {message.__name__}", message)
-            for message in get_args(union)
-        ),
-        _MESSAGEPACK_TYPES,
+    return "\n\n".join(
+        f"### {message.__struct_config__.tag} {message.__name__}\n\n"
+        f"{struct_description(message)}\n\n{_message_fields(message)}"
+        for message in get_args(union)
     )
+
+
+def lab_steps() -> str:
+    """Tabulate the lab's steps, and list the options that all client requests share only once."""
+    shared = STEPS["retry"].usage.removeprefix("retry ")
+    rows = (
+        (step.usage.replace(shared, "[OPTIONS]").replace("|", " or "), step.summary)
+        for step in STEPS.values()
+    )
+    return f"`[OPTIONS]` stands for `{shared}`.\n\n{_name_table('Step', 'Description', rows)}"
 
 
 def metrics() -> str:
@@ -338,11 +359,7 @@ SECTIONS: dict[str, Callable[[], str]] = {
         "Description",
         ((f"kvctl {item}", value.summary) for item, value in COMMANDS.items()),
     ),
-    "lab steps": lambda: _name_table(
-        "Step",
-        "Description",
-        ((item.usage.replace("|", " or "), item.summary) for item in STEPS.values()),
-    ),
+    "lab steps": lab_steps,
     "lab examples": lambda: _table(
         ("Example", "What it shows"), [(f"`{item}`", example_summary(item)) for item in EXAMPLES]
     ),
