@@ -35,21 +35,17 @@ def check(
     """Check a history against consistency guarantees.
 
     Every checker that applies to the workload runs, but only the required guarantees determine the
-    result. A violation is reported in the verdict; it does not raise an exception.
+    result. A violation is reported in the verdict, not raised.
 
     Args:
-        history: The operations to check.
         workload: The data model of the operations: `register`, `set`, `cart`, `crdt-set`,
             `counter` or `append`.
         promised: The required guarantees, as one name or a collection of names (see `Guarantee`).
             The default is linearizability and every other guarantee that the history exercises.
             A guarantee that has no checker for this workload or history is ignored.
-        states_max: The maximum number of states that the linearizability search visits, across
-            all keys. A key that is decided within 10 states per operation does not count. At the
-            limit, that finding is `unknown` unless it already has a violation.
-
-    Returns:
-        The verdict, with a `Finding` for each guarantee that was checked.
+        states_max: The maximum number of states that the linearizability search visits across all
+            keys, not counting keys that need at most 10 states per operation. If the search reaches
+            this limit without finding a violation, its result is `unknown`.
 
     Raises:
         InvalidRequestError: `workload` or a name in `promised` is unknown.

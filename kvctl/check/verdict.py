@@ -37,7 +37,6 @@ class Violation(NamedTuple):
     """One violation of a guarantee, with the operations that demonstrate it."""
 
     guarantee: Guarantee
-    """The guarantee that was violated."""
     key: str | None
     """The affected key, or None for a store-wide violation or a single-key history."""
     what: str
@@ -64,7 +63,6 @@ class Finding:
     """The result of checking one guarantee."""
 
     guarantee: Guarantee
-    """The guarantee that was checked."""
     looked_at: int = 0
     """The number of operations that the checker examined."""
     violations: list[Violation] = field(default_factory=list)
@@ -120,7 +118,7 @@ class Verdict(NamedTuple):
 
     @property
     def violations(self) -> tuple[Violation, ...]:
-        """The stored violations of required guarantees. See `findings` for the others."""
+        """The `Finding.violations` of the required guarantees. See `findings` for the others."""
         return tuple(
             violation
             for finding in self.findings
@@ -129,10 +127,7 @@ class Verdict(NamedTuple):
         )
 
     def to_json(self) -> dict[str, Any]:
-        """Return the JSON-serializable dictionary that `kvctl check -o json` prints.
-
-        The keys are `verdict`, `why`, `operations`, `faults`, `violations` and `guarantees`.
-        """
+        """Return the dict that `kvctl check -o json` prints (see `kvctl help json check`)."""
         return {
             "verdict": str(self.result),
             "why": self.why,

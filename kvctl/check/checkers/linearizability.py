@@ -15,7 +15,8 @@ linearizability", 2017):
 * A read that matches the state is linearized immediately, without trying alternatives, because it
   does not change the state.
 * An indeterminate operation may take effect at any time after its invocation, or never. It is
-  dropped if no read observed it.
+  dropped if no read observed it, and is only placed before an operation whose result it changes:
+  otherwise, leaving it out reaches the same state and keeps it available for later.
 
 Some histories need no search; see `check_zones` in `models.register`.
 
@@ -99,15 +100,18 @@ def is_linearizable(model: Model, operations: Sequence[Operation], budget: Searc
     if decision is not None:
         return decision
     model = model.specialize(operations)
-    stack = [_Configuration(0, 0, model.initial)]
+    # An entry that was reached by an indeterminate operation also has the configuration before it.
+    stack: list[tuple[_Configuration, _Configuration | None]] = [
+        (_Configuration(0, 0, model.initial), None)
+    ]
     visited: set[_Configuration] = set()
     while stack:
-        current = stack.pop()
+        current, previous = stack.pop()
         if current in visited:
             continue
         budget.spend()
         visited.add(current)
-        successors: list[_Configuration] = []
+        successors = []
         first_end = float("inf")
         for position in current.remaining(len(operations)):
             op = operations[position]
@@ -116,9 +120,10 @@ def is_linearizable(model: Model, operations: Sequence[Operation], budget: Searc
             if op.completed is not None:
                 first_end = min(first_end, op.completed)
             state = model.step(current.state, op)
-            if state is IMPOSSIBLE:
+            if state is IMPOSSIBLE or (previous and model.step(previous.state, op) == state):
                 continue
-            successors.append(current.advance(position, state))
+            successor = current.advance(position, state)
+            successors.append((successor, current if op.completed is None else None))
             if model.is_read(op):
                 successors = successors[-1:]
                 break

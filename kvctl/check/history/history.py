@@ -23,15 +23,10 @@ from kvctl.check.history.validation import HistoryError, NumberedInvocation, Pro
 
 
 class History:
-    """A validated record of client operations and injected faults.
-
-    Use `read` or `parse` to load a history, or pass `HistoryLine`s to the constructor.
-    """
+    """A validated record of client operations and injected faults."""
 
     def __init__(self, lines: Iterable[HistoryLine], *, line_numbers: Sequence[int] = ()) -> None:
         """Validate the lines and pair each invocation with its completion.
-
-        An invocation without a completion becomes an operation with the outcome `info`.
 
         Args:
             lines: The invocations, completions and fault lines, in the order they happened.
@@ -50,13 +45,7 @@ class History:
 
     @classmethod
     def read(cls, path: Path | str) -> History:
-        """Read a history from a file.
-
-        Args:
-            path: A JSON, JSON Lines or EDN file. The format is detected from the content.
-
-        Returns:
-            The validated history.
+        """Read a JSON, JSON Lines or EDN file, and `parse` it.
 
         Raises:
             HistoryError: The file cannot be read or is not a valid history.
@@ -69,14 +58,7 @@ class History:
 
     @classmethod
     def parse(cls, content: bytes | str) -> History:
-        """Parse a history from text.
-
-        Args:
-            content: JSON, JSON Lines or EDN. The format is detected automatically, and a
-                truncated last line is ignored.
-
-        Returns:
-            The validated history.
+        """Parse JSON, JSON Lines or EDN, detecting the format and ignoring a truncated last line.
 
         Raises:
             HistoryError: The content is not a valid history.
@@ -113,7 +95,7 @@ class History:
         return tuple(faults.values())
 
     def count(self, outcome: Outcome) -> int:
-        """Return the number of operations that ended with `outcome`, a member of `Outcome`."""
+        """Return the number of operations that ended with `outcome`."""
         return sum(operation.outcome is outcome for operation in self.operations)
 
 

@@ -49,6 +49,7 @@ def random_history(
     each_value_once: bool = False,
     changes: Sequence[str] = ("write", "delete"),
     read_values: Sequence[str] = "abc-",
+    info_weight: int = 1,
 ) -> History:
     """Return six operations by three clients on a few values, with random read results."""
     lines: list[str] = []
@@ -62,7 +63,7 @@ def random_history(
         process = processes[client]
         if process in in_flight:
             f, value = in_flight.pop(process)
-            kind = rng.choices(["ok", "info", "fail"], [8, 1, 1])[0]
+            kind = rng.choices(["ok", "info", "fail"], [8, info_weight, 1])[0]
             value = rng.choice(read_values) if f == "read" else value
             lines.append(f"{process} {kind} {f} {value}")
             if kind == "info":
@@ -106,9 +107,12 @@ def test_search_agrees_with_brute_force_on_registers(
 
 
 @pytest.mark.slow
-def test_search_agrees_with_brute_force_on_compare_and_swap() -> None:
+@pytest.mark.parametrize("info_weight", [1, 12])
+def test_search_agrees_with_brute_force_on_compare_and_swap(info_weight: int) -> None:
     rng = random.Random(16)
-    histories = (random_history(rng, changes=("write", "cas")) for _ in range(500))
+    histories = (
+        random_history(rng, changes=("write", "cas"), info_weight=info_weight) for _ in range(1000)
+    )
     assert min(compare_with_brute_force("register", histories).values()) > 30
 
 
@@ -163,6 +167,15 @@ def test_indeterminate_writes_and_siblings_follow_single_copy_semantics(
     story: str, has_order: bool
 ) -> None:
     assert search_finds_order(make_history(*sequential(story))) is has_order
+
+
+@pytest.mark.parametrize(("last_read", "has_order"), [("w7", True), ("a", False)])
+def test_many_indeterminate_operations_need_few_states(last_read: str, has_order: bool) -> None:
+    """A long outage leaves operations of which any subset may have taken effect."""
+    outage = [f"{n + 100} info write v{n} | {n + 200} info cas [v{n};w{n}]" for n in range(30)]
+    story = " | ".join([*outage, f"0 write a | 0 cas [a;b] | 0 read {last_read}"])
+    operations = make_history(*sequential(story)).operations
+    assert is_linearizable(MODELS["register"], operations, SearchBudget(500)) is has_order
 
 
 def test_exhausted_search_budget_gives_an_unknown_verdict() -> None:
