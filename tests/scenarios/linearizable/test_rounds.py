@@ -2,6 +2,7 @@
 
 import pytest
 
+from kvctl.sim.hosts import CrashMoment
 from kvctl_node.config import RepairConfig, TimingConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import PutDone
@@ -168,3 +169,26 @@ def test_ceiling_is_synced_before_a_promise_is_sent():
     cluster.hold(kind=KeyPromise)
     cluster.begin("n1", "v")
     assert synced[-1] > 5000
+
+
+def test_vote_that_was_not_committed_does_not_count():
+    cluster = PaxosCluster()
+    cluster.hold(receiver="n3")
+    cluster.hold(kind=KeyAccept)
+    request = cluster.begin("n1", "v")
+    cluster.kill("n3")
+    cluster.link_notice_s = 0.05  # Anything that n2 sends arrives before its link is missed.
+    cluster.hosts["n2"].crash_point = CrashMoment.COMMIT_FAILS
+    cluster.deliver(KeyAccept)
+    assert failure_kind(cluster.await_reply(request.id, 40)) == FailureKind.INDETERMINATE
+
+
+def test_coordinator_sends_no_proposal_that_it_rejects_itself():
+    """The write still counts as not applied, so no other replica may have seen it."""
+    cluster = PaxosCluster()
+    cluster.hold(kind=KeyPromise)
+    request = cluster.begin("n1", "v")
+    cluster.node("n1").parts.replica.promises.promise(b"k", 9)
+    cluster.deliver(KeyPromise)
+    assert failure_kind(cluster.await_reply(request.id, 40)) == FailureKind.UNAVAILABLE
+    assert cluster.read_without("n2", "n1") is None

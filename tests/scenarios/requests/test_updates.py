@@ -11,9 +11,9 @@ from kvctl_node.causality.dvvset import EMPTY_OBJECT, ValueType, decode_object, 
 from kvctl_node.errors import FailureKind
 from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.protocol.client_messages import ClientUpdate, PutKind, UpdateOperation
-from kvctl_node.protocol.peer_messages import FeatureSupport, ReplicaPut
+from kvctl_node.protocol.peer_messages import FeatureSupport, ReplicaPut, ReplicaPutAck
 from tests.scenarios.frames import send_batch
-from tests.scenarios.linearizable.helpers import PaxosCluster
+from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
 from tests.scenarios.repair.helpers import cut_off, drop_tap, non_replica_for, replicas_agree
 from tests.scenarios.responses import failure_kind
 
@@ -74,6 +74,19 @@ def test_retry_is_not_applied(cluster):
     assert cluster.get("n1", "k").content == b""
 
 
+def test_ring_change_does_not_apply_a_stored_update_again():
+    cluster = PaxosCluster(timing=PATIENT)
+    cluster.hold(kind=ReplicaPutAck)
+    request = cluster.put_request("counter", "", kind=PutKind.UPDATE, timeout_s=30)
+    cluster.send("n1", ClientUpdate(**asdict(request), by=1))
+    cluster.run_for(0.05)
+    cluster.stop_holding()
+    cluster.change_members("n1", add=(cluster.add_host("n4"),), remove=("n3",))
+    reply = cluster.await_reply(request.id, 20)
+    assert total_of(decode_object(cluster.get("n1", "counter").content).siblings) == 1
+    assert failure_kind(reply) == FailureKind.INDETERMINATE
+
+
 def test_set_is_not_limited_by_the_number_of_siblings(cluster):
     elements = tuple(b"%d" % number for number in range(1000))
     assert update(cluster, "n1", operation=ADD, elements=elements).result == b"1000"
@@ -98,6 +111,7 @@ def restore(cluster, kind, *values, via="n1"):
 
 
 def test_restore_sets_a_counter_instead_of_adding_to_it(cluster):
+    update(cluster, "n3", by=7)
     for _ in range(2):
         restore(cluster, ValueType.COUNTER, b"40")
     assert update(cluster, "n2", by=2).result == b"42"

@@ -6,9 +6,12 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl_node.causality import crdt
+from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.crdt import Updated, Updater, elements_of, total_of
 from kvctl_node.causality.dvvset import ValueType
+from kvctl_node.coordinator import put
 from kvctl_node.coordinator.read_before_write import PriorRead
+from kvctl_node.coordinator.routing import RequestRouter
 from kvctl_node.coordinator.update import UpdateCoordinator
 
 
@@ -81,3 +84,34 @@ def expiry_is_not_inherited(patch: pytest.MonkeyPatch) -> None:
 def expired_siblings_count(patch: pytest.MonkeyPatch) -> None:
     """Build on expired siblings instead of superseding them."""
     patch.setattr(crdt, "has_expired", lambda sibling, now_ms: False)
+
+
+def ring_change_applies_an_update_again(patch: pytest.MonkeyPatch) -> None:
+    """Restart a stored update as a first attempt when the ring changes."""
+    patch.setattr(
+        UpdateCoordinator, "unfinished_requests", lambda self: [(self._request, self.origin)]
+    )
+
+
+def fallback_nodes_coordinate(patch: pytest.MonkeyPatch) -> None:
+    """Let any node coordinate an update, and so add a subtotal of its own."""
+
+    def coordinate(self: RequestRouter, request, plan, origin, now) -> None:
+        partition = self._here.ring.map.partition_of(request.key)
+        update = UpdateCoordinator(self._here, request, partition, plan, origin, now)
+        self._in_flight.begin(update, now)
+
+    patch.setattr(RequestRouter, "_forward", coordinate)
+
+
+def restore_adds_to_the_counter(patch: pytest.MonkeyPatch) -> None:
+    """Keep the subtotals that a restore saw."""
+    restore = put.restore_object
+    patch.setattr(
+        put, "restore_object", lambda content, _, **rest: restore(content, EMPTY_CONTEXT, **rest)
+    )
+
+
+def repeated_restore_counts_twice(patch: pytest.MonkeyPatch) -> None:
+    """Add up all subtotals, even those of two attempts of one restore."""
+    patch.setattr(crdt, "total_of", lambda siblings: sum(int(item.value) for item in siblings))

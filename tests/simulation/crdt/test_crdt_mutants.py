@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from inspect import signature
 
 import pytest
 
@@ -69,12 +70,26 @@ def test_simulation_catches_mutant(mutant, override, start, monkeypatch):
         ),
         (mutants.expiry_is_not_inherited, updates.test_counter_expires_as_a_whole_and_starts_again),
         (mutants.expired_siblings_count, updates.test_counter_expires_as_a_whole_and_starts_again),
+        (
+            mutants.ring_change_applies_an_update_again,
+            updates.test_ring_change_does_not_apply_a_stored_update_again,
+        ),
+        (mutants.fallback_nodes_coordinate, updates.test_side_without_a_primary_applies_nothing),
+        (
+            mutants.restore_adds_to_the_counter,
+            updates.test_restore_sets_a_counter_instead_of_adding_to_it,
+        ),
+        (
+            mutants.repeated_restore_counts_twice,
+            updates.test_restore_that_missed_its_first_attempt_does_not_double_a_counter,
+        ),
     ],
 )
 def test_directed_schedule_catches_mutant(mutant, schedule, monkeypatch):
     mutant(monkeypatch)
+    fixtures = [SimulatedCluster(3)] if signature(schedule).parameters else []
     with pytest.raises(AssertionError):
-        schedule(SimulatedCluster(3))
+        schedule(*fixtures)
 
 
 @pytest.mark.parametrize(

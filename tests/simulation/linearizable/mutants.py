@@ -259,3 +259,15 @@ def round_outlives_its_epoch(patch: pytest.MonkeyPatch) -> None:
     """Let a round continue across a ring change."""
     patch.setattr(RequestsInFlight, "take_unfinished", lambda self, now: [])
     patch.setattr(KeyQueues, "clear", lambda self: None)
+
+
+def coordinator_sends_before_it_votes(patch: pytest.MonkeyPatch) -> None:
+    """Send a round's message even if the coordinator's own acceptor rejects it."""
+    send = Proposer._send
+
+    def send_first(self, record, message, now):
+        if isinstance(message, KeyAccept):
+            self.here.outbox.send_to_all(self._plan.others, message)
+        send(self, record, message, now)
+
+    patch.setattr(Proposer, "_send", send_first)

@@ -13,6 +13,7 @@ from tests.scenarios.linearizable import test_rounds as rounds
 from tests.simulation.data_centers import with_data_centers
 from tests.simulation.linearizable import mutants
 from tests.simulation.linearizable.simulation import with_linearizable_keys
+from tests.simulation.mutants import response_sent_before_commit
 from tests.simulation.seeds import run_seed
 
 SCHEDULES = [
@@ -110,6 +111,11 @@ SCHEDULES = [
         mutants.round_outlives_its_epoch,
         catching_up.test_round_from_an_earlier_epoch_does_not_complete,
     ),
+    (
+        mutants.coordinator_sends_before_it_votes,
+        rounds.test_coordinator_sends_no_proposal_that_it_rejects_itself,
+    ),
+    (response_sent_before_commit, rounds.test_vote_that_was_not_committed_does_not_count),
 ]
 SEEDS = [
     (mutants.accept_ignores_promises, 3),
@@ -149,7 +155,7 @@ def test_every_mutant_has_a_schedule():
         for name, function in getmembers(mutants, isfunction)
         if function.__module__ == mutants.__name__ and not name.startswith("_")
     }
-    assert {mutant for mutant, _ in SCHEDULES} == defined
+    assert {mutant for mutant, _ in SCHEDULES} >= defined
 
 
 @pytest.mark.parametrize("seed", range(4))
