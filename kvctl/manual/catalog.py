@@ -22,7 +22,14 @@ PAGE_ALIASES = {
 
 SECTION_ALIASES = {
     "autoscale": ("membership", "Autoscaling"),
+    "disks": ("failures", "Disk failures"),
+    "events": ("monitoring", "Events"),
+    "example-service": ("testing", "Example service"),
     "exit-codes": ("scripts", "Exit codes"),
+    "limits": ("keys", "Limits"),
+    "metrics": ("monitoring", "Metrics"),
+    "stores": ("records", "External stores"),
+    "traces": ("monitoring", "Tracing"),
 }
 """Names that open one section of a page, with the page and the section's title."""
 
@@ -83,6 +90,8 @@ def section_text(name: str) -> str | None:
     """Return the section that `name` refers to as `PAGE TITLE`, such as `json status`."""
     first, _, title = name.partition(" ")
     page = find_page(first)
+    if page in SECTION_ALIASES:
+        page, _ = SECTION_ALIASES[page]
     if page == "python":
         return find_section(page, title) or _python_entry(title)
     return find_section(page, title) if page in page_files() else None

@@ -28,7 +28,8 @@ def section(topic: str, heading: str) -> str:
 
 def find_section(topic: str, title: str) -> str | None:
     """Return the Markdown of the section with this title, in any case, with its subsections."""
-    pattern = rf"^(#{{2,}}) (?i:{re.escape(title)})\n.*?(?=^(?!\1#)#+ |\Z)"
+    block_or_line = r"```.*?\n```\n|[^\n]*\n"  # A comment in a code block is not a heading.
+    pattern = rf"^(#{{2,}}) (?i:{re.escape(title)})\n(?:{block_or_line})*?(?=(?!\1#)#+ |\Z)"
     found = re.search(pattern, page_text(topic), re.MULTILINE | re.DOTALL)
     return found[0].rstrip() + "\n" if found else None
 

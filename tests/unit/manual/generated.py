@@ -49,12 +49,12 @@ from tests.unit.manual.engine_support import engine_support
 
 ROOT = Path(__file__).parents[3]
 PAGE_GROUPS = {
-    "Concepts": "architecture keys data-types expiry failures guarantees disks learn lab "
+    "Concepts": "architecture keys data-types expiry failures guarantees learn lab "
     "assignments glossary",
     "Operations": "install commands dashboard settings membership data-centers upgrade "
-    "limits performance troubleshooting coming-from",
-    "Observability and testing": "testing example-service check scenarios events metrics traces",
-    "Integration": "python scripts json records redis http stores cassandra protocol",
+    "performance troubleshooting coming-from",
+    "Observability and testing": "testing check scenarios monitoring",
+    "Integration": "python scripts json records redis http cassandra protocol",
 }
 """The README's table of contents."""
 _SCHEMA_NAMES = {struct: name for name, structs in reversed(SCHEMAS.items()) for struct in structs}

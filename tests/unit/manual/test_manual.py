@@ -15,6 +15,7 @@ from kvctl.dashboard.keymap import GLOBAL_KEYS
 from kvctl.manual.catalog import (
     PAGE_ALIASES,
     definition_text,
+    find_page,
     find_term,
     glossary,
     section_text,
@@ -118,15 +119,30 @@ def test_a_page_still_opens_under_its_earlier_name(name: str) -> None:
 
 @pytest.mark.parametrize(
     ("name", "fact"),
-    [("exit-codes", "| 124 |"), ("exit codes", "| 124 |"), ("autoscale", "80 minutes")],
+    [
+        ("autoscale", "80 minutes"),
+        ("disks", "| Full disk |"),
+        ("events", "| `hint_stored` |"),
+        ("example-service", "def test_"),  # This follows a comment that looks like a heading.
+        ("exit-codes", "| 124 |"),
+        ("exit codes", "| 124 |"),
+        ("limits", "| Key size |"),
+        ("metrics", "| `kvctl_keys` |"),
+        ("stores", "REDISCLI_AUTH"),
+        ("traces", "| `coordinate put` |"),
+    ],
 )
 def test_a_merged_page_still_opens_under_its_name(name: str, fact: str) -> None:
     assert fact in topic_text(name)
 
 
+def test_a_subsection_opens_under_the_name_of_a_merged_page() -> None:
+    assert section_text("traces sampling").startswith("### Sampling\n")
+
+
 @pytest.mark.parametrize(
     ("name", "suggested"),
-    [("architcture", "architecture"), ("exit", "exit-codes"), ("grafana", "metrics")],
+    [("architcture", "architecture"), ("exit", "exit-codes"), ("grafana", "monitoring")],
 )
 def test_an_unknown_topic_suggests_a_page(name: str, suggested: str) -> None:
     with pytest.raises(InvalidRequestError) as rejected:
@@ -156,11 +172,10 @@ def test_a_standard_term_is_defined(name: str) -> None:
 
 
 def test_every_glossary_entry_is_reachable_and_names_a_page() -> None:
-    pages = topics()
     terms = list(glossary())
     assert terms
     for term in terms:
-        assert term.page in pages, term
+        assert find_page(term.page), term
         assert find_term(term.name) == term
 
 
