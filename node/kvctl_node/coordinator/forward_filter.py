@@ -4,8 +4,11 @@ The network can deliver a forward twice. The duplicate must not be applied, and 
 either: the forwarding node would report that nothing was stored, or try another replica.
 
 A bounded in-memory table identifies recent duplicates, which are ignored. After a restart or an
-eviction, the node cannot tell whether it has handled a forward. An update or a linearizable write
-has no idempotency record that could decide this, so its outcome is reported as unknown.
+eviction, the node cannot tell whether it has handled a forward:
+
+* A plain put is dropped, as if the network had lost it. A client that is still waiting times out
+  and retries. The node cannot run it as a retry itself, because it may have rejected the original.
+* An update or a linearizable write cannot be retried, so its outcome is reported as unknown.
 """
 
 from __future__ import annotations
@@ -16,7 +19,8 @@ from kvctl_node.coordinator.base import CoordinatingNode
 from kvctl_node.errors import FailureKind
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate, Failed
-from kvctl_node.protocol.peer_messages import Forward, ForwardReply, ReplicaRefused
+from kvctl_node.protocol.peer_messages import Forward, ForwardReply
+from kvctl_node.protocol.trace_messages import TRACED
 
 SEEN_FORWARDS_MAX: Final = 8192
 """Maximum number of forwarded puts remembered for duplicate detection."""
@@ -36,22 +40,17 @@ class ForwardFilter:
     def admit(self, sender: str, message: Forward) -> bool:
         """Return whether to handle the request. If not, any response has already been sent."""
         here, request = self._here, message.request
-        is_put = isinstance(request, ClientPut)
-        if is_put and self._is_duplicate(sender, message):
+        if not isinstance(request, ClientPut):
+            return True
+        if self._is_duplicate(sender, message):
             return False
-        if type(request) is ClientUpdate or (
-            is_put and request.key.startswith(here.ring.linearizable)
-        ):
-            if self._may_predate_restart(message) or self._may_be_evicted(sender, message):
-                reason = f"{here.name} cannot tell whether it already applied the forwarded write"
-                failed = Failed(request.id, FailureKind.INDETERMINATE, reason)
-                here.outbox.send(sender, ForwardReply(message.id, failed))
-                return False
-        elif message.target_generation and self._may_predate_restart(message):
-            reason = "the node restarted after the request was sent"
-            here.outbox.send(sender, ReplicaRefused(message.id, FailureKind.UNAVAILABLE, reason))
-            return False
-        return True
+        if not (self._may_predate_restart(message) or self._may_be_evicted(sender, message)):
+            return True
+        if type(request) is ClientUpdate or request.key.startswith(here.ring.linearizable):
+            reason = f"{here.name} cannot tell whether it already applied the forwarded write"
+            failed = Failed(request.id, FailureKind.INDETERMINATE, reason)
+            here.outbox.send(sender, ForwardReply(message.id, failed))
+        return False
 
     def _is_duplicate(self, sender: str, message: Forward) -> bool:
         """Remember a forwarded put, and return whether the table already held it."""
@@ -61,6 +60,7 @@ class ForwardFilter:
         seen[sender, message.id] = message.request.deadline_ms
         if len(seen) > SEEN_FORWARDS_MAX:
             peer, forward_id = oldest = next(iter(seen))
+            forward_id &= ~TRACED
             highest_id, latest_ms = self._evicted.get(peer, (0, 0))
             self._evicted[peer] = max(highest_id, forward_id), max(latest_ms, seen.pop(oldest))
         return False
@@ -72,7 +72,7 @@ class ForwardFilter:
         disk is rolled back, and one request can have a distant deadline.
         """
         highest_id, latest_ms = self._evicted.get(sender, (0, 0))
-        return message.id <= highest_id and message.request.deadline_ms <= latest_ms
+        return message.id & ~TRACED <= highest_id and message.request.deadline_ms <= latest_ms
 
     def _may_predate_restart(self, message: Forward) -> bool:
         """Return whether the request may have been sent to an earlier process of this node."""

@@ -69,7 +69,7 @@ class ForwardedRequest(RequestCoordinator):
             return
         target = self._target = self._rng.choice(targets)
         watch = self._detector.members.get(target)
-        generation = 0 if watch is None else watch.generation
+        generation = 0 if watch is None else max(watch.generation, watch.acked_generation)
         here.outbox.send(target, Forward(self.id, request, generation))
 
     @property

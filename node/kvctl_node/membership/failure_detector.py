@@ -61,6 +61,8 @@ class MemberHealth(msgspec.Struct):
     """When the newest known heartbeat was emitted, whichever path it arrived by."""
     phi: PhiAccrual
     generation: int = 0
+    acked_generation: int = 0
+    """The generation in the member's latest probe response, which can be ahead of gossip."""
     belief: Liveness = Liveness.SUSPECT
     stale: bool = False
     observers: tuple[str, ...] = ()

@@ -306,6 +306,7 @@ class MembershipService:
             or sender not in self.detector.members
         ):
             return False
+        self.detector.members[sender].acked_generation = message.generation
         self.expiry.on_report(sender, message.expiry)
         self.data_types.on_report(sender, message.data_types)
         self.clock.on_ping_ack(sender, message, now)

@@ -7,22 +7,14 @@ from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.config import LimitsConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import GetDone, PutDone, PutKind, RepairMode
-from kvctl_node.protocol.peer_messages import (
-    Forward,
-    ForwardReply,
-    ReplicaPut,
-    ReplicaPutAck,
-    ReplicaRefused,
-)
+from kvctl_node.protocol.peer_messages import Forward, ReplicaPut, ReplicaPutAck
 from kvctl_node.protocol.repair_messages import HandoffPut
 from tests.scenarios.repair.helpers import (
     corrupt_keys,
     cut_off,
     drop_tap,
-    inject,
     non_replica_for,
     replicas_agree,
-    restart,
     watch,
 )
 from tests.scenarios.responses import context_token, failure_kind, values
@@ -164,24 +156,6 @@ def test_unanswered_forward_gets_no_reply_so_client_can_retry():
     assert not cluster.node(outsider).parts.requests.in_flight.unanswered
     cluster.tap = None
     assert isinstance(cluster.put(outsider, "k", "v", client=9, sequence=1, attempt=1), PutDone)
-
-
-def test_replayed_forward_is_rejected_after_target_restarts():
-    """A restarted node must reject a request that was forwarded to its previous generation.
-
-    The previous generation may already have handled the request.
-    """
-    cluster = SimulatedCluster(5)
-    cluster.run_for(2)
-    outsider = non_replica_for(cluster, "k")
-    forwards = watch(cluster, Forward)
-    cluster.put(outsider, "k", "v")
-    [(_, target, forward)] = forwards
-    restart(cluster, target)
-    cluster.run_for(1)
-    replies = watch(cluster, ReplicaRefused, ForwardReply)
-    inject(cluster, outsider, target, forward)
-    assert [type(reply) for _, _, reply in replies] == [ReplicaRefused]
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -10,10 +10,9 @@ from kvctl_node.causality.dvvset import decode_context, decode_object
 from kvctl_node.config import RepairConfig
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, GetDone, PutDone, PutKind, RepairMode
-from kvctl_node.protocol.peer_messages import Forward, PeerFrame, ReplicaRefused
 from kvctl_node.protocol.repair_messages import MerkleQuery
 from tests.scenarios.frames import write_to_one_replica
-from tests.scenarios.repair.helpers import corrupt_keys, cut_off, non_replica_for, restart, watch
+from tests.scenarios.repair.helpers import corrupt_keys, cut_off, non_replica_for, restart
 from tests.scenarios.responses import failure_kind, values
 
 
@@ -58,21 +57,6 @@ def test_duplicated_forward_is_applied_once():
     assert {
         len(decode_object(record).siblings) for record in cluster.primary_records("k").values()
     } == {1}
-
-
-def test_forward_to_earlier_generation_is_rejected():
-    cluster = SimulatedCluster(5)
-    sender = non_replica_for(cluster, "k")
-    target = next(iter(cluster.primary_records("k")))
-    restart(cluster, target)
-    cluster.run_for(1)
-    rejections = watch(cluster, ReplicaRefused)
-    forward = Forward(77, cluster.put_request("k", "v"), target_generation=1)
-    epoch = cluster.node(target).ring_epoch
-    cluster.arrive(target, PeerFrame(sender, epoch, [forward]))
-    cluster.run_for(1)
-    assert 77 in {rejection.id for _, _, rejection in rejections}
-    assert set(cluster.primary_records("k").values()) == {None}
 
 
 def test_retry_context_does_not_cover_later_write(cluster):
