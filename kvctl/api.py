@@ -71,29 +71,20 @@ _REQUEST_TIMEOUT_S = 5.0
 class Cluster:
     """A local cluster of node processes, either temporary or persistent.
 
-    Without a name, the cluster is temporary. A `with` block starts it, and deletes it on exit:
+    Without a name, the cluster is temporary: a `with` block starts it, and deletes it on exit.
+    `Cluster(name="shop")` refers to a persistent cluster, such as one that `kvctl up` started. A
+    `with` block is then optional; it starts the cluster if necessary, and leaves it running.
 
-        with kvctl.Cluster(nodes=3) as cluster:
-            client = cluster.client()
-            client.put("greeting", b"hello")
-            cluster.kill("n2")
+    Pass nodes as separate arguments, as one string such as `"n1,n2"`, or as `"@b"` for every node
+    in data center b. `start`, `stop`, `restart`, `kill`, `pause`, `resume` and `wipe` return the
+    names of the nodes that they affected, and raise `ConfigError` for an unknown node.
 
-    With a name, the object refers to a persistent cluster, such as one that `kvctl up` started. A
-    `with` block starts that cluster if necessary, and leaves it running on exit:
-
-        kvctl.Cluster(name="shop").kill("n2")
-
-    Methods accept nodes as the CLI does: `"n1", "n2"`, `"n1,n2"`, or `"@b"` for every node in data
-    center b. `start`, `stop`, `restart`, `kill`, `pause`, `resume` and `wipe` act on all nodes if
-    you pass none, and raise `ConfigError` for an unknown node.
-
-    Faults also work as context managers. `with cluster.partition("n1", "n2,n3"):` heals the network
-    partition on exit, and `with cluster.kill("n1"):` starts the node again.
+    A fault that is used as a context manager is undone on exit (see `AffectedNodes` and
+    `Injected`).
 
     An argument of the wrong type raises `InvalidRequestError` before the method has any effect.
-    Methods that need an existing cluster raise `ClusterNotFoundError` if there is none. Methods
-    that modify the cluster raise `LockedError` if they time out waiting for another command's lock.
-    Every kvctl error is a subclass of `StoreError`.
+    Methods that need an existing cluster raise `ClusterNotFoundError` if there is none, and those
+    that modify it raise `LockedError` if they time out waiting for its lock.
     """
 
     def __init__(
@@ -120,40 +111,34 @@ class Cluster:
         timeout_s: float = 30.0,
         caller: Caller = Caller(),  # noqa: B008 - immutable
     ) -> None:
-        """Describe a cluster without starting it. Use `with` or `start_all` to start it.
+        """Define a cluster without starting it.
 
         The options are those of `kvctl up`. For an existing cluster, `start_all` keeps the current
         value of an omitted option, and rejects an option that conflicts with the cluster.
 
         Args:
             nodes: The number of nodes. The default is 3, or 5 for a named cluster.
-            name: The name of a persistent cluster. Without a name, the cluster is temporary and is
-                deleted at the end of the `with` block.
-            home: The home directory of a named cluster. The default is `$KVCTL_HOME` or the
-                platform's user state directory.
-            engine: `"builtin"` for kvctl's own store, or `"cassandra"` for Apache Cassandra (see
-                `kvctl help cassandra`). The default is the engine of an existing cluster, and
-                otherwise `"builtin"`.
+            name: The name of a persistent cluster.
+            home: The home directory of a named cluster, as in `connect`.
+            engine: `"builtin"` (the default for a new cluster) or `"cassandra"` (see
+                `kvctl help cassandra`). An existing cluster defaults to its own engine.
             replicas: The replication factor (N), per data center if `dc` is given. The default is
                 3, or the number of nodes if that is lower.
-            r: The read quorum: a number of replicas, `"one"`, `"quorum"` (the default) or `"all"`.
-            w: The write quorum, with the same values as `r`.
-            mode: `"sloppy"` to count fallback nodes toward R and W, or `"strict"` to count only
-                primary replicas.
+            r: The read quorum. The default is `"quorum"`.
+            w: The write quorum. The default is `"quorum"`.
+            mode: The default quorum mode, as in `Client.get`.
             dc: The number of nodes in each data center, such as `{"a": 3, "b": 3}`.
-            level: The default consistency level across data centers: `"local"`, `"quorum"` or
-                `"each"`.
+            level: The default consistency level, as in `Client.get`.
             durability: `"os"` for writes that survive a process crash, or `"fsync"` for writes
                 that also survive a power loss.
-            linearizable: The prefixes of the keys that are linearizable and accept conditional
-                writes, such as `["lock:"]`. The prefix `""` matches every key.
+            linearizable: The prefixes of the linearizable keys, such as `["lock:"]`. The prefix
+                `""` matches every key.
             capacity: Relative capacities by node name, such as `{"n1": 2.0}`.
             zone: Zones by node name, such as `{"n1": "rack1"}`.
             config: A complete configuration. The other options take precedence over it.
-            cassandra_version: The version of Cassandra: `"4.1"`, `"5.0"` (the default), or a
-                release such as `"4.1.7"`.
+            cassandra_version: `"4.1"`, `"5.0"` (the default), or a release such as `"4.1.7"`.
             settings: Cassandra's settings, such as `{"materialized_views_enabled": True}`.
-            schema: A CQL file to apply to a Cassandra cluster. `reset` returns to this schema.
+            schema: A CQL file to apply once the Cassandra nodes are up.
             timeout_s: Seconds to wait for nodes to become ready or to agree on a change.
             caller: The lock timeout, and callbacks for progress messages and warnings.
 
@@ -188,7 +173,7 @@ class Cluster:
         self._engine_name = engine
         self._temporary: TemporaryHome | None = None
         self.timeout_s = timeout_s
-        """Seconds to wait for nodes to become ready or to agree on a change."""
+        """The constructor's `timeout_s`."""
         self._caller = caller
         self._clients: list[KeyValueClient | AsyncClient] = []
         self._initial_quorum: QuorumConfig | None = None
@@ -207,10 +192,10 @@ class Cluster:
     # ------------------------------------------------------------------ cluster lifecycle
 
     def start_all(self) -> None:
-        """Create the cluster if necessary, start it, and wait until it is ready.
+        """Call `up` with the constructor's options, as entering a `with` block does.
 
-        Entering a `with` block calls this method. A temporary cluster can be started only once
-        until it is removed, and is removed if it fails to start. Raises the same errors as `up`.
+        A temporary cluster is removed if it fails to start. Once it has started, you must `remove`
+        it before you call this method again.
         """
         if not self._is_persistent:
             assert self._temporary is None, "the cluster has already been started"
@@ -232,14 +217,11 @@ class Cluster:
                 options, and an existing cluster keeps its configuration.
             wait: Whether to wait until every node is serving and can reach every other node.
 
-        Returns:
-            A report with the cluster's configuration and the nodes that were started.
-
         Raises:
             `ContradictionError`: An option conflicts with the existing cluster.
             `ConfigError`: The configuration is invalid.
             `NodeStartError`: A node failed to start.
-            `WaitTimeoutError`: The cluster was not ready within `timeout_s`.
+            `WaitTimeoutError`: The nodes were not ready within `timeout_s`.
         """
         with self._open() as engine:
             return engine.up(options or self._up_options(), wait=wait)
@@ -247,15 +229,12 @@ class Cluster:
     def down(self, *, purge: bool = False, grace_s: float = GRACE_S) -> DownDocument:
         """Stop all of the cluster's processes, including any that are missing from the registry.
 
-        Calling this on a stopped cluster has no further effect.
+        This is idempotent.
 
         Args:
-            purge: Whether to kill the nodes and delete all data. An ephemeral cluster, which
-                includes a temporary one, is always purged.
+            purge: Whether to kill the nodes and delete all data. An ephemeral or temporary cluster
+                is always purged.
             grace_s: Seconds to wait after SIGTERM before sending SIGKILL.
-
-        Returns:
-            The nodes that were stopped or had to be killed, and whether the data was deleted.
         """
         with self._open() as engine:
             return engine.down(purge=purge, grace_s=grace_s)
@@ -331,13 +310,9 @@ class Cluster:
         return self.config.names
 
     def client(self, **options: Any) -> KeyValueClient:
-        """Connect a new client, which is closed by `remove` or at the end of the `with` block.
+        """Create a client, with the options and errors of `kvctl.connect`.
 
-        Args:
-            **options: Keyword arguments for `kvctl.connect`.
-
-        Returns:
-            The client. Raises the same errors as `kvctl.connect`.
+        The client is closed by `remove` or at the end of the cluster's `with` block.
         """
         with self._open(options.pop("remember", RECENT_REQUESTS_MAX)) as engine:
             client = engine.connect(**{"timeout_s": _REQUEST_TIMEOUT_S, **options})
@@ -345,14 +320,7 @@ class Cluster:
         return client
 
     def async_client(self, **options: Any) -> AsyncClient:
-        """Create an asyncio client, which is closed by `remove` or at the end of the `with` block.
-
-        Args:
-            **options: Keyword arguments for `kvctl.connect_async`.
-
-        Returns:
-            The client. Raises the same errors as `kvctl.connect_async`.
-        """
+        """Create a client as `client` does, but with `kvctl.connect_async`."""
         with self._open(options.pop("remember", RECENT_REQUESTS_MAX)) as engine:
             client = engine.connect_async(**{"timeout_s": _REQUEST_TIMEOUT_S, **options})
         self._clients = [*self.clients, client]
@@ -380,14 +348,10 @@ class Cluster:
     # ------------------------------------------------------------------ node lifecycle
 
     def start(self, *nodes: str, wait: bool = True) -> tuple[str, ...]:
-        """Start the nodes that are not running.
+        """Start the nodes (by default, all) that are not running.
 
         Args:
-            *nodes: The nodes to start. The default is all nodes.
             wait: Whether to wait until the nodes are serving and reachable by their peers.
-
-        Returns:
-            The nodes that were started.
 
         Raises:
             `ContradictionError`: A node is paused. Use `resume` instead.
@@ -400,31 +364,23 @@ class Cluster:
     def stop(
         self, *nodes: str, for_s: float | None = None, grace_s: float = GRACE_S
     ) -> AffectedNodes:
-        """Stop nodes gracefully, and wait until their processes have exited.
+        """Stop nodes (by default, all) gracefully, and wait until their processes have exited.
 
         Args:
-            *nodes: The nodes to stop. The default is all nodes.
             for_s: Seconds after which a background process starts the nodes again.
             grace_s: Seconds to wait after SIGTERM before sending SIGKILL.
-
-        Returns:
-            The nodes that were running. As a context manager, the result starts them on exit.
         """
         with self._open() as engine:
             stopped = engine.stop(*nodes, for_s=for_s, grace_s=grace_s)
             return AffectedNodes(stopped, self._start_if_down)
 
     def restart(self, *nodes: str, wait: bool = True, rolling: bool = False) -> tuple[str, ...]:
-        """Stop nodes gracefully and start them again.
+        """Stop nodes (by default, all) gracefully and start them again.
 
         Args:
-            *nodes: The nodes to restart. The default is all nodes.
             wait: Whether to wait until the nodes are ready. A rolling restart always waits.
             rolling: Whether to restart one node at a time, waiting for the cluster to converge
                 in between, so that two replicas are never down together.
-
-        Returns:
-            The nodes that were restarted.
 
         Raises:
             `NodeStartError`: A node failed to start.
@@ -435,16 +391,12 @@ class Cluster:
             return engine.restart(*nodes, wait=wait, rolling=rolling)
 
     def kill(self, *nodes: str, for_s: float | None = None) -> AffectedNodes:
-        """Crash nodes with SIGKILL, and wait until their processes have exited.
+        """Crash nodes (by default, all) with SIGKILL, and wait until their processes have exited.
 
         The nodes have the state `dead` until they are started again.
 
         Args:
-            *nodes: The nodes to kill. The default is all nodes.
             for_s: Seconds after which a background process starts the nodes again.
-
-        Returns:
-            The nodes that were running. As a context manager, the result starts them on exit.
         """
         with self._open() as engine:
             return AffectedNodes(engine.kill(*nodes, for_s=for_s), self._start_if_down)
@@ -460,14 +412,12 @@ class Cluster:
             self.resume(*sorted(alive))
 
     def pause(self, *nodes: str, for_s: float | None = None) -> AffectedNodes:
-        """Freeze nodes with SIGSTOP. Their sockets stay open, but they do not respond.
+        """Freeze running nodes (by default, all) with SIGSTOP.
+
+        Their sockets stay open, but they do not respond.
 
         Args:
-            *nodes: The nodes to pause. The default is all running nodes.
             for_s: Seconds after which a background process resumes the nodes.
-
-        Returns:
-            The nodes that this call paused. As a context manager, the result resumes them on exit.
 
         Raises:
             `ContradictionError`: A named node is not running.
@@ -476,13 +426,7 @@ class Cluster:
             return AffectedNodes(engine.pause(*nodes, for_s=for_s), self._resume_if_alive)
 
     def resume(self, *nodes: str) -> tuple[str, ...]:
-        """Resume paused nodes with SIGCONT.
-
-        Args:
-            *nodes: The nodes to resume. The default is all paused nodes.
-
-        Returns:
-            The nodes that were resumed by this call.
+        """Resume paused nodes (by default, all) with SIGCONT.
 
         Raises:
             `ContradictionError`: A named node has no process.
@@ -491,22 +435,18 @@ class Cluster:
             return engine.resume(*nodes)
 
     def wipe(self, *nodes: str, wait: bool = True, force: bool = False) -> tuple[str, ...]:
-        """Delete the data on nodes to simulate disk loss.
+        """Delete the data on nodes (by default, all) to simulate disk loss.
 
         Nodes that were running or dead restart empty and rebuild from their peers. Stopped nodes
         stay stopped.
 
         Args:
-            *nodes: The nodes to wipe. The default is all nodes.
             wait: Whether to wait until the restarted nodes are ready.
             force: Whether to wipe a Cassandra node that holds the last replica of some data.
 
-        Returns:
-            The nodes that were wiped.
-
         Raises:
             `ContradictionError`: A Cassandra keyspace would lose data, and `force` is false.
-            `NodeStartError`: A node failed to restart.
+            `NodeStartError`: A node failed to start.
             `WaitTimeoutError`: The nodes were not ready within `timeout_s`.
         """
         with self._open() as engine:
@@ -522,23 +462,20 @@ class Cluster:
     def add_node(
         self, name: str | None = None, *, capacity: float = 1.0, zone: str = "", dc: str = ""
     ) -> str:
-        """Bootstrap a new node, and wait until it has streamed its share of the ring.
+        """Bootstrap a new node, wait until it has streamed its data, and return its name.
 
         Args:
             name: The node's name. The default is the first unused one of `n1`, `n2` and so on.
             capacity: The node's relative capacity, which determines its share of the ring.
             zone: The node's zone.
-            dc: The node's data center. This is required if the cluster has data centers.
-
-        Returns:
-            The name of the new node.
+            dc: The node's data center, which is required if the cluster has any.
 
         Raises:
             `ContradictionError`: The name is in use, or another change started first.
             `ConfigError`: The name or capacity is invalid.
             `InvalidRequestError`: `dc` is missing or unknown, or the nodes rejected the change.
-            `NodeStartError`: The node failed to start.
-            `ClusterUnreachableError`: The existing nodes do not respond.
+            `NodeStartError`: A node failed to start.
+            `ClusterUnreachableError`: The other nodes do not respond.
             `WaitTimeoutError`: The change did not start within `timeout_s`, or did not finish
                 within 10 minutes. A change that has started continues in the background.
             `KvctlError`: The change was rolled back.
@@ -552,7 +489,6 @@ class Cluster:
         """Decommission nodes: stream their data to the other nodes, then stop and delete them.
 
         Args:
-            *nodes: The names of the nodes to remove.
             lost: Whether to force-remove the nodes without streaming, because their disks are
                 permanently lost. This issues a Python warning if data may be lost, or if a node
                 is still running.
@@ -561,7 +497,7 @@ class Cluster:
             `ConfigError`: A node does not exist.
             `InvalidRequestError`: The removal is impossible, for example if no node would remain.
             `ContradictionError`: Another membership change started first.
-            `ClusterUnreachableError`: The remaining nodes do not respond.
+            `ClusterUnreachableError`: The other nodes do not respond.
             `WaitTimeoutError`: The change did not start within `timeout_s`, or did not finish
                 within 10 minutes. A change that has started continues in the background.
             `KvctlError`: The change was rolled back.
@@ -572,12 +508,8 @@ class Cluster:
     def replace_node(self, node: str, *, lost: bool = False) -> str:
         """Replace a node with a new one that has the same capacity, zone and data center.
 
-        Args:
-            node: The name of the node to decommission.
-            lost: Whether to force-remove the node without streaming, as in `remove_node`.
-
-        Returns:
-            The name of the new node. Raises the same errors as `add_node` and `remove_node`.
+        Return the new node's name. `lost` is as in `remove_node`, and the errors are those of
+        `add_node` and `remove_node`.
         """
         change = replacement_request(self.config, node, gives_up=lost)
         self._change_members(change)
@@ -602,9 +534,6 @@ class Cluster:
                 off from all other nodes. With several, a node in no group keeps all its links.
             for_s: Seconds after which the fault heals automatically.
 
-        Returns:
-            The fault's ID, which `heal` accepts. As a context manager, it heals the fault on exit.
-
         Raises:
             `InvalidRequestError`: A node is unknown or in two groups, or one side is empty.
         """
@@ -621,9 +550,6 @@ class Cluster:
             inward: Whether to drop messages sent to the nodes.
             outward: Whether to drop messages sent by the nodes.
             for_s: Seconds after which the fault heals automatically.
-
-        Returns:
-            The fault's ID, which `heal` accepts. As a context manager, it heals the fault on exit.
 
         Raises:
             `InvalidRequestError`: A node is unknown, or there is no link to cut.
@@ -643,11 +569,8 @@ class Cluster:
                 `FaultOptions` also work, such as `delay_ms=200`, `loss=0.1` and `for_s=60`. With
                 only `kind` or `first`, the selected messages are dropped.
 
-        Returns:
-            The fault's ID, which `heal` accepts. As a context manager, it heals the fault on exit.
-
         Raises:
-            `InvalidRequestError`: A link or an option value is invalid.
+            `InvalidRequestError`: An argument is invalid.
         """
         effect = parse_link_options(options)
         return self._inject(LinkSelector.parse("link", [links]), effect)
@@ -662,13 +585,7 @@ class Cluster:
             return engine.faults()
 
     def heal(self, fault_id: str = "") -> Healed:
-        """Heal one network fault or all of them. This does not start or resume nodes.
-
-        Args:
-            fault_id: The ID of the fault to heal. The default is all faults.
-
-        Returns:
-            A tuple of the faults that were healed.
+        """Heal the network fault `fault_id`, or all of them. This does not start or resume nodes.
 
         Raises:
             `InvalidRequestError`: No fault has that ID.
@@ -691,21 +608,21 @@ class Cluster:
         keyspace: str | None = None,
         table: str | None = None,
     ) -> PlaceDocument:
-        """Return the replicas and fallback nodes of a key, as `kvctl where` does.
+        """Return the replicas and fallback nodes of a key, whether or not they are up.
 
             cluster.kill(cluster.where("cart:17").primaries[0])
 
         Args:
-            key: The key, as text or UTF-8 bytes. It does not have to exist.
+            key: The key, which does not have to exist.
             without: Nodes to treat as unreachable. The result's `slots` then show which fallback
                 node replaces each of them.
             keyspace: On Cassandra, the keyspace whose replicas to return. The default is `kvctl`.
-            table: On Cassandra, the table that `key` is a partition key of, such as `"7:eu"` for
-                `(int, text)`. It is required if the keyspace's tables have different key types.
+            table: On Cassandra, the table whose partition key type is used to parse `key`, such as
+                `"7:eu"` for `(int, text)`. It is required if the keyspace's tables have different
+                key types.
 
         Returns:
-            The placement. `primaries` and `fallbacks` list node names in preference list order,
-            whether or not the nodes are up.
+            The placement that `kvctl where` prints.
 
         Raises:
             `InvalidRequestError`: The key is invalid, or the keyspace or table does not exist.
@@ -722,20 +639,13 @@ class Cluster:
             return engine.ring(timeout_s=_REQUEST_TIMEOUT_S).locate(key, unreachable)
 
     def flush(self, *nodes: str, timeout_s: float = 30.0) -> StorageDocument:
-        """Write each node's memtable to a new SSTable, as `kvctl flush` does.
-
-        Args:
-            *nodes: The nodes to flush. Defaults to all nodes.
-            timeout_s: Maximum time to wait, in seconds.
-
-        Returns:
-            Each node's storage before and after. `silent` lists the nodes that did not respond.
+        """Write the memtables of nodes (by default, all) to new SSTables, as `kvctl flush` does.
 
         Raises:
             `ConfigError`: A node is unknown.
-            `ClusterUnreachableError`: None of the nodes responded.
+            `ClusterUnreachableError`: No node responded.
             `UnavailableError`: The operation failed on a node, for example on a full disk.
-            `WaitTimeoutError`: A node did not finish in time.
+            `WaitTimeoutError`: A node did not finish within `timeout_s`.
         """
         with self._open() as engine:
             return engine.flush(*nodes, timeout_s=timeout_s)
@@ -743,26 +653,13 @@ class Cluster:
     def compact(self, *nodes: str, timeout_s: float = 30.0) -> StorageDocument:
         """Merge each node's SSTables into one, as `kvctl compact` does.
 
-        The errors are those of `flush`. Call `flush` first to include recent writes.
-
-        Args:
-            *nodes: The nodes to compact. Defaults to all nodes.
-            timeout_s: Maximum time to wait, in seconds.
-
-        Returns:
-            Each node's storage before and after. `silent` lists the nodes that did not respond.
+        The arguments and errors are those of `flush`. Call `flush` first to include recent writes.
         """
         with self._open() as engine:
             return engine.compact(*nodes, timeout_s=timeout_s)
 
     def backup(self, directory: Path | str) -> BackupDocument:
-        """Back up all records, including every write that was acknowledged before this call.
-
-        Args:
-            directory: The directory to write the backup to.
-
-        Returns:
-            A summary with the number of keys and bytes in the backup.
+        """Back up all records to `directory`, including every write acknowledged before the call.
 
         Raises:
             `InvalidRequestError`: The directory already contains a backup.
@@ -774,12 +671,10 @@ class Cluster:
             return backups.write_backup(client, self.name, Path(directory), r=r)
 
     def restore(self, directory: Path | str, *, replace: bool = False) -> None:
-        """Restore a backup, so that the cluster holds the same records as the backup.
+        """Restore the backup in `directory`, so that the cluster holds exactly its records.
 
         Args:
-            directory: A directory that `backup` wrote.
-            replace: Whether to overwrite existing keys and delete those that are not in the
-                backup. Otherwise the cluster must be empty.
+            replace: Whether to overwrite existing keys and delete those that are not in the backup.
 
         Raises:
             `InvalidRequestError`: The backup is invalid, or the cluster is not empty and
@@ -804,28 +699,22 @@ class Cluster:
                 node that does not respond in time is reported as `unresponsive`.
             keyspace: On Cassandra, the keyspace whose quorums and shares to report. The default is
                 `kvctl`. The result's `unavailable` always covers all keyspaces.
-
-        Returns:
-            The state of each node, and the active faults. `healthy` is true if all nodes are up.
         """
         with self._open() as engine:
             engine.inspect_keyspace(keyspace)
             return engine.status(timeout_s=timeout_s)
 
     def wait(self, condition: str, *, timeout_s: float = 30.0) -> float:
-        """Wait until a condition holds, as `kvctl wait` does.
+        """Wait until a condition holds, as `kvctl wait` does, and return the seconds waited.
 
         Args:
             condition: `"ready"`, `"converged"`, `"hints=0"`, `"noticed"`, or a liveness state
                 such as `"seen n3=down"`.
-            timeout_s: The maximum number of seconds to wait.
-
-        Returns:
-            The number of seconds waited.
 
         Raises:
-            `InvalidRequestError`: The condition is invalid.
-            `WaitTimeoutError`: The condition was not met in time. The message gives the reason.
+            `InvalidRequestError`: An argument is invalid.
+            `WaitTimeoutError`: The condition was not met within `timeout_s`. The message gives the
+                reason.
         """
         with self._open() as engine:
             return engine.wait(condition, timeout_s=timeout_s)
@@ -859,15 +748,12 @@ class Cluster:
             workload: The name of a `kvctl check` workload, such as `"set"`. The default is
                 `"register"`, or `"cas"` with `linearizable`.
             faults: Comma-separated fault kinds, such as `"kill,partition"`, or `"none"`.
-            time: How long to run the workload, such as `"10s"`.
+            time: How long to run the workload.
             seed: The random seed for the workload and the fault schedule.
             demand: Comma-separated guarantees to require even if the settings do not give them.
             out: A directory for the history and the report. By default, no files are kept.
             linearizable: Test keys under the cluster's first linearizable prefix, and require
                 linearizability.
-
-        Returns:
-            The verdict, with the result for each guarantee.
 
         Raises:
             `InvalidRequestError`: An argument is invalid.
@@ -899,23 +785,15 @@ class Cluster:
         mode: str | None = None,
         n: int | None = None,
     ) -> QuorumChange:
-        """Change R, W or the quorum mode without a restart. Omitted values stay the same.
+        """Change R, W or the quorum mode (`"sloppy"` or `"strict"`) without a restart.
 
-        The change is saved in `cluster.json`, and applied on every node that responds.
-
-        Args:
-            r: The read quorum.
-            w: The write quorum.
-            mode: `"sloppy"` or `"strict"`.
-            n: The replication factor, which must equal the current one.
-
-        Returns:
-            The new settings, and which nodes have confirmed them.
+        Omitted values stay the same. The change is saved in `cluster.json`, and applied on every
+        node that responds.
 
         Raises:
-            `ContradictionError`: `n` differs from the current value; that requires moving data.
+            `ContradictionError`: `n` differs from the current replication factor, which cannot
+                change without moving data.
             `ConfigError`: The resulting settings are invalid, such as R greater than N.
-            `InvalidRequestError`: A value has the wrong type.
         """
         return self._builtin().set_quorum(r=r, w=w, mode=mode, n=n)
 
@@ -929,9 +807,6 @@ class Cluster:
             wanted: New values by full setting name, such as `{"repair.keys_per_s": 500}`. A value
                 of None leaves the setting unchanged.
 
-        Returns:
-            The quorum settings, with the other changed values in `at_start`.
-
         Raises:
             `InvalidRequestError`: A name is unknown, or a value has the wrong type.
             `ContradictionError`: A setting is fixed at creation, such as `partitions`.
@@ -943,12 +818,8 @@ class Cluster:
     def set_autoscale(self, **changes: Any) -> None:
         """Change the autoscaler's settings, and start or stop it accordingly.
 
-        Args:
-            **changes: Fields of `AutoscaleConfig`, such as `enabled=True, min=3, max=6`.
-
-        Raises:
-            `ConfigError`: The resulting settings are invalid.
-            `InvalidRequestError`: A value has the wrong type.
+        Pass fields of `AutoscaleConfig`, such as `enabled=True, min=3, max=6`. The errors are those
+        of `change_settings`.
         """
         self.change_settings({f"autoscale.{name}": value for name, value in changes.items()})
 
@@ -957,10 +828,9 @@ class Cluster:
         return sidecars.autoscale_document(self.directory, self.config)
 
     def set_gateway(self, settings: GatewaySettings | None) -> None:
-        """Start, reconfigure or stop the Redis gateway, and wait until it accepts connections.
+        """Start or reconfigure the Redis gateway, and wait until it accepts connections.
 
-        Args:
-            settings: The gateway's port and password file, or None to stop the gateway.
+        Pass None to stop the gateway.
 
         Raises:
             `ConfigError`: The password file cannot be used.
@@ -974,16 +844,9 @@ class Cluster:
         return sidecars.gateway_document(self.directory)
 
     def set_http_gateway(self, settings: HttpGatewaySettings | None) -> None:
-        """Start, reconfigure or stop the HTTP gateway, and wait until it accepts connections.
+        """Start, reconfigure or stop the HTTP gateway, as `set_gateway` does for Redis.
 
-        Args:
-            settings: The gateway's port and token file, or None to stop the gateway.
-
-        Raises:
-            `ConfigError`: The token file cannot be used.
-            `NodeStartError`: aiohttp is missing, the port is in use, or the gateway failed to
-                start.
-            `WaitTimeoutError`: The gateway did not accept connections in time.
+        An unusable token file raises `ConfigError`, and missing aiohttp raises `NodeStartError`.
         """
         self._builtin().set_gateway(HTTP, settings)
 

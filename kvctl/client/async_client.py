@@ -84,10 +84,10 @@ class AsyncClient(BaseClient):
     are in flight. Further calls wait for a free slot, and their timeout starts when they get one.
 
     You can cancel a call at any time, for example with `asyncio.timeout`. The client then stops
-    sending and retrying the request, and other calls are unaffected. Treat a canceled write like an
-    `IndeterminateError`: it may have been applied, or may be applied later. To keep it from
-    replacing a newer value, the client holds its next write of that key until the canceled write
-    has a response or has expired. A held write that times out first raises `UnavailableError`.
+    sending and retrying the request, and other calls are unaffected. The outcome of a canceled
+    write is unknown, as after `IndeterminateError`. To keep that write from replacing a newer
+    value, the client holds its next write of that key until the canceled write has a response or
+    has expired. A held write that times out first raises `UnavailableError`.
 
     Any number of tasks can share a client, but only one event loop can use it at a time. An idle
     client can move to any event loop or thread. A call raises `InvalidRequestError` if the client
@@ -115,13 +115,9 @@ class AsyncClient(BaseClient):
         via: str | None = None,
         gaps: ScanGaps | None = None,
     ) -> AsyncIterator[GetResult]:
-        """Iterate with `async for` over the keys that start with `prefix`, in ring order.
+        """Iterate over a `Client.scan` with `async for`.
 
-        The arguments and errors are those of `Client.scan`, except that an invalid `r` is reported
-        on the first iteration.
-
-        Returns:
-            An asynchronous iterator with one `GetResult` per key.
+        An invalid `r` is not reported until the first iteration.
         """
         build = self._page_builder(
             prefix, limit, keys_only=keys_only, conflicts_only=conflicts_only

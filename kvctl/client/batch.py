@@ -71,26 +71,24 @@ class Batch(ReadWriteBatch):
 
         with client.batch() as batch:
             for key, value in records:
-                batch.put(key, value, on_done=report)   # blocks while the batch is full
+                batch.put(key, value, on_done=report)   # blocks while full
             batch.put_all(more_records)                 # the same, with less overhead
             batch.get_all(keys, on_done=report)
 
-    Submitting a request blocks while the batch is full, either by number of requests or with 64 MiB
-    of keys and values outstanding. Requests make progress only while a call on the batch or its
-    client is blocking. A request's timeout and TTL start when it gets a slot. Use a batch only from
-    its client's thread.
+    `put`, `get` and the other single-key methods take the same options as in `Client`. Submitting a
+    request blocks while the batch is full, which means that `in_flight` requests or 64 MiB of keys
+    and values are outstanding. Requests make progress only while a call on the batch or its client
+    is blocking. A request's timeout and TTL start when it gets a slot. Use a batch only from its
+    client's thread.
 
-    Invalid arguments raise `InvalidRequestError` immediately. Any other failure, including an
-    unknown `via` node, is stored in the request's `Pending.error` and counted in `failed`. Leaving
-    the `with` block waits for all outstanding requests and does not raise their errors. If the
-    block raises an exception, outstanding requests are abandoned instead: such a write may or may
-    not be applied, and `failed` does not count it.
+    An invalid argument or a closed client raises `InvalidRequestError` immediately. Any other
+    failure that a method does not list, including an unknown `via` node, is stored in the request's
+    `Pending.error` and counted in `failed`. Leaving the `with` block waits for all outstanding
+    requests and does not raise their errors. If the block raises an exception, outstanding requests
+    are abandoned instead: such a write may or may not be applied, and `failed` does not count it.
 
     Callbacks run in the calling thread. A callback may submit a request, because the completed
     request's slot is already free, but it must not wait for one.
-
-    Requests can complete in any order. In an `ordered` batch, a request is not sent until the
-    previous request for the same key has succeeded or failed.
     """
 
     def __init__(
@@ -134,25 +132,17 @@ class Batch(ReadWriteBatch):
         on_done: Callable[[Pending], None] | None = None,
         **options: Unpack[PutOptions],
     ) -> PendingPut:
-        """Submit a put, blocking while the batch is full.
-
-        Only the errors listed below are raised. Any other failure is stored in the returned
-        request.
+        """Submit a `Client.put`.
 
         Args:
             key: The key, as text or UTF-8 bytes.
             value: The value. Text is encoded as UTF-8.
-            joins: In an `ordered` batch, make this put depend on the outstanding request for
-                the same key. If that request fails, this put fails with the same error and is
-                never sent.
+            joins: In an `ordered` batch, depend on the outstanding request for the same key. If
+                that request fails, this one fails with the same error and is never sent.
             on_done: Called with the request when it completes, instead of the batch's callback.
             **options: See `PutOptions`.
 
-        Returns:
-            The request, whose `result()` is a `PutResult`.
-
         Raises:
-            `InvalidRequestError`: An argument is invalid or the client is closed.
             `UnavailableError`: An expiry was given, but the cluster has not enabled expiry.
         """
         builder = self._builder
@@ -167,20 +157,16 @@ class Batch(ReadWriteBatch):
         on_done: Callable[[Pending], None] | None = None,
         **options: Unpack[PutOptions],
     ) -> None:
-        """Submit a put for each (key, value) pair, with less overhead than calling `put`.
+        """Submit a `put` for each (key, value) pair, with the same options and less overhead.
 
-        The options apply to every put. Blocks whenever the batch is full. To get the outcomes, use
-        `on_done`, `completed` or `failed`. If a callback raises an exception, the last pair taken
-        from `pairs` may not have been submitted.
+        To get the outcomes, use `on_done`, `completed` or `failed`.
 
         Args:
-            pairs: The keys and values to write. The iterable is consumed lazily.
-            on_done: Called with each request when it completes, instead of the batch's callback.
+            pairs: An iterable that is consumed lazily, so the pairs before an invalid one are
+                submitted. If a callback raises an exception, the last pair taken may not have been
+                submitted.
+            on_done: Called with the request when it completes, instead of the batch's callback.
             **options: See `PutOptions`.
-
-        Raises:
-            `InvalidRequestError`: An option or a pair is invalid, or the client is closed. Any
-                earlier pairs have already been submitted.
         """
         write, value_bytes = self._builder.write, self._builder.value_bytes
         encoded = self._builder.encode_write(PUT, options)
@@ -205,20 +191,14 @@ class Batch(ReadWriteBatch):
         on_done: Callable[[Pending], None] | None = None,
         **options: Unpack[WriteOptions],
     ) -> PendingPut:
-        """Submit a delete, blocking while the batch is full.
+        """Submit a `Client.delete`.
 
         Args:
             key: The key, as text or UTF-8 bytes.
-            joins: Make this delete depend on the previous request for the key, as in `put`.
+            joins: In an `ordered` batch, depend on the outstanding request for the same key. If
+                that request fails, this one fails with the same error and is never sent.
             on_done: Called with the request when it completes, instead of the batch's callback.
             **options: See `WriteOptions`.
-
-        Returns:
-            The request, whose `result()` is a `PutResult`.
-
-        Raises:
-            `InvalidRequestError`: An argument is invalid or the client is closed. All other
-                failures are stored in the returned request.
         """
         encoded = self._builder.encode_write(DELETE, options)
         return self._submit(self._builder.write(key, None, encoded), on_done, joins)
@@ -233,20 +213,17 @@ class Batch(ReadWriteBatch):
         on_done: Callable[[Pending], None] | None = None,
         **options: Unpack[UpdateOptions],
     ) -> PendingIncrement:
-        """Submit an increment, blocking while the batch is full.
+        """Submit a `Client.increment`.
 
         Args:
             key: The key, as text or UTF-8 bytes.
             by: The amount to add, a signed 64-bit integer.
-            joins: Make this update depend on the previous request for the key, as in `put`.
+            joins: In an `ordered` batch, depend on the outstanding request for the same key. If
+                that request fails, this one fails with the same error and is never sent.
             on_done: Called with the request when it completes, instead of the batch's callback.
             **options: See `UpdateOptions`.
 
-        Returns:
-            The request, whose `result()` is an `IncrementResult`.
-
         Raises:
-            `InvalidRequestError`: An argument is invalid or the client is closed.
             `UnavailableError`: The cluster has not enabled counters and sets.
             `ClusterUnreachableError`: No node has been reached since the client was created.
         """
@@ -261,20 +238,17 @@ class Batch(ReadWriteBatch):
         on_done: Callable[[Pending], None] | None = None,
         **options: Unpack[UpdateOptions],
     ) -> PendingSetUpdate:
-        """Submit a request that adds elements to a set, blocking while the batch is full.
+        """Submit a `Client.set_add`.
 
         Args:
             key: The key, as text or UTF-8 bytes.
             elements: One or more elements. Text is encoded as UTF-8.
-            joins: Make this update depend on the previous request for the key, as in `put`.
+            joins: In an `ordered` batch, depend on the outstanding request for the same key. If
+                that request fails, this one fails with the same error and is never sent.
             on_done: Called with the request when it completes, instead of the batch's callback.
             **options: See `UpdateOptions`.
 
-        Returns:
-            The request, whose `result()` is a `SetResult`.
-
         Raises:
-            `InvalidRequestError`: An argument is invalid or the client is closed.
             `UnavailableError`: The cluster has not enabled counters and sets.
             `ClusterUnreachableError`: No node has been reached since the client was created.
         """
@@ -291,20 +265,17 @@ class Batch(ReadWriteBatch):
         on_done: Callable[[Pending], None] | None = None,
         **options: Unpack[UpdateOptions],
     ) -> PendingSetUpdate:
-        """Submit a request that removes elements from a set, blocking while the batch is full.
+        """Submit a `Client.set_remove`.
 
         Args:
             key: The key, as text or UTF-8 bytes.
             elements: One or more elements. Text is encoded as UTF-8.
-            joins: Make this update depend on the previous request for the key, as in `put`.
+            joins: In an `ordered` batch, depend on the outstanding request for the same key. If
+                that request fails, this one fails with the same error and is never sent.
             on_done: Called with the request when it completes, instead of the batch's callback.
             **options: See `UpdateOptions`.
 
-        Returns:
-            The request, whose `result()` is a `SetResult`.
-
         Raises:
-            `InvalidRequestError`: An argument is invalid or the client is closed.
             `UnavailableError`: The cluster has not enabled counters and sets.
             `ClusterUnreachableError`: No node has been reached since the client was created.
         """
@@ -321,22 +292,17 @@ class Batch(ReadWriteBatch):
         w: Quorum | None = None,
         on_done: Callable[[Pending], None] | None = None,
     ) -> PendingPut:
-        """Submit a write that restores a key's versions, blocking while the batch is full.
+        """Submit a write that restores a key's versions from a backup.
 
         Args:
-            key: The key to restore.
-            kept: The key's siblings and vector clock, as stored in the backup.
+            key: The key, as text or UTF-8 bytes.
+            kept: The versions to restore, which must be within the cluster's limits.
             context: Causal context from a read of the key. The restored versions replace the
                 versions that it covers.
             w: Write quorum, as in `put`.
             on_done: Called with the request when it completes, instead of the batch's callback.
 
-        Returns:
-            The request, whose `result()` is a `PutResult`.
-
         Raises:
-            `InvalidRequestError`: The key or context is invalid, the siblings exceed the
-                cluster's limits, or the client is closed.
             `UnavailableError`: The versions expire, or include a counter or a set, and the
                 cluster has not enabled that feature.
         """
@@ -351,20 +317,10 @@ class Batch(ReadWriteBatch):
         expires_ms: int | None = None,
         on_done: Callable[[Pending], None] | None = None,
     ) -> PendingPut:
-        """Submit a write that makes a key a counter or a set with a given value.
+        """Submit a `restore` that sets a counter's total or a set's elements to `value`.
 
-        It sets the value instead of adding to it. Otherwise, it behaves like `restore`.
-
-        Args:
-            key: The key to write.
-            value: The counter's total, or the set's elements.
-            context: Causal context from a read of the key. The value replaces the versions that
-                it covers, and is combined with any others of its type.
-            expires_ms: Unix time in milliseconds at which the key expires, if it does.
-            on_done: Called with the request when it completes, instead of the batch's callback.
-
-        Returns:
-            The request, whose `result()` is a `PutResult`.
+        The value replaces the versions that `context` covers, and is combined with any others of
+        its type. With `expires_ms`, the key expires at that Unix time.
         """
         from kvctl_node.causality.backup_restore import BackupObject  # noqa: PLC0415 - keeps `kvctl scan` fast
 
@@ -388,7 +344,7 @@ class Batch(ReadWriteBatch):
         on_done: Callable[[Pending], None] | None = None,
         **options: Unpack[GetOptions],
     ) -> PendingGet:
-        """Submit a get, blocking while the batch is full.
+        """Submit a `Client.get`.
 
         Args:
             key: The key, as text or UTF-8 bytes.
@@ -396,13 +352,6 @@ class Batch(ReadWriteBatch):
                 separate operation, and the result includes `GetResult.written_ms`.
             on_done: Called with the request when it completes, instead of the batch's callback.
             **options: See `GetOptions`.
-
-        Returns:
-            The request, whose `result()` is a `GetResult`.
-
-        Raises:
-            `InvalidRequestError`: An argument is invalid or the client is closed. All other
-                failures are stored in the returned request.
         """
         encoded = self._builder.encode_get(options, lists)
         return self._submit(self._builder.get(key, encoded), on_done)
@@ -415,20 +364,10 @@ class Batch(ReadWriteBatch):
         limit: int,
         on_done: Callable[[Pending], None] | None = None,
     ) -> PendingPage:
-        """Submit a request for one page of a keys-only scan, blocking while the batch is full.
+        """Submit a request for one `Page` of a keys-only scan.
 
-        Args:
-            place: Where the page starts: `(0, b"")` for the first page, and the previous page's
-                `following` after that.
-            prefix: Return only keys that start with these bytes.
-            limit: Maximum number of keys in the page.
-            on_done: Called with the request when it completes, instead of the batch's callback.
-
-        Returns:
-            The request, whose `result()` is a `Page`.
-
-        Raises:
-            `InvalidRequestError`: The client is closed.
+        The page has up to `limit` keys that start with `prefix`. `place` is `(0, b"")` for the
+        first page, and then the previous page's `following`.
         """
         return self._submit(self._builder.page(place, prefix, limit=limit), on_done)
 
@@ -440,18 +379,15 @@ class Batch(ReadWriteBatch):
         on_done: Callable[[Pending], None] | None = None,
         **options: Unpack[GetOptions],
     ) -> None:
-        """Submit a get for each key, with less overhead than calling `get`.
+        """Submit a `get` for each key, with the same options and less overhead.
 
-        Blocks whenever the batch is full. To get the results, use `on_done` or `completed`.
+        To get the results, use `on_done` or `completed`.
 
         Args:
-            keys: The keys to read. The iterable is consumed lazily.
-            on_done: Called with each request when it completes, instead of the batch's callback.
+            keys: An iterable that is consumed lazily, so the keys before an invalid one are
+                submitted.
+            on_done: Called with the request when it completes, instead of the batch's callback.
             **options: See `GetOptions`.
-
-        Raises:
-            `InvalidRequestError`: An option or a key is invalid, or the client is closed. Any
-                earlier keys have already been submitted.
         """
         get, encoded = self._builder.get, self._builder.encode_get(options)
         if not isinstance(keys, Iterable):
@@ -518,17 +454,14 @@ class Batch(ReadWriteBatch):
         """Block until every submitted request has completed. Request errors are not raised.
 
         Raises:
-            `InvalidRequestError`: Requests are outstanding, and the client is closed or the
-                call was made from a callback or while another thread is using the client.
+            `InvalidRequestError`: Requests are outstanding, but the client is closed or
+                `Pending.wait` would raise this error.
         """
         while self.outstanding:
             self._loop.turn()
 
     def completed(self) -> Iterator[Pending]:
-        """Yield requests as they complete, blocking until none is outstanding.
-
-        Yields:
-            Each completed request once, in order of completion, whether or not it succeeded.
+        """Yield each request as it succeeds or fails, blocking until none is outstanding.
 
         Raises:
             `InvalidRequestError`: The batch was not created with `collect=True`.

@@ -113,16 +113,14 @@ class BaseClient:
     ) -> None:
         """Create a client from a loaded configuration. Most programs call `connect` instead.
 
+        `timeout_s`, `dc` and `level` are as in `connect`.
+
         Args:
-            config: The cluster's configuration.
             keys_dir: The directory that holds `client.key` and the nodes' public keys.
-            timeout_s: Default timeout of a request in seconds, as in `connect`.
-            dc: The client's data center, as in `connect`.
-            level: Default consistency level, as in `connect`.
 
         Raises:
             `ConfigError`: The client key is missing, corrupt or accessible to other users.
-            `InvalidRequestError`: `timeout_s`, `dc` or `level` is invalid.
+            `InvalidRequestError`: An argument is invalid.
             `OpenFilesError`: The limit on open files is too low to connect to every node.
         """
         nodes = len(config.nodes)
@@ -145,11 +143,7 @@ class BaseClient:
         return default_in_flight(len(self._loop.router.connections))
 
     def is_linearizable(self, key: str | bytes) -> bool:
-        """Return whether a key has one of the cluster's linearizable prefixes. Sends no request.
-
-        Args:
-            key: The key, as text or UTF-8 bytes.
-        """
+        """Return whether a key has a linearizable prefix, without sending a request."""
         return as_bytes(key, "key").startswith(self._builder.linearizable_prefixes)
 
     def remember(self, count: int) -> None:
@@ -278,10 +272,6 @@ class BaseClient:
 class Client(BaseClient, KeyValueClient):
     """A blocking client for one cluster. Create one with `connect`.
 
-        with kvctl.connect("shop") as client:
-            cart = client.get("cart:17")
-            client.put("cart:17", b"...", context=cart.context)
-
     The client routes each request to a suitable node and retries on other nodes until the timeout.
     Replicas recognize a retried put by its request ID, so a retry normally adds no version (see
     `kvctl help guarantees`). An update of a counter or a set is never resent once it may have been
@@ -293,7 +283,7 @@ class Client(BaseClient, KeyValueClient):
 
     A client is not thread-safe, so create one per thread. It reconnects automatically in a forked
     child process. Sending a request raises `InvalidRequestError` if the client is closed or another
-    thread is using it. For asyncio programs, use `AsyncClient`.
+    thread is using it.
     """
 
     def _run(
@@ -319,24 +309,20 @@ class Client(BaseClient, KeyValueClient):
         while it runs. Deleted keys are omitted.
 
         Args:
-            prefix: The key prefix. The default matches every key.
             keys_only: Do not fetch values. Each version in `siblings` has its `expires_ms`, but
                 its value is empty.
             conflicts_only: Return only keys with more than one sibling, and read no others. A
                 conflict is found only if at least one replica already holds its siblings.
-            limit: Maximum number of keys to return, or None for no limit.
+            limit: Maximum number of keys to return.
             r: Read quorum, as in `get`.
             via: Name of the node that must coordinate the scan. By default, the client chooses.
             gaps: Pass a `ScanGaps` to continue past token ranges that have no read quorum. The
                 scan records those ranges in it, and their keys may be missing or stale.
 
-        Returns:
-            An iterator with one `GetResult` per key.
-
         Raises:
             `UnavailableError`: A page could not be read. With `gaps`, a range without a read
                 quorum is normally recorded instead.
-            `ClusterUnreachableError`: A request could not be sent to any node, or to `via`.
+            `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
             `InvalidRequestError`: An argument is invalid.
         """
         from kvctl.client.scans import Scan  # noqa: PLC0415 - keeps `kvctl get` fast
@@ -372,17 +358,15 @@ class Client(BaseClient, KeyValueClient):
 
         Args:
             in_flight: Maximum number of outstanding requests, from 1 to 65,536. Defaults to
-                `usual_in_flight`.
-            ordered: Send the requests for each key one at a time, in the order of submission.
+                `usual_in_flight`: 256, or 20 per node if that is more.
+            ordered: Send a request only after the previous one for the same key has succeeded or
+                failed. Otherwise, requests can complete in any order.
             collect: Keep completed requests until `Batch.completed` yields them.
             on_done: Called with each request when it completes, unless the request has its own
                 callback.
 
-        Returns:
-            A `Batch`. Use it as a context manager, which waits for all requests on exit.
-
         Raises:
-            `InvalidRequestError`: `in_flight` is not a number or is out of range.
+            `InvalidRequestError`: An argument is invalid.
         """
         from kvctl.client.batch import Batch  # noqa: PLC0415 - keeps `kvctl get` fast
 
@@ -411,14 +395,10 @@ class Client(BaseClient, KeyValueClient):
         self._builder.encode_quorum("w", w)
 
     def status(self, node: str, *, timeout_s: float | None = None) -> NodeSnapshot:
-        """Fetch a node's status.
+        """Fetch the named node's state, statistics and view of its peers.
 
         Args:
-            node: The node's name.
-            timeout_s: Timeout in seconds. Defaults to the client's timeout.
-
-        Returns:
-            A `NodeSnapshot` with the node's state, statistics and view of its peers.
+            timeout_s: Timeout in seconds, including retries. Defaults to the client's timeout.
 
         Raises:
             `UnavailableError`: The node did not respond before the timeout.
@@ -431,13 +411,10 @@ class Client(BaseClient, KeyValueClient):
         return reply.snapshot
 
     def describe(self, *, via: str | None = None) -> ClusterMap:
-        """Fetch the cluster's topology from one node.
+        """Fetch one node's view of the cluster's topology.
 
         Args:
-            via: Name of the node to query. By default, the client chooses.
-
-        Returns:
-            A `ClusterMap` with that node's view of the members, ring and default quorum.
+            via: Name of the node to send the request to. By default, the client chooses.
 
         Raises:
             `UnavailableError`: No node responded before the timeout.
@@ -451,22 +428,16 @@ class Client(BaseClient, KeyValueClient):
     def set_quorum(
         self, *, r: int, w: int, mode: str, nodes: Sequence[str] = ()
     ) -> tuple[str, ...]:
-        """Change the default quorum settings of running nodes until they restart.
+        """Change the default R, W and quorum mode of `nodes` (by default, all) until they restart.
 
-        The nodes do not persist the change. To make it permanent, use `Cluster.set_quorum`.
-
-        Args:
-            r: The default read quorum, from 1 to N.
-            w: The default write quorum, from 1 to N.
-            mode: The default quorum mode, `"strict"` or `"sloppy"`.
-            nodes: Names of the nodes to update. Defaults to all nodes.
+        To make the change permanent, use `Cluster.set_quorum`.
 
         Returns:
-            The names of the nodes that confirmed the change. Nodes that do not respond are
-            omitted and cause no error.
+            The nodes that confirmed the change. An unresponsive node causes no error.
 
         Raises:
-            `InvalidRequestError`: `r`, `w` or `mode` is invalid, or a node is unknown.
+            `InvalidRequestError`: `r` or `w` is not between 1 and N, `mode` is not `"strict"` or
+                `"sloppy"`, or a node is unknown.
         """
         described = self._send(self._describe_request)
         described.wait()

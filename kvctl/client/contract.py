@@ -79,16 +79,11 @@ class KeyValueClient(ABC):
             value: The value. Text is encoded as UTF-8.
             **options: See `PutOptions`.
 
-        Returns:
-            A `PutResult`, whose `context` can be passed to the next write of the key.
-
         Raises:
-            `ConditionFailedError`: A condition does not hold, so nothing was written. The error
-                has the key's current `value` and `revision`.
-            `IndeterminateError`: The write was not confirmed. It may have been applied, or may
-                be applied later.
+            `ConditionFailedError`: A condition does not hold, so nothing was written.
+            `IndeterminateError`: The write was not confirmed, and its outcome is unknown.
             `UnavailableError`: Too few replicas were reachable, or a limit was reached
-                (`OverloadedError`). The write was not applied.
+                (`OverloadedError`).
             `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
             `TooLargeError`: The key or value exceeds the cluster's limit.
             `WrongContextError`: The context is corrupt or belongs to another key or cluster.
@@ -101,23 +96,18 @@ class KeyValueClient(ABC):
     def delete(self, key: str | bytes, **options: Unpack[WriteOptions]) -> PutResult:
         """Delete a key by writing a tombstone, and wait for a write quorum.
 
-        By default, the tombstone replaces all versions that a read quorum currently holds. Deleting
-        a key that does not exist is not an error.
+        The tombstone replaces the same versions as a `put` would. Deleting a key that does not
+        exist is not an error.
 
         Args:
             key: The key, as text or UTF-8 bytes.
             **options: See `WriteOptions`.
 
-        Returns:
-            A `PutResult` for the tombstone.
-
         Raises:
-            `ConditionFailedError`: A condition does not hold, so nothing was written. The error
-                has the key's current `value` and `revision`.
-            `IndeterminateError`: The delete was not confirmed. It may have been applied, or may
-                be applied later.
+            `ConditionFailedError`: A condition does not hold, so nothing was written.
+            `IndeterminateError`: The write was not confirmed, and its outcome is unknown.
             `UnavailableError`: Too few replicas were reachable, or a limit was reached
-                (`OverloadedError`). The delete was not applied.
+                (`OverloadedError`).
             `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
             `WrongContextError`: The context is corrupt or belongs to another key or cluster.
             `InvalidRequestError`: Another argument is invalid, or two options conflict.
@@ -139,14 +129,11 @@ class KeyValueClient(ABC):
             by: The amount to add, a signed 64-bit integer.
             **options: See `UpdateOptions`.
 
-        Returns:
-            An `IncrementResult`. Its `total` is unique only on a linearizable key.
-
         Raises:
-            `IndeterminateError`: The increment was not confirmed. It may have been applied, or
-                may be applied later, so repeating it could count it twice.
-            `UnavailableError`: Too few replicas were reachable, or some nodes run a release
-                without counters. The increment was not applied.
+            `IndeterminateError`: The outcome is unknown. Repeating the increment could count it
+                twice.
+            `UnavailableError`: Too few replicas were reachable, or some nodes do not support
+                counters and sets.
             `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
             `WrongTypeError`: The key holds a set or a plain value, or on a linearizable key, a
                 value that is not an integer.
@@ -165,18 +152,14 @@ class KeyValueClient(ABC):
         An add wins over a concurrent remove of the same element.
 
         Args:
-            key: The key, as text or UTF-8 bytes. It must not be linearizable.
+            key: The key, as text or UTF-8 bytes.
             elements: One or more elements. Text is encoded as UTF-8.
             **options: See `UpdateOptions`.
 
-        Returns:
-            A `SetResult`, whose `changed` counts the elements that were not in the set.
-
         Raises:
-            `IndeterminateError`: The update was not confirmed. It may have been applied, or may
-                be applied later.
-            `UnavailableError`: Too few replicas were reachable, or some nodes run a release
-                without sets. The update was not applied.
+            `IndeterminateError`: The write was not confirmed, and its outcome is unknown.
+            `UnavailableError`: Too few replicas were reachable, or some nodes do not support
+                counters and sets.
             `ClusterUnreachableError`: The request could not be sent to any node, or to `via`.
             `WrongTypeError`: The key holds a counter or a plain value, or is linearizable.
             `TooLargeError`: The set would exceed 4,096 elements, or the size limit of a value.
@@ -194,12 +177,9 @@ class KeyValueClient(ABC):
         An element that is not in the set is ignored. The errors are those of `set_add`.
 
         Args:
-            key: The key, as text or UTF-8 bytes. It must not be linearizable.
+            key: The key, as text or UTF-8 bytes.
             elements: One or more elements. Text is encoded as UTF-8.
             **options: See `UpdateOptions`.
-
-        Returns:
-            A `SetResult`, whose `changed` counts the elements that were in the set.
         """
         result: SetResult = self._run(SET_REMOVE, key, elements, options)
         return result

@@ -45,7 +45,7 @@ class CommonOptions(TypedDict, total=False):
 
 
 class GetOptions(CommonOptions, total=False):
-    """The options of a get.
+    """The options of `Client.get`.
 
     Args:
         r: Read quorum: the number of replicas that must respond, from 1 to N, or `"one"`,
@@ -62,7 +62,7 @@ class GetOptions(CommonOptions, total=False):
 
 
 class WriteOptions(CommonOptions, total=False):
-    """The options of a delete, which a put also has.
+    """The options of `Client.delete`.
 
     Args:
         w: Write quorum: the number of replicas that must acknowledge, from 1 to N, or
@@ -85,7 +85,7 @@ class WriteOptions(CommonOptions, total=False):
 
 
 class PutOptions(WriteOptions, total=False):
-    """The options of a put.
+    """The options of `Client.put`.
 
     Args:
         ttl_s: Seconds until the value expires, counted from the start of the request. By
@@ -101,7 +101,7 @@ class PutOptions(WriteOptions, total=False):
 
 
 class UpdateOptions(CommonOptions, total=False):
-    """The options of an update of a counter or a set.
+    """The options of `Client.increment`, `set_add` and `set_remove`.
 
     Args:
         w: Write quorum, as in `put`.

@@ -120,8 +120,8 @@ class Driver(Protocol):
 class Pending(msgspec.Struct, eq=False):
     """A submitted request, which is either in flight or done.
 
-    `Batch` methods return these objects and pass them to callbacks. The public members are `key`,
-    `done`, `error`, `wait` and `result`. All others are internal.
+    `Batch` methods return these objects and pass them to callbacks. Only `key`, `done`, `error`,
+    `wait` and `result` are public.
     """
 
     answer: ClassVar[tuple[type[ClientReply], ...]] = (Description, StatusDone, QuorumSet)
@@ -214,15 +214,9 @@ class Pending(msgspec.Struct, eq=False):
         return self.reply
 
     def result(self) -> Any:
-        """Block until the request is done, and return its result.
+        """Block as `wait` does, and then return the request's result or raise its `error`.
 
-        Returns:
-            A `GetResult` for a get, a `PutResult` for a write, a `Page` for a scan, and the
-            node's raw reply for any other request.
-
-        Raises:
-            `StoreError`: The request failed. This is the exception stored in `error`.
-            `InvalidRequestError`: Waiting is not possible, as in `wait`.
+        Subclasses such as `PendingGet` define the result. By default, it is the node's raw reply.
         """
         return self.wait_for_reply()
 
@@ -298,7 +292,7 @@ class Pending(msgspec.Struct, eq=False):
 
 
 class PendingPut(Pending):
-    """A submitted put or delete."""
+    """A submitted put, delete or restore, whose result is a `PutResult`."""
 
     answer = (PutDone,)
     writes = True
@@ -316,7 +310,7 @@ class PendingPut(Pending):
 
 
 class PendingIncrement(PendingPut):
-    """A submitted increment."""
+    """A submitted increment, whose result is an `IncrementResult`."""
 
     is_update = True
 
@@ -333,7 +327,7 @@ class PendingIncrement(PendingPut):
 
 
 class PendingSetUpdate(PendingPut):
-    """A submitted request that adds elements to a set or removes them."""
+    """A submitted set update, whose result is a `SetResult`."""
 
     is_update = True
 
@@ -350,7 +344,7 @@ class PendingSetUpdate(PendingPut):
 
 
 class PendingGet(Pending):
-    """A submitted get."""
+    """A submitted get, whose result is a `GetResult`."""
 
     answer = (GetDone,)
 
@@ -390,7 +384,7 @@ class Page(NamedTuple):
 
 
 class PendingPage(Pending):
-    """A submitted request for one page of a scan."""
+    """A submitted scan request, whose result is a `Page`."""
 
     answer = (ScanDone,)
 

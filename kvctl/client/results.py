@@ -79,14 +79,7 @@ class Version(NamedTuple):
         return None
 
     def to_json(self) -> dict[str, Any]:
-        """Return the version as a JSON-serializable dict.
-
-        Returns:
-            A dict with the keys `value`, `enc`, `version`, `dot` and `deleted`, and also
-            `expires_ms` if the version expires. `enc` is `"utf-8"`, or `"base64"` if the value
-            is not valid UTF-8. A counter or a set also has `type`. A set's `value` is None, and
-            `enc` applies to all of its `elements`.
-        """
+        """Return the version as a dict (see `kvctl help json VersionDocument`)."""
         elements = self.elements
         text, encoding = encode_value(self.value if elements is None else None)
         typed: dict[str, Any] = {} if self.type == "value" else {"type": self.type}
@@ -191,9 +184,8 @@ def encode_elements(elements: Sequence[bytes]) -> tuple[list[str], str]:
 class GetResult:
     """The result of a read: all current versions of one key, merged from a read quorum.
 
-    Concurrent writes are kept as siblings, and the client never chooses between them: `value`
-    raises `ConflictError` if there is more than one. To resolve a conflict, merge `values` and
-    write the result with `context`. A tombstone that is concurrent with a value is a conflict too.
+    The client never chooses between siblings: `value`, `total` and `elements` raise `ConflictError`
+    if there is more than one. A tombstone that is concurrent with a value is a conflict too.
     Retries of one request count as a single version, and so does a whole counter or set.
 
     A key whose versions are all tombstones is not `found`, but still has a `context`. Writing with
@@ -218,7 +210,7 @@ class GetResult:
         self.key = key
         """The key as UTF-8 bytes."""
         self.coordinator = coordinator
-        """Name of the node that coordinated the read. Empty for an entry of a scan page."""
+        """The node that coordinated the read. Empty for an entry of a scan page."""
         self.replied = replied
         """Names of the nodes whose responses were merged. Empty for an entry of a scan page."""
         self.degraded = degraded
@@ -245,10 +237,7 @@ class GetResult:
 
     @property
     def siblings(self) -> tuple[Version, ...]:
-        """The current versions, ordered by dot. Empty if the key is not found.
-
-        More than one version indicates a conflict.
-        """
+        """Each current `Version`, ordered by dot. Empty if the key is not found."""
         live = self._live_siblings()
         if not live:
             return ()
@@ -279,8 +268,8 @@ class GetResult:
         """The key's only value, or None if the key is not found. A counter's total is in decimal.
 
         Raises:
-            `ConflictError`: The key has more than one sibling.
             `WrongTypeError`: The key holds a set.
+            `ConflictError`: The key has siblings.
         """
         live = self._live_siblings()
         if len(live) > 1:
@@ -304,7 +293,6 @@ class GetResult:
         """The total of a counter, or the integer in a linearizable key. 0 if the key is not found.
 
         Raises:
-            `ConflictError`: The key has more than one sibling.
             `WrongTypeError`: The key holds anything else.
         """
         if self.revision and (total := parse_integer(self.value or b"")) is not None:
@@ -316,7 +304,6 @@ class GetResult:
         """The sorted elements of a set. Empty if the key is not found.
 
         Raises:
-            `ConflictError`: The key has more than one sibling.
             `WrongTypeError`: The key holds another type.
         """
         return tuple(sorted(elements_of(self._siblings_of_type(ValueType.SET))))
@@ -346,12 +333,10 @@ class GetResult:
         return self._token(self._decoded_object().context)
 
     def context_except(self, data_type: DataType) -> str:
-        """Return a causal context that covers all versions except those of one data type.
+        """Return a causal context that covers all versions except those of `data_type`.
 
-        A delete with this context resolves a conflict between types in favor of a counter or a set.
-
-        Args:
-            data_type: The type to keep: `"counter"` or `"set"`.
+        A delete with this context resolves a conflict between types by keeping only `data_type`,
+        which is `"counter"` or `"set"`.
         """
         stored = self._decoded_object()
         first_kept: dict[str, int] = {}
@@ -373,12 +358,7 @@ class GetResult:
         return self._token(CausalContext(tuple(vector)).union(CausalContext((), tuple(others))))
 
     def to_json(self) -> dict[str, Any]:
-        """Return the result as the JSON-serializable dict that `kvctl get -o json` prints.
-
-        Returns:
-            A dict with the keys `key`, `found`, `type`, `siblings`, `context`, `coordinator`,
-            `replied` and `degraded`, and also `revision` and `explanation` if there are any.
-        """
+        """Return the dict that `kvctl get -o json` prints (see `kvctl help json get`)."""
         document: dict[str, Any] = {
             "key": self.text,
             "found": self.found,
@@ -507,12 +487,7 @@ class PutResult:
         return token_to_text(token)
 
     def to_json(self) -> dict[str, Any]:
-        """Return the result as the JSON-serializable dict that `kvctl put -o json` prints.
-
-        Returns:
-            A dict with the keys `key`, `context`, `version`, `siblings`, `coordinator`, `acked`,
-            `hinted` and `degraded`, and also `revision` if there is one.
-        """
+        """Return the dict that `kvctl put -o json` prints (see `kvctl help json put`)."""
         return {
             "key": self.text,
             "context": self.context,
@@ -530,7 +505,7 @@ class PutResult:
 
 
 class IncrementResult(PutResult):
-    """The result of an increment that reached its write quorum."""
+    """The result of `Client.increment`."""
 
     def __init__(self, key: bytes, reply: PutDone, *, cluster_id: str) -> None:
         super().__init__(key, reply, cluster_id=cluster_id)
@@ -548,12 +523,12 @@ class IncrementResult(PutResult):
 
 
 class SetResult(PutResult):
-    """The result of an update of a set that reached its write quorum."""
+    """The result of `Client.set_add` or `set_remove`."""
 
     def __init__(self, key: bytes, reply: PutDone, *, cluster_id: str) -> None:
         super().__init__(key, reply, cluster_id=cluster_id)
         self.changed = int(reply.result)
-        """Number of elements that were added or removed, as far as the coordinator knows."""
+        """Number of elements actually added or removed, as far as the coordinator knows."""
 
     def to_json(self) -> dict[str, Any]:
         """Return the dict that `kvctl set add -o json` prints: that of a put, with `changed`."""

@@ -16,12 +16,10 @@ if TYPE_CHECKING:
 
 
 class ClusterMap(NamedTuple):
-    """A running cluster's members, ring and default quorum, as returned by `Client.describe`."""
+    """The result of `Client.describe`."""
 
     cluster_id: str
-    """The cluster's unique ID."""
     name: str
-    """The cluster's name."""
     ring: PartitionMap
     """The assignment of token ranges to replicas."""
     quorum: QuorumConfig

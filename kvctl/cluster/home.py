@@ -30,8 +30,7 @@ class Home:
         """Open a home directory without creating or reading it.
 
         Args:
-            path: The home directory. The default is `$KVCTL_HOME` or, if that is not set, the
-                platform's user state directory.
+            path: The home directory, with the same default as `home` in `connect`.
             lock_wait_s: Seconds that `doctor` waits for each cluster's lock.
 
         Raises:
@@ -41,11 +40,7 @@ class Home:
         self._lock_wait_s = lock_wait_s
 
     def clusters(self) -> list[ClusterSummary]:
-        """List the clusters in this home directory, as `kvctl ls` does.
-
-        Returns:
-            A summary of each cluster, sorted by name. An unusable cluster is included, with the
-            reason in its `problem` field.
+        """List all clusters, even unusable ones, sorted by name, as `kvctl ls` does.
 
         Raises:
             `KvctlError`: The home directory or its registry cannot be read.
@@ -89,8 +84,7 @@ class Home:
             fix: Whether to fix the problems that can be fixed without losing data.
 
         Returns:
-            One finding per problem, with `fixed` set if this call fixed it. A cluster that stays
-            locked for `lock_wait_s` is reported as a `busy` finding.
+            One finding per problem. A cluster that stays locked is reported as `busy`.
 
         Raises:
             `KvctlError`: The home directory cannot be read or locked.

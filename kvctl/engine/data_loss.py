@@ -20,7 +20,10 @@ class DataLossEstimate(NamedTuple):
     keys: int | None = 0
     """The approximate number of keys in the lost ranges, or None if it is unknown."""
     enough_for_writes: int = 0
-    """W if at least W nodes are lost, which can lose acknowledged writes. Otherwise 0."""
+    """The write quorum W if at least W nodes are lost, and otherwise 0.
+
+    Losing that many nodes can lose acknowledged writes.
+    """
     details: tuple[str, ...] = ()
     """A warning for each Cassandra keyspace that would lose data."""
 

@@ -51,15 +51,10 @@ def new_fault(
 
 
 class Injected(str):
-    """A new network fault. The object is a `str`: the ID that `Cluster.heal` accepts.
+    """The ID of a network fault that has taken effect, as a `str` that `Cluster.heal` accepts.
 
-    The fault is already in effect. As a context manager, the object heals this fault on exit, even
-    if the block raises an exception, and leaves other faults in place:
-
-        with cluster.partition("n1", "n2,n3"):
-            client.put("k", b"v", via="n2")
-
-    It is not an error if the fault has expired or has been healed by then.
+    As a context manager, it heals only this fault on exit, even after an exception. It is not an
+    error if the fault has expired or has been healed by then.
     """
 
     fault: LinkFault

@@ -34,12 +34,15 @@ WILDCARD = "*"
 
 
 class LinkSelector(msgspec.Struct, frozen=True):
-    """A fault's links as given, such as `@a>*`, which also match nodes that join later."""
+    """The patterns that select a fault's links, such as `@a>*`.
+
+    They also match nodes that join later.
+    """
 
     kind: str
     """One of `partition`, `isolate` or `link`."""
     words: tuple[tuple[str, ...], ...] = ()
-    """The selectors, in groups. Only a partition distinguishes the groups."""
+    """The node or link selectors, in groups. For a partition, each group is one side."""
     inward: bool = True
     outward: bool = True
 

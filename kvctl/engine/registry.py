@@ -79,8 +79,9 @@ def connect(
 ) -> KeyValueClient:
     """Create a client for a cluster. No connection is made until the first request.
 
-    A client for Cassandra has `get`, `put`, `delete`, `scan` and a `batch` for writes. See
-    `kvctl help cassandra` for how it differs.
+    On the built-in engine, the result is a `Client`. On Cassandra, it has `get`, `put`, `delete`,
+    `scan` and a `batch` for writes (see `kvctl help cassandra`). Close it, or use it as a context
+    manager.
 
     Args:
         cluster: The name of a cluster on this host, or a URL such as `cassandra://HOST/KEYSPACE`.
@@ -88,23 +89,18 @@ def connect(
             named `default`.
         home: The directory that holds the clusters. Defaults to `$KVCTL_HOME`, then to the
             platform's state directory.
-        timeout_s: Default timeout of a request in seconds, including retries. Must be between
-            1 millisecond and 1 day.
+        timeout_s: Default timeout of a request, including retries, from 1 millisecond to 1 day.
         dc: The client's data center, whose nodes it prefers. Defaults to the first one.
         level: Default consistency level: `"local"`, `"quorum"` or `"each"`. Defaults to the
             cluster's setting, and has no effect in a single-data-center cluster.
         remember: Number of recent requests to keep in `Client.remembered`. Only the built-in
             engine keeps them.
 
-    Returns:
-        A `KeyValueClient`, which is a `Client` on the built-in engine. Close it, or use it as a
-        context manager.
-
     Raises:
         `ClusterNotFoundError`: The cluster does not exist, or no cluster was named and the choice
             is ambiguous.
         `ConfigError`: The cluster's name, configuration or client key is invalid or unreadable.
-        `InvalidRequestError`: The URL, `timeout_s`, `dc` or `level` is invalid.
+        `InvalidRequestError`: An argument is invalid.
         `OpenFilesError`: The limit on open files is too low to connect to every node.
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
@@ -124,20 +120,9 @@ def connect_async(
 ) -> AsyncClient:
     """Create an asyncio client for a cluster on this host that uses the built-in engine.
 
-    No connection is made until the first request, so you can call this function without a running
-    event loop. Awaiting its result is optional.
-
-    Args:
-        cluster: The cluster's name, as in `connect`.
-        home: The directory that holds the clusters, as in `connect`.
-        timeout_s: Default timeout of a request in seconds, including retries.
-        dc: The client's data center, as in `connect`.
-        level: Default consistency level, as in `connect`.
-        remember: Number of recent requests to keep in `AsyncClient.remembered`.
-
-    Returns:
-        An `AsyncClient`. Close it, or use it in an `async with` block. Raises `WrongEngineError`
-        for a Cassandra cluster, and otherwise the same errors as `connect`.
+    The arguments and errors are those of `connect`, and a Cassandra cluster raises
+    `WrongEngineError`. No connection is made until the first request, so the call needs no running
+    event loop, and awaiting it is optional. Close the client, or use `async with`.
     """
     home = check_selection(cluster, home)
     engine = open_engine(EngineOptions(cluster, home=home, remember=remember))

@@ -31,14 +31,14 @@ Rows = dict[tuple[str, str], ComparisonRow]
 
 
 class NodeStatus(NodeDocument, frozen=True, kw_only=True):
-    """The status of one node: the fields that commands print, and the node's full snapshot."""
+    """The status of one node in a `ClusterStatus`."""
 
     snapshot: NodeSnapshot | None = None
     """The status that the node reported, or None if it did not respond."""
 
 
 class ClusterStatus(StatusDocument, kw_only=True):
-    """The result of a cluster health check: the fields that commands print, and fault details."""
+    """The result of `Cluster.status`."""
 
     nodes: tuple[NodeStatus, ...]
     in_force: tuple[LinkFault, ...] = ()
@@ -104,8 +104,7 @@ class ClusterSummary(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     ephemeral: bool = False
     """Whether the cluster's data is deleted when the cluster stops."""
     expires_ms: int = 0
-    """Time at which the cluster stops automatically, in milliseconds since the Unix epoch. 0 if it
-    has no time limit."""
+    """Unix time in milliseconds at which the cluster stops automatically, or 0 for never."""
     directory: str = ""
     """Directory that contains the cluster's configuration and data."""
     problem: str = ""

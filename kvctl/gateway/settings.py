@@ -25,7 +25,7 @@ StructT = TypeVar("StructT", bound=msgspec.Struct)
 
 
 class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The port and password that Redis clients use to connect, and how transactions run."""
+    """The settings of the Redis gateway."""
 
     port: int = REDIS_PORT
     password_file: str = ""

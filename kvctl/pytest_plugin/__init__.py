@@ -143,9 +143,8 @@ def pytest_runtest_makereport(
 def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[..., Cluster]]:
     """Return a function that starts a cluster, such as `factory(nodes=5, mode="strict")`.
 
-    The function takes the same arguments as `kvctl.Cluster`, and returns the `Cluster` once it is
-    ready. It raises the same errors as `Cluster.start_all`. Every temporary cluster that it starts
-    is removed after the test.
+    The function creates a `kvctl.Cluster` from its arguments, calls `start_all` and returns the
+    cluster. Temporary clusters are removed after the test.
     """
     started: list[Cluster] = []
     request.config.stash[RUNNING]["kvctl_cluster_factory"] = started
@@ -162,10 +161,7 @@ def kvctl_cluster_factory(request: pytest.FixtureRequest) -> Iterator[Callable[.
 
 @pytest.fixture
 def kvctl_cluster(kvctl_cluster_factory: Callable[..., Cluster]) -> Cluster:
-    """Start a dedicated three-node `kvctl.Cluster` for this test, and remove it afterward.
-
-    Use `kvctl_cluster_factory` for other options, or `kvctl_proc` for a faster, shared cluster.
-    """
+    """Start a dedicated three-node `kvctl.Cluster` for this test, and remove it afterward."""
     return kvctl_cluster_factory(nodes=3)
 
 
@@ -173,10 +169,9 @@ def kvctl_cluster(kvctl_cluster_factory: Callable[..., Cluster]) -> Cluster:
 def kvctl_env(request: pytest.FixtureRequest) -> Iterator[dict[str, str]]:
     """Point KVCTL_HOME, KVCTL_CLUSTER and REDIS_URL at the test cluster, and return them as a dict.
 
-    For the duration of the test, `kvctl.connect()`, `kvctl` subprocesses and Redis clients that
-    read REDIS_URL reach the cluster that the test uses (by default, the shared cluster). The
-    fixture starts the cluster's Redis gateway if necessary, and restores the variables afterward.
-    If the `http` extra is installed, it also starts the HTTP gateway and sets KVCTL_HTTP_URL.
+    The fixture starts the Redis gateway if necessary. With the `http` extra, it also starts the
+    HTTP gateway and sets KVCTL_HTTP_URL. The variables are restored after the test. By default,
+    they point at the shared cluster (see `kvctl help testing`).
     """
     from kvctl.pytest_plugin.environment import export  # noqa: PLC0415 - loads the cluster code
 
@@ -222,20 +217,12 @@ def kvctl_check(tmp_path: Path, request: pytest.FixtureRequest) -> Callable[...,
     summary instead. The run's files are saved under `tmp_path`, and their directory is recorded as
     a test property in JUnit reports.
 
-    Args:
-        workload: The name of a `kvctl check` workload. The default is `"register"`, or
-            `"cas"` with `linearizable`.
-        faults: Comma-separated fault kinds, as for `--faults`. The default is `"kill,partition"`.
-        time: How long to run the workload. The default is `"10s"`.
-        seed: The random seed for the workload and the fault schedule. The default is 0.
-        demand: Comma-separated guarantees to require, as for `--demand`.
-        cluster: A running `kvctl.Cluster` to check. The default is a temporary cluster.
-        linearizable: Test linearizable keys and require linearizability, as `--linearizable` does.
-        **options: Other fields of the run's plan, which `kvctl.harness.options` defines.
+    `workload`, `faults`, `time`, `seed`, `demand`, `linearizable` and the errors are as in
+    `Cluster.check`, except that `faults` defaults to `"kill,partition"`.
 
-    Raises:
-        `InvalidRequestError`: An argument is invalid.
-        `KvctlError`: A node of `cluster` is stopped, or the files cannot be written.
+    Args:
+        cluster: A running `kvctl.Cluster` to check. The default is a temporary cluster.
+        **options: Other fields of the run's plan, which `kvctl.harness.options` defines.
     """
     from kvctl.pytest_plugin.checks import make_check_function  # noqa: PLC0415 - loads all of `kvctl check`
 

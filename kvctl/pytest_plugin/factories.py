@@ -88,15 +88,13 @@ def kvctl_proc(**options: Any) -> Callable[[pytest.FixtureRequest], Iterator[Clu
 
 
 def kvctl_client(proc: str) -> Callable[[pytest.FixtureRequest], Iterator[KeyValueClient]]:
-    """Create a function-scoped fixture for a client of a shared cluster.
+    """Create a function-scoped fixture for a `Client` of a shared cluster.
 
-    The fixture first heals all faults, starts all nodes and erases all data.
+    The fixture first heals all faults, starts all nodes and erases all data. It closes the client
+    after the test.
 
     Args:
         proc: The name of a cluster fixture that `kvctl_proc` created.
-
-    Returns:
-        A fixture that provides a connected `Client`, and closes it after the test.
     """
 
     def fresh_client(request: pytest.FixtureRequest) -> Iterator[KeyValueClient]:

@@ -30,7 +30,7 @@ class CellDocument(Document, kw_only=True):
     timestamp_us: int
     """The write's timestamp, normally in microseconds since the Unix epoch."""
     expires_ms: int | UnsetType = UNSET
-    """Time at which the TTL ends, in milliseconds since the Unix epoch. Omitted without a TTL."""
+    """Unix time in milliseconds at which this version expires. Absent if it never does."""
 
 
 class TraceEventDocument(Document, kw_only=True):

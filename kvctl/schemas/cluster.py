@@ -22,7 +22,7 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True):
     endpoint: str
     """Address that clients connect to, as `tcp://HOST:PORT`."""
     zone: str
-    """Failure domain, such as a rack. Empty if the node is in a zone of its own."""
+    """Failure domain, such as a rack. If empty, the node is in a zone of its own."""
     capacity: float
     """Relative weight, which determines the node's share of the ring."""
     dc: str = ""
@@ -33,9 +33,9 @@ class NodeDocument(Placement, frozen=True, omit_defaults=True, forbid_unknown_fi
     """The status of one node. A count is null if the node did not respond or cannot report it."""
 
     id: str
-    """Node name."""
+    """The node's name."""
     node: str
-    """Node name. Same as `id`, for consistency with the output of other commands."""
+    """The node's name."""
     state: NodeState
     """`up`, `joining` (bootstrapping), `leaving` (decommissioning), `unresponsive` (running but not
     responding), `paused`, `stopped` (shut down on request) or `dead` (should be running but is
@@ -100,7 +100,7 @@ class BeliefDocument(Document, kw_only=True):
     state: LivenessState
     """Failure detector state: `up`, `suspect`, `down` or `left`."""
     generation: int
-    """The member's latest known generation, which increases each time it starts."""
+    """Number of times that the member is known to have started."""
     heartbeat: int | UnsetType = UNSET
     """Latest heartbeat counter received from the member, directly or through gossip."""
     age_ms: int | UnsetType = UNSET
@@ -154,7 +154,6 @@ class RingDocument(Document):
     partitions: int
     """Number of token ranges in the ring."""
     owners: list[OwnerDocument]
-    """The nodes and their shares of the ring."""
     keyspace: str | UnsetType = UNSET
     """The keyspace whose replicas are counted. Present only on Cassandra."""
 
@@ -196,7 +195,6 @@ class BlockedBy(Document):
 
     node: str
     why: str
-    """Reason for the wait."""
 
 
 class MovingDocument(Document):
@@ -204,10 +202,9 @@ class MovingDocument(Document):
 
     node: str
     keys_left: int | None
-    """Estimated number of keys remaining. Null if the node did not respond or has an outdated
-    topology."""
+    """An estimate, or null if the node did not respond or has an outdated topology."""
     bytes_left: int | None
-    """Estimated number of bytes remaining. Null whenever `keys_left` is null."""
+    """An estimate, or null if the node did not respond or has an outdated topology."""
 
 
 class ChangesDocument(Document, kw_only=True):
@@ -242,9 +239,9 @@ class PlanDocument(Document, kw_only=True):
     moves: int
     """Number of virtual nodes that move to another node."""
     keys: int
-    """Estimated number of keys to stream."""
+    """Estimated amount of data to stream."""
     bytes: int
-    """Estimated number of bytes to stream."""
+    """Estimated amount of data to stream."""
     shares: dict[str, ShareChange]
     """Each node's share of the ring before and after the change, keyed by node name."""
     quorum: QuorumConfig
@@ -291,7 +288,7 @@ class GatewayDocument(GatewayState):
     """The output of `kvctl gateway`: the state of the named gateway, by default the Redis one."""
 
     http: GatewayState | UnsetType = UNSET
-    """State of the HTTP gateway. Present only if it is enabled and no gateway was named."""
+    """The HTTP gateway's state, present only if it is enabled and no gateway was named."""
 
 
 class UpDocument(Document, kw_only=True):
@@ -303,7 +300,6 @@ class UpDocument(Document, kw_only=True):
     started: tuple[str, ...]
     """Nodes that this command started or resumed. The others were already running."""
     nodes: tuple[str, ...]
-    """All nodes in the cluster."""
     quorum: QuorumConfig
     seconds: float
     """Elapsed time in seconds."""
@@ -347,7 +343,6 @@ class WaitDocument(Document):
     """The output of `kvctl wait`."""
 
     condition: str
-    """The condition that was met."""
     seconds: float
     """Time spent waiting, in seconds."""
 

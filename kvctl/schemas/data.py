@@ -22,16 +22,18 @@ class VersionDocument(Document, kw_only=True):
     enc: Literal["utf-8", "base64"]
     """Encoding of `value`: `utf-8` for text, or `base64` for binary data."""
     version: list[Dot]
-    """The key's vector clock, as `[node, counter]` pairs. All siblings share this clock and are
-    distinguished by their dots. Run `kvctl why` to see the clock of each write."""
+    """The key's vector clock, as `[node, counter]` pairs sorted by node.
+
+    All siblings share this clock and are distinguished by their dots. Run `kvctl why` to see the
+    clock of each write.
+    """
     dot: Dot
     """The `[node, counter]` pair that identifies the write that created this version. Pass it to
     `kvctl resolve --pick` as `NODE:COUNTER`."""
     deleted: bool
     """Whether this version is a tombstone."""
     expires_ms: int | UnsetType = UNSET
-    """Time at which this version expires, in milliseconds since the Unix epoch. Absent if it never
-    expires."""
+    """Unix time in milliseconds at which this version expires. Absent if it never does."""
     type: Literal["counter", "set"] | UnsetType = UNSET
     """The data type. Absent for a plain value."""
     elements: list[str] | UnsetType = UNSET
@@ -103,14 +105,14 @@ class PutDocument(Document, kw_only=True):
     context: str
     """Opaque causal context. Pass it to `--context` on the next write to replace this version."""
     version: list[Dot]
-    """The write's vector clock, as `[node, counter]` pairs."""
+    """The write's vector clock, as `[node, counter]` pairs sorted by node."""
     siblings: int
     """Number of versions of the key on the coordinator after the write. More than 1 indicates a
     conflict."""
     coordinator: str
-    """The node that coordinated the write."""
+    """The node that coordinated the write and assigned its dot."""
     acked: list[str]
-    """Nodes that had stored the write when it was acknowledged."""
+    """Nodes that had durably stored the write when it was acknowledged."""
     hinted: dict[str, str]
     """Maps each fallback node that acknowledged the write to the primary replica that it stored a
     hint for."""
@@ -126,14 +128,17 @@ class IncrementDocument(PutDocument, kw_only=True):
     """The output of `kvctl incr`."""
 
     total: int
-    """The total after the increment. It is unique only on a linearizable key."""
+    """The total after the increment.
+
+    Two clients can get the same one unless the key is linearizable.
+    """
 
 
 class SetUpdateDocument(PutDocument, kw_only=True):
     """The output of `kvctl set add` and `kvctl set rm`."""
 
     changed: int
-    """Number of elements that were added or removed."""
+    """The number of elements that were added or removed."""
 
 
 class KeyDocument(Document):
@@ -156,11 +161,11 @@ class RecordContent(Document, kw_only=True):
     value: str | UnsetType | None = UNSET
     """The value, encoded as specified by `enc`. Omitted if the key has siblings or expires."""
     expiring_value: str | UnsetType = UNSET
-    """Present instead of `value` if the value expires, so that older releases reject the record."""
+    """Present instead of `value` if the value expires."""
     enc: Literal["utf-8", "base64"] | UnsetType = UNSET
     """Encoding of `value`: `utf-8` for text, or `base64` for binary data."""
     expires_ms: int | UnsetType = UNSET
-    """Time at which `expiring_value` expires, in milliseconds since the Unix epoch."""
+    """Unix time in milliseconds at which `expiring_value` expires."""
     siblings: list[VersionDocument] | UnsetType = UNSET
     """The key's concurrent versions. Present instead of `value` and `enc` if there is more than
     one."""
@@ -175,7 +180,7 @@ class RecordDocument(RecordContent, kw_only=True):
 
 
 class BinaryKeyDocument(RecordContent, kw_only=True):
-    """One line of `kvctl dump` for a key from an external store that is not valid UTF-8."""
+    """One line of `kvctl dump` for an external store's key, if the key is not valid UTF-8."""
 
     key_base64: str
     """The key, encoded as base64."""
@@ -195,8 +200,10 @@ class LoadDocument(Document):
     seconds: float
     """Elapsed time in seconds."""
     replaced: int | UnsetType = UNSET
-    """Number of the stored records that overwrote an earlier record of the input with the same key.
-    Absent if there was no temporary disk space to count them."""
+    """Number of stored records that overwrote an earlier input record with the same key.
+
+    Absent if there was no temporary disk space to count them.
+    """
     differing: int | UnsetType = UNSET
     """Number of keys that had a different value or could not be read when they were verified after
     the import. Present only with `--target`."""
@@ -205,9 +212,9 @@ class LoadDocument(Document):
     header: bool | UnsetType = UNSET
     """Whether the first row was a header. Present only for tables."""
     key_column: int | UnsetType = UNSET
-    """Number of the key column, starting at 1. Present only for tables."""
+    """Position of the key column, starting at 1. Present only for tables."""
     value_column: int | UnsetType = UNSET
-    """Number of the value column. Present only for tables, unless rows were stored as JSON."""
+    """Position of the value column. Present only for tables whose rows were not stored as JSON."""
     problems: list[str] | UnsetType = UNSET
     """One description per cause of failure, with a count and the first few line numbers."""
 
@@ -223,9 +230,7 @@ class BackupDocument(Document):
     """The output of `kvctl backup`."""
 
     directory: str
-    """Directory that contains the backup."""
     keys: int
-    """Number of keys backed up."""
     siblings: int
     """Number of keys that have siblings."""
     bytes: int
@@ -238,7 +243,7 @@ class WriteDocument(Document, kw_only=True):
     """An acknowledged write, reconstructed from the nodes' event logs."""
 
     at: int
-    """Time of the write, in milliseconds since the Unix epoch."""
+    """Unix time of the write in milliseconds."""
     node: str
     """The node that coordinated the write."""
     op: str
@@ -256,7 +261,7 @@ class WriteDocument(Document, kw_only=True):
     beside: list[Dot]
     """Dots of the concurrent versions that remained as siblings."""
     acked: list[str]
-    """Nodes that had stored the write when it was acknowledged."""
+    """Nodes that had durably stored the write when it was acknowledged."""
     hinted: dict[str, str]
     """Maps each fallback node that acknowledged the write to the primary replica that it stored a
     hint for."""
@@ -266,7 +271,7 @@ class ChangeDocument(Document, kw_only=True):
     """One line of `kvctl watch`, which describes one write."""
 
     at: int
-    """Time of the write, in milliseconds since the Unix epoch."""
+    """Unix time of the write in milliseconds."""
     node: str
     """The node that coordinated the write."""
     key: str
@@ -304,14 +309,13 @@ class LogLineDocument(Document):
     at: str
     """Timestamp in ISO 8601 format, in UTC."""
     line: str
-    """Text of the log line."""
 
 
 class EventDocument(msgspec.Struct, kw_only=True):
     """One line of `kvctl events`. Each kind of event has additional fields."""
 
     at: int
-    """Time of the event, in milliseconds since the Unix epoch."""
+    """Unix time of the event in milliseconds."""
     node: str
     """The node that recorded the event."""
     generation: int

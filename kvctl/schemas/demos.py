@@ -37,7 +37,7 @@ class CheckResult(msgspec.Struct, frozen=True):
     claim: str
     """Description of what the check asserts."""
     verdict: Verdict
-    """`holds` if the check passed, `no` if it failed, or `undecided` if it was inconclusive."""
+    """`holds` means passed, `no` means failed, and `undecided` means inconclusive."""
     found: Any = None
     """The value that the check selected from the command's output."""
     problem: str = ""
@@ -45,14 +45,12 @@ class CheckResult(msgspec.Struct, frozen=True):
 
 
 class Result(msgspec.Struct, frozen=True):
-    """The result of a demo or scenario, as printed by `-o json`."""
+    """The result of a demo or scenario."""
 
     scenario: str
-    """Name of the demo or scenario."""
     verdict: Verdict
-    """`holds` if the scenario passed, `no` if it failed, or `undecided` if it was inconclusive."""
+    """`holds` means passed, `no` means failed, and `undecided` means inconclusive."""
     reason: str
-    """Reason for the verdict."""
     steps: int
     """Number of steps that were run."""
     checks: list[CheckResult]

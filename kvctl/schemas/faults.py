@@ -32,44 +32,52 @@ class HealedDocument(Document):
 
 
 class SideOutlook(Document, kw_only=True):
-    """The predicted availability on one side of a network partition."""
+    """The predicted availability on one side of a network partition.
+
+    Each number counts token ranges.
+    """
 
     nodes: tuple[str, ...]
-    """Nodes on this side."""
     through: tuple[str, ...]
     """Coordinators that can reach exactly the nodes on this side. Same as `nodes` unless sides
     overlap."""
     writes_full: int
-    """Number of token ranges that accept writes and have all their primary replicas on this side,
-    none of them rebuilding."""
+    """Ranges that accept writes and have all their primary replicas on this side, none of them
+    rebuilding.
+    """
     writes_degraded: int
-    """Number of token ranges that accept writes although a primary replica is unreachable or
-    rebuilding."""
+    """Ranges that accept writes although a primary replica is unreachable or rebuilding."""
     no_writes: int
-    """Number of token ranges that cannot reach a write quorum."""
+    """Ranges that cannot reach a write quorum."""
     reads: int
-    """Number of token ranges in which every key is readable."""
+    """Ranges in which every key is readable."""
     reads_stand_ins: int
-    """Number of token ranges in which only the keys stored on fallback nodes are readable."""
+    """Ranges in which only the keys stored on fallback nodes are readable."""
     no_reads: int
-    """Number of token ranges in which no key is readable."""
+    """Ranges in which no key is readable."""
 
 
 class ClusterOutlook(Document, kw_only=True):
-    """The availability predicted by `kvctl partition --dry-run` or `kvctl isolate --dry-run`."""
+    """The availability predicted by `kvctl partition --dry-run` or `kvctl isolate --dry-run`.
+
+    Each number counts token ranges.
+    """
 
     partitions: int
     """Number of token ranges in the ring."""
     full: int
-    """Number of token ranges that accept writes on a side that has all their primary replicas, none
-    of them rebuilding."""
+    """Ranges that accept writes on a side that has all their primary replicas, none of them
+    rebuilding.
+    """
     degraded: int
-    """Number of token ranges that accept writes on at least one side, but only with a primary
-    replica unreachable or rebuilding."""
+    """Ranges that accept writes on at least one side, but only with a primary replica unreachable
+    or rebuilding.
+    """
     no_write: int
-    """Number of token ranges that cannot reach a write quorum on any side."""
+    """Ranges that cannot reach a write quorum on any side."""
     no_read: int
-    """Number of token ranges that cannot reach a read quorum of primary replicas on any side. Keys
-    stored on fallback nodes may still be readable."""
+    """Ranges that cannot reach a read quorum of primary replicas on any side.
+
+    Keys stored on fallback nodes may still be readable.
+    """
     sides: tuple[SideOutlook, ...]
-    """The predicted availability on each side of the network partition."""

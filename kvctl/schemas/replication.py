@@ -15,7 +15,6 @@ class HintsDocument(Document, kw_only=True):
     total: int
     """Total number of pending hints."""
     queues: tuple[HintQueueRow, ...]
-    """Pending hints, with one entry per pair of storing node and target."""
     dropped: int
     """Number of hints discarded since the nodes started. Anti-entropy repair delivers those writes
     instead."""
@@ -24,12 +23,10 @@ class HintsDocument(Document, kw_only=True):
 
 
 class HintFilesRow(Document, kw_only=True):
-    """The hints that a Cassandra node stores for one target."""
+    """The pending hints that the Cassandra node `holder` stores for the node `target`."""
 
     holder: str
-    """The node that stores the hints."""
     target: str
-    """The node that the hints are for."""
     count: None = None
     """Always null, because Cassandra counts hint files rather than hints."""
     files: int | None
@@ -45,7 +42,6 @@ class HintFilesDocument(Document, kw_only=True):
     total: int | None
     """0 if `queues` is empty, and otherwise null, because the number of hints is unknown."""
     queues: tuple[HintFilesRow, ...]
-    """Pending hints, with one entry per pair of storing node and target."""
     dropped: None = None
     """Always null, because Cassandra does not report discarded hints over CQL."""
     silent: tuple[str, ...] = ()
@@ -69,12 +65,11 @@ class CassandraRepairDocument(Document):
     """The output of `kvctl repair` on Cassandra."""
 
     pairs: tuple[RangeComparison, ...]
-    """The result for each pair of nodes. The `merkle` schema describes the fields."""
+    """The result for each pair of nodes."""
 
 
 class RepairDocument(Document):
     """The output of `kvctl repair`."""
 
     pairs: tuple[ComparisonRow, ...]
-    """The anti-entropy exchange for each pair of nodes. The `merkle` schema describes the
-    fields."""
+    """The result for each pair of nodes."""

@@ -8,33 +8,30 @@ from kvctl.schemas.base import Document
 
 
 class BenchDocument(Document, kw_only=True):
-    """The output of `kvctl bench`. Latency percentiles are null if no operation succeeded."""
+    """The output of `kvctl bench`."""
 
     workload: str
     ops: int
     """Number of successful operations during the measurement."""
     errors: int
-    """Number of failed operations."""
     seconds: float
     """Duration of the measurement in seconds."""
     ops_per_s: float
     """Successful operations per second."""
     p50_ms: float | None
-    """Median latency in milliseconds."""
+    """Latency percentile in milliseconds, or null if no operation succeeded."""
     p95_ms: float | None
-    """95th percentile latency in milliseconds."""
+    """Latency percentile in milliseconds, or null if no operation succeeded."""
     p99_ms: float | None
-    """99th percentile latency in milliseconds."""
+    """Latency percentile in milliseconds, or null if no operation succeeded."""
     in_flight: int
     """Maximum number of requests in flight, summed over all clients."""
     clients: int
     """Number of client processes."""
     echo_per_s: float | None
-    """Throughput of the TCP echo baseline, in round trips per second. Null without
-    `--yardstick`."""
+    """Round trips per second of the TCP echo baseline. Null without `--yardstick`."""
     echo_ms: float | None
-    """Median round-trip time of the TCP echo baseline, in milliseconds. Null without
-    `--yardstick`."""
+    """Median round-trip time of the TCP echo baseline. Null without `--yardstick`."""
 
 
 class FaultHits(Document):
@@ -42,14 +39,12 @@ class FaultHits(Document):
 
     kind: str
     hits: int
-    """Number of messages or processes that the faults affected."""
 
 
 class ViolationDocument(Document):
     """A violation of a guarantee."""
 
     guarantee: str
-    """Name of the violated guarantee."""
     key: str | None
     """The key that was affected. Null if the violation is not specific to one key, or if the
     history has no keys."""
@@ -73,7 +68,6 @@ class JudgementDocument(Document, kw_only=True):
     looked_at: int
     """Number of operations checked."""
     violations: int
-    """Number of violations found."""
     example: str | None
     """Description of the first violation, or null if there were none."""
     gave_up: str | None
@@ -86,16 +80,13 @@ class VerdictDocument(Document, kw_only=True):
     verdict: Literal["valid", "invalid", "unknown"]
     """Overall result for the guarantees that the store is expected to provide."""
     why: str
-    """Reason for the verdict."""
     operations: dict[str, int]
     """Number of operations by outcome: `ok` (succeeded), `fail` (had no effect) and `info`
     (indeterminate)."""
     faults: list[FaultHits]
-    """The injected faults, grouped by kind."""
     violations: list[ViolationDocument]
     """Violations of the guarantees that the store is expected to provide."""
     guarantees: list[JudgementDocument]
-    """The result for each guarantee that was checked."""
 
 
 class DemoDocument(Document):

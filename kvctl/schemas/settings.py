@@ -20,7 +20,6 @@ class ConfigCheckDocument(Document):
     valid: bool
     """Always true. An invalid file produces an error instead."""
     nodes: list[str]
-    """Names of the nodes that the file defines."""
     quorum: QuorumConfig
 
 
@@ -56,7 +55,6 @@ class GuaranteeDocument(Document):
 
     name: str
     holds: bool
-    """Whether the configuration provides the guarantee."""
     text: str
     """Explanation of the guarantee under this configuration."""
 
@@ -69,11 +67,11 @@ class LevelDocument(Document):
     is_default: bool
     """Whether this is the cluster's default consistency level."""
     waits_for: str
-    """Description of the replicas that reads and writes wait for."""
+    """The replicas that reads and writes wait for."""
     sees: str
-    """Description of the writes that a read is guaranteed to see."""
+    """The writes that a read is guaranteed to see."""
     dark: str
-    """Description of the behavior during a data center outage."""
+    """The behavior during a data center outage."""
 
 
 class ExplainDocument(Document, kw_only=True):
@@ -91,9 +89,9 @@ class ExplainDocument(Document, kw_only=True):
     """`os` if acknowledged writes survive a process crash, or `fsync` if they also survive a power
     failure."""
     read_failures_tolerated: int
-    """Number of a key's replicas that can fail while the rest still form a read quorum (N - R)."""
+    """Number of a key's replicas that can fail without losing the read quorum (N - R)."""
     write_failures_tolerated: int
-    """Number of a key's replicas that can fail while the rest still form a write quorum (N - W)."""
+    """Number of a key's replicas that can fail without losing the write quorum (N - W)."""
     guarantees: list[GuaranteeDocument]
     levels: list[LevelDocument] | UnsetType = UNSET
     """The behavior of each consistency level. Omitted if the cluster has no named data centers."""

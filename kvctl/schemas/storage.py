@@ -6,22 +6,24 @@ from kvctl.schemas.base import Document
 
 
 class NodeStorage(Document, kw_only=True):
-    """A node's memtables and SSTables before and after a flush or compaction."""
+    """A node's memtables and SSTables before and after a flush or compaction.
+
+    Fields that end in `_before` describe the start of the command, and the others its end.
+    """
 
     node: str
-    """The node's name."""
     memtable_keys_before: int | None
-    """Number of keys in memtables when the command started. Null on Cassandra."""
+    """Number of keys in memtables. Null on Cassandra."""
     memtable_keys: int | None
-    """Number of keys in memtables when the command finished. Null on Cassandra."""
+    """Number of keys in memtables. Null on Cassandra."""
     sstables_before: int
-    """Number of SSTables when the command started."""
+    """Number of SSTables."""
     sstables: int
-    """Number of SSTables when the command finished."""
+    """Number of SSTables."""
     sstable_bytes_before: int
-    """Total size of the SSTables when the command started."""
+    """Total size of the SSTables."""
     sstable_bytes: int
-    """Total size of the SSTables when the command finished."""
+    """Total size of the SSTables."""
 
 
 class StorageDocument(Document, kw_only=True):

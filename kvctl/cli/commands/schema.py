@@ -68,7 +68,6 @@ class SchemasDocument(Document):
     """The output of `kvctl schema` without a schema name."""
 
     schemas: list[str]
-    """Names of the available schemas."""
 
 
 SCHEMAS: dict[str, tuple[type, ...]] = {

@@ -13,15 +13,10 @@ from kvctl.errors import ClusterNotFoundError
 
 
 class AffectedNodes(tuple[str, ...]):
-    """The names of the nodes that `Cluster.kill`, `stop` or `pause` affected, as a tuple.
+    """A tuple of the names of the nodes that `Cluster.kill`, `stop` or `pause` has affected.
 
-    The fault is already in effect. As a context manager, the object starts or resumes these nodes
-    on exit, even if the block raises an exception:
-
-        with cluster.kill("n1"):
-            client.put("k", b"v")
-
-    A node that was already down or paused is not in the tuple, and stays as it was.
+    As a context manager, it starts or resumes them on exit, even after an exception. A node that
+    was already down or paused is not included, and stays as it was.
     """
 
     _undo: Callable[[tuple[str, ...]], object]

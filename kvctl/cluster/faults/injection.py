@@ -59,10 +59,9 @@ from kvctl_node.protocol.link_fault import (
 class Network:
     """The network faults of one cluster. Each method has taken effect when it returns.
 
-    Methods that change faults hold the fault lock, not the cluster lock. This allows a partition
-    while nodes are joining, and keeps `heal` from blocking on a command that is waiting for nodes
-    to reach each other. No node needs to be running. Methods raise `ClusterNotFoundError` if the
-    cluster does not exist.
+    Changes hold the fault lock instead of the cluster lock, so `partition` and `heal` work while
+    another command is waiting for nodes to join or to reach each other. No node needs to be
+    running. Methods raise `ClusterNotFoundError` if the cluster does not exist.
     """
 
     def __init__(self, directory: ClusterDirectory, caller: Caller = Caller()) -> None:  # noqa: B008

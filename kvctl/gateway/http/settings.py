@@ -16,7 +16,7 @@ HTTP_PORT: Final = 8098
 
 
 class HttpGatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The port and bearer token that HTTP clients use to connect to the cluster."""
+    """The port and bearer token of the HTTP gateway."""
 
     port: int = HTTP_PORT
     """The port to listen on, on the loopback interface."""

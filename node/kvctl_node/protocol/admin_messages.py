@@ -72,14 +72,12 @@ class HoldHints(msgspec.Struct, frozen=True):
 
 
 class HintQueueRow(msgspec.Struct, frozen=True, kw_only=True):
-    """The hints that a node stores for one target."""
+    """The pending hints that the node `holder` stores for one target."""
 
     holder: str = ""
-    """The node that stores the hints."""
     target: str
     """The node that the hints are for, or `@NAME` for all replicas in another data center."""
     count: int
-    """Number of pending hints."""
     bytes: int = 0
     """Total size of the hinted objects in bytes."""
     oldest_ms: int = 0
@@ -136,14 +134,12 @@ class SessionsRequest(msgspec.Struct, frozen=True):
 
 
 class ComparisonRow(msgspec.Struct, frozen=True, kw_only=True):
-    """The progress of an anti-entropy exchange between two nodes."""
+    """The progress of an anti-entropy exchange that node `a` initiated with node `b`."""
 
     session: int = 0
     """ID of the exchange on the initiating node."""
     a: str
-    """The node that initiated the exchange."""
     b: str
-    """The other node in the exchange."""
     trigger: str = ""
     """What started the exchange, such as `command`, `background` or `rebuild`."""
     partitions: int = 0
@@ -164,8 +160,7 @@ class ComparisonRow(msgspec.Struct, frozen=True, kw_only=True):
     reason: str = ""
     """Why the exchange is waiting or was interrupted."""
     last_success_ms: int | None = None
-    """Time of the last completed exchange between these nodes, in milliseconds since the Unix
-    epoch. Null if none has completed."""
+    """Unix time in milliseconds of these nodes' last completed exchange, if any."""
 
 
 class ComparisonsAnswer(msgspec.Struct, frozen=True, kw_only=True):
@@ -382,7 +377,7 @@ class ChangeRequest(msgspec.Struct, frozen=True, kw_only=True):
     add: tuple[NewMember, ...] = ()
     remove: tuple[str, ...] = ()
     gives_up: bool = False
-    """Whether to plan as if the nodes in `remove` were already marked as lost. Planning only."""
+    """Whether to plan as if the nodes in `remove` were already lost. It affects only planning."""
     commit: str | None = None
     """The version of the plan to start, or None to only compute a plan."""
 

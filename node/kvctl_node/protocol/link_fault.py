@@ -87,14 +87,14 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     drop: bool = False
     """Whether the links are cut, so that all messages are dropped."""
     loss: float = 0.0
-    """Probability that a message is lost, from 0 to 1."""
+    """Probability that a message is lost."""
     delay_ms: int = 0
-    """Delay added to each message, in milliseconds."""
+    """Delay added to each message."""
     jitter_ms: int = 0
     """Each message's delay is drawn uniformly from `delay_ms - jitter_ms` to
     `delay_ms + jitter_ms`, so messages can be reordered."""
     duplicate: float = 0.0
-    """Probability that a message is duplicated, from 0 to 1."""
+    """Probability that a message is duplicated."""
     messages: str = ""
     """The kind of message that the fault affects, such as `put` or `gossip`. Empty for all
     kinds."""
@@ -104,8 +104,7 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     reset: bool | msgspec.UnsetType = msgspec.UNSET
     """True if the fault resets client connections. Otherwise the field is absent."""
     expires_ms: int | None = None
-    """Time at which the fault expires, in milliseconds since the Unix epoch. Null if it lasts until
-    it is healed."""
+    """Unix time in milliseconds at which the fault expires, or null if it lasts until healed."""
     hits: int = 0
     """Number of messages that the fault has dropped, lost, delayed or duplicated."""
 
@@ -121,7 +120,7 @@ class LinkFault(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
     @property
     def node_links(self) -> tuple[Link, ...]:
-        """The links between two nodes."""
+        """The links between two nodes, as opposed to client links."""
         return tuple(link for link in self.links if CLIENT not in link)
 
     def validate(self) -> None:

@@ -73,7 +73,7 @@ class StorageStats(DictAccessMixin, msgspec.Struct, frozen=True, kw_only=True):
     """The names of quarantined SSTables. Reads that need them raise `CorruptRecordError`."""
     corrupt_records: int = 0
     background_error: str = ""
-    """The reason why flushing or compaction is failing, such as a full disk, or "" if it is not."""
+    """Why flushing or compaction is failing, such as a full disk, or "" if it is not."""
 
 
 class QuorumSnapshot(DictAccessMixin, msgspec.Struct, frozen=True):
@@ -173,7 +173,7 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     generation: int = 0
     """The number of times that the node has started."""
     actor_epoch: int = 0
-    """The epoch of the actor under which the node writes (see `kvctl_node.membership.identity`)."""
+    """The epoch of the actor under which the node writes."""
     state: str = "ok"
     """`ok`, `corrupt`, `rebuilding`, `read-only`, `joining` or `leaving`."""
     share: float = 0.0
@@ -194,7 +194,7 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     conflicts: int = 0
     """Number of keys that have siblings."""
     conflicts_of: dict[str, int] = {}
-    """The same count per replica set, keyed by the sorted, space-separated node names."""
+    """Number of keys with siblings per replica set, keyed by sorted, space-separated node names."""
     in_flight: int = 0
     """Number of unanswered requests that the node is coordinating."""
     stale_requests: int = 0
@@ -204,12 +204,15 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     clock_correction_ms: int = 0
     """The offset that the node adds to its wall clock to match the other members."""
     clock_disputed: bool = False
-    """Whether the node rejects requests because its clock differs and no majority has agreed."""
+    """Whether the node rejects requests because its clock disagrees with those of its peers.
+
+    This happens only until a majority has agreed on the time.
+    """
     accepts_writes: bool = True
     storage: StorageStats = StorageStats()
 
     rebuilding: str = ""
-    """The reason why the node is rebuilding from its peers, or "" if it is not."""
+    """Why the node is rebuilding from its peers, or "" if it is not."""
     unproven_partitions: int = 0
     """Number of token ranges that are rebuilding, and so do not count toward read quorums."""
     unproven: tuple[int, ...] = ()
@@ -217,9 +220,9 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     doubted_copies: int = 0
     """Number of records that replaced corrupt ones and that anti-entropy has not yet verified."""
     quarantine_kept: str = ""
-    """The reason why quarantined SSTables cannot be discarded yet, or "" if there is none."""
+    """Why quarantined SSTables cannot be discarded yet, or "" if nothing prevents it."""
     screening: str = ""
-    """The reason why a stale-disk scrub is blocking requests, or "" if none is running."""
+    """Why a stale-disk scrub is blocking requests, or "" if none is running."""
     forgotten_copies_dropped: int = 0
     """Number of records that the stale-disk scrub dropped because peers had reaped their keys."""
 
@@ -229,7 +232,7 @@ class NodeSnapshot(DictAccessMixin, msgspec.Struct, kw_only=True):
     rss_bytes: int = 0
     """Resident set size."""
     huge_page_bytes: int = 0
-    """Always 0. The field is kept for compatibility."""
+    """Always 0; kept for compatibility."""
     turns: int = 0
     """Number of event loop iterations."""
     transport: TransportSnapshot = TransportSnapshot()

@@ -67,7 +67,7 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
     members: tuple[str, ...]
     """The sorted names of all nodes, including those that hold no replicas."""
     owners: tuple[ReplicaSet, ...]
-    """The N replicas of each partition, in preference order."""
+    """The N replicas of each token range, in preference order."""
 
     @classmethod
     def from_document(cls, document: bytes) -> PartitionMap:
@@ -132,7 +132,7 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
 
     @property
     def partitions(self) -> int:
-        """The number of partitions, Q."""
+        """The number of token ranges, Q."""
         return len(self.owners)
 
     @cached_property
@@ -159,7 +159,7 @@ class PartitionMap(msgspec.Struct, frozen=True, dict=True):
 
     @cached_property
     def preference_list(self) -> Callable[[int], PreferenceList]:
-        """A cached function that returns the preference list of a partition. HOT PATH."""
+        """A cached function that returns the preference list of a token range. HOT PATH."""
         count_max = PREFERENCE_CACHE_NAMES_MAX // len(self.members)
         return lru_cache(count_max)(
             partial(build_preference_list, owners=self.owners, members=self.members)

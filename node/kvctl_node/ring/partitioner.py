@@ -55,7 +55,7 @@ def leaf_of(key: bytes) -> int:
 
 
 class PlacedKeys(NamedTuple):
-    """A batch of keys with their hashes and partitions, as parallel sequences."""
+    """A batch of keys with their hashes and token ranges, as parallel sequences."""
 
     keys: Sequence[bytes]
     hashes: Sequence[KeyHash]

@@ -1,8 +1,8 @@
 """The reference on the manual's `python` page, generated from signatures and docstrings.
 
-The docstrings repeat themselves, so that `help()` on one method is complete. The page states each
-fact once: a client method refers to the first one with the same argument, and a type refers to its
-base class or to the page that already describes its fields.
+Docstrings may repeat each other, so that `help()` on one method is useful. The page states each
+fact once: a method refers to the first one that describes an argument or an error in the same
+words, and a type refers to its base class or to the page that already describes its fields.
 """
 
 from __future__ import annotations
@@ -10,14 +10,15 @@ from __future__ import annotations
 import inspect
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import is_dataclass
 from importlib import import_module
 
 import kvctl
 from kvctl import pytest_plugin
 from kvctl.pytest_plugin import factories
 from tests.unit.manual.docstrings import (
-    Docstring,
     Member,
+    code_list,
     lowercase_first,
     own_members,
     parse,
@@ -39,10 +40,12 @@ INTERNAL_MEMBERS = {
 """Members without a leading underscore that exist for kvctl's own use or for compatibility."""
 PUBLIC_MEMBERS = {"Pending": "done error key result wait"}
 """Classes whose members, and those of their subclasses, are internal unless listed here."""
-MAIN_NAMES = (
-    *("connect", "Client", "GetResult", "Version", "PutResult", "Cluster", "connect_async"),
-    *("AsyncClient", "Batch", "Pending", "Home", "check", "History", "Verdict"),
+LEADING_NAMES = (
+    *("connect", "Client", "GetResult", "PutResult", "Cluster"),
+    *("connect_async", "AsyncClient", "Batch"),
 )
+"""The names that most programs use, which precede the exceptions and the fixtures."""
+MAIN_NAMES = (*LEADING_NAMES, "Version", "Pending", "Home", "check", "History", "Verdict")
 """The names that have a section and whose methods are public. Other types only carry data."""
 TYPE_GROUPS = {
     "Request types": ("kvctl.client",),
@@ -52,8 +55,42 @@ TYPE_GROUPS = {
     "Low-level types": ("kvctl",),
 }
 """The heading of the remaining types, by the first matching prefix of their module."""
+SHARED_ATTRIBUTES = {
+    "Injected": ("json link", "told later"),
+    "MemberBelief": ("json BeliefDocument", "state generation heartbeat age_ms phi uuid observers"),
+    "NodeSnapshot": ("json NodeDocument", "share keys hints conflicts"),
+    "Operation": ("json history", "process f key siblings node replicas final error transaction"),
+    "PutResult": ("json put", "version siblings coordinator acked hinted degraded"),
+    "UpOptions": (
+        "python Cluster",
+        "nodes replicas r w mode dc level durability linearizable capacity zone config "
+        "cassandra_version settings schema",
+    ),
+    "Version": ("json VersionDocument", "deleted version dot"),
+}
+"""The attributes of a type that another `kvctl help` topic describes, and that topic."""
+_IMPLIED_ERRORS = {
+    ("InvalidRequestError", "An argument is invalid."),
+    ("InvalidRequestError", "Another argument is invalid."),
+}
+"""The errors that the page's conventions state for all methods."""
+_USUAL_CAUSES = {
+    "ClusterNotFoundError": "The cluster does not exist, or no cluster was named and the choice is "
+    "ambiguous.",
+    "ConditionFailedError": "A condition does not hold, so nothing was written.",
+    "ConfigError": "The configuration is invalid.",
+    "HistoryError": "The content is not a valid history.",
+    "IndeterminateError": "The write was not confirmed, and its outcome is unknown.",
+    "IntegerOverflowError": "The total would overflow 64 bits.",
+    "NodeStartError": "A node failed to start.",
+    "TooLargeError": "The key or value exceeds the cluster's limit.",
+    "WrongContextError": "The context is corrupt or belongs to another key or cluster.",
+}
+"""Causes that only restate the exception's own entry, so that a method just names the exception."""
+_NAMED_ARGUMENTS_MAX = 3
 
-Entry = tuple[str, str]
+Described = dict[tuple[str, ...], str]
+"""The first function to describe each error (name and text) or argument (name, text and type)."""
 
 
 def api_reference(described_elsewhere: Mapping[type, str]) -> str:
@@ -66,8 +103,12 @@ def api_reference(described_elsewhere: Mapping[type, str]) -> str:
         for name, (path, value) in sorted(by_name.items())
         if name not in MAIN_NAMES and path not in errors
     }
-    parts = [part for name in MAIN_NAMES for part in _main_section(*by_name[name])]
-    parts += [*_exceptions(errors), *_fixtures()]
+    described: Described = {}
+    parts = []
+    for name in MAIN_NAMES:
+        parts += _main_section(*by_name[name], described)
+        if name == LEADING_NAMES[-1]:
+            parts += [*_exceptions(errors), *_fixtures()]
     parts += _types(types, names.values(), described_elsewhere)
     return "\n\n".join(filter(None, parts))
 
@@ -110,71 +151,98 @@ def _methods(cls: type) -> list[Member]:
 # ------------------------------------------------------------------ main classes
 
 
-def _main_section(path: str, value) -> Iterator[str]:
+def _main_section(path: str, value, described: Described) -> Iterator[str]:
     yield f"## {path}"
     if not inspect.isclass(value):
-        yield signature(path, value)
-        yield from _body(parse(value.__doc__))
+        yield from _function(value.__name__, Member(path, value.__doc__, value), described)
         return
-    yield from _body(parse(value.__doc__))
+    yield from parse(value.__doc__).paragraphs
     methods = _methods(value)
     if value is kvctl.AsyncClient:  # Its docstring refers to `Client` for everything they share.
         blocking = {(method.name, method.text) for method in _methods(kvctl.Client)}
-        same = [method for method in methods if (method.name, method.text) in blocking]
-        methods = [method for method in methods if method not in same]
-        yield f"Shared with `Client`: the constructor, `closed`, {_names(m.name for m in same)}."
+        same = [method.name for method in methods if (method.name, method.text) in blocking]
+        methods = [method for method in methods if method.name not in same]
+        yield f"Shared with `Client`: the constructor, `closed`, {code_list(same)}."
     else:
         if inspect.isfunction(value.__init__) and "Args:" in (value.__init__.__doc__ or ""):
-            yield signature(path, value.__init__)
-            yield from _body(parse(value.__init__.__doc__))
-        if attributes := _attribute_list(item for item in _members(value) if item.text):
+            yield "Constructor:"
+            constructor = Member(path, value.__init__.__doc__, value.__init__)
+            yield from _function(value.__name__, constructor, described)
+        if attributes := _attribute_list(value, _members(value)):
             yield from ("Attributes:", attributes)
-    described = _first_descriptions(kvctl.Client, "Client.") if value is kvctl.Batch else {}
-    if value in (kvctl.Client, kvctl.Batch):
-        described = _first_descriptions(value) | described
     for method in methods:
-        yield f"### {value.__name__}.{method.name}"
-        yield signature(method.name, method.function, expand_options=value is not kvctl.Batch)
-        earlier = {entry: name for entry, name in described.items() if name != method.name}
-        yield from _body(parse(method.text), earlier)
+        title = f"{value.__name__}.{method.name}"
+        yield f"### {title}"
+        yield from _function(title, method, described)
 
 
-def _first_descriptions(cls: type, prefix: str = "") -> dict[Entry, str]:
-    """Map the description of each argument to the first method that has it."""
-    return {
-        entry: prefix + method.name
-        for method in reversed(_methods(cls))
-        for entry in parse(method.text).arguments
-    }
-
-
-def _body(docstring: Docstring, earlier: Mapping[Entry, str] | None = None) -> Iterator[str]:
-    """Render a docstring, with a reference for each argument that an `earlier` method describes."""
-    yield from docstring.paragraphs
-    lines, repeated = [], defaultdict(list)
+def _function(title: str, member: Member, described: Described) -> Iterator[str]:
+    """Render a function, referring to what is already `described` and recording the rest."""
+    docstring, owner = parse(member.text), title.partition(".")[0]
+    parameters = inspect.signature(member.function).parameters
+    arguments, sources = [], {}
     for name, text in docstring.arguments:
-        if earlier and (name, text) in earlier:
-            repeated[earlier[name, text]].append(name)
+        first = described.setdefault((name, text, parameters[name.lstrip("*")].annotation), title)
+        if first == title:
+            arguments.append((name, text))
         else:
-            lines.append(f"* `{name}`: {text}")
-    lines += [f"* {_names(names)}: As in `{method}`." for method, names in repeated.items()]
-    lines += [f"* {docstring.result}"] if docstring.result else []
-    lines += [f"* {_raises(*error)}" for error in docstring.errors]
-    yield "\n".join(lines)
+            sources[name] = first.removeprefix(f"{owner}.")
+    yield signature(member.name, member.function, sources, expand_options=owner != "Batch")
+    yield from docstring.paragraphs
+    if "options" in member.function.__annotations__ and owner == "Batch":
+        # The summary already names the `Client` method that has the same arguments.
+        sources = {name: first for name, first in sources.items() if "." not in first}
+    lines = [f"`{name}`: {text}" for name, text in arguments]
+    lines += [*_argument_references(sources, is_rest=bool(arguments)), docstring.result]
+    lines += _errors(title, docstring.errors, described)
+    yield "\n".join(f"* {line}" for line in lines if line)
+
+
+def _argument_references(sources: Mapping[str, str], *, is_rest: bool) -> Iterator[str]:
+    """Refer to the function that describes each argument, naming the arguments if they are few."""
+    functions = dict.fromkeys(sources.values())
+    if len(sources) > _NAMED_ARGUMENTS_MAX:
+        yield f"The {'other ' if is_rest else ''}arguments are as in {code_list(functions)}."
+        return
+    for function in functions:
+        names = (name for name, source in sources.items() if source == function)
+        yield f"{code_list(names)}: As in `{function}`."
+
+
+def _errors(title: str, errors: Iterable[tuple[str, str]], described: Described) -> Iterator[str]:
+    usual, repeated = [], defaultdict(list)
+    for name, cause in errors:
+        if (name, cause) in _IMPLIED_ERRORS:
+            continue
+        if _USUAL_CAUSES.get(name) == cause:
+            usual.append(name)
+        elif (first := described.setdefault((name, cause), title)) == title:
+            yield _raises(name, cause)
+        else:
+            repeated[first.removeprefix(f"{title.partition('.')[0]}.")].append(name)
+    if references := [f"{code_list(names)} as in `{first}`" for first, names in repeated.items()]:
+        yield f"Raises {', and '.join(references)}."
+    if usual:
+        yield f"Can raise {code_list(usual)}."
 
 
 def _raises(name: str, reason: str) -> str:
-    return f"Raises `{name}`: {lowercase_first(reason)}"
+    return f"Raises `{name}` if {lowercase_first(reason)}"
 
 
-def _names(names: Iterable[str]) -> str:
-    *others, final = (f"`{name}`" for name in names)
-    return f"{', '.join(others)} and {final}" if others else final
-
-
-def _attribute_list(members: Iterable[Member]) -> str:
-    attributes = (member for member in members if not member.function)
-    return "\n".join(f"* `{item.name}`: {_sentences(item.text)}" for item in attributes)
+def _attribute_list(cls: type, members: Iterable[Member]) -> str:
+    """List the attributes. A field is only named if it is undocumented or described elsewhere."""
+    attributes = {item.name: item.text for item in members if not item.function}
+    topic, shared = SHARED_ATTRIBUTES.get(cls.__name__, ("", ""))
+    for name in shared.split():
+        del attributes[name]
+    lines = [f"* `{name}`: {_sentences(text)}" for name, text in attributes.items() if text]
+    if shared:
+        lines.append(f"* {code_list(shared.split())}: See `kvctl help {topic}`.")
+    is_record = hasattr(cls, "__struct_fields__") or hasattr(cls, "_fields") or is_dataclass(cls)
+    if is_record and (plain := [name for name, text in attributes.items() if not text]):
+        lines.append(f"* {'Other fields' if lines else 'Fields'}: {code_list(plain)}.")
+    return "\n".join(lines)
 
 
 def _sentences(text: str | None) -> str:
@@ -211,11 +279,13 @@ def _fixtures() -> Iterator[str]:
     for name, fixture in vars(pytest_plugin).items():
         if name.startswith("kvctl_") and name not in ("kvctl_proc", "kvctl_client"):
             yield f"### {name}"
-            yield from _body(parse(fixture.__doc__))
+            docstring = parse(fixture.__doc__)
+            yield from docstring.paragraphs
+            lines = [f"* `{argument}`: {text}" for argument, text in docstring.arguments]
+            yield "\n".join([*lines, *(f"* {_raises(*error)}" for error in docstring.errors)])
     for factory in (factories.kvctl_proc, factories.kvctl_client):
         yield f"### kvctl.pytest_plugin.factories.{factory.__name__}"
-        yield signature(factory.__name__, factory)
-        yield from _body(parse(factory.__doc__))
+        yield from _function("", Member(factory.__name__, factory.__doc__, factory), {})
 
 
 # ------------------------------------------------------------------ other types
@@ -230,11 +300,11 @@ def _types(
         if cls in elsewhere:
             extras = [item for item in _members(cls) if item.name not in cls.__struct_fields__]
             details = [
-                f"`{item.name}`: {_sentences(item.text)}"
+                f"  * `{item.name}`: {_sentences(item.text)}"
                 for item in extras
                 if item.text and not item.function
             ]
-            references.append(" ".join([f"* **{path}**: See {elsewhere[cls]}.", *details]))
+            references.append("\n".join([f"* **{path}**: See {elsewhere[cls]}.", *details]))
             continue
         heading = next(name for name in groups if cls.__module__.startswith(TYPE_GROUPS[name]))
         groups[heading] += _type(path, cls, public, elsewhere)
@@ -256,13 +326,9 @@ def _type(path: str, cls: type, public: Collection, elsewhere: Mapping[type, str
             for base in parents
         )
         sentences.append(f"It extends {' and '.join(described)}.")
-    members = [item for item in _members(cls, inherited_from=parents) if not item.function]
-    attributes = [_attribute_list(item for item in members if item.text)]
-    plain = [item.name for item in members if not item.text]
     if issubclass(cls, dict):  # The options of a `Client` method, which describes them.
-        sentences.append(f"It is a `TypedDict` with the keys {_names(cls.__annotations__)}.")
-    elif plain and (hasattr(cls, "__struct_fields__") or hasattr(cls, "_fields")):
-        attributes.append(f"* {'Other fields' if attributes[0] else 'Fields'}: {_names(plain)}.")
+        sentences.append("It is a `TypedDict` with one key per keyword-only argument.")
     while paragraphs and not paragraphs[0].startswith(" "):
         sentences.append(paragraphs.pop(0))
-    yield from (" ".join(sentences), *paragraphs, "\n".join(filter(None, attributes)))
+    yield from (" ".join(sentences), *paragraphs)
+    yield _attribute_list(cls, _members(cls, inherited_from=parents))

@@ -6,7 +6,7 @@ import ast
 import inspect
 import re
 import textwrap
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterable
 from functools import cached_property
 from itertools import pairwise
 from typing import NamedTuple
@@ -80,29 +80,30 @@ def own_members(cls: type, *, instance_attributes: bool) -> list[Member]:
     return [member for name, member in members.items() if not name.startswith("_")]
 
 
-def signature(name: str, function: Callable, *, expand_options: bool = True) -> str:
-    """Return the signature as it is written in the source, as an indented code block.
+def signature(
+    name: str, function: Callable, untyped: Collection[str] = (), *, expand_options: bool = True
+) -> str:
+    """Return the signature as an indented code block, without the types of the `untyped` arguments.
 
     With `expand_options`, the fields of `**options: Unpack[...]` are listed as keyword arguments.
     """
-    [definition] = ast.parse(textwrap.dedent(inspect.getsource(function))).body
-    source = re.sub(r"^(self|cls)(, |$)", "", ast.unparse(definition.args))
-    if "**options: Unpack" in source:
-        declared = {argument.arg for argument in ast.walk(definition) if type(argument) is ast.arg}
-        options = [
-            f"{name}: {option.annotation}={option.default!r}"
-            for name, option in inspect.signature(function).parameters.items()
-            if name not in declared
-        ]
-        star = [] if definition.args.kwonlyargs or definition.args.vararg else ["*"]
-        rest = ", ".join([*star, *options]) if expand_options else "**options"
-        source = source.partition("**")[0] + rest
-    source = re.sub(r"(?<=[^ =])=", " = ", source)
-    result = "" if definition.name == "__init__" else f" -> {ast.unparse(definition.returns)}"
+    declared = inspect.signature(function)
+    in_source = inspect.unwrap(function).__annotations__
+    parameters = []
+    for item in declared.parameters.values():
+        if item.name in ("self", "cls"):
+            continue
+        if not expand_options and item.name not in in_source:
+            parameters.append("**options")
+            break
+        if item.kind is item.KEYWORD_ONLY and not any(text[0] == "*" for text in parameters):
+            parameters.append("*")
+        parameters.append(_parameter(item, typed=item.name not in untyped))
+    result = "" if function.__name__ == "__init__" else f"-> {declared.return_annotation}"
     prefix = "async " if inspect.iscoroutinefunction(function) else ""
     # Lines break only between parameters, and before the return type.
-    parameters = re.split(r"(?<=,) (?=\*|\w+: )", f"{prefix}{name}({source})")
-    words = [word.replace(" ", "\0") for word in (*parameters, result.strip())]
+    call = f"{prefix}{name}(" + ",\n".join(parameters) + ")"
+    words = [word.replace(" ", "\0") for word in (*call.splitlines(), result)]
     lines = textwrap.wrap(
         " ".join(words),
         _SIGNATURE_WIDTH,
@@ -112,6 +113,23 @@ def signature(name: str, function: Callable, *, expand_options: bool = True) -> 
         break_on_hyphens=False,
     )
     return "\n".join(lines).replace("\0", " ")
+
+
+def _parameter(item: inspect.Parameter, *, typed: bool) -> str:
+    text = str(item.replace(annotation=item.empty, default=item.empty))
+    if typed:
+        text += f": {item.annotation}"
+    if item.default is item.empty:
+        return text
+    kind = type(item.default)
+    default = repr(item.default) if kind.__module__ == "builtins" else f"{kind.__name__}()"
+    return f"{text} = {default}" if typed else f"{text}={default}"
+
+
+def code_list(names: Iterable[str]) -> str:
+    """Join names as in "`a`, `b` and `c`"."""
+    *others, final = (f"`{name}`" for name in names)
+    return f"{', '.join(others)} and {final}" if others else final
 
 
 def _attributes(body: list[ast.stmt]) -> list[Member]:

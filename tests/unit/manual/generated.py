@@ -8,6 +8,7 @@ descriptions come from the attribute docstrings of each Struct.
 from __future__ import annotations
 
 import ast
+import functools
 import inspect
 import json
 import re
@@ -46,6 +47,7 @@ from kvctl_node.protocol.client_messages import ClientRequest, ReplyMessage
 from kvctl_node.protocol.events import EVENT_KINDS
 from tests.unit.manual.api_reference import api_reference
 from tests.unit.manual.engine_support import engine_support
+from tests.unit.manual.json_reference import Field, JsonObject, describe
 
 ROOT = Path(__file__).parents[3]
 PAGE_GROUPS = {
@@ -59,7 +61,6 @@ PAGE_GROUPS = {
 """The README's table of contents."""
 _SCHEMA_NAMES = {struct: name for name, structs in reversed(SCHEMAS.items()) for struct in structs}
 _TUNING_SECTIONS = ("storage", "limits", "timing", "repair", "tracing")
-_SHARED_FIELDS_MIN = 4
 _GENERATED_SECTION = re.compile(
     r"^(<!-- generated: ([\w ]+) -->\n).*?^(<!-- end -->)$", re.M | re.S
 )
@@ -151,33 +152,31 @@ def _field_rows(struct: type, names: dict[type, str] | None) -> list[tuple[str, 
     return rows
 
 
-def _fields(struct: type, names: dict[type, str] | None) -> str:
-    """Tabulate the fields. Those of a JSON object that another one also has are only named."""
-    rows, shared = _field_rows(struct, names), ""
-    if names is _JSON_TYPES and (base := _closest_document(struct)):
-        base_rows = _field_rows(base, names)
-        name = _SCHEMA_NAMES.get(base, base.__name__)
-        place = "the previous table" if name == _SCHEMA_NAMES.get(struct) else f"`{name}`"
-        if set(base_rows) <= set(rows):
-            shared = f"It has all the fields of {place}"
-        else:
-            shared = (
-                f"It shares {', '.join(row[0] for row in rows if row in base_rows)} with {place}"
-            )
-        rows = [row for row in rows if row not in base_rows]
-        shared += ", and also has these:\n\n" if rows else "."
-    return shared + (_table(("Field", "Type", "Description"), rows) if rows or not shared else "")
-
-
-def _closest_document(struct: type) -> type | None:
-    """Return a base class or an earlier form of the schema that has many of the same fields."""
-    forms = next((forms for forms in SCHEMAS.values() if struct in forms), (struct,))
+def _json_object(struct: type) -> JsonObject:
+    section = _SCHEMA_NAMES.get(struct, struct.__name__)
+    fields = [
+        Field(name.strip("`"), kind.strip("`"), description)
+        for name, kind, description in _field_rows(struct, _JSON_TYPES)
+    ]
+    forms = SCHEMAS.get(section, (struct,))
     described = set(find_structs(_SCHEMA_NAMES))
     candidates = [*forms[: forms.index(struct)], *(c for c in struct.__mro__[1:] if c in described)]
-    rows = set(_field_rows(struct, _JSON_TYPES))
-    shared = {other: len(rows & set(_field_rows(other, _JSON_TYPES))) for other in candidates}
-    closest = max(shared, key=shared.__getitem__, default=None)
-    return closest if closest and shared[closest] >= _SHARED_FIELDS_MIN else None
+    bases = (base for base in map(_json_object, candidates) if set(base.fields) & set(fields))
+    return JsonObject(section, struct_description(struct), fields, next(bases, None))
+
+
+@functools.cache
+def _json_objects() -> dict[type, JsonObject]:
+    """Return the documents, and then the nested objects except the sections of the settings."""
+    nested = set(find_structs(_SCHEMA_NAMES)) - _SCHEMA_NAMES.keys()
+    nested -= {getattr(config, f"{name.capitalize()}Config") for name in _TUNING_SECTIONS}
+    structs = [struct for _, forms in sorted(SCHEMAS.items()) for struct in forms]
+    structs += sorted(nested, key=lambda struct: struct.__name__)
+    return {struct: _json_object(struct) for struct in structs}
+
+
+def _json_text(struct: type) -> str:
+    return describe(_json_objects()[struct], list(_json_objects().values()))
 
 
 def _simplify_annotation(kind: str) -> str:
@@ -185,13 +184,13 @@ def _simplify_annotation(kind: str) -> str:
     return kind.replace(" | UnsetType", "").replace("UnsetType | ", "").replace(" | ", " or ")
 
 
-def _structs(titled: Iterable[tuple[str, type]], names: dict[type, str] | None = None) -> str:
+def _structs(titled: Iterable[tuple[str, type]]) -> str:
     """Render each Struct's description and field table under its title."""
-    parts = (
-        f"{title}\n\n{struct_description(struct)}\n\n{_fields(struct, names)}\n"
+    head = ("Field", "Type", "Description")
+    return "\n".join(
+        f"{title}\n\n{struct_description(struct)}\n\n{_table(head, _field_rows(struct, None))}\n"
         for title, struct in titled
     )
-    return "\n".join(parts)
 
 
 def documents() -> str:
@@ -199,7 +198,7 @@ def documents() -> str:
     sections, first_names = [], {}
     for name, structs in sorted(SCHEMAS.items()):
         first = first_names.setdefault(structs, name)
-        forms = (f"{struct_description(form)}\n\n{_fields(form, _JSON_TYPES)}" for form in structs)
+        forms = map(_json_text, structs)
         sections += [f"## {name}", *(forms if first == name else [f"The same as `{first}`."])]
     return "\n\n".join(sections)
 
@@ -216,11 +215,8 @@ def _described_types() -> dict[type, str]:
 
 
 def parts_of_documents() -> str:
-    """Describe every nested object in alphabetical order, except the sections of the settings."""
-    nested = set(find_structs(_SCHEMA_NAMES)) - _SCHEMA_NAMES.keys()
-    nested -= {getattr(config, f"{name.capitalize()}Config") for name in _TUNING_SECTIONS}
-    titled = {f"## {struct.__name__}": struct for struct in nested}
-    return _structs(sorted(titled.items()), _JSON_TYPES)
+    nested = (struct for struct in _json_objects() if struct not in _SCHEMA_NAMES)
+    return "\n\n".join(f"## {struct.__name__}\n\n{_json_text(struct)}" for struct in nested)
 
 
 def scenario_fields() -> str:
