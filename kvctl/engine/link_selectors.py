@@ -9,6 +9,7 @@ These examples show which links each command selects:
 * `isolate n1 --in` cuts every link to n1. Messages from n1 still arrive.
 * `link 'n1>n2' 'n3<>*'` selects the one-way link from n1 to n2, and all of n3's links in both
   directions.
+* `link '*<>*'` selects all links between nodes, and `link '@a<>@a'` those within a data center.
 * `link 'client<>*'` selects the links between the applications and every node. Only `link` accepts
   `client`, and `*` never matches it.
 
@@ -140,7 +141,8 @@ def parse_links(
         sender, arrow, receiver = (
             part.strip() for part in description.partition("<>" if both_ways else ">")
         )
-        if not (sender and arrow and receiver) or sender == receiver:
+        is_self_link = sender == receiver and not sender.startswith((WILDCARD, "@"))
+        if not (sender and arrow and receiver) or is_self_link:
             raise InvalidRequestError(
                 f"invalid link {description!r}",
                 hint="use 'n1>n2' for one direction or 'n1<>n2' for both, including the quotes",

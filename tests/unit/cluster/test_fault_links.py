@@ -6,7 +6,7 @@ import pytest
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
-from kvctl.engine.link_selectors import isolate_links, parse_links, partition_links
+from kvctl.engine.link_selectors import format_links, isolate_links, parse_links, partition_links
 from kvctl_node.errors import InvalidRequestError
 
 NAMES = ("n1", "n2", "n3", "n4", "n5")
@@ -68,6 +68,14 @@ def test_single_node_cluster_cannot_isolate_its_node() -> None:
 )
 def test_link_expressions_use_arrows(text: str, links: set[tuple[str, str]]) -> None:
     assert set(parse_links(NAMES[:3], [text])) == links
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"), [("*<>*", ["n1<>n2", "n1<>n3", "n2<>n3"]), ("@a>@a", ["n1<>n2"])]
+)
+def test_group_on_both_ends_selects_the_links_within_it(text, expected):
+    links = parse_links(["n1", "n2", "n3"], [text], {"a": ["n1", "n2"], "b": ["n3"]})
+    assert format_links(links) == expected
 
 
 @pytest.mark.parametrize("text", ["n1", "n1>", ">n2", "n1>n1", "n1<n2", "n1>n9", "*>*x", "", "<>"])
