@@ -283,7 +283,7 @@ def _fixtures() -> Iterator[str]:
             yield from docstring.paragraphs
             lines = [f"* `{argument}`: {text}" for argument, text in docstring.arguments]
             yield "\n".join([*lines, *(f"* {_raises(*error)}" for error in docstring.errors)])
-    for factory in (factories.kvctl_proc, factories.kvctl_client):
+    for factory in (factories.kvctl_proc, factories.kvctl_client, factories.kvctl_async_client):
         yield f"### kvctl.pytest_plugin.factories.{factory.__name__}"
         yield from _function("", Member(factory.__name__, factory.__doc__, factory), {})
 
