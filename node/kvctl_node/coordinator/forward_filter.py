@@ -20,7 +20,7 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.membership.identity import NodeIdentity
 from kvctl_node.protocol.client_messages import ClientPut, ClientUpdate, Failed
 from kvctl_node.protocol.peer_messages import Forward, ForwardReply
-from kvctl_node.protocol.trace_messages import TRACED
+from kvctl_node.protocol.trace_messages import IDS_PER_GENERATION, TRACED
 
 SEEN_FORWARDS_MAX: Final = 8192
 """Maximum number of forwarded puts remembered for duplicate detection."""
@@ -32,10 +32,13 @@ class ForwardFilter:
     def __init__(self, here: CoordinatingNode, identity: NodeIdentity) -> None:
         self._here = here
         self._identity = identity
-        self._seen: dict[tuple[str, int], int] = {}
-        """The deadline of each recently forwarded put by (sender, ID), oldest first."""
-        self._evicted: dict[str, tuple[int, int]] = {}
-        """The highest ID and the latest deadline among each sender's evicted entries."""
+        self._seen: dict[tuple[str, int, int], None] = {}
+        """The (sender, ID, deadline) of each recently forwarded put, oldest first.
+
+        The deadline tells requests apart if the sender reuses an ID after its disk is rolled back.
+        """
+        self._evicted: dict[tuple[str, int], tuple[int, int]] = {}
+        """The highest evicted sequence number and the latest deadline, by sender and generation."""
 
     def admit(self, sender: str, message: Forward) -> bool:
         """Return whether to handle the request. If not, any response has already been sent."""
@@ -54,15 +57,16 @@ class ForwardFilter:
 
     def _is_duplicate(self, sender: str, message: Forward) -> bool:
         """Remember a forwarded put, and return whether the table already held it."""
-        seen = self._seen
-        if (sender, message.id) in seen:
+        seen, entry = self._seen, (sender, message.id, message.request.deadline_ms)
+        if entry in seen:
             return True
-        seen[sender, message.id] = message.request.deadline_ms
+        seen[entry] = None
         if len(seen) > SEEN_FORWARDS_MAX:
-            peer, forward_id = oldest = next(iter(seen))
-            forward_id &= ~TRACED
-            highest_id, latest_ms = self._evicted.get(peer, (0, 0))
-            self._evicted[peer] = max(highest_id, forward_id), max(latest_ms, seen.pop(oldest))
+            peer, forward_id, deadline_ms = oldest = next(iter(seen))
+            del seen[oldest]
+            generation, sequence = _split_id(forward_id)
+            highest, latest_ms = self._evicted.get((peer, generation), (0, 0))
+            self._evicted[peer, generation] = max(highest, sequence), max(latest_ms, deadline_ms)
         return False
 
     def _may_be_evicted(self, sender: str, message: Forward) -> bool:
@@ -71,9 +75,15 @@ class ForwardFilter:
         Either bound alone could match new requests for a long time: IDs go back when the sender's
         disk is rolled back, and one request can have a distant deadline.
         """
-        highest_id, latest_ms = self._evicted.get(sender, (0, 0))
-        return message.id & ~TRACED <= highest_id and message.request.deadline_ms <= latest_ms
+        generation, sequence = _split_id(message.id)
+        highest, latest_ms = self._evicted.get((sender, generation), (0, 0))
+        return sequence <= highest and message.request.deadline_ms <= latest_ms
 
     def _may_predate_restart(self, message: Forward) -> bool:
         """Return whether the request may have been sent to an earlier process of this node."""
         return (message.target_generation or 1) != self._identity.generation
+
+
+def _split_id(message_id: int) -> tuple[int, int]:
+    """Return the sender's generation, and the message's sequence number within it."""
+    return divmod(message_id & ~TRACED, IDS_PER_GENERATION)

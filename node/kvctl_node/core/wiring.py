@@ -29,7 +29,7 @@ from kvctl_node.ports.admin_commands import AdminCommands
 from kvctl_node.ports.outbox import Outbox
 from kvctl_node.protocol.admin_messages import GOSSIP, OPERATIONS
 from kvctl_node.protocol.event_clock import EventClock
-from kvctl_node.protocol.trace_messages import TRACE
+from kvctl_node.protocol.trace_messages import IDS_PER_GENERATION, TRACE
 from kvctl_node.replication.anti_entropy.admin import AntiEntropyCommands
 from kvctl_node.replication.anti_entropy.scheduler import AntiEntropyScheduler
 from kvctl_node.replication.bootstrap.sstable_quarantine import Quarantine
@@ -91,7 +91,7 @@ class NodeParts:
         limits, timing = config.limits, config.timing
         self.outbox = outbox = Outbox(
             EventClock(identity.name, generation=identity.generation),
-            first_id=(identity.generation << 40) + 1,
+            first_id=identity.generation * IDS_PER_GENERATION + 1,
             write_events_per_s=limits.writes_told_per_s,
         )
         chain = TopologyLog(storage, initial_topology(config), may_be_stale=identity.forgot_votes)

@@ -28,6 +28,8 @@ NEXT_ROUND: Final = 1 << 59
 """The increment that gives each further replication round of a put its own message ID."""
 ROUND_BITS: Final = 7 * NEXT_ROUND
 """The ID bits that hold the round number. All are set in the last possible round."""
+IDS_PER_GENERATION: Final = 1 << 40
+"""The size of the range of message IDs that a node uses until it restarts."""
 
 
 def request_span_id(sender: str, message_id: int) -> str:

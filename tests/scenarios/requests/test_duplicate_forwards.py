@@ -13,7 +13,7 @@ from kvctl_node.protocol.peer_messages import (
     GossipDigest,
     GossipReply,
 )
-from kvctl_node.protocol.trace_messages import TRACED
+from kvctl_node.protocol.trace_messages import IDS_PER_GENERATION, TRACED
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.repair.helpers import inject, non_replica_for, restart
 from tests.scenarios.responses import failure_kind, values
@@ -127,8 +127,19 @@ def test_new_put_succeeds_before_gossip_reports_a_restart():
     assert isinstance(cluster.put(via, KEY, "v"), PutDone)
 
 
-def test_evicted_traced_forward_does_not_block_new_ones():
+@pytest.mark.parametrize(
+    ("id_offset", "deadline_offset_ms"),
+    [(TRACED - 1, 0), (IDS_PER_GENERATION, 0), (0, -1)],
+    ids=["traced", "sender's generation went back", "sender reused the ID"],
+)
+def test_earlier_forward_does_not_block_a_new_one(id_offset, deadline_offset_ms):
     held = HeldForward()
-    earlier = replace(held.forward, id=(held.forward.id - 1) | TRACED)
+    request = replace(
+        held.cluster.put_request(KEY, "earlier", client=7),
+        deadline_ms=held.request.deadline_ms + deadline_offset_ms,
+    )
+    earlier = replace(held.forward, id=held.forward.id + id_offset, request=request)
+    held.cluster.hold(kind=ForwardReply)
     inject(held.cluster, held.via, held.target, earlier)
+    held.cluster.stop_holding()
     assert isinstance(held.deliver(), PutDone)
