@@ -15,8 +15,9 @@ linearizability", 2017):
 * A read that matches the state is linearized immediately, without trying alternatives, because it
   does not change the state.
 * An indeterminate operation may take effect at any time after its invocation, or never. It is
-  dropped if no read observed it, and is only placed before an operation whose result it changes:
-  otherwise, leaving it out reaches the same state and keeps it available for later.
+  dropped if no read observed it. The search first tries it as early as possible, which is usually
+  right. After that, it is only placed before an operation whose result it changes: otherwise,
+  leaving it out reaches the same state and keeps it available for later.
 
 Some histories need no search; see `check_zones` in `models.register`.
 
@@ -42,6 +43,8 @@ STATES_MAX = 1_000_000
 FREE_STATES_PER_OPERATION = 10
 """A key that is decided returns up to this many states per operation to the budget, so that only
 difficult keys exhaust it, and the length of a run does not."""
+GREEDY_STATES_PER_OPERATION = 2
+"""The states per operation that the search visits before it prunes indeterminate operations."""
 SHRINK_STATES_MAX = 20_000
 """The limit on configurations for each attempt to shrink a counterexample."""
 
@@ -111,6 +114,8 @@ def is_linearizable(model: Model, operations: Sequence[Operation], budget: Searc
             continue
         budget.spend()
         visited.add(current)
+        if len(visited) <= GREEDY_STATES_PER_OPERATION * len(operations):
+            previous = None
         successors = []
         first_end = float("inf")
         for position in current.remaining(len(operations)):

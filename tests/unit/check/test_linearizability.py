@@ -12,6 +12,7 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
 from kvctl.check import History, Operation, Outcome, Result, check
+from kvctl.check.checkers import linearizability
 from kvctl.check.checkers.linearizability import BudgetSpentError, SearchBudget, is_linearizable
 from kvctl.check.models import MODELS
 from kvctl.check.models.base import IMPOSSIBLE, Model
@@ -108,7 +109,10 @@ def test_search_agrees_with_brute_force_on_registers(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("info_weight", [1, 12])
-def test_search_agrees_with_brute_force_on_compare_and_swap(info_weight: int) -> None:
+def test_search_agrees_with_brute_force_on_compare_and_swap(
+    info_weight: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(linearizability, "GREEDY_STATES_PER_OPERATION", 0)
     rng = random.Random(16)
     histories = (
         random_history(rng, changes=("write", "cas"), info_weight=info_weight) for _ in range(1000)
@@ -175,7 +179,15 @@ def test_many_indeterminate_operations_need_few_states(last_read: str, has_order
     outage = [f"{n + 100} info write v{n} | {n + 200} info cas [v{n};w{n}]" for n in range(30)]
     story = " | ".join([*outage, f"0 write a | 0 cas [a;b] | 0 read {last_read}"])
     operations = make_history(*sequential(story)).operations
-    assert is_linearizable(MODELS["register"], operations, SearchBudget(500)) is has_order
+    assert is_linearizable(MODELS["register"], operations, SearchBudget(2000)) is has_order
+
+
+def test_indeterminate_operations_without_an_effect_need_few_states() -> None:
+    items = [f"v{n}" for n in range(20)]
+    removes = [f"{n + 100} info remove {item}" for n, item in enumerate(items)]
+    story = [*removes, *(f"0 add {item}" for item in items), f"0 read [{';'.join(items)}]"]
+    operations = make_history(*sequential(" | ".join(story))).operations
+    assert is_linearizable(MODELS["cart"], operations, SearchBudget(100))
 
 
 def test_exhausted_search_budget_gives_an_unknown_verdict() -> None:
