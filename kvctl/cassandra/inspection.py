@@ -49,6 +49,11 @@ HEARTBEAT_LAG_MAX = 5
 """How far a view of a heartbeat may trail the newest one before the link is probed."""
 DEFAULT_HINT_FLUSH_S = 10.0
 _GONE = ("LEFT", "removed")
+_LATENCY_IN_SECONDS = ("4.1.", "5.0.")
+"""The series whose latency columns hold seconds, although their names end in `_ms`.
+
+Their timers record microseconds, which the virtual tables convert as if they were nanoseconds.
+"""
 _HEALTH_QUERIES = {
     "gossip": "SELECT * FROM system_views.gossip_info",
     "links": "SELECT address, port, active_connections FROM system_views.internode_outbound",
@@ -225,7 +230,8 @@ def _with_tables(node: NodeReport, tables: Tables, names: Mapping[str, str]) -> 
     if "validations" in tables:
         node = node._replace(validations=tuple(map(_validation, tables["validations"])))
     return node._replace(
-        reads=_request_counts(tables.get("reads")), writes=_request_counts(tables.get("writes"))
+        reads=_request_counts(tables.get("reads"), node.version),
+        writes=_request_counts(tables.get("writes"), node.version),
     )
 
 
@@ -270,15 +276,16 @@ def _validation(row: Row) -> Validation:
     )
 
 
-def _request_counts(rows: list[Row] | None) -> RequestCounts | None:
+def _request_counts(rows: list[Row] | None, version: str | None) -> RequestCounts | None:
     if rows is None:
         return None
     rows = [row for row in rows if row["keyspace_name"] not in SYSTEM_KEYSPACES]
     busiest = max(rows, key=lambda row: (row["per_second"], row["count"]), default={})
+    scale = 1000 if version and version.startswith(_LATENCY_IN_SECONDS) else 1
     return RequestCounts(
         sum(row["count"] for row in rows),
-        busiest.get("p50th_ms") or None,
-        busiest.get("p99th_ms") or None,
+        scale * (busiest.get("p50th_ms") or 0) or None,
+        scale * (busiest.get("p99th_ms") or 0) or None,
     )
 
 
