@@ -833,7 +833,7 @@ class Cluster:
         Pass None to stop the gateway.
 
         Raises:
-            `ConfigError`: The password file cannot be used.
+            `ConfigError`: A setting is invalid, or the password file cannot be used.
             `NodeStartError`: The port is in use, or the gateway failed to start.
             `WaitTimeoutError`: The gateway did not accept connections in time.
         """

@@ -14,7 +14,9 @@ from kvctl.errors import NodeStartError
 from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings, load_settings, save_settings
 from kvctl.paths import ClusterDirectory
+from kvctl_node.errors import ConfigError
 
+_PORT_MAX: Final = 65535
 SettingsT = TypeVar("SettingsT", GatewaySettings, HttpGatewaySettings)
 
 
@@ -61,9 +63,20 @@ class GatewayKind(ABC, Generic[SettingsT]):
         """Return True if a response to `probe` says that the gateway cannot reach any node."""
         return False
 
-    @abstractmethod
     def check(self, settings: SettingsT) -> None:
         """Raise `ConfigError` or `NodeStartError` if the gateway could not start."""
+        try:  # The gateway decodes its settings from a file, and a constructor checks no types.
+            msgspec.json.decode(msgspec.json.encode(settings), type=self.settings_type)
+        except (TypeError, msgspec.ValidationError) as error:
+            raise ConfigError(
+                f"invalid settings for the {self.label}: {error}",
+                hint=f"see `{self.settings_type.__name__}` in `kvctl help python`",
+            ) from error
+        if not 1 <= settings.port <= _PORT_MAX:
+            raise ConfigError(
+                f"invalid port {settings.port} for the {self.label}",
+                hint=f"choose a port from 1 to {_PORT_MAX}",
+            )
 
     @abstractmethod
     def requires_secret(self, settings: SettingsT) -> bool:
@@ -84,6 +97,7 @@ class _Redis(GatewayKind[GatewaySettings]):
     settings_type = GatewaySettings
 
     def check(self, settings: GatewaySettings) -> None:
+        super().check(settings)
         settings.password()
 
     def requires_secret(self, settings: GatewaySettings) -> bool:
@@ -117,6 +131,7 @@ class _Http(GatewayKind[HttpGatewaySettings]):
                 "the HTTP gateway requires the aiohttp package",
                 hint="run `pip install aiohttp`, or install kvctl with its `http` extra",
             )
+        super().check(settings)
         settings.token()
 
     def requires_secret(self, settings: HttpGatewaySettings) -> bool:

@@ -19,6 +19,7 @@ from kvctl.cluster.home import Home
 from kvctl.cluster.lifecycle.sidecars import find_gateway
 from kvctl.errors import NodeStartError, PortTakenError
 from kvctl.gateway.settings import GatewaySettings, read_settings, write_settings
+from kvctl_node.errors import ConfigError
 from kvctl_node.runtime.fd_limits import reserve_connection_fds
 from tests.ports import free_ports
 
@@ -136,6 +137,13 @@ def test_port_in_use_is_reported_and_the_gateway_keeps_its_old_port(
         taken = listener.getsockname()[1]
         with pytest.raises(PortTakenError, match=str(taken)):
             two_nodes.set_gateway(GatewaySettings(port=taken))
+    assert redis.Redis(port=port, password=PASSWORD).ping()
+
+
+@pytest.mark.parametrize("invalid", [{"transactions": "Batch"}, {"port": 0}, {"port": "6379"}])
+def test_invalid_settings_leave_the_gateway_running(two_nodes: Cluster, port: int, invalid) -> None:
+    with pytest.raises(ConfigError, match=next(iter(invalid))):
+        two_nodes.set_gateway(GatewaySettings(**{"port": port} | invalid))
     assert redis.Redis(port=port, password=PASSWORD).ping()
 
 
