@@ -45,6 +45,7 @@ if TYPE_CHECKING:
 
     from kvctl.api import Cluster
     from kvctl.check.verdict import Verdict
+    from kvctl.gateway.settings import TransactionMode
 
 kvctl_proc = factories.kvctl_proc()
 kvctl_client = factories.kvctl_client("kvctl_proc")
@@ -68,6 +69,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--kvctl-linearizable", metavar="PREFIX", action="append", help=f"{help} Repeatable."
     )
     parser.addini("kvctl_linearizable", f"{help} Separate several with spaces.", type="args")
+    help = "How the Redis gateway of kvctl_env handles MULTI/EXEC: reject (default) or batch."
+    group.addoption("--kvctl-transactions", metavar="MODE", help=help)
+    parser.addini("kvctl_transactions", help)
     parser.addini(
         "kvctl_env",
         "Apply the kvctl_env fixture to every test that uses a test cluster.",
@@ -92,8 +96,21 @@ def pytest_configure(config: pytest.Config) -> None:
         factories.configured_start_timeout(config)
     except TypeError as error:  # A native TOML table requires a string.
         raise pytest.UsageError(f'kvctl_start_timeout must be like "90s": {error}') from error
+    _configured_transactions(config)
     config.stash[RUNNING] = {}
     config.stash[SHARED] = SharedClusters(config.stash[RUNNING])
+
+
+def _configured_transactions(config: pytest.Config) -> TransactionMode:
+    """Return the Redis gateway's transaction mode. Raises `pytest.UsageError`."""
+    expected = "kvctl_transactions must be reject or batch"
+    try:
+        mode = config.getoption("kvctl_transactions") or config.getini("kvctl_transactions")
+    except TypeError as error:  # A native TOML table requires a string.
+        raise pytest.UsageError(f"{expected}: {error}") from error
+    if mode not in ("", "reject", "batch"):
+        raise pytest.UsageError(f"{expected}, not {mode!r}")
+    return "batch" if mode == "batch" else "reject"
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
@@ -177,7 +194,7 @@ def kvctl_env(request: pytest.FixtureRequest) -> Iterator[dict[str, str]]:
 
     cluster: Cluster = request.getfixturevalue(_cluster_fixture(request) or "kvctl_proc")
     request.node.stash[_ENV_CLUSTER] = cluster
-    with export(cluster, request.session) as variables:
+    with export(cluster, request.session, _configured_transactions(request.config)) as variables:
         request.config.stash[SHARED].keep_gateways(cluster)
         yield variables
 

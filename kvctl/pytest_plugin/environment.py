@@ -11,24 +11,27 @@ import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
+from typing import Any
 
 import pytest
 
 from kvctl.api import Cluster
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.gateway_types import HTTP, HTTP_VARIABLES, REDIS, GatewayKind, SettingsT
-from kvctl.gateway.settings import HOST
+from kvctl.gateway.settings import HOST, TransactionMode
 from kvctl.paths import DEFAULT_ENGINE
 
 
 @contextmanager
-def export(cluster: Cluster, session: pytest.Session) -> Iterator[dict[str, str]]:
+def export(
+    cluster: Cluster, session: pytest.Session, transactions: TransactionMode
+) -> Iterator[dict[str, str]]:
     """Set and yield the cluster's variables, and restore their previous values on exit.
 
     A gateway that is started here runs until the end of `session`, so that later tests reuse it.
     """
     if cluster.directory.recorded_engine() in (None, DEFAULT_ENGINE):  # no other has gateways
-        _ensure_running(cluster, REDIS, cluster.set_gateway, session)
+        _ensure_running(cluster, REDIS, cluster.set_gateway, session, transactions=transactions)
         if HTTP.is_installed():
             _ensure_running(cluster, HTTP, cluster.set_http_gateway, session)
     variables = cluster.environment()
@@ -46,10 +49,11 @@ def _ensure_running(
     kind: GatewayKind[SettingsT],
     configure: Callable[[SettingsT | None], None],
     session: pytest.Session,
+    **options: Any,
 ) -> None:
     settings = kind.read_settings(cluster.directory)
     if settings is None:
-        settings = kind.settings_type(port=_unused_port())
+        settings = kind.settings_type(port=_unused_port(), **options)
         session.addfinalizer(partial(_disable_gateway, configure))
     configure(settings)  # also restarts a gateway that an earlier test killed
 

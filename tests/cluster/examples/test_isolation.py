@@ -6,6 +6,14 @@ import pytest
 
 from tests.cluster.examples.test_user_projects import Project
 
+USES_A_TRANSACTION = """
+import pytest, redis
+
+@pytest.mark.parametrize("_", range(2))
+def test_pipeline(kvctl_env, _):
+    assert redis.from_url(kvctl_env["REDIS_URL"]).pipeline().incr("n").execute() == [1]
+"""
+
 CHANGES_EVERYTHING = """
 import pytest, redis
 from kvctl.gateway.settings import GatewaySettings
@@ -103,3 +111,18 @@ def test_an_invalid_start_timeout_is_a_usage_error(project):
     code, output = project.pytest("--kvctl-start-timeout", "soon")
     assert code == pytest.ExitCode.USAGE_ERROR
     assert "kvctl_start_timeout must be a duration, not 'soon'" in output
+
+
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [
+        ("", pytest.ExitCode.OK),
+        ("--kvctl-transactions reject", pytest.ExitCode.TESTS_FAILED),
+        ("--kvctl-transactions atomic", pytest.ExitCode.USAGE_ERROR),
+    ],
+)
+def test_the_transaction_mode_is_configurable(project, arguments, expected):
+    project.write("pytest.ini", "[pytest]\nkvctl_nodes = 1\nkvctl_transactions = batch\n")
+    project.write("tests/test_pipeline.py", USES_A_TRANSACTION)
+    code, output = project.pytest(*arguments.split())
+    assert code == expected, output
