@@ -67,7 +67,8 @@ def parse_args(usage: str, argv: Sequence[str]) -> ParsedArgs:
         elif name == token or not name or name.isdecimal():
             args.positional.append(token)
         elif name not in options:
-            raise StepError(f"unknown option {token!r}", hint=f"usage: {usage}")
+            name, attached = _split_attached_value(token, options, usage)
+            args.options[name] = attached
         else:
             value = next(tokens, None) if options[name] else ""
             if value is None:
@@ -81,6 +82,20 @@ def parse_args(usage: str, argv: Sequence[str]) -> ParsedArgs:
             f"unexpected argument {args.positional[max_count]!r}", hint=f"usage: {usage}"
         )
     return args
+
+
+def _split_attached_value(token: str, options: dict[str, bool], usage: str) -> tuple[str, str]:
+    """Return the name and value of an option such as `--via=n1` or `-w1`, or raise `StepError`."""
+    if token.startswith("--"):
+        name, _, value = token[2:].partition("=")
+    else:
+        name, value = token[1], token[2:]
+    hint = f"usage: {usage}"
+    if name not in options:
+        raise StepError(f"unknown option {token!r}", hint)
+    if not options[name]:
+        raise StepError(f"option --{name} does not take a value", hint)
+    return name, value
 
 
 def parse_options(usage: str) -> dict[str, bool]:

@@ -12,6 +12,7 @@ import pytest
 
 from kvctl.lab.examples import EXAMPLES, example_text
 from kvctl.lab.steps.event_log import EVENTS_MAX, EntryKind, JournalEntry, event_lines
+from kvctl.lab.steps.grammar import parse_step
 from kvctl.lab.steps.mermaid_export import draw
 from kvctl.lab.steps.script import ScriptError, parse_script
 from kvctl.lab.steps.session import FOLLOWERS, Run
@@ -359,3 +360,33 @@ def dump_script_run(text: str) -> str:
 
 def dump_run(run: Run) -> str:
     return f"{run_document(run)}{draw(run)}{run.cluster.node_events}"
+
+
+@pytest.mark.parametrize(
+    ("line", "positional", "options"),
+    [
+        ("incr k --via=n1 --by=-1 -w1", ["k"], {"via": "n1", "by": "-1", "w": "1"}),
+        ("put --if-value=a=b k v", ["k", "v"], {"if-value": "a=b"}),
+        ("put --if-value= k v", ["k", "v"], {"if-value": ""}),
+        ("get k -rall -repair blocking", ["k"], {"r": "all", "repair": "blocking"}),
+        ("put k -1 -with-next --as -w1", ["k", "-1"], {"with-next": "", "as": "-w1"}),
+        ("put -- -w1 --via=n1", ["-w1", "--via=n1"], {}),
+    ],
+)
+def test_an_option_can_have_an_attached_value(
+    line: str, positional: list[str], options: dict[str, str]
+) -> None:
+    assert parse_step(line)[1] == (positional, options)
+
+
+@pytest.mark.parametrize(
+    ("option", "message"),
+    [
+        ("--blind=no", "does not take a value"),
+        ("--by=1", "unknown option"),
+        ("-r1", "unknown option"),
+    ],
+)
+def test_an_attached_value_needs_an_option_that_takes_one(option: str, message: str) -> None:
+    with pytest.raises(StoreError, match=message):
+        parse_step(f"put k v {option}")
