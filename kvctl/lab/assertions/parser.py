@@ -147,5 +147,9 @@ def _parse_condition(text: str) -> MetricCondition:
 
 
 def _syntax_hint() -> str:
+    operators = ", ".join(f"`{sign}`" for sign in _OPERATORS)
     usages = ", ".join(metric.usage for metric in METRICS.values())
-    return f"compare one of these measures to a number, as in `siblings(cart) > 1`: {usages}"
+    return (
+        f"compare a measure to an integer with one of {operators}, as in `siblings(cart) > 1`, "
+        f"and join comparisons only with `and`; the measures are {usages}"
+    )

@@ -90,6 +90,8 @@ def test_deleted_value_is_resurrected_after_tombstones_are_reaped() -> None:
     [
         ("", "invalid assertion ''"),
         ("siblings(cart) > many", "invalid assertion 'siblings(cart) > many'"),
+        ("total(seat) == 2", "invalid assertion 'total(seat) == 2'"),
+        ("old(a) or old(b)", "invalid assertion 'old(a) or old(b)'"),
         ("apples(cart)", "unknown measure 'apples' in assertion"),
         ("lost(cart) by n1", "lost(KEY) does not accept `by NODE`"),
     ],
@@ -99,6 +101,7 @@ def test_invalid_assertion_lists_the_valid_forms(claim: str, message: str) -> No
         parse_assertion(claim)
     assert caught.value.message == message
     assert "down(NODE) [by NODE]" in caught.value.hint
+    assert all(f"`{word}`" in caught.value.hint for word in ("=", "<", "<=", ">", ">=", "and"))
 
 
 def test_assertion_on_an_unknown_node_is_rejected() -> None:
