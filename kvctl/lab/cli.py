@@ -7,6 +7,8 @@ their own puzzles.
 
 from __future__ import annotations
 
+import os
+import shlex
 import sys
 from collections.abc import Iterable
 from pathlib import Path
@@ -25,12 +27,12 @@ from kvctl.lab.grading.grader import EMPTY, Submission, require_unsolved
 from kvctl.lab.grading.report import print_check, print_grades
 from kvctl.lab.grading.workers import CPU_S_DEFAULT, grade_all
 from kvctl.lab.puzzles.attempt import Attempt
-from kvctl.lab.puzzles.files import read_lines
+from kvctl.lab.puzzles.files import check_line, decode_text, read_lines
 from kvctl.lab.puzzles.progress import PuzzleProgress
 from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, find_puzzle
 from kvctl.lab.search.search import find
 from kvctl.lab.steps.mermaid_export import draw
-from kvctl.lab.steps.script import Script, line_error, numbered_lines, parse_script
+from kvctl.lab.steps.script import NumberedLine, Script, line_error, numbered_lines, parse_script
 from kvctl.lab.steps.session import StepResult
 from kvctl.lab.steps.settings import parse_settings
 from kvctl.lab.steps.state_document import message_documents, run_document
@@ -39,6 +41,7 @@ from kvctl.terminal.output import Columns, Output, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import has_stdin
 from kvctl.terminal.tty import check_terminal
+from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -117,7 +120,7 @@ def _load_script(source: str, defaults: list[str]) -> Script:
     if not source:
         return parse_script("", default_settings=defaults)
     if source == STDIN:
-        return parse_script(_read_stdin(), "stdin", defaults)
+        return parse_script(_decode_script(sys.stdin.buffer.read(), "stdin"), "stdin", defaults)
     if source in EXAMPLES and not Path(source).exists():
         return parse_script(example_text(source), source)._replace(here=0)
     try:
@@ -126,15 +129,6 @@ def _load_script(source: str, defaults: list[str]) -> Script:
         hint = f"specify a lab script or one of these examples: {', '.join(EXAMPLES)}"
         raise InvalidRequestError(f"cannot read {source}: {error.strerror}", hint) from error
     return parse_script(_decode_script(data, source), source, defaults)
-
-
-def _read_stdin() -> str:
-    return _decode_script(sys.stdin.buffer.read(), "stdin")
-
-
-def _read_optional_stdin() -> str:
-    """Return the text on stdin, or "" if stdin is a terminal or is closed."""
-    return _read_stdin() if has_stdin() else ""
 
 
 def _decode_script(data: bytes, source: str) -> str:
@@ -248,11 +242,11 @@ def puzzles_command(
     elif solution:
         _show_solution(run.out, puzzle)
     elif run.out.is_json:
-        if (script := _read_optional_stdin()).strip():
-            return _check_solution(run.out, puzzle, solved, script)
+        if has_stdin() and (lines := _read_solution(puzzle)):
+            return _check_solution(run.out, puzzle, solved, lines)
         run.out.json_line(_puzzle_document(puzzle, solved))
     elif not sys.stdin.isatty():
-        return _check_solution(run.out, puzzle, solved, _read_stdin())
+        return _check_solution(run.out, puzzle, solved, _read_solution(puzzle))
     else:
         check_terminal()
         from kvctl.lab.tui.puzzle_app import play_puzzles  # noqa: PLC0415 - slow to import
@@ -309,11 +303,45 @@ def _print_step(out: Output, step: StepResult | None) -> None:
         _print_events(out, step)
 
 
-def _check_solution(out: Output, puzzle: Puzzle, solved: PuzzleProgress, script: str) -> ExitCode:
-    """Run the steps of `script` until the goal is reached, and report whether it was."""
+def _read_solution(puzzle: Puzzle) -> list[NumberedLine]:
+    """Read a solution from stdin, accepting the same text as in a solution file."""
+    data = sys.stdin.buffer.read()
+    lines = numbered_lines(decode_text(data, "stdin"))
+    if puzzle.is_builtin and (literal := _literal_solution(puzzle, data, lines)):
+        return literal
+    for line in lines:
+        try:
+            if not line.is_comment:
+                check_line(line)
+        except StoreError as error:
+            raise line_error("stdin", line, error) from error
+    return lines
+
+
+def _literal_solution(
+    puzzle: Puzzle, data: bytes, normalized: list[NumberedLine]
+) -> list[NumberedLine] | None:
+    """Return the lines of `data` as written, or None if they must be normalized to run.
+
+    A solution to a built-in puzzle can be any lab script, and a script can have a non-breaking
+    space inside a key or value.
+    """
+    try:
+        lines = numbered_lines(_decode_script(data, "stdin"))
+        if lines != normalized:
+            list(Attempt(puzzle).play(lines))
+    except StoreError:
+        return None
+    return lines
+
+
+def _check_solution(
+    out: Output, puzzle: Puzzle, solved: PuzzleProgress, lines: list[NumberedLine]
+) -> ExitCode:
+    """Run the steps of a solution until the goal is reached, and report whether it was."""
     attempt = Attempt(puzzle)
     try:
-        for step in attempt.play(numbered_lines(script)):
+        for step in attempt.play(lines):
             _print_step(out, step)
     except StoreError as error:
         assert attempt.line is not None
@@ -393,4 +421,8 @@ def grade_command(
         for grade in grade_all(puzzle, submissions, run.options.timeout or CPU_S_DEFAULT):
             grades.append(grade)
             bar.advance(1)
-    return print_grades(run.out, puzzle, grades, as_csv=format is not None)
+    code = print_grades(run.out, puzzle, grades, as_csv=format is not None)
+    if directory := next(filter(os.path.isdir, solutions), None):
+        pattern = escape_unprintable(f"{shlex.quote(str(Path(directory)))}/*.lab")
+        run.out.note(f"to grade the files in a directory, use `{pattern}`")
+    return code

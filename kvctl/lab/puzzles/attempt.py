@@ -41,8 +41,8 @@ class Attempt:
         given, own = parse_settings(words[1:]), self.puzzle.settings
         if given.config != own.config or (self.puzzle.is_strict and given.seed != own.seed):
             raise ForbiddenError(
-                "the `cluster` line does not match this puzzle's settings",
-                hint=f"remove the line, or use `{own.line}`",
+                f"the `cluster` line does not match this puzzle, which uses `{own.line}`",
+                hint="remove the line, or copy it from the puzzle",
             )
         return False
 

@@ -45,6 +45,11 @@ def read_text(path: str, *, follow_links: bool = True) -> str:
         ) from error
     if len(data) > FILE_BYTES_MAX:
         raise LimitError(f"{path} is larger than {FILE_BYTES_MAX // 1024} KiB", _SAVE_AS_TEXT)
+    return decode_text(data, path)
+
+
+def decode_text(data: bytes, source: str) -> str:
+    """Decode a puzzle or a solution, with U+FFFD in place of any invalid UTF-8."""
     try:
         # Text that was pasted from a web page or a word processor has non-breaking spaces.
         return normalize_text(data).decode(errors="replace").replace("\u00a0", " ")
@@ -52,7 +57,7 @@ def read_text(path: str, *, follow_links: bool = True) -> str:
         problem = describe_decode_error(error, data)
         if isinstance(error, UnicodeDecodeError):
             problem = f"invalid {error.encoding.upper()}"
-        raise InvalidRequestError(f"cannot read {path}: {problem}", _SAVE_AS_TEXT) from error
+        raise InvalidRequestError(f"cannot read {source}: {problem}", _SAVE_AS_TEXT) from error
 
 
 def read_lines(path: str, *, follow_links: bool = True) -> list[NumberedLine]:

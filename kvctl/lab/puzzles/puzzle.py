@@ -22,17 +22,27 @@ from __future__ import annotations
 
 import hashlib
 import os
-import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from difflib import get_close_matches
 from pathlib import Path
 from typing import NamedTuple
 
 from kvctl.engine.node_selectors import check_names
 from kvctl.lab.assertions.parser import Assertion, parse_assertion
 from kvctl.lab.puzzles.files import check_line, read_text
+from kvctl.lab.puzzles.labels import (
+    ALLOWED,
+    BANNED,
+    CAUSE,
+    HINT,
+    PHENOMENON,
+    RULE_LABELS,
+    TASK,
+    check_prose,
+    intended_rule_label,
+    parse_comment,
+)
 from kvctl.lab.puzzles.rules import CLUSTER_CHANGES, parse_rules
 from kvctl.lab.steps.grammar import parse_step
 from kvctl.lab.steps.script import NumberedLine, ScriptError, numbered_lines, split_words
@@ -42,14 +52,7 @@ from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 LIBRARY = Path(__file__).parent / "library"
-HINT, BANNED, ALLOWED = "hint", "not allowed", "allowed"
-PHENOMENON, CAUSE = "phenomenon", "cause"
-LABELS = (HINT, BANNED, ALLOWED, PHENOMENON, CAUSE)
 EXPECT = "expect"
-_TASK = ""
-"""The label of a header line that has none."""
-_LABEL = re.compile(r"([A-Za-z][A-Za-z _-]{0,20}):(.*)")
-_WRONG_LABELS = dict.fromkeys(("banned", "forbidden", "disallowed", "forbid", "deny"), BANNED)
 _FORMAT_HINT = "see `kvctl help assignments` for the format"
 
 
@@ -131,7 +134,7 @@ def parse_puzzle(name: str, text: str, *, number: int = 0, source: str = "") -> 
         name=name,
         source=source,
         title=title,
-        task=" ".join(fields[_TASK]),
+        task=" ".join(fields[TASK]),
         banned=tuple(dict.fromkeys(fields[BANNED])),
         allowed=tuple(fields[ALLOWED]),
         hints=tuple(fields[HINT]),
@@ -165,43 +168,27 @@ def _parse_cluster(line: str) -> Settings:
     return parse_settings(assignments)
 
 
-def _split_label(line: NumberedLine) -> tuple[str, str]:
-    """Return the label of a comment, in lowercase with single spaces, and the rest of its text."""
-    text = escape_unprintable(" ".join(line.text.lstrip("#").split()))
-    match = _LABEL.fullmatch(text)
-    label = " ".join(re.split(r"[ _-]+", match[1].strip().lower())) if match else ""
-    if match and label in LABELS:
-        return label, match[2].strip()
-    return _TASK, text
-
-
 def _parse_header(source: str, lines: Sequence[NumberedLine]) -> tuple[str, dict[str, list[str]]]:
     """Return the title, and the values of each label."""
     fields: dict[str, list[str]] = defaultdict(list)
+    previous = None
     for line in lines:
         with _blame(source, line):
-            label, text = _split_label(line)
-            if label == _TASK:
-                _reject_misspelled_label(text)
-            elif not fields[_TASK]:
+            label, text = comment = parse_comment(line.text)
+            if label == TASK:
+                check_prose(text, previous if fields[TASK] else None)
+            elif not fields[TASK]:
                 break
             elif not text:
                 raise InvalidRequestError(f"`{label}:` has no value", "add one, or remove the line")
-            values = parse_rules(text) if label in (BANNED, ALLOWED) else [text]
+            values = parse_rules(text) if label in RULE_LABELS else [text]
             fields[label] += filter(None, values)
             _check_exceptions(fields[ALLOWED], fields[BANNED])
-    if not fields[_TASK]:
+            previous = comment
+    if not fields[TASK]:
         with _blame(source, lines[0] if lines else NumberedLine(1, "")):
             raise InvalidRequestError("missing title", "start the file with `# TITLE`")
-    return fields[_TASK].pop(0), fields
-
-
-def _reject_misspelled_label(text: str) -> None:
-    """Raise an error for a rule or hint that would otherwise become part of the task."""
-    word = match[1].strip().lower() if (match := _LABEL.fullmatch(text)) else ""
-    similar = get_close_matches(word, LABELS, n=1, cutoff=0.85)
-    if label := _WRONG_LABELS.get(word, "".join(similar)):
-        raise InvalidRequestError(f"unknown label {word!r}", f"did you mean `# {label}:`?")
+    return fields[TASK].pop(0), fields
 
 
 def _check_exceptions(allowed: Sequence[str], banned: Sequence[str]) -> None:
@@ -221,7 +208,9 @@ def _check_body(source: str, lines: Sequence[NumberedLine], goal: NumberedLine) 
     for line in lines:
         with _blame(source, line):
             if line.is_comment:
-                if (label := _split_label(line)[0]) in (BANNED, ALLOWED, HINT):
+                label, text = parse_comment(line.text)
+                label = label or intended_rule_label(text)
+                if label in (*RULE_LABELS, HINT):
                     raise InvalidRequestError(
                         f"`{label}:` is outside the header", "move it above the `cluster` line"
                     )

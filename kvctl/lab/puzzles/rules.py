@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from difflib import get_close_matches
 
 from kvctl.lab.steps.args import StepError, parse_options
 from kvctl.lab.steps.grammar import ALIASES, STEPS, parse_step
+from kvctl.lab.steps.script import split_words
 from kvctl_node.config.suggestions import did_you_mean
 
 CLUSTER_CHANGES = ("set", "-r", "-w", "--mode", "add", "remove", "replace", "capacity")
@@ -32,12 +34,23 @@ _NAMES = [
 ]
 
 
+def _standard_name(word: str) -> str:
+    return _flag(word.lstrip("-")) if word.startswith("-") else ALIASES.get(word, word)
+
+
+def resembles_rules(text: str) -> bool:
+    """Return whether text is a list of steps and options, possibly with typos, instead of prose."""
+    words = _RULE.findall(re.sub(r"\(.*\)|[`.;]", "", text))
+    names = [_standard_name(word) for word in words if word not in ("and", "or", "-", "*")]
+    known = [name for name in names if name.islower() and get_close_matches(name, _NAMES, 1, 0.75)]
+    return len(known) > len(names) / 2 and names[0] in known
+
+
 def parse_rules(text: str) -> list[str]:
     """Return the standard names of the steps and options in a list, or raise `StepError`."""
     rules = []
-    for match in _RULE.findall(text):
-        word = " ".join(match.split())
-        name = _flag(word.lstrip("-")) if word.startswith("-") else ALIASES.get(word, word)
+    for word in _RULE.findall(" ".join(text.split())):
+        name = _standard_name(word)
         if name not in _NAMES:
             hint = did_you_mean(word, _NAMES) or "run `kvctl help lab` to list the steps"
             raise StepError(f"unknown step or option {word!r}", hint)
@@ -50,7 +63,9 @@ def check_step(line: str, forbidden: Sequence[str]) -> None:
     kind, args = parse_step(line)
     for name in (kind.verb, *map(_flag, args.options)):
         if name in forbidden:
+            typed = split_words(line)[0]
+            subject = f"{typed} (a synonym for {name})" if ALIASES.get(typed) == name else name
             raise ForbiddenError(
-                f"{name} is not allowed in this puzzle",
+                f"{subject} is not allowed in this puzzle",
                 hint=f"solve it without any of these: {', '.join(forbidden)}",
             )

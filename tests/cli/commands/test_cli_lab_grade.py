@@ -52,7 +52,8 @@ SUBMISSIONS = {
     "only-the-goal": (HEADER + GOAL, "unsolved", None, "old(cart)"),
     "banned-step": (f"crash n3\n{STEPS}", "forbidden", 1, "crash is not allowed"),
     "banned-after-goal": (f"{STEPS}crash n3\n", "forbidden", 5, "crash"),
-    "alias": (f"kill n3\n{STEPS}", "forbidden", 1, "crash"),
+    "alias": (f"kill n3\n{STEPS}", "forbidden", 1, "kill (a synonym for crash) is not"),
+    "attached-value": ("put cart a --mode=sloppy\n", "forbidden", 1, "--mode is not"),
     "quoted-step": (f"cr'as'h n3\n{STEPS}", "forbidden", 1, "crash"),
     "quoted-option": ("put cart a '--blind'\n", "forbidden", 1, "--blind"),
     "one-dash": ("put cart a -bl\\ind\n", "forbidden", 1, "--blind"),
@@ -62,7 +63,7 @@ SUBMISSIONS = {
     "own-mode": ("put cart a --mode sloppy\n", "forbidden", 1, "--mode"),
     "new-node": (f"add\n{STEPS}", "forbidden", 1, "add"),
     "own-cluster": (f"cluster r=1 w=1 seed=7 nodes=5\n{STEPS}", "forbidden", 1, "`cluster` line"),
-    "own-seed": (f"cluster r=1 w=1 seed=8\n{STEPS}", "forbidden", 1, "`cluster` line"),
+    "own-seed": (f"cluster r=1 w=1 seed=8\n{STEPS}", "forbidden", 1, "`cluster r=1 w=1 seed=7`"),
     "late-cluster": (f"{STEPS}'cluster' r=3\n", "forbidden", 5, "`cluster` line"),
     "joined-verb": ("'set add' x cart a\n", "invalid", 1, "unknown step"),
     "write-file": (f"{STEPS}save written.lab\n", "invalid", 5, "unknown step 'save'"),
@@ -130,6 +131,30 @@ def test_only_regular_files_are_read(kvctl: Command) -> None:
     ]
     assert last["passed"]
     assert kvctl("lab", "puzzles", "fifo").code == 2
+
+
+def test_a_directory_gets_a_suggested_pattern(kvctl: Command) -> None:
+    Path("my class").mkdir()
+    outcome = kvctl("lab", "grade", "hw.lab", "good.lab", "my class/")
+    assert (outcome.code, "`'my class'/*.lab`" in outcome.stderr) == (1, True)
+    assert "*.lab" not in kvctl("lab", "grade", "hw.lab", "good.lab").stderr
+
+
+@pytest.mark.parametrize("puzzle", ["hw.lab", "old-value"])
+@pytest.mark.parametrize("output", ["plain", "json"])
+def test_stdin_accepts_the_same_text_as_a_file(kvctl: Command, puzzle: str, output: str) -> None:
+    command = ("lab", "puzzles", puzzle, "-o", output)
+    for name in ("bom", "crlf", "cr", "utf-16", "utf-16-no-bom", "pasted", "latin-1-comment"):
+        data = Path(write(name, SUBMISSIONS[name][0])).read_bytes()
+        assert kvctl(*command, stdin=data).code == 0, name
+    invalid = kvctl(*command, stdin=b"put cart caf\xe9\n")
+    assert (invalid.code, "not valid UTF-8" in invalid.stderr) == (2, True)
+
+
+def test_a_builtin_puzzle_keeps_a_non_breaking_space_in_a_piped_value(kvctl: Command) -> None:
+    steps = STEPS.replace("apples", "red\u00a0apples")
+    outcome = kvctl("lab", "puzzles", "old-value", "-o", "json", stdin=steps.encode())
+    assert (outcome.code, outcome.document["steps"]) == (0, steps.splitlines())
 
 
 def test_cpu_time_is_limited(kvctl: Command) -> None:
@@ -270,6 +295,8 @@ def test_builtin_puzzles_pass_the_check(kvctl: Command) -> None:
         (f"# T\n# allowed: -r\n# not allowed: -r\ncluster\n{GOAL}", 3, "both"),
         (f"# T\n# hint:\ncluster\n{GOAL}", 2, "no value"),
         (f"# T\ncluster\n# not allowed: wipe\n{GOAL}", 3, "outside the header"),
+        (f"# T\ncluster\n# not allowed wipe\n{GOAL}", 3, "outside the header"),
+        (f"# not allowed wipe\ncluster\n{GOAL}", 1, "expected a colon"),
         (f"# T\ncluster\n\nfly\n{GOAL}", 4, "unknown step"),
         ("# T\ncluster\n", 2, "does not end with a goal"),
         ("# T\ncluster\nput cart a\n", 3, "does not end with a goal"),

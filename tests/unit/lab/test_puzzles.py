@@ -9,7 +9,7 @@ import pytest
 from kvctl.errors import HomeError
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import PuzzleProgress
-from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, find_puzzle
+from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles, find_puzzle, parse_puzzle
 from kvctl_node.errors import StoreError
 
 PUZZLES = all_puzzles()
@@ -63,7 +63,12 @@ def test_a_lesson_names_the_anomaly_in_standard_terms(name: str, term: str) -> N
         ("two-siblings", "put cart a --blind", "--blind is not allowed in this puzzle"),
         ("sloppy", "get cart --r 1", "-r is not allowed in this puzzle"),
         ("sloppy", "set r=1", "set is not allowed in this puzzle"),
-        ("sloppy", "cluster r=1", "the `cluster` line does not match this puzzle's settings"),
+        ("sloppy", "get cart -r1", "-r is not allowed in this puzzle"),
+        (
+            "1",
+            "cluster r=1",
+            "the `cluster` line does not match this puzzle, which uses `cluster r=1 w=1`",
+        ),
     ],
 )
 def test_attempt_enforces_the_puzzle_rules(name: str, line: str, message: str) -> None:
@@ -95,3 +100,58 @@ def test_corrupt_progress_file_is_reported(tmp_path: Path) -> None:
     (tmp_path / "puzzles.json").write_bytes(b"{")
     with pytest.raises(HomeError, match="is corrupt"):
         PuzzleProgress(tmp_path)
+
+
+def parse_header(header: str) -> Puzzle:
+    comments = "".join(f"# {line}\n" for line in header.splitlines())
+    return parse_puzzle("hw", f"# Forbidden repair\n{comments}cluster\nexpect old(cart)\n")
+
+
+@pytest.mark.parametrize(
+    ("header", "hint"),
+    [
+        ("not allowed cut, crash, --by, set rm", "`# not allowed:`"),
+        ("Not allowed - `kill` and `wpie`.", "`# not allowed:`"),
+        ("not allowed cut (it is too easy)", "`# not allowed:`"),
+        ("not allowed steps: cut", "`# not allowed:`"),
+        ("banned cut", "`# not allowed:`"),
+        ("allowed -w", "`# allowed:`"),
+        ("hint Use two nodes.", "`# hint:`"),
+        ("Hint 2: use two nodes", "`# hint:`"),
+        ("A task.\nphenomenon a stale read", "`# phenomenon:`"),
+        ("phenomenon: a stale read\ncause R is 1.", "`# cause:`"),
+        ("not allowed: cut,\ncrash, --by", "`# not allowed:` too"),
+        ("not allowed: cut\ncrash set rm", "`# not allowed:` too"),
+        ("not allowed: cut,\nGood luck.", "remove the comma"),
+        ("not allowed\ncut", "on one line"),
+        ("allowed: -r,\n-w", "`# allowed:` too"),
+        ("hint: Use two\ncoordinators.", "join the two lines"),
+        ("cause: With R=1,\nAnn reads one replica.", "join the two lines"),
+    ],
+)
+def test_a_rule_or_hint_cannot_slip_into_the_task(header: str, hint: str) -> None:
+    with pytest.raises(StoreError) as caught:
+        parse_header(header)
+    assert caught.value.message.startswith(f"line {len(header.splitlines()) + 1} of hw: ")
+    assert hint in caught.value.hint
+
+
+@pytest.mark.parametrize(
+    "header",
+    [
+        "Cause a stale read.",
+        "A task.\nCause Ann to read a stale value.",
+        "Use two clients to\ncause Ann to read a stale value.",
+        "Make n4 store a\nhint for n2.",
+        "Hint delivery is slow.",
+        "You are\nnot allowed to crash or wipe nodes.",
+        "Allowed time is one hour.",
+        "You will need\nput, get and settle.",
+        "not allowed: cut\nNote: all nodes must be up.",
+        "not allowed: cut\nSet a key, then get it.",
+        "not allowed: cut,\nnot allowed: crash\nGood luck.",
+        "phenomenon: a stale read\nn1 must stay up.",
+    ],
+)
+def test_prose_that_resembles_a_label_is_part_of_the_task(header: str) -> None:
+    assert parse_header(header).task.endswith(header.splitlines()[-1])
