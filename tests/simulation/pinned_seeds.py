@@ -26,6 +26,7 @@ PINNED_SEEDS: Final = {
 PINNED_MULTI_DC_SEEDS: Final = {
     15000951: "the oracle assumed that a node that has seen a dot also has its request ID",
     15002709: "the epilogue expected five slow messages to arrive in the time allowed for four",
+    92020178: "the oracle missed a replica set that existed only while the key was idle",
     82000318: "three data centers with sloppy quorums, outages, and wiped and restored disks",
     91000552: "three data centers with strict quorums, lossy links and corrupt records",
 }

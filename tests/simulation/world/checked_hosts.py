@@ -59,11 +59,13 @@ class CheckedHosts(SimulatedHosts):
 
     def all_time_replicas(self, key: bytes) -> set[str]:
         """Return every node that is or was a replica of the key."""
-        rows = [
-            self.replicas_of(key),
-            *(row for (_, row_key), row in self._replica_sets.items() if row_key == key),
-        ]
-        return set().union(*rows)
+        partition = self.partition_of(key)
+        return {
+            name
+            for topology in (self._initial_topology, *self._topology_oracle.decided.values())
+            for placement in topology.write_placements
+            for name in placement.rows[partition]
+        }
 
     def partition_of(self, key: bytes) -> int:
         """Return the index of the key's token range."""

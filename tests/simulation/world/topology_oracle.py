@@ -31,7 +31,8 @@ class TopologyOracle:
         self._oracle, self._world = oracle, oracle.world
         quorum = oracle.quorums.config.quorum
         self._r, self._w = quorum.r, quorum.w
-        self._decided: dict[int, ClusterMap] = {}
+        self.decided: dict[int, ClusterMap] = {}
+        """Every topology that a node has adopted, by epoch."""
         self._newest: dict[str, ClusterMap] = {}
         """The newest topology seen on each disk, by UUID."""
         self._rings: dict[str, tuple[int, int]] = {}
@@ -55,15 +56,15 @@ class TopologyOracle:
             raise Violation(
                 23, b"", f"{name} regressed from epoch {before.epoch} to {newest.epoch}"
             )
-        known = self._decided.get(newest.epoch)
+        known = self.decided.get(newest.epoch)
         if known is None:
-            self._decided[newest.epoch] = newest
+            self.decided[newest.epoch] = newest
             self._check_transition(newest)
         elif known.hash != newest.hash:
             raise Violation(23, b"", f"{name} has a different topology for epoch {newest.epoch}")
 
     def _check_transition(self, newest: ClusterMap) -> None:
-        before = self._decided.get(newest.epoch - 1)
+        before = self.decided.get(newest.epoch - 1)
         reason = "" if before is None else transition_error(before, newest)
         if reason:
             raise Violation(23, b"", f"illegal transition to epoch {newest.epoch}: {reason}")
