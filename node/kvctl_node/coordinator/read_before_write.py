@@ -131,9 +131,23 @@ class PriorRead(ReadResolver):
         self.add(sender, message.state, message.content, message.recent)
         return True
 
+    def is_covered_locally(self) -> bool:
+        """Return whether the local record is known to reflect everything that was read.
+
+        Matching replies do not prove this, because the record can be corrupted during the read.
+        """
+        if self.has_mismatch:
+            return False
+        local = self._here.replica.read_or_none(self._partition, self._request.key)
+        if local is None:
+            return not self.merged.siblings
+        return local.digest == self._digest or not self.has_versions_beyond(
+            decode_object(local.content)
+        )
+
     def context_to_supersede(self) -> CausalContext | None:
-        """Return the union of all contexts found, or None if every replica matches this node."""
-        if not self.has_mismatch:
+        """Return the union of all contexts found, or None if the local record covers them."""
+        if self.is_covered_locally():
             return None
         known = self.merged.context
         local = self._here.replica.read_or_none(self._partition, self._request.key)

@@ -49,7 +49,7 @@ class UpdateCoordinator(PutCoordinator):
         if not self.here.storage.accepts_writes():
             self.reject(put_responses.storage_backpressure(self.origin.request_id, self.here.name))
             return
-        if prior.has_mismatch and prior.merged.siblings:
+        if prior.merged.siblings and not prior.is_covered_locally():
             replica.adopt(self._partition, request.key, prior.merged, prior.idempotency_log)
         try:
             minted, self._result = replica.update(self._partition, request, now.wall_ms)

@@ -11,10 +11,16 @@ from kvctl_node.causality.dvvset import EMPTY_OBJECT, ValueType, decode_object, 
 from kvctl_node.errors import FailureKind
 from kvctl_node.membership.feature_gate import FeatureGate
 from kvctl_node.protocol.client_messages import ClientUpdate, PutKind, UpdateOperation
-from kvctl_node.protocol.peer_messages import FeatureSupport, ReplicaPut, ReplicaPutAck
+from kvctl_node.protocol.peer_messages import FeatureSupport, ReplicaGet, ReplicaPut, ReplicaPutAck
 from tests.scenarios.frames import send_batch
 from tests.scenarios.linearizable.helpers import PATIENT, PaxosCluster
-from tests.scenarios.repair.helpers import cut_off, drop_tap, non_replica_for, replicas_agree
+from tests.scenarios.repair.helpers import (
+    corrupt_keys,
+    cut_off,
+    drop_tap,
+    non_replica_for,
+    replicas_agree,
+)
 from tests.scenarios.responses import failure_kind
 
 ADD, REMOVE = UpdateOperation.ADD, UpdateOperation.REMOVE
@@ -67,6 +73,21 @@ def test_concurrent_removes_that_empty_a_set_delete_the_key(cluster):
         cluster.send(via, ClientUpdate(**asdict(request), operation=REMOVE, elements=(element,)))
     cluster.run_for(1)
     assert {sibling.value for sibling in read(cluster)} == {None}
+
+
+def test_remove_supersedes_what_it_read_even_if_the_local_record_is_lost(cluster):
+    update(cluster, "n1", operation=ADD, elements=(b"a",))
+    cluster.run_for(0.1)
+
+    def corrupt_during_read(_sender, _receiver, message):
+        if isinstance(message, ReplicaGet):
+            corrupt_keys(cluster, "n1", "k")
+        return True
+
+    cluster.tap = corrupt_during_read
+    assert update(cluster, "n1", operation=REMOVE, elements=(b"a",)).result == b"1"
+    cluster.tap = None
+    assert not elements_of(read(cluster, "n2"))
 
 
 def test_retry_is_not_applied(cluster):

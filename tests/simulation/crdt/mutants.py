@@ -115,3 +115,8 @@ def restore_adds_to_the_counter(patch: pytest.MonkeyPatch) -> None:
 def repeated_restore_counts_twice(patch: pytest.MonkeyPatch) -> None:
     """Add up all subtotals, even those of two attempts of one restore."""
     patch.setattr(crdt, "total_of", lambda siblings: sum(int(item.value) for item in siblings))
+
+
+def local_record_is_trusted_after_the_read(patch: pytest.MonkeyPatch) -> None:
+    """Assume that the local record cannot be lost while the replicas are being read."""
+    patch.setattr(PriorRead, "is_covered_locally", lambda self: not self.has_mismatch)

@@ -74,6 +74,10 @@ def test_simulation_catches_mutant(mutant, override, start, monkeypatch):
             mutants.ring_change_applies_an_update_again,
             updates.test_ring_change_does_not_apply_a_stored_update_again,
         ),
+        (
+            mutants.local_record_is_trusted_after_the_read,
+            updates.test_remove_supersedes_what_it_read_even_if_the_local_record_is_lost,
+        ),
         (mutants.fallback_nodes_coordinate, updates.test_side_without_a_primary_applies_nothing),
         (
             mutants.restore_adds_to_the_counter,
