@@ -141,8 +141,8 @@ class PriorRead(ReadResolver):
         local = self._here.replica.read_or_none(self._partition, self._request.key)
         if local is None:
             return not self.merged.siblings
-        return local.digest == self._digest or not self.has_versions_beyond(
-            decode_object(local.content)
+        return local.digest == self._digest or decode_object(local.content).context.includes(
+            self.merged.context
         )
 
     def context_to_supersede(self) -> CausalContext | None:
@@ -178,8 +178,6 @@ class PriorRead(ReadResolver):
             return adopted
         if any(sibling.dot == dot and sibling.replaces for sibling in stored.siblings):
             return adopted  # The write already has a replacement dot.
-        if replica.identity.actor_for(record.my_actor) != dot.actor:
-            return adopted  # Only the node that created a dot may replace it.
         partition, key = self._partition, request.key
         return (
             reissue_version(replica, partition, key, dot, self.merged, reply_context, now)

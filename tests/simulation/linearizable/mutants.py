@@ -271,3 +271,21 @@ def coordinator_sends_before_it_votes(patch: pytest.MonkeyPatch) -> None:
         send(self, record, message, now)
 
     patch.setattr(Proposer, "_send", send_first)
+
+
+def coordinator_counts_its_lost_vote(patch: pytest.MonkeyPatch) -> None:
+    """Complete a round although the coordinator has lost its record."""
+    patch.setattr(Proposer, "_may_have_lost_own_vote", lambda self: False)
+
+
+def lost_vote_returns_with_its_record(patch: pytest.MonkeyPatch) -> None:
+    """Remember a vote even after a promise that did not report it."""
+    vote = KeyAcceptor.vote
+
+    def keep_votes(self, partition, record, message):
+        before = dict(self._votes)
+        reply = vote(self, partition, record, message)
+        self._votes = before | self._votes
+        return reply
+
+    patch.setattr(KeyAcceptor, "vote", keep_votes)

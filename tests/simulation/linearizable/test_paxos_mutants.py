@@ -10,6 +10,7 @@ from tests.scenarios.linearizable import test_catching_up as catching_up
 from tests.scenarios.linearizable import test_forwarding as forwarding
 from tests.scenarios.linearizable import test_requests as requests
 from tests.scenarios.linearizable import test_rounds as rounds
+from tests.scenarios.requests import test_lost_records as lost_records
 from tests.simulation.data_centers import with_data_centers
 from tests.simulation.linearizable import mutants
 from tests.simulation.linearizable.simulation import with_linearizable_keys
@@ -116,6 +117,14 @@ SCHEDULES = [
         rounds.test_coordinator_sends_no_proposal_that_it_rejects_itself,
     ),
     (response_sent_before_commit, rounds.test_vote_that_was_not_committed_does_not_count),
+    (
+        mutants.coordinator_counts_its_lost_vote,
+        lost_records.test_lost_vote_does_not_acknowledge_a_write,
+    ),
+    (
+        mutants.lost_vote_returns_with_its_record,
+        lost_records.test_lost_vote_does_not_allow_a_one_round_read,
+    ),
 ]
 SEEDS = [
     (mutants.accept_ignores_promises, 3),

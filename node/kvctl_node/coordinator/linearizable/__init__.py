@@ -19,7 +19,8 @@ could resurrect a value that a plain delete removed.
    holds, and accepts a proposal unless it knows a higher ballot. Replies are matched to their
    round, so ballots need not be unique.
 3. The coordinator handles its own message, and commits, before it sends. Every message has a
-   deadline, which tombstone GC relies on.
+   deadline, which tombstone GC relies on. A round is repeated if the coordinator may have lost its
+   record in the meantime.
 4. A read or a failed condition reports only a *chosen* proposal: one that a majority voted for in
    the current ring epoch, or the absence of a record on a majority. Anything else could still be
    lost, so it is first proposed again under a new ballot.

@@ -116,6 +116,8 @@ class Proposer(RequestCoordinator):
         self._may_be_applied = isinstance(request, ClientPut) and request.attempt > 0
         """Whether this write may have been proposed, here or by an earlier attempt."""
         self._ballot = 0
+        self._actor_epoch = 0
+        """The node's actor epoch when the round began. It rises whenever a record is lost."""
         self._local_content = b""
         self._held: dict[str, bytes] = {}
         """The encoded object that each replica reported in the last read or prepare round."""
@@ -212,6 +214,7 @@ class Proposer(RequestCoordinator):
         self._enter(phase)
         self._rounds.append(phase.value)
         self._quorum, self._was_outbid = self._new_quorum(), False
+        self._actor_epoch = here.replica.identity.actor_epoch
         record = self._shared.acceptor.read_as_voter(self._partition, self._request.key)
         if self.is_expired(now):
             self._fail(responses.contended(request_id))
@@ -259,7 +262,7 @@ class Proposer(RequestCoordinator):
         self.on_reply(here.name, reply, now)
 
     def _retry(self, now: Instant) -> None:
-        """Prepare again after being outbid: at once the first time, then after a random pause."""
+        """Prepare again after a failed round: at once the first time, then after a random pause."""
         self._retries += 1
         if self._retries == 1:
             self._prepare(now)
@@ -276,6 +279,9 @@ class Proposer(RequestCoordinator):
     def _check_round(self, now: Instant) -> None:
         quorum, phase = self._quorum, self._phase
         if not self.answered:
+            if quorum.is_reached and self._may_have_lost_own_vote():
+                self._retry(now)
+                return
             if quorum.is_reached and phase is Phase.ACCEPTING:
                 self._respond_with(self._proposal)
             elif quorum.is_reached:
@@ -289,6 +295,14 @@ class Proposer(RequestCoordinator):
                 return
         if self.answered and quorum.is_complete:
             self._finish(now)
+
+    def _may_have_lost_own_vote(self) -> bool:
+        """Return whether the local record may have been lost during this round.
+
+        Any other replica would recover its vote from this one. This one could catch up from peers
+        that the proposal has not reached yet.
+        """
+        return self._actor_epoch != self.here.replica.identity.actor_epoch
 
     def _decide(self, now: Instant) -> None:
         """Choose the next step from the records that a majority has reported."""

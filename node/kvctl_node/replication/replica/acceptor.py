@@ -103,6 +103,8 @@ class KeyAcceptor:
         if message.ballot <= highest:
             return KeyOutbid(message.id, highest)
         self._promises.promise(key, message.ballot)
+        if self._votes.get(key) != record.digest:
+            self._votes.pop(key, None)  # A vote that this promise omits must never count again.
         return KeyPromise(message.id, content, voted)
 
     def _has_voted(self, key: bytes, record: Record) -> bool:

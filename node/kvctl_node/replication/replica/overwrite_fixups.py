@@ -39,11 +39,12 @@ def reissue_version(
     """Give the write at `dot` a second dot that also supersedes `known`.
 
     `seen` is the causal context that the client would have received without the second dot. Return
-    None if the write has been superseded in the meantime, either locally or in `known`.
+    None if the write has been superseded in the meantime, either locally or in `known`, or if the
+    record that created it was lost.
     """
     local = replica.read_for_update(partition, key)
-    if local is None:
-        return None
+    if local is None or replica.identity.actor_for(local.my_actor) != dot.actor:
+        return None  # Only the record that created a dot knows its actor's next counter.
     stored, stamp_ms = decode_object(local.content), now.wall_ms
     if dot not in [sibling.dot for sibling in stored.siblings] or is_superseded(known, dot):
         return None

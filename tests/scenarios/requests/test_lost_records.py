@@ -1,0 +1,102 @@
+"""Schedules in which an older copy replaces the coordinator's corrupt record during a request."""
+
+from msgspec.structs import asdict
+
+from kvctl_node.causality.dvvset import decode_object
+from kvctl_node.errors import FailureKind
+from kvctl_node.protocol.client_messages import ClientUpdate, PutDone, PutKind
+from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutReport, ReplicaSame
+from kvctl_node.protocol.register_messages import KeyAccept, KeyAccepted
+from tests.scenarios.linearizable.helpers import PaxosCluster
+from tests.scenarios.repair.helpers import corrupt_keys, repair, replicas_agree, store
+from tests.scenarios.responses import failure_kind
+
+PLAIN = "plain"
+
+
+def replace_on_n1(cluster, key, content):
+    corrupt_keys(cluster, "n1", key)
+    store(cluster, "n1", key, content)
+
+
+def begin_increment(cluster, via, by):
+    request = cluster.put_request(PLAIN, "", kind=PutKind.UPDATE)
+    cluster.send(via, ClientUpdate(**asdict(request), by=by))
+    cluster.run_for(0.02)
+    return request
+
+
+def test_overwrite_does_not_reuse_the_dot_of_a_later_put():
+    cluster = PaxosCluster()
+    cluster.hold("n2", "n1", ReplicaPut)
+    cluster.put("n2", PLAIN, "old")
+    cluster.hold(kind=ReplicaPutReport)
+    overwrite = cluster.begin("n1", "x", key=PLAIN)
+    cluster.stop_holding()
+    cluster.hold("n1", "n2", ReplicaPut)
+    assert isinstance(cluster.write("n1", "y", key=PLAIN, kind=PutKind.BLIND), PutDone)
+    cluster.stop_holding()
+    replace_on_n1(cluster, PLAIN, cluster.primary_records(PLAIN)["n2"])
+    cluster.deliver(ReplicaPutReport)
+    assert failure_kind(cluster.await_reply(overwrite.id)) == FailureKind.INDETERMINATE
+    cluster.run_for(5)
+    for peer in ("n1", "n2"):
+        repair(cluster, "n3", peer)
+    assert replicas_agree(cluster, PLAIN)
+    stored = decode_object(cluster.get("n2", PLAIN).content)
+    assert b"y" in [sibling.value for sibling in stored.siblings]
+
+
+def test_increment_does_not_build_on_a_deleted_counter():
+    """The older copy has the delete's first dot, but not the one that superseded the counter."""
+    cluster = PaxosCluster()
+    cluster.hold("n3", "n2", ReplicaPut)
+    begin_increment(cluster, "n3", 5)
+    cluster.hold(kind=ReplicaPutReport)
+    delete = cluster.begin("n2", None, key=PLAIN)
+    cluster.stop_holding()
+    older = cluster.primary_records(PLAIN)["n3"]
+    cluster.deliver(ReplicaPutReport)
+    assert isinstance(cluster.await_reply(delete.id), PutDone)
+    cluster.hold(kind=ReplicaSame)
+    increment = begin_increment(cluster, "n1", 1)
+    replace_on_n1(cluster, PLAIN, older)
+    cluster.deliver(ReplicaSame)
+    assert cluster.await_reply(increment.id).result == b"1"
+
+
+def lose_own_vote():
+    """Let n1 lose its proposal and catch up, while only its accept for n2 is still in flight."""
+    cluster = PaxosCluster()
+    cluster.write("n1", "old")
+    cluster.hold(kind=KeyAccept)
+    request = cluster.begin("n1", "new")
+    cluster.stop_holding()
+    replace_on_n1(cluster, "k", cluster.primary_records("k")["n2"])
+    cluster.run_for(0.02)
+    assert cluster.run_until(lambda: cluster.may_vote("n1"))
+    cluster.held = [(receiver, frame) for receiver, frame in cluster.held if receiver == "n2"]
+    return cluster, request
+
+
+def test_lost_vote_does_not_acknowledge_a_write():
+    cluster, request = lose_own_vote()
+    cluster.hold(receiver="n3")
+    cluster.deliver(KeyAccept)
+    assert isinstance(cluster.await_reply(request.id), PutDone)  # A second round chose it.
+    assert cluster.read_without("n3", "n2") == b"new"
+
+
+def test_lost_vote_does_not_allow_a_one_round_read():
+    cluster, _ = lose_own_vote()
+    cluster.hold("n2", "n1", KeyAccepted)
+    cluster.deliver(KeyAccept)
+    cluster.hold("n3", "n2")
+    cluster.hold("n3", kind=KeyAccept)
+    swap = cluster.begin("n3", "swapped", if_value=b"old")
+    cluster.run_for(0.2)
+    store(cluster, "n1", "k", cluster.primary_records("k")["n2"])
+    assert cluster.read_without("n2", "n3") == b"new"
+    cluster.deliver(KeyAccept, "n3")
+    assert not isinstance(cluster.await_reply(swap.id), PutDone)
+    assert cluster.read("n3") == b"new"
