@@ -32,8 +32,8 @@ class MemberChanges:
         self._cluster = cluster
         self._quorum = options.quorum
         self._dc_of, self._replicas = options.dc_of, options.replicas
-        self._nodes_min = max(options.quorum.n, 3 if options.expendable else 0)
-        """Runs with disk faults keep three nodes, since two may not survive losing a voter."""
+        self._nodes_min = max(options.quorum.n, 2 * len(options.expendable) + 1)
+        """The expendable disks must stay a minority, since losing half requires manual recovery."""
         self._rng = rng
         self._names = (f"n{number}" for number in count(options.nodes + 1))
         self._waiting: dict[str, NewMember] = {}
