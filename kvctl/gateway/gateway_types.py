@@ -67,7 +67,7 @@ class GatewayKind(ABC, Generic[SettingsT]):
         """Raise `ConfigError` or `NodeStartError` if the gateway could not start."""
         try:  # The gateway decodes its settings from a file, and a constructor checks no types.
             msgspec.json.decode(msgspec.json.encode(settings), type=self.settings_type)
-        except (TypeError, msgspec.ValidationError) as error:
+        except (TypeError, UnicodeError, msgspec.ValidationError) as error:
             raise ConfigError(
                 f"invalid settings for the {self.label}: {error}",
                 hint=f"see `{self.settings_type.__name__}` in `kvctl help python`",
