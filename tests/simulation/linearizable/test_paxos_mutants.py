@@ -164,7 +164,7 @@ def test_every_mutant_has_a_schedule():
         for name, function in getmembers(mutants, isfunction)
         if function.__module__ == mutants.__name__ and not name.startswith("_")
     }
-    assert {mutant for mutant, _ in SCHEDULES} >= defined
+    assert {mutant for mutant, _ in SCHEDULES} == defined | {response_sent_before_commit}
 
 
 @pytest.mark.parametrize("seed", range(4))
