@@ -299,8 +299,8 @@ class Proposer(RequestCoordinator):
     def _may_have_lost_own_vote(self) -> bool:
         """Return whether the local record may have been lost during this round.
 
-        Any other replica would recover its vote from this one. This one could catch up from peers
-        that the proposal has not reached yet.
+        Other replicas recover a lost proposal from the coordinator, which stores it first. The
+        coordinator may not recover it, because its peers may not have received it yet.
         """
         return self._actor_epoch != self.here.replica.identity.actor_epoch
 
