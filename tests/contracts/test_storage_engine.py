@@ -11,7 +11,7 @@ from kvctl_node.errors import CorruptRecordError, StorageFullError
 from kvctl_node.ports import Position, Record, StorageEngine, StoredEntry
 from kvctl_node.storage.engine import SqliteStorageEngine
 from tests.contracts.disks import PARTITIONS, Disk, MemoryDisk, SqliteDisk, record
-from tests.placing import place_keys
+from tests.support.placing import place_keys
 
 START = Position(0, b"")
 

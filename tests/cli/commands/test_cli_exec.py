@@ -16,7 +16,7 @@ from kvctl.gateway.settings import SETTINGS_FILE, GatewaySettings, write_setting
 from kvctl.paths import ClusterDirectory
 from kvctl_node.runtime.curve_keys import create_keys
 from tests.cli.cli_run import Command
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 PRINT_ENVIRONMENT = """
 import os

@@ -24,7 +24,7 @@ from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.protocol.status import NodeSnapshot
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
-from tests.node_statuses import node_status
+from tests.support.node_statuses import node_status
 
 CONFIG = ClusterConfig(nodes=(NodeSpec("n1"),), quorum=QuorumConfig(1, 1, 1))
 MockMethod = Callable[[str, Any], Mock]

@@ -30,7 +30,7 @@ from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.runtime.fd_limits import reserve_connection_fds
 from tests.cli.cli_run import Command
 from tests.cli.stopped_cluster import make_cluster
-from tests.node_statuses import node_status
+from tests.support.node_statuses import node_status
 
 IDLE_CONNECTIONS = 300
 Serve = Callable[[Collect], ScrapeServer]

@@ -36,7 +36,7 @@ from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.topology.initial import initial_topology
 from tests.cli.commands.test_cli_lifecycle import cluster_status
-from tests.node_statuses import node_status
+from tests.support.node_statuses import node_status
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import psutil
 
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 START_TIMEOUT_S = 30.0
 

@@ -21,7 +21,7 @@ from kvctl.errors import NodeStartError, PortTakenError
 from kvctl.gateway.settings import GatewaySettings, read_settings, write_settings
 from kvctl_node.errors import ConfigError
 from kvctl_node.runtime.fd_limits import reserve_connection_fds
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 CONNECTIONS = 1100
 """More than `select` can watch, and more than the usual limit on open files."""

@@ -12,7 +12,7 @@ from kvctl import Cluster
 from kvctl.cluster.home import Home
 from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 redis = pytest.importorskip("redis")
 pytest.importorskip("aiohttp")

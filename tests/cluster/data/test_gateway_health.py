@@ -12,7 +12,7 @@ from kvctl.cluster.home import Home
 from kvctl.errors import ExitCode
 from tests.cli.cli_run import Command
 from tests.cluster.data.test_http_gateway import call
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from kvctl.api import Cluster
 from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings
 from tests.cluster.data.test_http_gateway import Reply
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 pytestmark = pytest.mark.slow
 

@@ -29,7 +29,7 @@ from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.settings import HOST, GatewaySettings
 from kvctl_node.errors import ConfigError
 from tests.cli.cli_run import Command
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 from tests.unit.gateway.redis.memory_batch import MemoryGateway
 
 TOKEN = "s3cret"

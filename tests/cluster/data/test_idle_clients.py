@@ -11,7 +11,7 @@ import pytest
 import kvctl
 from kvctl.gateway.settings import HOST
 from tests.cluster.data.test_http_gateway import call
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 
 def test_idle_clients_and_gateways_find_the_nodes_that_replaced_all_others(eventually) -> None:

@@ -33,7 +33,7 @@ from kvctl.api import Cluster
 from kvctl.cluster.home import Home
 from tests.cluster.examples.masking import output_matches
 from tests.dashboard.end_to_end.terminal import Terminal
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 COLUMNS, ROWS = 96, 120
 """Narrow enough that output, indented by four columns on its page, fits in the 100 columns of

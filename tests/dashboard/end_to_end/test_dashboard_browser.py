@@ -26,7 +26,7 @@ from tests.dashboard.end_to_end.browser import (
     find_browser,
 )
 from tests.dashboard.end_to_end.test_dashboard_pty import shows_all_up, states
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 LOOPBACK = {"127.0.0.1", "localhost"}
 

@@ -12,7 +12,7 @@ import sys
 import pytest
 
 from kvctl.dashboard.web import launch, origin_policy
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 DEADLINE_S = 30.0
 

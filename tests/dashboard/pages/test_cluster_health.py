@@ -17,7 +17,7 @@ from kvctl.dashboard.widgets.ring_legend import Rim
 from kvctl.dashboard.widgets.ring_pane import RingPane
 from kvctl_node.ring.node_spec import RingNode
 from tests.dashboard.dashboard_pilot import NOW_MS, Dashboard, run_dashboard
-from tests.placing import first_ring
+from tests.support.placing import first_ring
 from tests.unit.analysis.cluster_view.scripted_cluster import (
     NAMES,
     all_up,

@@ -9,11 +9,11 @@ from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import Failed, PutDone, PutKind, ScanDone
 from kvctl_node.protocol.peer_messages import ReplicaGetReply, ReplicaPut
 from kvctl_node.protocol.repair_messages import HandoffPut
-from tests.contexts import includes
 from tests.scenarios.membership.rebalance_schedules import KEY, RangeMove
 from tests.scenarios.repair.helpers import drop_tap, replicas_agree
 from tests.scenarios.responses import failure_kind, values
 from tests.simulation.options import TIMING
+from tests.support.contexts import includes
 
 FIRST = {"client": 9, "sequence": 1}
 RETRY = {**FIRST, "attempt": 1}

@@ -17,11 +17,11 @@ from kvctl_node.ports import Position, Record
 from kvctl_node.protocol.client_messages import PutKind
 from kvctl_node.replication.handoff.hint_queue import DC_PREFIX
 from kvctl_node.ring.partition_map import ReplicaSet
-from tests.contexts import includes
 from tests.simulation.world.evictions import evicted_by_cap
 from tests.simulation.world.history import KeyHistory, Version
 from tests.simulation.world.oracle import Oracle, decode_cached, format_dot, sibling_dots_of
 from tests.simulation.world.violation import Violation
+from tests.support.contexts import includes
 
 decode_log_cached = lru_cache(maxsize=1 << 10)(decode_idempotency_log)
 

@@ -24,7 +24,7 @@ from kvctl_node.config import QuorumConfig
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import PartitionMap
 from kvctl_node.ring.preference_list import assign_slots
-from tests.placing import first_ring
+from tests.support.placing import first_ring
 from tests.unit.analysis.cluster_view.scripted_cluster import NAMES, make_ring
 
 

@@ -15,7 +15,7 @@ from kvctl.engine.reports import ClusterStatus
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 from kvctl_node.protocol.status import NodeSnapshot, TrafficSnapshot, TransportSnapshot
-from tests.node_statuses import node_status
+from tests.support.node_statuses import node_status
 from tests.unit.cluster.membership.test_progress import NAMES, changes_response
 
 

@@ -9,7 +9,7 @@ import pytest
 from kvctl.cassandra.local.cluster_directory import HOST
 from kvctl.cassandra.local.cql_relay import CqlRelay
 from kvctl_node.protocol.link_fault import LinkFault
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 from tests.unit.cassandra.test_proxy import LISTEN_HOST, round_trip
 
 pytestmark = pytest.mark.slow

@@ -57,7 +57,7 @@ from kvctl_node.protocol.peer_frames import decode_requests
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.runtime.curve_keys import create_keys, key_path, load_key
-from tests.placing import first_ring
+from tests.support.placing import first_ring
 
 _Request = TypeVar("_Request")
 

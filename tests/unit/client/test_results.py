@@ -17,7 +17,7 @@ from kvctl_node.causality.dvvset import (
     put_version,
 )
 from kvctl_node.protocol.client_messages import PutDone
-from tests.contexts import includes
+from tests.support.contexts import includes
 
 
 def make_get_result(stored: StoredObject) -> GetResult:

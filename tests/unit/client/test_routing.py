@@ -23,7 +23,7 @@ from kvctl_node.protocol.client_messages import (
     PutKind,
 )
 from kvctl_node.ring.node_spec import RingNode
-from tests.placing import first_ring
+from tests.support.placing import first_ring
 from tests.unit.client.scripted_node import DEADLINE_S, NAMES, ScriptedCluster
 
 RING = first_ring([RingNode(name, 1.0, "") for name in NAMES], partitions=8, n=3)

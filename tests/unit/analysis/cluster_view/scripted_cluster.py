@@ -21,7 +21,7 @@ from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl_node.protocol.events import NodeEvent
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import PartitionMap
-from tests.placing import first_ring
+from tests.support.placing import first_ring
 
 BEGAN_MS = 1_763_878_400_000
 NAMES = ("n1", "n2", "n3", "n4", "n5")

@@ -14,7 +14,7 @@ from kvctl_node.replication.anti_entropy.key_listing import list_keys
 from kvctl_node.replication.anti_entropy.merkle_pair import PairTree
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.ring.partitioner import leaf_of, partition_of
-from tests.placing import place_keys
+from tests.support.placing import place_keys
 
 PARTITIONS = 8
 KEYS = [b"key%d" % number for number in range(40)]

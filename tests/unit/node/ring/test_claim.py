@@ -17,7 +17,7 @@ from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import ReplicaSet
 from kvctl_node.ring.preference_list import assign_slots
 from kvctl_node.ring.quota import compute_quotas
-from tests.placing import first_ring
+from tests.support.placing import first_ring
 from tests.unit.node.ring.ring_strategies import (
     PROPERTY_SETTINGS,
     assert_valid_placement,

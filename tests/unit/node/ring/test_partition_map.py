@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from kvctl_node.errors import ProtocolError
 from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
-from tests.placing import first_ring
+from tests.support.placing import first_ring
 from tests.unit.node.ring.ring_strategies import (
     PROPERTY_SETTINGS,
     clusters,

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from kvctl_node.ring.partitioner import LEAF_SHIFT, hash_of, leaf_of, partition_of
-from tests.placing import first_ring
+from tests.support.placing import first_ring
 from tests.unit.node.ring.ring_strategies import equal_nodes
 
 KEYS = [f"user:{number}".encode() for number in range(20_000)]

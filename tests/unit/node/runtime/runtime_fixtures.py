@@ -22,7 +22,7 @@ from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
 from kvctl_node.protocol.link_fault import LinkFault, decode_faults
 from kvctl_node.protocol.peer_messages import PeerFrame
 from kvctl_node.runtime.curve_keys import CurveKey, create_keys, key_path, load_key
-from tests.ports import free_ports
+from tests.support.ports import free_ports
 
 DEADLINE_S = 60.0
 

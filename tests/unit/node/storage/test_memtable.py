@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 
 from kvctl_node.ports import Record
 from kvctl_node.storage.memtable import Memtable
-from tests.placing import place_keys
+from tests.support.placing import place_keys
 
 KEYS = st.lists(st.binary(min_size=1, max_size=3), unique=True)
 

@@ -10,7 +10,7 @@ from kvctl_node.ring.node_spec import RingNode
 from kvctl_node.ring.ownership import OwnerShare, ownership
 from kvctl_node.ring.partition_map import NO_PREVIOUS, PartitionMap
 from kvctl_node.topology.initial import initial_topology
-from tests.placing import first_ring
+from tests.support.placing import first_ring
 from tests.unit.node.ring.ring_strategies import equal_nodes, ring_node
 
 
