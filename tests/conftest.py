@@ -28,6 +28,7 @@ import pytest
 from hypothesis import settings
 
 import kvctl
+from tests.support.long_tests import LeaveOutLongTests
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -43,13 +44,21 @@ TESTS = Path(__file__).parent
 QUICK_FOLDERS = tuple(TESTS / name for name in ("contracts", "scenarios", "unit"))
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--long", action="store_true", help="also run long searches, real Cassandra and browsers"
+    )
+
+
 def pytest_configure(config: pytest.Config) -> None:
-    """Keep xdist's collection order, and load the quick Hypothesis profile if requested.
+    """Keep xdist's collection order, and apply `--long` and `-m quick`.
 
     By default, xdist schedules the files with the most tests first, which would leave files with a
     few long tests for last.
     """
     config.option.loadscopereorder = False
+    if not config.option.long:
+        config.pluginmanager.register(LeaveOutLongTests())
     if config.option.markexpr == QUICK:
         settings.load_profile(QUICK)
 

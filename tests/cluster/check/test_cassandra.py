@@ -20,7 +20,7 @@ from kvctl.stores.fault_schedule import FaultKind
 from tests.cli.cli_run import Command
 from tests.cluster.check.cassandra_nodes import cassandra_cluster, unavailable_reason
 
-pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_open_driver_clusters")]
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("no_open_driver_clusters")]
 
 PASSWORD = "cassandra"
 """The password of `cassandra`, the default superuser of a new cluster."""

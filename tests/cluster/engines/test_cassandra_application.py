@@ -35,7 +35,9 @@ INSERT INTO items (id, name) VALUES (21, 'a;b');
 """
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(
+    scope="module", params=[pytest.param(release, marks=pytest.mark.long) for release in RELEASES]
+)
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[kvctl.Cluster]:

@@ -120,7 +120,11 @@ def cassandra(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Running]:
         yield running
 
 
-@pytest.fixture(params=["builtin", "cassandra", "cassandra-url"])
+LOCAL_CASSANDRA = pytest.param("cassandra", marks=pytest.mark.long)
+CASSANDRA_URL = pytest.param("cassandra-url", marks=pytest.mark.long)
+
+
+@pytest.fixture(params=["builtin", LOCAL_CASSANDRA, CASSANDRA_URL])
 def cluster(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Subject:
     home, name = request.getfixturevalue(request.param.removesuffix("-url"))
     monkeypatch.setenv("KVCTL_HOME", str(home))
@@ -136,7 +140,7 @@ def key() -> str:
     return f"contract:{uuid4().hex}"
 
 
-by_url = pytest.mark.parametrize("cluster", ["cassandra-url"], indirect=True)
+by_url = pytest.mark.parametrize("cluster", [CASSANDRA_URL], indirect=True)
 
 
 # ------------------------------------------------------------------ data
@@ -152,7 +156,7 @@ def test_a_value_is_stored_overwritten_and_deleted(cluster: Subject, key: str) -
     assert cluster("get", key).code == ExitCode.NO
 
 
-@pytest.mark.parametrize("cluster", ["cassandra"], indirect=True)
+@pytest.mark.parametrize("cluster", [LOCAL_CASSANDRA], indirect=True)
 def test_conditions_work_on_any_cassandra_key(cluster: Subject, key: str) -> None:
     assert cluster("put", key, "alice", "--if-value", "").code == ExitCode.NO
     cluster.ok("put", key, "alice", "--if-absent")
@@ -167,7 +171,7 @@ def test_conditions_work_on_any_cassandra_key(cluster: Subject, key: str) -> Non
     assert cluster("get", key).code == ExitCode.NO
 
 
-@pytest.mark.parametrize("cluster", ["cassandra"], indirect=True)
+@pytest.mark.parametrize("cluster", [LOCAL_CASSANDRA], indirect=True)
 def test_a_conditional_write_with_a_ttl_expires_the_entire_row(
     cluster: Subject, key: str, eventually: Eventually
 ) -> None:
@@ -280,7 +284,7 @@ def test_a_partition_produces_hints_and_heals(
     assert cluster.ok("get", key, "--via", n3, "-r", "one").stdout == b"kept"
 
 
-@pytest.mark.parametrize("cluster", ["builtin", "cassandra"], indirect=True)
+@pytest.mark.parametrize("cluster", ["builtin", LOCAL_CASSANDRA], indirect=True)
 def test_a_killed_node_recovers_its_acknowledged_writes(cluster: Subject, key: str) -> None:
     """No hint or repair can hide a loss, because every replica acknowledged the write."""
     cluster.ok("put", key, "kept", "-w", "all")
@@ -291,7 +295,7 @@ def test_a_killed_node_recovers_its_acknowledged_writes(cluster: Subject, key: s
         assert cluster.ok("get", key, "--via", "n3", "-r", "one").stdout == b"kept"
 
 
-@pytest.mark.parametrize("cluster", ["cassandra"], indirect=True)
+@pytest.mark.parametrize("cluster", [LOCAL_CASSANDRA], indirect=True)
 def test_repair_and_guards_follow_an_altered_keyspace(cluster: Subject) -> None:
     replication = "WITH replication = {'class': 'SimpleStrategy', 'replication_factor': %d}"
     with closing(open_engine(EngineOptions(cluster.name))) as engine:
@@ -315,7 +319,7 @@ def test_repair_and_guards_follow_an_altered_keyspace(cluster: Subject) -> None:
             execute("DROP KEYSPACE app")
 
 
-@pytest.mark.parametrize("cluster", ["cassandra"], indirect=True)
+@pytest.mark.parametrize("cluster", [LOCAL_CASSANDRA], indirect=True)
 def test_the_views_and_storage_commands_cover_other_keyspaces(cluster: Subject) -> None:
     named = kvctl.Cluster(name=cluster.name)
     with closing(open_engine(EngineOptions(cluster.name))) as engine:
@@ -416,7 +420,7 @@ def test_a_snapshot_counts_requests(cluster: Subject, key: str) -> None:
     assert None not in (after.repairs, after.validations)
 
 
-@pytest.mark.parametrize("cluster", ["cassandra", "cassandra-url"], indirect=True)
+@pytest.mark.parametrize("cluster", [LOCAL_CASSANDRA, CASSANDRA_URL], indirect=True)
 def test_a_survey_covers_every_node_and_the_entire_ring(cluster: Subject) -> None:
     with closing(open_engine(EngineOptions(cluster.selector))) as engine:
         survey = engine.survey()

@@ -49,6 +49,7 @@ def test_demo_passes_on_real_processes(name: str, tmp_path: Path) -> None:
     assert len(result["checks"]) >= 5
 
 
+@pytest.mark.long
 def test_only_cassandra_loses_a_concurrent_write(tmp_path: Path) -> None:
     try:
         check_driver()

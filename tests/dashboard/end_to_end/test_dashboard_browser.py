@@ -28,6 +28,8 @@ from tests.dashboard.end_to_end.browser import (
 from tests.dashboard.end_to_end.test_dashboard_pty import shows_all_up, states
 from tests.support.ports import free_ports
 
+pytestmark = pytest.mark.long
+
 LOOPBACK = {"127.0.0.1", "localhost"}
 
 TIMELINE_EVENT = re.compile(r"\d\d:\d\d:\d\d\.\d\d\d +[●◇│]")
