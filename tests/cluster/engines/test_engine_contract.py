@@ -478,6 +478,7 @@ def test_siblings_are_rejected_rather_than_dropped(cluster: Subject, key: str) -
 # ------------------------------------------------------------------ faults on CQL connections
 
 
+@pytest.mark.long
 def test_a_cassandra_driver_sees_a_delay_a_lost_reply_and_a_reset(
     cassandra: Running, eventually: Eventually
 ) -> None:
