@@ -24,7 +24,6 @@ from kvctl.cluster.lifecycle import sidecars
 from kvctl.cluster.lifecycle.up_down import run_scheduled_action
 from kvctl.cluster.membership.manager import Members
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.cluster.processes.temporary_home import TemporaryHome
 from kvctl.cluster.repair import Replicas
 from kvctl.cluster.state.autoscale import AutoscaleDocument
@@ -48,6 +47,7 @@ from kvctl.gateway.gateway_types import HTTP, REDIS
 from kvctl.gateway.http.settings import HttpGatewaySettings
 from kvctl.gateway.settings import GatewaySettings
 from kvctl.paths import ClusterDirectory, cluster_directories, cluster_directory, home_directory
+from kvctl.processes.discovery import GRACE_S
 from kvctl.schemas.cluster import DownDocument, GatewayDocument, PlaceDocument
 from kvctl.schemas.data import BackupDocument
 from kvctl.schemas.settings import QuorumChange

@@ -25,13 +25,13 @@ from pathlib import Path
 
 from kvctl.autoscaler.daemon import run_autoscaler
 from kvctl.cluster.engine import BuiltinEngine
-from kvctl.cluster.lifecycle.supervisor import sleep_until
 from kvctl.cluster.lifecycle.up_down import run_scheduled_action
 from kvctl.cluster.membership.manager import Members
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.caller import Caller
 from kvctl.gateway.redis.server import run_gateway
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.supervisor import sleep_until
 from kvctl_node.errors import StoreError
 
 _LOCK_WAIT_S = 300.0

@@ -86,6 +86,7 @@ MODULES: dict[str, str] = {
     "kvctl.cluster.disk.locking": "kvctl.paths.lock",
     "kvctl.cluster.disk.older_data": "kvctl.cluster.lifecycle.upgrade",
     "kvctl.cluster.disk.run_state": "kvctl.cluster.state.process_registry",
+    "kvctl.cluster.config.up_options": "kvctl.engine.up_config",
     "kvctl.cluster.faults.fault_links": "kvctl.engine.link_selectors",
     "kvctl.cluster.faults.link_selectors": "kvctl.engine.link_selectors",
     "kvctl.cluster.gateway": "",
@@ -123,11 +124,11 @@ MODULES: dict[str, str] = {
     "kvctl.cluster.observe.conditions": "kvctl.cluster.monitoring.wait",
     "kvctl.cluster.observe.facts": "kvctl.engine.reports",
     "kvctl.cluster.observe.node_commands": "kvctl.cluster.monitoring.admin_client",
-    "kvctl.cluster.observe.node_files": "kvctl.cluster.monitoring.logs",
+    "kvctl.cluster.observe.node_files": "kvctl.processes.logs",
     "kvctl.cluster.observe.open_metrics": "kvctl.metrics.exposition",
     "kvctl.cluster.observe.shares": "kvctl.cluster.monitoring.ownership",
     "kvctl.cluster.observe.status": "kvctl.cluster.monitoring.status",
-    "kvctl.cluster.processes.node_processes": "kvctl.cluster.processes.discovery",
+    "kvctl.cluster.processes.node_processes": "kvctl.processes.discovery",
     "kvctl.cluster.processes.other_versions": "kvctl.cluster.processes.version_skew",
     "kvctl.cluster.processes.strays": "kvctl.cluster.processes.orphans",
     "kvctl.cluster.replicas": "",
@@ -140,11 +141,11 @@ MODULES: dict[str, str] = {
     "kvctl.cluster.replicas.replicas": "kvctl.cluster.repair",
     "kvctl.cluster.settings": "",
     "kvctl.cluster.settings.applying": "kvctl.cluster.config.apply",
-    "kvctl.cluster.settings.config_changes": "kvctl.cluster.config.diff",
+    "kvctl.cluster.settings.config_changes": "kvctl.engine.config_diff",
     "kvctl.cluster.settings.guarantees": "",
     "kvctl.cluster.settings.guarantees.overlap": "kvctl.cluster.config.quorum_overlap",
     "kvctl.cluster.settings.guarantees.quorums": "kvctl.cluster.config.explain",
-    "kvctl.cluster.settings.up_options": "kvctl.cluster.config.up_options",
+    "kvctl.cluster.settings.up_options": "kvctl.engine.up_config",
     "kvctl.cluster.state.lock": "kvctl.paths.lock",
     "kvctl.cluster.supervisor": "kvctl._compat.supervisor",
     "kvctl.cluster_directory": "kvctl.paths",
@@ -353,7 +354,7 @@ MODULES: dict[str, str] = {
     "kvctl.output.text.name_lists": "kvctl.text.node_names",
     "kvctl.output.text.node_names": "kvctl.text.node_names",
     "kvctl.output.text.prose": "kvctl.text.wrap",
-    "kvctl.output.text.rotated_lines": "kvctl.cluster.monitoring.log_tail",
+    "kvctl.output.text.rotated_lines": "kvctl.processes.log_tail",
     "kvctl.output.text.shell_words": "kvctl.text.shell_split",
 }
 """Old module path → current path, or "" for a package that contained only other modules."""
@@ -639,7 +640,7 @@ NAMES: dict[str, dict[str, str]] = {
         "MAP_REFRESH_S": "TOPOLOGY_REFRESH_S",
         "Upkeep": "TopologyRefresher",
     },
-    "kvctl.cluster.config.diff": {
+    "kvctl.engine.config_diff": {
         "CAPACITY": "CAPACITY_HINT",
         "Change": "ConfigDifference",
         "FIXED_FOR_LIFE": "IMMUTABLE_HINT",
@@ -713,8 +714,8 @@ NAMES: dict[str, dict[str, str]] = {
         "Question": "PendingAdminRequest",
         "looks": "poll",
     },
-    "kvctl.cluster.monitoring.log_tail": {"RotatedLines": "LogTail", "lines_in": "read_lines"},
-    "kvctl.cluster.monitoring.logs": {
+    "kvctl.processes.log_tail": {"RotatedLines": "LogTail", "lines_in": "read_lines"},
+    "kvctl.processes.logs": {
         "LOOK_EVERY_S": "MEMBERSHIP_POLL_INTERVAL_S",
         "NodeFiles": "NodeLogTails",
         "events_told": "read_events",
@@ -727,7 +728,7 @@ NAMES: dict[str, dict[str, str]] = {
         "without_writes": "write_rejection_warnings",
     },
     "kvctl.cluster.monitoring.wait": {
-        "BELIEFS": "LIVENESS_STATES",
+        "BELIEFS": "kvctl.engine.wait_syntax:LIVENESS_STATES",
         "BeliefRow": "LivenessView",
         "hint_after": "timeout_hint",
         "missing_for_agreement": "check_views_agree",
@@ -740,7 +741,7 @@ NAMES: dict[str, dict[str, str]] = {
         "missing_for_seen": "check_seen",
     },
     "kvctl.cluster.permissions": {"settle": "collect_findings"},
-    "kvctl.cluster.processes.discovery": {
+    "kvctl.processes.discovery": {
         "FoundNode": "NodeProcess",
         "adopt": "track_child",
         "arguments_of": "process_arguments",
@@ -762,7 +763,7 @@ NAMES: dict[str, dict[str, str]] = {
         "is_stray": "is_orphan",
         "started_for": "nodes_started_in",
     },
-    "kvctl.cluster.processes.ports": {
+    "kvctl.processes.ports": {
         "ports_of": "assigned_ports",
         "process_at": "process_using_port",
         "server_at": "process_listening_at",

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from kvctl.api import Cluster
-from kvctl.cluster.config.diff import setting_values
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.engine.caller import Caller
+from kvctl.engine.config_diff import setting_values
 from kvctl.paths import home_directory
 
 _NODE_METHODS = ("start", "stop", "restart", "kill", "pause", "resume", "wipe")

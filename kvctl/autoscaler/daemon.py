@@ -34,12 +34,12 @@ from kvctl.autoscaler.policy import (
 from kvctl.autoscaler.sampler import Sampler
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.processes.discovery import DEFERRED_MODULE
 from kvctl.cluster.processes.spawn import start_autoscaling
 from kvctl.cluster.state.autoscale import read_state, write_state
 from kvctl.engine.base import STATUS_TIMEOUT_S
 from kvctl.engine.change_request import bootstrap_request, decommission_request
 from kvctl.engine.node_selectors import nodes_by_dc
+from kvctl.processes.discovery import DEFERRED_MODULE
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import AUTOSCALED, CHANGES, AutoscaleNote

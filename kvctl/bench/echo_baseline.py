@@ -18,8 +18,8 @@ from typing import NamedTuple
 import zmq
 
 from kvctl.client.client import Client
-from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.errors import ClusterUnreachableError, KvctlError
+from kvctl.processes.polling import poll
 from kvctl_node.errors import UnavailableError
 
 POLL_INTERVAL_S = 0.25

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 from kvctl.cassandra.reports import require_table
 from kvctl.cassandra.snapshot import ClusterSnapshot
-from kvctl.cluster.monitoring.wait import parse_condition, parse_seen
 from kvctl.engine.capabilities import UnsupportedError
+from kvctl.engine.wait_syntax import parse_seen, validate_condition
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
 from kvctl.text.plural import pluralize
 
@@ -61,9 +61,9 @@ def wait_for(inspector: Inspector, text: str, *, timeout_s: float) -> float:
 
 def _parse(text: str) -> Condition:
     if seen := parse_seen(text):
-        parse_condition(text, seen[:1])  # The name is checked once the nodes are known.
+        validate_condition(text, seen[:1])  # The name is checked once the nodes are known.
         return partial(check_seen, text)
-    parse_condition(text, ())
+    validate_condition(text, ())
     if text.strip() == "converged":
         raise UnsupportedError(
             "cannot wait for 'converged': Cassandra does not support comparing replicas over CQL",
@@ -120,7 +120,7 @@ def check_noticed(snapshot: ClusterSnapshot) -> str:
 def check_seen(text: str, snapshot: ClusterSnapshot) -> str:
     """Check that all other responding nodes see a member in the state that `text` names."""
     require_table(snapshot, "gossip")
-    parse_condition(text, tuple(snapshot.nodes))
+    validate_condition(text, tuple(snapshot.nodes))
     member, liveness = parse_seen(text) or ("", "")
     observers = {
         name: node.gossip

@@ -21,8 +21,8 @@ in a home directory, and `doctor` finds what crashes left behind.
 `kvctl up` (`lifecycle.up_down`) runs these steps:
 
 1. `processes.orphans` stops the nodes of a deleted cluster that used the same directory.
-2. `config.up_options` merges the options with the existing configuration, or rejects them.
-   `config.diff` determines which changes in a configuration file can be applied.
+2. `kvctl.engine.up_config` merges the options with the existing configuration, or rejects them.
+   `kvctl.engine.config_diff` determines which changes in a configuration file can be applied.
 3. `state.create` chooses ports, generates keys and writes the directory, with `cluster.json` last.
 4. `processes.spawn` starts the processes, and `state.process_registry` records their pids. If a
    port was taken in the meantime, `state.create` chooses new ones.
@@ -30,9 +30,10 @@ in a home directory, and `doctor` finds what crashes left behind.
 
 The remaining modules:
 
+* `config`: applies and explains settings.
 * `membership`: bootstraps and decommissions nodes.
 * `faults`: injects network faults.
-* `monitoring`: health checks, logs and wait conditions.
+* `monitoring`: health checks and wait conditions.
 * `repair` and `repair_sessions`: hinted handoff and anti-entropy repair.
 * `flush_compact`: on-demand flushes and compactions.
 * `permissions`: checks file permissions for `doctor`.

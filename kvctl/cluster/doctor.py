@@ -30,7 +30,6 @@ from kvctl.cluster.lifecycle.sidecars import (
     missing_sidecars,
     start_sidecar,
 )
-from kvctl.cluster.lifecycle.supervisor import RESUME
 from kvctl.cluster.membership.finalize import removable_nodes, resume_change
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
@@ -41,25 +40,10 @@ from kvctl.cluster.permissions import (
     permission_diagnoses,
     shared_home_diagnoses,
 )
-from kvctl.cluster.processes.discovery import (
-    NodeProcess,
-    ProcessIdentity,
-    find_background_processes,
-    find_nodes,
-    running_nodes,
-    terminate_processes,
-)
 from kvctl.cluster.processes.orphans import is_orphan
-from kvctl.cluster.processes.ports import check_ports
 from kvctl.cluster.processes.version_skew import describe_releases, other_releases
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.process_registry import (
-    RUNNING,
-    ClusterRun,
-    NodeRun,
-    Registry,
-    RegistryError,
-)
+from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry, RegistryError
 from kvctl.engine.inventory import Diagnosis
 from kvctl.engine.registry import all_inventories, inventory_of
 from kvctl.engine.reports import DoctorFinding
@@ -74,6 +58,16 @@ from kvctl.errors import (
 from kvctl.gateway.gateway_types import GatewayKind
 from kvctl.paths import REMOVED_MARK, ClusterDirectory, cluster_directories
 from kvctl.paths.lock import LockHolder, hold_lock, is_held, read_holder
+from kvctl.processes.discovery import (
+    NodeProcess,
+    ProcessIdentity,
+    find_background_processes,
+    find_nodes,
+    running_nodes,
+    terminate_processes,
+)
+from kvctl.processes.ports import check_ports
+from kvctl.processes.supervisor import RESUME, RUNNING
 from kvctl.text.plural import pluralize
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig

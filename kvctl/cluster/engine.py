@@ -144,13 +144,13 @@ class BuiltinEngine(Engine):
         return wait_for(*self.open(), condition, timeout_s=timeout_s)
 
     def logs(self, *nodes: str) -> NodeLogs:
-        from kvctl.cluster.monitoring.logs import NodeLogTails
+        from kvctl.processes.logs import NodeLogTails
         from kvctl_node.config.node_layout import LOG_FILE
 
         return NodeLogTails(self.open()[0], LOG_FILE, nodes)
 
     def events(self, *nodes: str) -> NodeLogs:
-        from kvctl.cluster.monitoring.logs import NodeLogTails
+        from kvctl.processes.logs import NodeLogTails
         from kvctl_node.config.node_layout import EVENT_FILE
 
         return NodeLogTails(self.open()[0], EVENT_FILE, nodes)
@@ -162,7 +162,7 @@ class BuiltinEngine(Engine):
         return self.running_pids().keys()
 
     def stopping_nodes(self) -> Collection[str]:
-        from kvctl.cluster.state.process_registry import STOPPED
+        from kvctl.processes.supervisor import STOPPED
 
         state = self._read_state()
         return {node for node in state.processes() if state.run.node(node).wanted == STOPPED}
@@ -218,7 +218,7 @@ class BuiltinEngine(Engine):
     def stop(self, *nodes: str, for_s: float | None = None, grace_s: float) -> tuple[str, ...]:
         from kvctl.cluster.lifecycle.nodes import stop_nodes
         from kvctl.cluster.lifecycle.scheduled_actions import apply_temporarily
-        from kvctl.cluster.lifecycle.supervisor import START
+        from kvctl.processes.supervisor import START
 
         with self._lock() as state:
             return apply_temporarily(
@@ -248,7 +248,7 @@ class BuiltinEngine(Engine):
 
     def kill(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
         from kvctl.cluster.lifecycle.scheduled_actions import apply_temporarily
-        from kvctl.cluster.lifecycle.supervisor import START, kill_nodes
+        from kvctl.processes.supervisor import START, kill_nodes
 
         with self._lock() as state:
             return apply_temporarily(state, lambda: kill_nodes(state, nodes), START, for_s)
@@ -256,7 +256,7 @@ class BuiltinEngine(Engine):
     def pause(self, *nodes: str, for_s: float | None = None) -> tuple[str, ...]:
         from kvctl.cluster.lifecycle.nodes import pause_nodes
         from kvctl.cluster.lifecycle.scheduled_actions import apply_temporarily
-        from kvctl.cluster.lifecycle.supervisor import RESUME
+        from kvctl.processes.supervisor import RESUME
 
         with self._lock() as state:
             return apply_temporarily(state, lambda: pause_nodes(state, nodes), RESUME, for_s)
@@ -368,7 +368,7 @@ class BuiltinEngine(Engine):
         return AdminClient(*self.open(), timeout_s=timeout_s or RESPONSE_TIMEOUT_S)
 
     def settings(self, *names: str) -> Mapping[str, object]:
-        from kvctl.cluster.config.diff import setting_values
+        from kvctl.engine.config_diff import setting_values
 
         values = setting_values(self.config)
         return {name: values[name] for name in names or values}

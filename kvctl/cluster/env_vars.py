@@ -9,11 +9,11 @@ from __future__ import annotations
 from typing import Any
 
 from kvctl.cluster.lifecycle.sidecars import is_serving
-from kvctl.cluster.processes.ports import check_port
 from kvctl.errors import NodeStartError, PortTakenError
 from kvctl.gateway.gateway_types import GATEWAYS, GatewayKind
 from kvctl.gateway.settings import HOST
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.ports import check_port
 from kvctl_node.errors import ConfigError
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
+from kvctl.processes.polling import poll
 from kvctl.schemas.storage import NodeStorage, StorageDocument
 from kvctl_node.protocol.admin_messages import AdminCommand, StorageProgress, StorageRequest
 

@@ -7,12 +7,12 @@ from pathlib import Path
 from kvctl.cluster.argument_types import check_argument_types
 from kvctl.cluster.doctor import diagnose_home
 from kvctl.cluster.monitoring.status import locate_processes
-from kvctl.cluster.processes.discovery import find_nodes
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.registry import inventory_of
 from kvctl.engine.reports import ClusterSummary, DoctorFinding
 from kvctl.errors import CopiedClusterError
 from kvctl.paths import cluster_directories, home_directory
+from kvctl.processes.discovery import find_nodes
 from kvctl_node.errors import StoreError
 
 

@@ -12,12 +12,12 @@ from msgspec.structs import replace
 
 from kvctl.client import Client, connect
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
-from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.repair_sessions import compare, repair, repair_dc
 from kvctl.engine.node_selectors import check_names
 from kvctl.engine.reports import Rows
 from kvctl.errors import ClusterUnreachableError
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.polling import poll
 from kvctl.schemas.replication import HintsDocument
 from kvctl.text.node_names import split_list
 from kvctl.transfer.loader import delete_scanned

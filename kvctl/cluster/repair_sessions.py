@@ -13,9 +13,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from msgspec.structs import replace
 
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.engine.reports import Rows
 from kvctl.errors import ClusterUnreachableError, WaitTimeoutError
+from kvctl.processes.polling import poll
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (
     MERKLE,

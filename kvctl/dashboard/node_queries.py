@@ -18,8 +18,8 @@ from kvctl.analysis.merkle_lookup import fetch_comparison
 from kvctl.client import ScanGaps
 from kvctl.client.client import ExemptClient
 from kvctl.cluster.engine import BuiltinEngine
-from kvctl.cluster.monitoring.logs import with_timestamps
 from kvctl.dashboard.actions.key_requests import REQUEST_TIMEOUT_S, connect
+from kvctl.processes.logs import with_timestamps
 
 if TYPE_CHECKING:
     from kvctl.client import GetResult, KeyValueClient

@@ -39,10 +39,10 @@ import msgspec
 from kvctl.cli.app import check_options
 from kvctl.cli.registry import COMMANDS
 from kvctl.cli.suggestions import hint_for_command
-from kvctl.cluster.config.up_options import new_config
 from kvctl.demos.assertions import Check
 from kvctl.demos.output_selectors import validate_pattern, validate_selector
 from kvctl.demos.variables import NAME, Variables, variable_names
+from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.text.command_hints import wants_json
 from kvctl.text.durations import parse_duration

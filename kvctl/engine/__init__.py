@@ -18,6 +18,9 @@ Its arguments and results:
 
 * `caller`: the lock timeout, and the callbacks for progress messages.
 * `up_options`: the options of `kvctl up`.
+* `up_config`: merges those options with the existing configuration, or rejects them.
+* `config_diff`: determines which changes to a configuration can be applied.
+* `wait_syntax`: validates the conditions of `kvctl wait`.
 * `node_selectors` and `link_selectors`: expand `n1,n2`, `@b` and `n1>n2` to nodes and links.
 * `faults`: the effect of a network fault, and the results of injecting and healing one.
 * `change_request`, `data_loss` and `execute_change`: a membership change, what it could lose, and

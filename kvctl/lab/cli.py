@@ -19,7 +19,7 @@ from msgspec.structs import replace
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import NODE_COUNT, complete_settings
 from kvctl.cli.parameters import Between, Names
-from kvctl.cluster.config.diff import CHANGEABLE
+from kvctl.engine.config_diff import CHANGEABLE
 from kvctl.errors import ExitCode
 from kvctl.lab.assertions.parser import parse_assertion
 from kvctl.lab.examples import EXAMPLES, example_text

@@ -13,12 +13,12 @@ from typing import Any
 from kvctl.api import Cluster
 from kvctl.cluster.lifecycle.reset import restore_config
 from kvctl.cluster.lifecycle.sidecars import set_gateway
-from kvctl.cluster.processes.discovery import running_nodes
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl.engine.caller import Caller
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.gateway_types import GATEWAYS, GatewayKind
 from kvctl.paths import DEFAULT_ENGINE
+from kvctl.processes.discovery import running_nodes
 from kvctl_node.config import ClusterConfig
 
 

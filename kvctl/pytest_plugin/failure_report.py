@@ -14,8 +14,8 @@ from kvctl.cli.commands.faults import FAULT_COLUMNS
 from kvctl.cli.commands.logs import format_event
 from kvctl.client.request import Pending
 from kvctl.client.results import GetResult, PutResult, Version
-from kvctl.cluster.monitoring.logs import read_events
 from kvctl.engine.reports import UP
+from kvctl.processes.logs import read_events
 from kvctl.terminal.output import format_row
 from kvctl.text.escaping import escape_unprintable
 from kvctl_node.errors import StoreError

@@ -17,13 +17,13 @@ from pathlib import Path
 
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.membership.manager import Members
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.engine.base import STATUS_TIMEOUT_S
 from kvctl.engine.change_request import bootstrap_request, decommission_request
 from kvctl.engine.faults import FaultOptions
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.errors import ClusterUnreachableError
+from kvctl.processes.discovery import GRACE_S
+from kvctl.processes.polling import poll
 from kvctl.stores.fault_schedule import DiskFault, FaultKind, PlannedFault
 from kvctl.stores.target import FaultLifecycle
 from kvctl_node.config.node_layout import DATABASE_FILE

@@ -14,16 +14,16 @@ from pathlib import Path
 
 import psutil
 
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import (
+from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.processes.discovery import (
     ProcessIdentity,
     kill_processes,
     process_arguments,
     start_time_s,
     terminate_processes,
 )
-from kvctl.cluster.processes.ports import process_listening_at
-from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.processes.polling import poll
+from kvctl.processes.ports import process_listening_at
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl.stores.target import FaultLifecycle, Target
 from kvctl.stores.url import split_server

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from kvctl.cluster.config.up_options import new_config
 from kvctl.demos.cluster_fixture import fast_timing
+from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl_node.config import ClusterConfig
 

@@ -398,3 +398,13 @@ def test_no_function_has_more_than_sixty_lines() -> None:
         for node in statements(parse_file(path))
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and lines_of_code(node) > 60
     ] == []
+
+
+def test_cassandra_does_not_import_the_builtin_engine() -> None:
+    imports = {
+        (module_name(path), imported)
+        for path in sources("kvctl/cassandra")
+        for imported in file_imports(path, for_types=True)
+        if imported.startswith("kvctl.cluster.")
+    }
+    assert imports == set()

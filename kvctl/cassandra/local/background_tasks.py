@@ -19,10 +19,10 @@ from kvctl.cassandra.local.processes import node_processes
 from kvctl.cassandra.local.readiness import startup_error
 from kvctl.cassandra.local.timer_failures import failure_line
 from kvctl.cassandra.local.up_down import take_down
-from kvctl.cluster.lifecycle.supervisor import START, due_nodes, resume_due_nodes, sleep_until
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.engine.caller import Caller
+from kvctl.processes.discovery import GRACE_S
+from kvctl.processes.polling import poll
+from kvctl.processes.supervisor import START, due_nodes, resume_due_nodes, sleep_until
 from kvctl_node.errors import StoreError
 
 _CALLER = Caller("kvctl background task", lock_wait_s=600.0)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import time
 
-from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.engine.base import Engine
 from kvctl.engine.faults import FaultOptions
 from kvctl.engine.link_selectors import LinkSelector
+from kvctl.processes.discovery import GRACE_S
 from kvctl.stores.cassandra.target import CassandraTarget
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault
 from kvctl.stores.target import FaultLifecycle, RequestOptions

@@ -22,11 +22,11 @@ from typing import TypeVar
 import msgspec
 
 from kvctl.cassandra.local.processes import TIMER, node_processes, python_command, spawn
-from kvctl.cluster.processes.discovery import ProcessIdentity
-from kvctl.cluster.state.process_registry import STOPPED, ScheduledAction
 from kvctl.engine.caller import Caller
 from kvctl.errors import HomeError
 from kvctl.paths import ClusterDirectory, write_private_file
+from kvctl.processes.discovery import ProcessIdentity
+from kvctl.processes.supervisor import STOPPED, ScheduledAction
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import LOG_FILE
 from kvctl_node.config.parsing import DECODE_ERRORS

@@ -9,7 +9,7 @@ from kvctl.cassandra.local.jvm import Jvm
 from kvctl.cassandra.local.keyspace import cql_session
 from kvctl.cassandra.local.settings import decode_value, effective_settings, merge_settings
 from kvctl.cassandra.local.settings_check import check_settings
-from kvctl.cluster.config.diff import with_setting
+from kvctl.engine.config_diff import with_setting
 from kvctl.errors import ContradictionError
 from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config.suggestions import did_you_mean

@@ -42,10 +42,6 @@ from kvctl.cassandra.local.repair import compare_nodes, repair_nodes, wait_until
 from kvctl.cassandra.local.schema_file import restore_schema
 from kvctl.cassandra.local.status import local_status
 from kvctl.cassandra.local.up_down import bring_up, take_down
-from kvctl.cluster.lifecycle.supervisor import RESUME, START, kill_nodes, set_paused, undo_later
-from kvctl.cluster.monitoring.logs import NodeLogTails
-from kvctl.cluster.monitoring.wait import parse_condition
-from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.faults import FaultOptions, Healed, Injected
@@ -55,8 +51,12 @@ from kvctl.engine.node_survey import Survey
 from kvctl.engine.protocols import Membership, NodeLogs
 from kvctl.engine.reports import UP, ClusterStatus, Rows, UpReport
 from kvctl.engine.up_options import UpOptions
+from kvctl.engine.wait_syntax import validate_condition
 from kvctl.errors import ClusterNotFoundError, ClusterUnreachableError, UndecidedError
 from kvctl.paths import choose_cluster, cluster_directory
+from kvctl.processes.discovery import GRACE_S
+from kvctl.processes.logs import NodeLogTails
+from kvctl.processes.supervisor import RESUME, START, kill_nodes, set_paused, undo_later
 from kvctl.schemas.cluster import DownDocument
 from kvctl.schemas.settings import QuorumChange
 from kvctl.schemas.storage import StorageDocument
@@ -186,7 +186,7 @@ class LocalCassandraEngine(CassandraEngine):
     def wait(self, condition: str, *, timeout_s: float) -> float:
         """Wait for a condition, even if no node accepts clients yet."""
         started_s = time.monotonic()
-        parse_condition(condition, self.config.names)
+        validate_condition(condition, self.config.names)
 
         def left_s() -> float:
             return max(round(started_s + timeout_s - time.monotonic(), 1), 0.1)

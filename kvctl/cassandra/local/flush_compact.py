@@ -10,8 +10,8 @@ from typing import Literal
 from kvctl.cassandra.local.cluster_directory import LocalCluster
 from kvctl.cassandra.local.keyspace import serving_nodes, system_keyspaces
 from kvctl.cassandra.local.nodetool import Deadline, run_nodetool
-from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.errors import ClusterUnreachableError
+from kvctl.processes.polling import poll
 from kvctl.schemas.storage import NodeStorage, StorageDocument
 
 _DATA_FILE = "Data.db"

@@ -13,8 +13,8 @@ from kvctl.cassandra.local.node_log import is_serving
 from kvctl.cassandra.local.processes import node_processes
 from kvctl.cassandra.local.requirements import check_driver
 from kvctl.cassandra.local.tokens import Replication, configured_replication, replica_sets
-from kvctl.cluster.processes.discovery import running_nodes
 from kvctl.errors import ClusterUnreachableError
+from kvctl.processes.discovery import running_nodes
 from kvctl.stores.url import StoreUrl, parse_url
 
 KEYSPACE = "kvctl"

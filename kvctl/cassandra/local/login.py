@@ -17,9 +17,9 @@ from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_config import requires_password
 from kvctl.cassandra.local.nodetool import Deadline, run_nodetool
 from kvctl.cassandra.local.readiness import unready_reason
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import running_nodes
 from kvctl.errors import NodeStartError
+from kvctl.processes.discovery import running_nodes
+from kvctl.processes.polling import poll
 from kvctl_node.errors import UnavailableError
 
 _LOGIN_TIMEOUT_S = 30.0

@@ -15,9 +15,9 @@ from kvctl.cassandra.local.network import ProxiedNetwork
 from kvctl.cassandra.local.node_log import larger_heap_command, ran_out_of_memory
 from kvctl.cassandra.local.processes import PROXY, find_processes, node_processes, with_role
 from kvctl.cassandra.local.timer_failures import timer_failures
-from kvctl.cluster.processes.discovery import kill_processes
 from kvctl.engine.inventory import Diagnosis
 from kvctl.engine.reports import ClusterSummary
+from kvctl.processes.discovery import kill_processes
 from kvctl_node.errors import StoreError
 from kvctl_node.protocol.link_fault import LinkFault
 

@@ -46,20 +46,15 @@ from kvctl.cassandra.local.readiness import wait_until_ready
 from kvctl.cassandra.local.replication import user_keyspaces
 from kvctl.cassandra.local.requirements import check_memory
 from kvctl.cassandra.local.tokens import Tokens, replica_sets, shares, tokens_for_new_node
-from kvctl.cluster.lifecycle.supervisor import kill_nodes
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import (
-    ProcessState,
-    kill_processes,
-    process_state,
-    running_nodes,
-)
-from kvctl.cluster.state.create import find_ports
 from kvctl.engine.caller import Caller
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.data_loss import DataLossEstimate
 from kvctl.errors import ContradictionError, KvctlError, NameTakenError, WaitTimeoutError
+from kvctl.processes.discovery import ProcessState, kill_processes, process_state, running_nodes
+from kvctl.processes.polling import poll
+from kvctl.processes.ports import find_ports
+from kvctl.processes.supervisor import kill_nodes
 from kvctl.schemas.cluster import BlockedBy, ChangesDocument
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig

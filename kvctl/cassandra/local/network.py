@@ -16,19 +16,14 @@ from kvctl.cassandra.local.cluster_directory import (
 from kvctl.cassandra.local.node_log import is_serving, last_lines
 from kvctl.cassandra.local.processes import PROXY, Launch, python_command, spawn, with_role
 from kvctl.cassandra.local.proxy import NetworkPlan, ProxyStatus
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import (
-    ProcessIdentity,
-    ProcessState,
-    kill_processes,
-    process_state,
-)
-from kvctl.cluster.processes.ports import check_port, is_free
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.engine.faults import FaultOptions, Healed, Injected, new_fault
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import nodes_by_dc
 from kvctl.errors import ClusterNotFoundError, NodeStartError, WaitTimeoutError
+from kvctl.processes.discovery import ProcessIdentity, ProcessState, kill_processes, process_state
+from kvctl.processes.polling import poll
+from kvctl.processes.ports import check_port, is_free
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.link_fault import CLIENT, FAULTS_MAX, LinkFault
 

@@ -1,7 +1,7 @@
 """Starting, stopping and wiping nodes. The caller holds the cluster's lock.
 
 Each function takes node names, and returns those whose state it changed. Killing, pausing and
-timers are in `kvctl.cluster.lifecycle.supervisor`.
+timers are in `kvctl.processes.supervisor`.
 """
 
 from __future__ import annotations
@@ -21,12 +21,11 @@ from kvctl.cassandra.local.nodetool import require_running
 from kvctl.cassandra.local.processes import Launch, java_tags, launching, node_processes
 from kvctl.cassandra.local.readiness import wait_until_ready
 from kvctl.cassandra.local.requirements import check_memory
-from kvctl.cluster.lifecycle.supervisor import Names, kill_nodes, reject_paused, terminate_nodes
-from kvctl.cluster.processes.discovery import ProcessIdentity, running_nodes
-from kvctl.cluster.processes.ports import check_port
-from kvctl.cluster.state.process_registry import RUNNING
 from kvctl.engine.capabilities import UnsupportedError
 from kvctl.errors import HomeError
+from kvctl.processes.discovery import ProcessIdentity, running_nodes
+from kvctl.processes.ports import check_port
+from kvctl.processes.supervisor import RUNNING, Names, kill_nodes, reject_paused, terminate_nodes
 
 _GRACE_FACTOR = 3
 """A JVM flushes all of its tables on SIGTERM, so it gets a multiple of the usual grace period."""

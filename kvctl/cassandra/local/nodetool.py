@@ -11,9 +11,9 @@ from collections.abc import Callable, Sequence
 from kvctl.cassandra.local.cluster_directory import HOST, LocalCluster
 from kvctl.cassandra.local.jvm import FAST_START, Jvm
 from kvctl.cassandra.local.processes import NODETOOL, java_tags, node_processes
-from kvctl.cluster.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.errors import ClusterUnreachableError, KvctlError, WaitTimeoutError
 from kvctl.paths import write_private_file
+from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.text.escaping import escape_unprintable
 
 _NODETOOL_CLASS = "org.apache.cassandra.tools.NodeTool"

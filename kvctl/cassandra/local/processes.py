@@ -16,8 +16,10 @@ from typing import NamedTuple
 
 import psutil
 
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import (
+from kvctl.errors import NodeStartError
+from kvctl.paths import ClusterDirectory
+from kvctl.processes.detach import start_session
+from kvctl.processes.discovery import (
     DIRECTORY_TAG,
     ProcessIdentity,
     command_lines,
@@ -25,9 +27,7 @@ from kvctl.cluster.processes.discovery import (
     process_arguments,
     start_time_s,
 )
-from kvctl.cluster.processes.spawn import start_session
-from kvctl.errors import NodeStartError
-from kvctl.paths import ClusterDirectory
+from kvctl.processes.polling import poll
 
 PROXY = "+proxy"
 NODETOOL = "+nodetool"

@@ -16,14 +16,9 @@ from kvctl.cassandra.local.node_log import (
     peer_verdicts,
 )
 from kvctl.cassandra.local.processes import node_processes
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import (
-    ProcessIdentity,
-    ProcessState,
-    process_state,
-    running_nodes,
-)
 from kvctl.errors import NodeStartError, WaitTimeoutError
+from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state, running_nodes
+from kvctl.processes.polling import poll
 
 _POLL_INTERVAL_S = 0.25
 _EXTENSIONS_MAX = 10

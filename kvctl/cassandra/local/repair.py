@@ -24,10 +24,10 @@ from kvctl.cassandra.local.replication import (
     record_repair,
     user_keyspaces,
 )
-from kvctl.cluster.processes.discovery import running_nodes
 from kvctl.engine.node_selectors import DC_PREFIX, select_nodes
 from kvctl.engine.reports import Rows
 from kvctl.errors import KvctlError, WaitTimeoutError
+from kvctl.processes.discovery import running_nodes
 from kvctl.schemas.replication import RangeComparison
 from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import ComparisonRow

@@ -15,7 +15,6 @@ from kvctl.cassandra.local.timer_failures import timer_failures
 from kvctl.cassandra.local.tokens import configured_replication, replica_sets, shares
 from kvctl.cassandra.names import find_name
 from kvctl.cassandra.token_ring import KeyspacePlacement
-from kvctl.cluster.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl.engine.reports import (
     DEAD,
     JOINING,
@@ -25,6 +24,7 @@ from kvctl.engine.reports import (
     ClusterStatus,
     NodeStatus,
 )
+from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
 from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.config.data_centers import majority
 

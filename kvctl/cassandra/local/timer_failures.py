@@ -14,8 +14,8 @@ import psutil
 from kvctl.cassandra.local.cluster_directory import LocalCluster
 from kvctl.cassandra.local.node_log import current_run
 from kvctl.cassandra.local.processes import TIMER, node_processes, with_role
-from kvctl.cluster.lifecycle.supervisor import RESUME, START
-from kvctl.cluster.processes.discovery import ProcessState, process_arguments, process_state
+from kvctl.processes.discovery import ProcessState, process_arguments, process_state
+from kvctl.processes.supervisor import RESUME, START
 from kvctl.text.escaping import escape_unprintable
 
 _UNDONE_STATES = {RESUME: ProcessState.PAUSED, START: ProcessState.GONE}

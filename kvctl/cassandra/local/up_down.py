@@ -37,18 +37,17 @@ from kvctl.cassandra.local.schema_file import apply_file
 from kvctl.cassandra.local.settings import merge_settings
 from kvctl.cassandra.local.settings_check import check_settings
 from kvctl.cassandra.local.tokens import initial_tokens
-from kvctl.cluster.config.diff import IMMUTABLE_HINT
-from kvctl.cluster.config.up_options import check_contradictions, new_config
-from kvctl.cluster.lifecycle.supervisor import DOWN, schedule_action, set_paused
-from kvctl.cluster.processes.discovery import kill_processes
-from kvctl.cluster.processes.ports import check_ports, is_free
-from kvctl.cluster.state.create import find_ports
 from kvctl.engine.caller import Caller
 from kvctl.engine.capabilities import UnsupportedError
+from kvctl.engine.config_diff import IMMUTABLE_HINT
 from kvctl.engine.reports import UpReport
+from kvctl.engine.up_config import check_contradictions, new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ContradictionError, HomeError, NewerFormatError, NodeStartError
 from kvctl.paths import make_private_directory, write_private_file
+from kvctl.processes.discovery import kill_processes
+from kvctl.processes.ports import check_ports, find_ports, is_free
+from kvctl.processes.supervisor import DOWN, schedule_action, set_paused
 from kvctl.schemas.cluster import DownDocument
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig

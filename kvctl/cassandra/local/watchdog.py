@@ -11,7 +11,7 @@ from __future__ import annotations
 import json
 import sys
 
-from kvctl.cluster.processes.discovery import ProcessIdentity, kill_processes
+from kvctl.processes.discovery import ProcessIdentity, kill_processes
 
 if __name__ == "__main__":
     kill_processes([ProcessIdentity(*json.loads(word)) for word in sys.argv[1:]])

@@ -26,7 +26,6 @@ from kvctl.cli.parameters import Between, Parameter, Seconds
 from kvctl.cli.render.faults import active_faults_note
 from kvctl.cli.render.prefixes import linearizable_note
 from kvctl.cluster.home import Home
-from kvctl.cluster.processes.discovery import GRACE_S
 from kvctl.cluster.processes.foreground import run_in_foreground
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.registry import inventory_of
@@ -35,6 +34,7 @@ from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ExitCode
 from kvctl.gateway.settings import GatewaySettings, read_settings
 from kvctl.paths import cluster_directory, cluster_names
+from kvctl.processes.discovery import GRACE_S
 from kvctl.schemas.cluster import UpDocument
 from kvctl.terminal.output import Columns, Table
 from kvctl.text.durations import format_duration

@@ -23,11 +23,11 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import complete_settings, split_settings
 from kvctl.cli.parameters import Names
 from kvctl.cli.suggestions import equivalent_hint
-from kvctl.cluster.config.diff import CHANGEABLE, EXPLAINED, setting_values, with_setting
 from kvctl.cluster.config.explain import explain as explain_quorum
 from kvctl.cluster.config.explain import explain_levels, may_miss_earlier_writes
 from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl.engine.capabilities import Capability
+from kvctl.engine.config_diff import CHANGEABLE, EXPLAINED, setting_values, with_setting
 from kvctl.errors import ClusterNotFoundError, ExitCode, KvctlError
 from kvctl.paths import open_cluster
 from kvctl.schemas.settings import ConfigCheckDocument, ServerSettingsDocument, SettingDocument

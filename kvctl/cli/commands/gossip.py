@@ -15,10 +15,10 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import Explain, known_nodes
 from kvctl.cli.render.explain import explain_gossip, group_suspicions
 from kvctl.cli.render.faults import format_effect, format_links
-from kvctl.cluster.monitoring.logs import read_events
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.reports import DEAD, PAUSED, STOPPED, UNRESPONSIVE, UP, ClusterStatus
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.logs import read_events
 from kvctl.schemas.cluster import BeliefDocument, GossipDocument, WaitDocument
 from kvctl.terminal.output import Table
 from kvctl.text.durations import format_duration

@@ -26,10 +26,10 @@ from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import complete_from, known_nodes
 from kvctl.cli.parameters import Between, Names, Seconds
 from kvctl.client.arguments import check_key
-from kvctl.cluster.monitoring.logs import STAMP_LENGTH, with_timestamps
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.protocols import NodeLogs
 from kvctl.errors import ClusterNotFoundError
+from kvctl.processes.logs import STAMP_LENGTH, with_timestamps
 from kvctl.terminal.output import DIAGRAM_FORMATS, OutputFormat, escape_line
 from kvctl.terminal.streams import sleep_while_stdout_open
 from kvctl_node.config.suggestions import did_you_mean

@@ -31,11 +31,11 @@ from kvctl.cli.options import Prefix
 from kvctl.cli.parameters import Between
 from kvctl.cli.render.siblings import format_content
 from kvctl.client import GetResult, KeyValueClient
-from kvctl.cluster.monitoring.log_tail import LogTail
-from kvctl.cluster.monitoring.logs import NodeLogTails
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import MissedChangesError
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.log_tail import LogTail
+from kvctl.processes.logs import NodeLogTails
 from kvctl.terminal.output import Output, escape_line
 from kvctl.terminal.streams import sleep_while_stdout_open
 from kvctl.text.plural import pluralize

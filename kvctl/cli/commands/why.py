@@ -22,9 +22,9 @@ from kvctl.cli.commands.logs import mentions_key
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.render.siblings import describe_dot, format_sibling, is_tombstone
 from kvctl.client.arguments import check_key
-from kvctl.cluster.monitoring.logs import read_events
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ClusterUnreachableError, ExitCode
+from kvctl.processes.logs import read_events
 from kvctl.schemas.data import StoryDocument, WriteDocument
 from kvctl.terminal.output import escape_line
 from kvctl_node.errors import UnavailableError

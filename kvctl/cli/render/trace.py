@@ -32,7 +32,7 @@ from kvctl.client.client import Client
 from kvctl.client.clock import monotonic
 from kvctl.client.request import PendingGet, PendingPut
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.monitoring.admin_connections import poll
+from kvctl.processes.polling import poll
 from kvctl.terminal.streams import print_error
 from kvctl_node.protocol.client_messages import ClientPut, GetDone, PutDone
 from kvctl_node.protocol.otlp import AttributeValue, Span, SpanKind, encode_trace

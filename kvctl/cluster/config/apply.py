@@ -19,7 +19,11 @@ from typing import Any
 
 from msgspec.structs import asdict
 
-from kvctl.cluster.config.diff import (
+from kvctl.cluster.config.explain import update_quorum
+from kvctl.cluster.lifecycle.sidecars import reconcile_autoscaler
+from kvctl.cluster.monitoring.admin_connections import AdminConnections
+from kvctl.cluster.state.locked_state import LockedState
+from kvctl.engine.config_diff import (
     APPLIED_AT_START,
     CAPACITY_HINT,
     CHANGEABLE,
@@ -27,12 +31,8 @@ from kvctl.cluster.config.diff import (
     setting_values,
     with_setting,
 )
-from kvctl.cluster.config.explain import update_quorum
-from kvctl.cluster.lifecycle.sidecars import reconcile_autoscaler
-from kvctl.cluster.monitoring.admin_connections import AdminConnections
-from kvctl.cluster.processes.discovery import running_nodes
-from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import ContradictionError
+from kvctl.processes.discovery import running_nodes
 from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.suggestions import did_you_mean

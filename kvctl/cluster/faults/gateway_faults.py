@@ -10,10 +10,10 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import find_background_processes
 from kvctl.gateway.gateway_types import GATEWAYS
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import find_background_processes
+from kvctl.processes.polling import poll
 from kvctl.tcp_faults.gateway_files import GatewayPlan, read_plan, read_report, write_plan
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
 

@@ -25,7 +25,6 @@ from msgspec.structs import replace
 from kvctl.cluster.faults.gateway_faults import GatewayFaults
 from kvctl.cluster.monitoring.admin_client import AdminClient, Arguments, Response
 from kvctl.cluster.monitoring.status import locate_processes
-from kvctl.cluster.processes.discovery import running_nodes
 from kvctl.cluster.processes.version_skew import describe_releases, other_releases
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
 from kvctl.engine.caller import Caller
@@ -34,6 +33,7 @@ from kvctl.engine.link_selectors import LinkSelector
 from kvctl.engine.node_selectors import nodes_by_dc
 from kvctl.errors import ClusterNotFoundError, HomeError
 from kvctl.paths import ClusterDirectory, make_private_directory, write_private_file
+from kvctl.processes.discovery import running_nodes
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import FAULTS_FILE, NODES_FOLDER
 from kvctl_node.errors import InvalidRequestError, StoreError

@@ -1,7 +1,6 @@
 """Starting and stopping clusters, nodes and their background processes.
 
 * `up_down`: implements `kvctl up` and `kvctl down`.
-* `supervisor`: the signals and timers that all engines share.
 * `nodes`: starts, stops, pauses and wipes the built-in engine's nodes.
 * `reset`: returns a cluster to the state of a new one, without replacing its processes.
 * `scheduled_actions`: undoes an action when its `--for` or `--ttl` expires.

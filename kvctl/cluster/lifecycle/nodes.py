@@ -19,17 +19,16 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from kvctl.cluster.lifecycle.supervisor import reject_paused, set_paused, terminate_nodes
 from kvctl.cluster.lifecycle.upgrade import check_disk_space, upgrade_data
-from kvctl.cluster.processes.discovery import GRACE_S, ProcessIdentity, ProcessState, process_state
 from kvctl.cluster.processes.orphans import stop_displaced
-from kvctl.cluster.processes.ports import check_ports
 from kvctl.cluster.processes.readiness import wait_until_ready
 from kvctl.cluster.processes.spawn import fork_nodes, spawn_node
 from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
 from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.process_registry import RUNNING, STOPPED
 from kvctl.errors import HomeError, KvctlError, NodeStartError
+from kvctl.processes.discovery import GRACE_S, ProcessIdentity, ProcessState, process_state
+from kvctl.processes.ports import check_ports
+from kvctl.processes.supervisor import RUNNING, STOPPED, reject_paused, set_paused, terminate_nodes
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import KEPT_BY_WIPE
 from kvctl_node.runtime.fd_limits import check_hard_limit, node_fd_budget

@@ -22,21 +22,22 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from kvctl.cluster.config.diff import with_quorum
 from kvctl.cluster.lifecycle.nodes import record_identity, resume_nodes
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import (
+from kvctl.cluster.state.autoscale import STATE_FILE
+from kvctl.cluster.state.locked_state import LockedState
+from kvctl.cluster.state.process_registry import NodeRun, Registry
+from kvctl.engine.config_diff import with_quorum
+from kvctl.errors import HomeError
+from kvctl.processes.discovery import (
     ProcessState,
     find_background_processes,
     kill_processes,
     process_state,
     send_signal,
 )
-from kvctl.cluster.state.autoscale import STATE_FILE
-from kvctl.cluster.state.create import find_ports
-from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.process_registry import RUNNING, NodeRun, Registry
-from kvctl.errors import HomeError
+from kvctl.processes.polling import poll
+from kvctl.processes.ports import find_ports
+from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import STDERR_FILE
 from kvctl_node.runtime.curve_keys import create_keys

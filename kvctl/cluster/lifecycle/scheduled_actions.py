@@ -14,17 +14,17 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from kvctl.cluster.lifecycle import nodes
-from kvctl.cluster.lifecycle.supervisor import (
+from kvctl.cluster.state.locked_state import LockedState
+from kvctl.processes.discovery import find_background_processes
+from kvctl.processes.supervisor import (
     DOWN,
     START,
+    ScheduledAction,
     due_nodes,
     resume_due_nodes,
     schedule_action,
     undo_later,
 )
-from kvctl.cluster.processes.discovery import find_background_processes
-from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.process_registry import ScheduledAction
 
 
 def apply_temporarily(

@@ -12,13 +12,6 @@ from typing import Any, Final
 
 from msgspec.structs import asdict
 
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import (
-    ProcessIdentity,
-    find_background_processes,
-    terminate_processes,
-)
-from kvctl.cluster.processes.ports import check_port, is_listening
 from kvctl.cluster.processes.spawn import background_log_path, spawn_background, start_autoscaling
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
 from kvctl.cluster.state.locked_state import LockedState
@@ -26,6 +19,13 @@ from kvctl.errors import NodeStartError, WaitTimeoutError
 from kvctl.gateway.gateway_types import GATEWAYS, REDIS, GatewayKind, SettingsT
 from kvctl.gateway.settings import HOST
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import (
+    ProcessIdentity,
+    find_background_processes,
+    terminate_processes,
+)
+from kvctl.processes.polling import poll
+from kvctl.processes.ports import check_port, is_listening
 from kvctl.schemas.cluster import GatewayDocument
 from kvctl_node.config import ClusterConfig
 

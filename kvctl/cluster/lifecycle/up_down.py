@@ -17,7 +17,6 @@ from kvctl.cluster.lifecycle import nodes, scheduled_actions
 from kvctl.cluster.lifecycle.sidecars import SIDECAR_LABELS, missing_sidecars, start_sidecar
 from kvctl.cluster.membership.finalize import resume_change
 from kvctl.cluster.monitoring.status import write_rejection_warnings
-from kvctl.cluster.processes.discovery import GRACE_S, kill_processes
 from kvctl.cluster.processes.orphans import stop_leftover_processes, stop_orphans
 from kvctl.cluster.processes.version_skew import describe_releases, other_releases
 from kvctl.cluster.state.create import create_cluster, open_existing, start_all
@@ -28,6 +27,7 @@ from kvctl.engine.reports import UpReport
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterNotFoundError, CopiedClusterError, HomeError, NewerFormatError
 from kvctl.paths import ClusterDirectory, make_private_directory
+from kvctl.processes.discovery import GRACE_S, kill_processes
 from kvctl.schemas.cluster import DownDocument
 from kvctl.text.plural import pluralize
 from kvctl_node import VERSION

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.cluster.processes.discovery import find_nodes
 from kvctl.cluster.processes.version_skew import reject_incompatible_nodes
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.errors import HomeError, NodeStartError
 from kvctl.paths import ClusterDirectory, MadeAt
+from kvctl.processes.discovery import find_nodes
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import StorageError
 from kvctl_node.storage.migrations import FORMAT_VERSION, v4

@@ -14,9 +14,9 @@ from collections.abc import Callable, Mapping
 from kvctl.cluster.membership.finalize import undecided_joiners
 from kvctl.cluster.membership.progress import are_voting
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.errors import WaitTimeoutError
+from kvctl.processes.polling import poll
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
     CANCEL,

@@ -20,7 +20,6 @@ from pathlib import Path
 
 import msgspec
 
-from kvctl.cluster.config.diff import with_capacities, with_quorum
 from kvctl.cluster.lifecycle.nodes import stop_nodes
 from kvctl.cluster.membership.progress import are_voting, newest_response
 from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
@@ -29,6 +28,7 @@ from kvctl.cluster.processes.spawn import spawn_membership_finalizer
 from kvctl.cluster.state.autoscale import untrack_added_node
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.process_registry import ClusterRun
+from kvctl.engine.config_diff import with_capacities, with_quorum
 from kvctl.errors import HomeError
 from kvctl.paths import REMOVED_FOLDER, make_private_directory
 from kvctl_node.config import QuorumConfig

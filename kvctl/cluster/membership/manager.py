@@ -23,7 +23,6 @@ from kvctl.cluster.membership.propose import (
 )
 from kvctl.cluster.membership.restore_votes import admit_new_disks, await_new_disks
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.processes.spawn import spawn_membership_finalizer
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl.cluster.state.process_registry import ClusterRun, Registry
@@ -33,6 +32,7 @@ from kvctl.engine.data_loss import DataLossEstimate
 from kvctl.engine.execute_change import execute_change
 from kvctl.errors import ClusterUnreachableError, NameTakenError, TakenBackError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.polling import poll
 from kvctl.schemas.cluster import ChangesDocument
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArguments, PlanAnswer

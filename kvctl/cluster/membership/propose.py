@@ -17,26 +17,26 @@ from collections.abc import Sequence
 
 import msgspec
 
-from kvctl.cluster.config.diff import with_capacities
 from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle.nodes import start_nodes, stop_nodes
 from kvctl.cluster.membership.finalize import discard_node
 from kvctl.cluster.membership.progress import newest_response
 from kvctl.cluster.membership.restore_votes import new_disks
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.monitoring.admin_connections import poll
-from kvctl.cluster.processes.discovery import ProcessState, process_state
 from kvctl.cluster.processes.readiness import start_failure
-from kvctl.cluster.state.create import find_ports
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.caller import Caller
 from kvctl.engine.change_request import MembershipChange
+from kvctl.engine.config_diff import with_capacities
 from kvctl.errors import (
     ClusterUnreachableError,
     ContradictionError,
     NodeStartError,
     WaitTimeoutError,
 )
+from kvctl.processes.discovery import ProcessState, process_state
+from kvctl.processes.polling import poll
+from kvctl.processes.ports import find_ports
 from kvctl.text.node_names import natural_order
 from kvctl_node.config import NodeSpec
 from kvctl_node.errors import InvalidRequestError, UnavailableError

@@ -14,10 +14,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.cluster.state.locked_state import lock_cluster
 from kvctl.engine.caller import Caller
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.polling import poll
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
 from kvctl_node.topology.cluster_map import can_decide

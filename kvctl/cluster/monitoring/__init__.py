@@ -3,7 +3,6 @@
 * `status`: the health check, which examines each node's process and response.
 * `gateway_health`: probes the gateways that are running.
 * `admin_connections` and `admin_client`: send requests and admin commands to nodes in parallel.
-* `logs` and `log_tail`: read the nodes' logs and events across rotations.
 * `wait`: waits until a condition holds.
 * `ownership` and `partitioned_ring`: report ring ownership and the replicas of a key.
 """

@@ -7,9 +7,7 @@ The result is None for a node that does not respond.
 
 from __future__ import annotations
 
-import math
-import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 import msgspec
@@ -18,6 +16,7 @@ from kvctl.client.clock import monotonic
 from kvctl.client.request import Pending
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.sockets import NodeSockets
+from kvctl.processes.polling import poll
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.client_messages import (
     AdminDone,
@@ -37,22 +36,6 @@ _RETRY_INTERVAL_S = 0.05
 
 Snapshots = dict[str, NodeSnapshot]
 """Status snapshots by node name. Nodes that did not respond are omitted."""
-
-
-def poll(timeout_s: float, *, every_s: float, first_s: float = math.inf) -> Iterator[None]:
-    """Yield every `every_s` seconds to drive a polling loop, ending with a yield at the timeout.
-
-    With `first_s`, the interval starts at that value and grows to `every_s` as time passes, so that
-    a short wait ends promptly.
-    """
-    started_s = time.monotonic()
-    deadline_s = started_s + timeout_s
-    while True:
-        yield
-        now_s = time.monotonic()
-        if now_s >= deadline_s:
-            return
-        time.sleep(min(every_s, max(first_s, (now_s - started_s) / 10)))
 
 
 class PendingAdminRequest(Pending):

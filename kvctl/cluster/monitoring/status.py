@@ -17,16 +17,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots
-from kvctl.cluster.processes.discovery import (
-    NodeProcess,
-    ProcessIdentity,
-    ProcessState,
-    find_nodes,
-    process_state,
-)
 from kvctl.cluster.processes.spawn import read_exit_reason
 from kvctl.cluster.processes.version_skew import other_releases
-from kvctl.cluster.state.process_registry import RUNNING, ClusterRun
+from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.engine.reports import (
     DEAD,
     JOINING,
@@ -39,6 +32,14 @@ from kvctl.engine.reports import (
     NodeStatus,
 )
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import (
+    NodeProcess,
+    ProcessIdentity,
+    ProcessState,
+    find_nodes,
+    process_state,
+)
+from kvctl.processes.supervisor import RUNNING
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.protocol.status import NodeSnapshot
 from kvctl_node.ring.ownership import replica_shares

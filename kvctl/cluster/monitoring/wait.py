@@ -12,7 +12,6 @@ Every node must respond, except for `seen` and `noticed`, which use the nodes th
 
 from __future__ import annotations
 
-import re
 import time
 from collections.abc import Callable, Iterable, Mapping
 from itertools import combinations
@@ -20,11 +19,11 @@ from itertools import combinations
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.processes.readiness import can_reach
 from kvctl.engine.node_selectors import check_names
+from kvctl.engine.wait_syntax import parse_seen, validate_condition
 from kvctl.errors import WaitTimeoutError
 from kvctl.paths import ClusterDirectory
 from kvctl.text.plural import pluralize
 from kvctl_node.config import ClusterConfig
-from kvctl_node.errors import InvalidRequestError
 from kvctl_node.protocol.admin_messages import (
     CHANGES,
     FAULTS,
@@ -37,12 +36,8 @@ from kvctl_node.protocol.admin_messages import (
 from kvctl_node.protocol.status import MemberBelief
 
 _LEFT = "left the cluster without being stopped"
-LIVENESS_STATES = ("up", "suspect", "down", "left")
 _REQUEST_TIMEOUT_S = 0.5
 _POLL_INTERVAL_S = 0.05
-_FORMS = "ready, converged, hints=0, noticed or 'seen n3=down'"
-_HINTS = re.compile(r"hints\s*=\s*(\S+)\Z")
-_SEEN = re.compile(r"seen\s+(\S+?)\s*=\s*(\S+)\Z")
 
 LivenessView = dict[str, MemberBelief]
 Condition = Callable[[AdminClient], str]
@@ -78,9 +73,8 @@ def wait_for(
 
 def timeout_hint(text: str, missing: str) -> str:
     """Return the hint for a timeout. It suggests more time only if waiting longer could help."""
-    matched = _SEEN.match(text.strip())
-    if matched and matched.group(2) == "suspect" and " as down" in missing:
-        name = matched.group(1)
+    name, liveness = parse_seen(text) or ("", "")
+    if liveness == "suspect" and " as down" in missing:
         return (
             f"{name} has already gone from suspect to down; wait for `'seen {name}=down'` instead, "
             "or see `kvctl gossip --explain` for the difference"
@@ -90,39 +84,13 @@ def timeout_hint(text: str, missing: str) -> str:
     return "increase --timeout, or check `kvctl status` and `kvctl faults` for the cause"
 
 
-def parse_seen(text: str) -> tuple[str, str] | None:
-    """Return the member and state in a `seen` condition, or None for any other text."""
-    matched = _SEEN.match(text.strip())
-    return (matched[1], matched[2]) if matched else None
-
-
 def parse_condition(text: str, names: tuple[str, ...]) -> Condition:
     """Return the condition that `text` describes. Raises `InvalidRequestError`."""
-    stripped = text.strip()
-    if stripped == "ready":
-        return check_ready
-    if stripped == "converged":
-        return check_converged
-    if stripped == "noticed":
-        return check_noticed
-    if matched := _HINTS.match(stripped):
-        if matched.group(1) != "0":
-            raise InvalidRequestError(
-                f"unsupported hint count {matched.group(1)!r}: only 0 is allowed",
-                hint="wait for `hints=0` instead, or run `kvctl hints` to count the pending hints",
-            )
-        return check_no_hints
-    if matched := _SEEN.match(stripped):
-        member, liveness = matched.groups()
-        if liveness != "left":  # a node that has left is not in `names`
-            check_names(names, [member])
-        if liveness not in LIVENESS_STATES:
-            raise InvalidRequestError(
-                f"unknown gossip state {liveness!r}",
-                hint=f"use one of: {', '.join(LIVENESS_STATES)}",
-            )
-        return lambda nodes: check_seen(nodes, member, liveness)
-    raise InvalidRequestError(f"unknown condition {text!r}", hint=f"use {_FORMS}")
+    validate_condition(text, names)
+    if seen := parse_seen(text):
+        return lambda nodes: check_seen(nodes, *seen)
+    named = {"ready": check_ready, "converged": check_converged, "noticed": check_noticed}
+    return named.get(text.strip(), check_no_hints)
 
 
 def check_ready(nodes: AdminClient) -> str:

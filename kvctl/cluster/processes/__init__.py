@@ -1,8 +1,6 @@
-"""Node processes and their ports.
+"""The built-in engine's node processes, on top of `kvctl.processes`.
 
-* `discovery`: finds, identifies, signals and waits for processes.
 * `spawn`: starts processes, and reads why a node exited.
-* `ports`: chooses and checks ports.
 * `readiness`: waits until started nodes are serving.
 * `version_skew`: detects nodes that still run another kvctl release.
 * `orphans`: handles processes whose cluster directory was deleted or moved.

@@ -19,7 +19,10 @@ import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from kvctl.cluster.processes.discovery import (
+from kvctl.cluster.state.locked_state import LockedState
+from kvctl.errors import AlreadyRunningError
+from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import (
     NodeProcess,
     ProcessState,
     find_background_processes,
@@ -27,9 +30,6 @@ from kvctl.cluster.processes.discovery import (
     terminate_processes,
     wait_for_state,
 )
-from kvctl.cluster.state.locked_state import LockedState
-from kvctl.errors import AlreadyRunningError
-from kvctl.paths import ClusterDirectory
 from kvctl.text.escaping import shell_join, shell_quote
 from kvctl_node.errors import StoreError
 

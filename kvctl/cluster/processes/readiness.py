@@ -10,12 +10,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots, poll
-from kvctl.cluster.processes.discovery import ProcessIdentity, ProcessState, process_state
+from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots
 from kvctl.cluster.processes.spawn import read_exit_reason
 from kvctl.engine.reports import JOINING, LEAVING
 from kvctl.errors import NodeStartError, PortTakenError, WaitTimeoutError
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import ProcessIdentity, ProcessState, process_state
+from kvctl.processes.polling import poll
 from kvctl_node.config import ClusterConfig
 from kvctl_node.config.node_layout import EXIT_PORT_TAKEN
 from kvctl_node.protocol.status import NodeSnapshot

@@ -15,14 +15,19 @@ import os
 import secrets
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from typing import IO
 
 import msgspec
 
-from kvctl.cluster.processes.discovery import (
+from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
+from kvctl.cluster.state.process_registry import NodeRun
+from kvctl.errors import NodeStartError
+from kvctl.gateway.gateway_types import GATEWAYS
+from kvctl.paths import ClusterDirectory, make_private_directory
+from kvctl.processes.detach import start_session
+from kvctl.processes.discovery import (
     DEFERRED_MODULE,
     NODE_MODULE,
     ProcessIdentity,
@@ -31,11 +36,6 @@ from kvctl.cluster.processes.discovery import (
     terminate_processes,
     track_child,
 )
-from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
-from kvctl.cluster.state.process_registry import NodeRun
-from kvctl.errors import NodeStartError
-from kvctl.gateway.gateway_types import GATEWAYS
-from kvctl.paths import ClusterDirectory, make_private_directory
 from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE, ExitRecord, read_exit_record
 
 FORKED_NODES_MIN = 3
@@ -237,28 +237,6 @@ def spawn_detached(
             return start_session(_command(module, arguments), working_directory, stderr=stderr).pid
     except OSError as error:
         raise NodeStartError(f"cannot start {description}: {error.strerror}") from error
-
-
-def start_session(
-    command: Sequence[str],
-    working_directory: Path,
-    *,
-    stdin: int = subprocess.DEVNULL,
-    stdout: int | IO[bytes] = subprocess.DEVNULL,
-    stderr: IO[bytes],
-) -> subprocess.Popen[bytes]:
-    """Start a command that outlives this process and its terminal. Raises `OSError`."""
-    child = subprocess.Popen(
-        command,
-        stdin=stdin,
-        stdout=stdout,
-        stderr=stderr,
-        cwd=working_directory,
-        start_new_session=True,
-    )
-    track_child(child.pid)
-    child.returncode = 0  # `reap` waits for it; this suppresses Popen's ResourceWarning
-    return child
 
 
 def read_exit_reason(directory: ClusterDirectory, name: str, nonce: str = "") -> ExitRecord:

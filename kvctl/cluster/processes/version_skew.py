@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 import psutil
 
-from kvctl.cluster.processes.discovery import (
+from kvctl.errors import ClusterUnreachableError
+from kvctl.processes.discovery import (
     NODE_MODULE,
     ProcessIdentity,
     module_options,
     process_arguments,
 )
-from kvctl.errors import ClusterUnreachableError
 from kvctl.text import node_names
 from kvctl_node import VERSION
 from kvctl_node.protocol.codec import PROTOCOL_VERSION

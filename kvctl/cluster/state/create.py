@@ -10,19 +10,17 @@ import uuid
 
 import msgspec
 
-from kvctl.cluster.config.diff import apply_at_start
-from kvctl.cluster.config.up_options import check_contradictions, new_config, overlay
 from kvctl.cluster.lifecycle.nodes import check_open_files, start_nodes, stop_nodes
 from kvctl.cluster.lifecycle.upgrade import check_disk_space, with_origin
-from kvctl.cluster.processes.ports import assigned_ports, check_ports, choose_ports, without_ports
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.caller import Caller
+from kvctl.engine.config_diff import apply_at_start
+from kvctl.engine.up_config import check_contradictions, new_config, overlay
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import AlreadyRunningError, HomeError, PortTakenError
-from kvctl.paths import ClusterDirectory, MadeAt, cluster_directories, make_private_directory
-from kvctl_node.config import ClusterConfig, NodeSpec
-from kvctl_node.config.loader import load_config
-from kvctl_node.errors import StoreError
+from kvctl.paths import ClusterDirectory, MadeAt, make_private_directory
+from kvctl.processes.ports import assigned_ports, check_ports, find_ports
+from kvctl_node.config import ClusterConfig
 from kvctl_node.runtime.curve_keys import CLIENT_KEY_NAME, create_keys, key_path
 
 # ------------------------------------------------------------------ copied clusters
@@ -159,22 +157,3 @@ def start_all(state: LockedState, *, timeout_s: float | None) -> tuple[tuple[str
             nodes = find_ports(state.directory, state.config.nodes, reassign=True)
             state.save(msgspec.structs.replace(state.config, nodes=nodes))
     raise AssertionError("the last attempt returns or raises")
-
-
-def find_ports(
-    directory: ClusterDirectory, nodes: tuple[NodeSpec, ...], *, reassign: bool = False
-) -> tuple[NodeSpec, ...]:
-    """Assign free ports to the nodes that have none.
-
-    With `reassign`, all nodes get new ports. The ports of other clusters in this home are avoided,
-    even if those clusters are down. Raises `PortTakenError`.
-    """
-    reserved = assigned_ports(nodes)
-    for other in cluster_directories(directory.home):
-        if other.path == directory.path:
-            continue
-        try:
-            reserved |= assigned_ports(load_config(other.config_path).nodes)  # of any engine
-        except StoreError:
-            continue  # incomplete or unreadable, which `doctor` reports
-    return choose_ports(without_ports(nodes) if reassign else nodes, reserved=reserved)

@@ -16,7 +16,12 @@ from msgspec.structs import replace
 
 from kvctl.cluster.monitoring.admin_connections import AdminConnections, Snapshots
 from kvctl.cluster.monitoring.status import locate_processes
-from kvctl.cluster.processes.discovery import (
+from kvctl.cluster.processes.spawn import restart_background_processes, spawn_background
+from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry
+from kvctl.engine.caller import Caller
+from kvctl.engine.node_selectors import select_nodes
+from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import (
     NodeProcess,
     ProcessIdentity,
     ProcessState,
@@ -24,11 +29,7 @@ from kvctl.cluster.processes.discovery import (
     process_state,
     running_nodes,
 )
-from kvctl.cluster.processes.spawn import restart_background_processes, spawn_background
-from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry, ScheduledAction
-from kvctl.engine.caller import Caller
-from kvctl.engine.node_selectors import select_nodes
-from kvctl.paths import ClusterDirectory
+from kvctl.processes.supervisor import ScheduledAction
 from kvctl_node import VERSION
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import ConfigError, OpenFilesError

@@ -32,19 +32,18 @@ from pathlib import Path
 import msgspec
 from sqlitedict import SqliteDict
 
-from kvctl.cluster.processes.discovery import ProcessIdentity
 from kvctl.engine.link_selectors import LinkSelector
 from kvctl.errors import HomeError
 from kvctl.paths import make_private_directory
 from kvctl.paths.lock import lock_file
+from kvctl.processes.discovery import ProcessIdentity
+from kvctl.processes.supervisor import STOPPED, ScheduledAction
 from kvctl_node import VERSION
 from kvctl_node.config.parsing import DECODE_ERRORS
 
 REGISTRY_NAME = "registry.sqlite"
 _TABLE = "run_state"
 
-RUNNING = "running"
-STOPPED = "stopped"
 
 # sqlitedict's errors arrive as exceptions, so its log messages and tracebacks are redundant.
 logging.getLogger("sqlitedict").setLevel(logging.CRITICAL + 1)
@@ -52,16 +51,6 @@ logging.getLogger("sqlitedict").setLevel(logging.CRITICAL + 1)
 
 class RegistryError(HomeError):
     """The registry cannot be read or written."""
-
-
-class ScheduledAction(msgspec.Struct, frozen=True):
-    """An action that a detached process will run later, unless another command cancels it."""
-
-    id: str
-    action: str
-    """One of `start`, `resume` or `down`."""
-    due_ms: int
-    """The wall-clock time at which the action is due."""
 
 
 class NodeRun(msgspec.Struct, frozen=True):

@@ -170,7 +170,7 @@ def _process_action(name: str, nodes: Sequence[str], **options: float) -> Action
     if name in START_COMMANDS:
         options["wait"] = False
     elif name == "stop":
-        from kvctl.cluster.processes.discovery import GRACE_S  # noqa: PLC0415 - fast startup
+        from kvctl.processes.discovery import GRACE_S  # noqa: PLC0415 - fast startup
 
         options["grace_s"] = GRACE_S
 

@@ -34,10 +34,10 @@ from kvctl.analysis.cluster_view.observation import (
     ProcessStatus,
 )
 from kvctl.client.sockets import NodeSockets, Socket
-from kvctl.cluster.monitoring.logs import NodeLogTails
 from kvctl.dashboard.feeds.base import Clock, FeedError, FeedKind, Sink
 from kvctl.dashboard.feeds.polling_rate import POLL_GAP_MIN_MS, STATE_EVENTS, PollSchedule
 from kvctl.paths import ClusterDirectory, cluster_directory
+from kvctl.processes.logs import NodeLogTails
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.errors import ProtocolError, StoreError

@@ -12,11 +12,12 @@ from pathlib import Path
 
 from kvctl.analysis.cluster_view.observation import ProcessStatus
 from kvctl.cluster.monitoring.status import locate_processes
-from kvctl.cluster.processes.discovery import NodeProcess, ProcessState, find_nodes, process_state
 from kvctl.cluster.processes.version_skew import other_releases
-from kvctl.cluster.state.process_registry import RUNNING, Registry, RegistryError
+from kvctl.cluster.state.process_registry import Registry, RegistryError
 from kvctl.dashboard.feeds.live import ProcessInfo
 from kvctl.paths import ClusterDirectory, cluster_directory, home_directory
+from kvctl.processes.discovery import NodeProcess, ProcessState, find_nodes, process_state
+from kvctl.processes.supervisor import RUNNING
 
 SEARCH_INTERVAL_S = 10.0
 

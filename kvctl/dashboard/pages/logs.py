@@ -10,7 +10,6 @@ from textual.app import ComposeResult
 
 from kvctl.analysis.cluster_view.snapshot import ClusterView
 from kvctl.analysis.diagrams.space_time import format_local_time
-from kvctl.cluster.monitoring.logs import STAMP_LENGTH
 from kvctl.dashboard.actions.context_menu import Menu
 from kvctl.dashboard.model.log_repeats import LogEntry, Repeats, collapse_repeats, message_pattern
 from kvctl.dashboard.node_queries import LOG_LINES_MAX, LogLine
@@ -21,6 +20,7 @@ from kvctl.dashboard.widgets.glyphs import BAD, DIM, PLAIN, TIMES, WARN, node_co
 from kvctl.dashboard.widgets.key_hints import Key
 from kvctl.dashboard.widgets.sorted_table import TailTable
 from kvctl.dashboard.widgets.wrapped_text import TextPane, WrappedText
+from kvctl.processes.logs import STAMP_LENGTH
 
 COLUMNS = (
     Column("TIME", 12),

@@ -14,10 +14,10 @@ from functools import partial
 from msgspec.structs import asdict, replace
 
 from kvctl.bench.workload import KEY_PREFIX, WorkloadClient, WorkloadOptions
-from kvctl.cluster.config.diff import with_capacities
 from kvctl.cluster.membership.finalize import removable_nodes
 from kvctl.cluster.membership.restore_votes import are_disks_known, forced_admission_request
 from kvctl.engine.change_request import MembershipChange
+from kvctl.engine.config_diff import with_capacities
 from kvctl.engine.node_selectors import check_names
 from kvctl.lab.steps.admin_client import LabAdminClient
 from kvctl.lab.steps.args import StepError

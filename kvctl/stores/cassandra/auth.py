@@ -30,8 +30,8 @@ from shlex import quote
 
 import psutil
 
-from kvctl.cluster.processes.discovery import DIRECTORY_TAG, process_arguments
-from kvctl.cluster.processes.ports import process_listening_at
+from kvctl.processes.discovery import DIRECTORY_TAG, process_arguments
+from kvctl.processes.ports import process_listening_at
 from kvctl.stores.url import StoreUrl, split_server
 from kvctl_node.errors import InvalidRequestError
 

@@ -13,8 +13,8 @@ import pytest
 
 from kvctl.cli.commands import logs
 from kvctl.cluster.monitoring import logs as node_files
-from kvctl.cluster.monitoring.log_tail import LogTail
 from kvctl.paths import ClusterDirectory, open_cluster
+from kvctl.processes.log_tail import LogTail
 from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.runtime.logs.rotating_file import RotatingFile
 from tests.cli.cli_run import Command

@@ -11,9 +11,9 @@ import pytest
 
 from kvctl.cli.commands import watch
 from kvctl.cli.commands.watch import ChangeFeed, parse_position
-from kvctl.cluster.monitoring import logs
 from kvctl.errors import MissedChangesError
 from kvctl.paths import ClusterDirectory
+from kvctl.processes import logs
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import EVENT_FILE
 

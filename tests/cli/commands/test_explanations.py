@@ -21,7 +21,7 @@ from kvctl.cli.render.explain import (
 from kvctl.cli.render.siblings import describe_clock, describe_dot
 from kvctl.cluster.config.explain import explain_levels
 from kvctl.cluster.config.quorum_overlap import describe_overlap
-from kvctl.cluster.config.up_options import new_config
+from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.paths import cluster_directory
 from kvctl.schemas.cluster import (

@@ -30,9 +30,9 @@ from kvctl.cassandra.local.processes import (
     node_processes,
     with_role,
 )
-from kvctl.cluster.processes.discovery import kill_processes, running_nodes
 from kvctl.errors import ExitCode, NewerFormatError
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import kill_processes, running_nodes
 from kvctl_node.config import QuorumConfig
 from tests.cli.cli_run import Command
 

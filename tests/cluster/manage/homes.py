@@ -6,8 +6,8 @@ from pathlib import Path
 
 from kvctl.api import Cluster
 from kvctl.client import Client, connect
-from kvctl.cluster.processes.discovery import NodeProcess, find_nodes
 from kvctl.engine.up_options import UpOptions
+from kvctl.processes.discovery import NodeProcess, find_nodes
 
 
 class ShopHome:

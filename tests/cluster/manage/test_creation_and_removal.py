@@ -19,11 +19,12 @@ from kvctl.api import Cluster
 from kvctl.cluster.home import Home
 from kvctl.cluster.lifecycle import nodes as single_nodes
 from kvctl.cluster.lifecycle import up_down
-from kvctl.cluster.processes.discovery import find_background_processes, find_nodes
-from kvctl.cluster.processes.ports import choose_ports
-from kvctl.cluster.state.process_registry import Registry, ScheduledAction
+from kvctl.cluster.state.process_registry import Registry
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterNotFoundError, PortTakenError, WaitTimeoutError
+from kvctl.processes.discovery import find_background_processes, find_nodes
+from kvctl.processes.ports import choose_ports
+from kvctl.processes.supervisor import ScheduledAction
 from kvctl_node.config import NodeSpec
 
 Eventually = Callable[[Callable[[], object]], None]
@@ -182,7 +183,7 @@ def test_removing_a_temporary_home_stops_all_of_its_clusters() -> None:
 FOREGROUND_SCRIPT = """
 import sys, pathlib
 from kvctl.api import Cluster
-from kvctl.cluster.config.up_options import UpOptions
+from kvctl.engine.up_config import UpOptions
 from kvctl.errors import exit_code_of
 try:
     Cluster(name="shop", home=pathlib.Path(sys.argv[1])).supervisor.run_in_foreground(

@@ -10,8 +10,8 @@ import pytest
 
 import kvctl
 from kvctl.cluster.processes import spawn
-from kvctl.cluster.processes.discovery import find_nodes
 from kvctl.engine.up_options import UpOptions
+from kvctl.processes.discovery import find_nodes
 from tests.cluster.fast_timing import fast_config
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the launcher requires Linux")

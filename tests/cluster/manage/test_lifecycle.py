@@ -15,15 +15,15 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.cluster.lifecycle import nodes as single_nodes
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.processes.discovery import (
-    ProcessIdentity,
-    find_background_processes,
-    terminate_processes,
-)
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.process_registry import Registry
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ContradictionError, WaitTimeoutError
+from kvctl.processes.discovery import (
+    ProcessIdentity,
+    find_background_processes,
+    terminate_processes,
+)
 from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.admin_messages import HINTS_HOLD, HoldHints
 from kvctl_node.protocol.status import QuorumSnapshot

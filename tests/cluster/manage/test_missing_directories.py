@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import kvctl
-from kvctl.cluster.processes.discovery import terminate_processes
+from kvctl.processes.discovery import terminate_processes
 from tests.cluster.manage.homes import ShopHome
 
 Eventually = Callable[[Callable[[], object]], None]

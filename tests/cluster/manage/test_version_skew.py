@@ -8,11 +8,11 @@ from kvctl.api import Cluster
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes import spawn, version_skew
-from kvctl.cluster.processes.discovery import find_background_processes, terminate_processes
 from kvctl.cluster.processes.version_skew import CURRENT_RELEASE, Release
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ClusterUnreachableError
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import find_background_processes, terminate_processes
 from kvctl_node import VERSION
 from kvctl_node.storage.migrations import FORMAT_VERSION
 

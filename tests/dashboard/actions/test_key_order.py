@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvctl.cluster.processes.discovery import GRACE_S
+from kvctl.processes.discovery import GRACE_S
 from tests.dashboard.dashboard_pilot import Dashboard, busy_cluster, run_dashboard
 
 BURSTS = {

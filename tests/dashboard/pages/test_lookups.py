@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.monitoring.logs import NodeLogTails
 from kvctl.dashboard.feeds.live import read_new_events
 from kvctl.dashboard.node_queries import LogLine, Lookups
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.registry import open_engine
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.logs import NodeLogTails
 from kvctl_node.config.node_layout import EVENT_FILE, LOG_FILE
 from tests.cli.stopped_cluster import make_cluster
 

@@ -15,8 +15,8 @@ from kvctl.cassandra.local.cluster_directory import (
     PendingChange,
     write_document,
 )
-from kvctl.cluster.lifecycle.supervisor import START
 from kvctl.engine.caller import Caller
+from kvctl.processes.supervisor import START
 
 
 def spawned_module(spawn: Mock) -> str:

@@ -10,7 +10,7 @@ import pytest
 
 from kvctl.cassandra.local.cluster_directory import HOST
 from kvctl.cassandra.local.proxy import MAGIC, STREAMING_FLAG, NetworkPlan, Proxy
-from kvctl.cluster.processes.ports import choose_ports, is_free
+from kvctl.processes.ports import choose_ports, is_free
 from kvctl_node.config import NodeSpec
 from kvctl_node.protocol.link_fault import LinkFault
 

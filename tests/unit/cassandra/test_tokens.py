@@ -15,7 +15,7 @@ from kvctl.cassandra.local.tokens import (
     shares,
     tokens_for_new_node,
 )
-from kvctl.cluster.config.up_options import new_config
+from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl_node.config import NodeSpec
 

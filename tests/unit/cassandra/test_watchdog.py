@@ -11,14 +11,14 @@ import psutil
 import pytest
 
 from kvctl.cassandra.local.processes import spawn
-from kvctl.cluster.processes.discovery import (
+from kvctl.errors import NodeStartError
+from kvctl.processes.discovery import (
     ProcessIdentity,
     ProcessState,
     kill_processes,
     start_time_s,
     wait_for_state,
 )
-from kvctl.errors import NodeStartError
 
 LAUNCHER = """
 import sys, pathlib, psutil

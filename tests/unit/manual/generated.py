@@ -23,11 +23,11 @@ from msgspec import inspect as types
 from kvctl.check.guarantees import GUARANTEES
 from kvctl.cli.commands.schema import SCHEMAS, find_structs
 from kvctl.cli.registry import COMMANDS
-from kvctl.cluster.config.diff import APPLIED_AT_START
 from kvctl.cluster.config.explain import explain, explain_levels
-from kvctl.cluster.config.up_options import new_config
 from kvctl.demos.assertions import Check
 from kvctl.demos.scenario import Lines, Scenario, ScenarioCluster, Step
+from kvctl.engine.config_diff import APPLIED_AT_START
+from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ExitCode
 from kvctl.gateway.redis.dispatch import COMMANDS as REDIS_COMMANDS

@@ -17,19 +17,20 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.cluster.home import Home
 from kvctl.cluster.processes import orphans
-from kvctl.cluster.processes.discovery import (
+from kvctl.cluster.processes.orphans import stop_orphans
+from kvctl.cluster.processes.spawn import spawn_background
+from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
+from kvctl.cluster.state.locked_state import LockedState
+from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry
+from kvctl.errors import AlreadyRunningError, ClusterNotFoundError
+from kvctl.paths import ClusterDirectory, cluster_directory
+from kvctl.processes.discovery import (
     ProcessState,
     find_background_processes,
     process_state,
     start_time_s,
 )
-from kvctl.cluster.processes.orphans import stop_orphans
-from kvctl.cluster.processes.spawn import spawn_background
-from kvctl.cluster.processes.version_skew import CURRENT_RELEASE
-from kvctl.cluster.state.locked_state import LockedState
-from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry, ScheduledAction
-from kvctl.errors import AlreadyRunningError, ClusterNotFoundError
-from kvctl.paths import ClusterDirectory, cluster_directory
+from kvctl.processes.supervisor import ScheduledAction
 from tests.unit.cluster.doctor.findings import CONFIG, assert_fixable, examine
 
 Spawn = Callable[..., subprocess.Popen[bytes]]

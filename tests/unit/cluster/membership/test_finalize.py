@@ -10,14 +10,14 @@ import pytest
 from msgspec.structs import replace
 
 from kvctl.autoscaler.daemon import is_enabled
-from kvctl.cluster.config.diff import with_capacities
-from kvctl.cluster.config.up_options import new_config
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.cluster.membership.finalize import _sync_capacities, _sync_quorum, discard_node
 from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.base import EngineOptions
 from kvctl.engine.change_request import reweight_request
+from kvctl.engine.config_diff import with_capacities
+from kvctl.engine.up_config import new_config
 from kvctl.engine.up_options import UpOptions
 from kvctl.paths import cluster_directory
 from kvctl_node.config import AutoscaleConfig, QuorumConfig

@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from kvctl.cluster.monitoring.status import _node_health
-from kvctl.cluster.processes.discovery import ProcessState
 from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import ProcessState
 from kvctl_node.protocol.status import NodeSnapshot
 
 

@@ -11,10 +11,10 @@ import pytest
 from kvctl.cluster.monitoring import admin_connections
 from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.cluster.processes import readiness
-from kvctl.cluster.processes.discovery import ProcessIdentity
 from kvctl.cluster.processes.readiness import check_read_quorums, check_readiness, start_failure
 from kvctl.errors import PortTakenError, WaitTimeoutError
 from kvctl.paths import cluster_directory
+from kvctl.processes.discovery import ProcessIdentity
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import EXIT_FILE
 from kvctl_node.protocol.status import NodeSnapshot, PeerSnapshot, TransportSnapshot

@@ -12,16 +12,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cluster.processes.discovery import (
-    ProcessIdentity,
-    ProcessState,
-    start_time_s,
-    wait_for_state,
-)
 from kvctl.cluster.processes.spawn import spawn_detached, spawn_node
 from kvctl.cluster.state.process_registry import NodeRun
 from kvctl.errors import NodeStartError
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import ProcessIdentity, ProcessState, start_time_s, wait_for_state
 from kvctl_node.config.node_layout import EXIT_FILE, EXIT_RESERVE_FILE
 
 EXIT_REPORT = b'{"code":74,"message":"The disk is full."}'

@@ -7,13 +7,13 @@ import sys
 
 import pytest
 
-from kvctl.cluster.processes.discovery import ProcessIdentity
 from kvctl.cluster.processes.version_skew import (
     CURRENT_RELEASE,
     Release,
     describe_releases,
     other_releases,
 )
+from kvctl.processes.discovery import ProcessIdentity
 
 BASE_OPTIONS = ("--directory", "/d", "--name", "n1")
 

@@ -10,14 +10,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from kvctl.cluster.state.process_registry import (
-    ClusterRun,
-    NodeRun,
-    Registry,
-    RegistryError,
-    ScheduledAction,
-)
+from kvctl.cluster.state.process_registry import ClusterRun, NodeRun, Registry, RegistryError
 from kvctl.errors import exit_code_of
+from kvctl.processes.supervisor import ScheduledAction
 
 RUN = ClusterRun(
     cluster_id="c" * 32,

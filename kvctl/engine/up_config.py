@@ -12,7 +12,7 @@ from typing import TypeVar
 
 import msgspec
 
-from kvctl.cluster.config.diff import (
+from kvctl.engine.config_diff import (
     CAPACITY_HINT,
     IMMUTABLE_HINT,
     RESIZE_HINT,

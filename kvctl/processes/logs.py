@@ -1,7 +1,7 @@
 """Reading the logs and events of all nodes, merged by time.
 
 Each node writes to its own directory, so its files can be read while it is down. Following the
-files loses no lines across restarts and rotations (`kvctl.cluster.monitoring.log_tail`).
+files loses no lines across restarts and rotations (`kvctl.processes.log_tail`).
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from heapq import merge
 from operator import attrgetter
 
-from kvctl.cluster.monitoring.log_tail import LogTail, read_lines
 from kvctl.engine.node_selectors import select_nodes
 from kvctl.paths import ClusterDirectory
+from kvctl.processes.log_tail import LogTail, read_lines
 from kvctl_node.config.node_layout import EVENT_FILE
 from kvctl_node.protocol.events import NodeEvent, read_event
 

@@ -11,8 +11,9 @@ from unittest.mock import Mock
 import psutil
 import pytest
 
-from kvctl.cluster.processes import ports
-from kvctl.cluster.processes.ports import (
+from kvctl.errors import PortTakenError
+from kvctl.processes import ports
+from kvctl.processes.ports import (
     assigned_ports,
     check_ports,
     choose_ports,
@@ -20,7 +21,6 @@ from kvctl.cluster.processes.ports import (
     process_listening_at,
     process_using_port,
 )
-from kvctl.errors import PortTakenError
 from kvctl_node.config import NodeSpec
 
 THREE_NODES = tuple(NodeSpec(name=name) for name in ("n1", "n2", "n3"))

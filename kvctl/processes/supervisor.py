@@ -23,7 +23,12 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol
 
-from kvctl.cluster.processes.discovery import (
+import msgspec
+
+from kvctl.engine.node_selectors import select_nodes
+from kvctl.errors import ContradictionError, KvctlError
+from kvctl.paths import ClusterDirectory
+from kvctl.processes.discovery import (
     ProcessIdentity,
     ProcessState,
     kill_processes,
@@ -32,12 +37,11 @@ from kvctl.cluster.processes.discovery import (
     terminate_processes,
     wait_for_state,
 )
-from kvctl.cluster.state.process_registry import RUNNING, STOPPED, ScheduledAction
-from kvctl.engine.node_selectors import select_nodes
-from kvctl.errors import ContradictionError, KvctlError
-from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig
 
+RUNNING = "running"
+STOPPED = "stopped"
+"""The desired states of a node."""
 START = "start"
 RESUME = "resume"
 DOWN = "down"
@@ -46,6 +50,16 @@ _SIGNAL_TIMEOUT_S = 10.0
 _TIMER_POLL_S = 0.5
 
 Names = tuple[str, ...]
+
+
+class ScheduledAction(msgspec.Struct, frozen=True):
+    """An action that a detached process will run later, unless another command cancels it."""
+
+    id: str
+    action: str
+    """One of `start`, `resume` or `down`."""
+    due_ms: int
+    """The wall-clock time at which the action is due."""
 
 
 class Supervised(Protocol):

@@ -12,8 +12,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from kvctl.cluster.processes import discovery
-from kvctl.cluster.processes.discovery import (
+from kvctl.processes import discovery
+from kvctl.processes.discovery import (
     ProcessIdentity,
     ProcessState,
     find_nodes,

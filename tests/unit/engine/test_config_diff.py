@@ -9,8 +9,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from kvctl.cluster.config.diff import APPLIED_AT_START, apply_at_start, immutable_changes
-from kvctl.cluster.config.up_options import check_contradictions, new_config, number_ports
+from kvctl.engine.config_diff import APPLIED_AT_START, apply_at_start, immutable_changes
+from kvctl.engine.up_config import check_contradictions, new_config, number_ports
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ContradictionError
 from kvctl_node.config import ClusterConfig

@@ -18,8 +18,8 @@ from typing import NamedTuple
 
 import psutil
 
-from kvctl.cluster.monitoring.admin_connections import poll
 from kvctl.errors import KvctlError
+from kvctl.processes.polling import poll
 
 NODE_MODULE = "kvctl_node"
 DEFERRED_MODULE = "kvctl.deferred"

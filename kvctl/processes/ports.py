@@ -16,10 +16,13 @@ from typing import Any
 import msgspec
 import psutil
 
-from kvctl.cluster.config.up_options import PORTS_PER_NODE, number_ports
-from kvctl.cluster.processes.discovery import describe_process
+from kvctl.engine.up_config import PORTS_PER_NODE, number_ports
 from kvctl.errors import PortTakenError
+from kvctl.paths import ClusterDirectory, cluster_directories
+from kvctl.processes.discovery import describe_process
 from kvctl_node.config import NodeSpec
+from kvctl_node.config.loader import load_config
+from kvctl_node.errors import StoreError
 
 _FIRST_PORT = 16_384
 _LAST_PORT = 32_767
@@ -48,6 +51,25 @@ def is_listening(pid: int, port: int) -> bool:
         connection.status == psutil.CONN_LISTEN and connection.laddr.port == port
         for connection in sockets
     )
+
+
+def find_ports(
+    directory: ClusterDirectory, nodes: tuple[NodeSpec, ...], *, reassign: bool = False
+) -> tuple[NodeSpec, ...]:
+    """Assign free ports to the nodes that have none.
+
+    With `reassign`, all nodes get new ports. The ports of other clusters in this home are avoided,
+    even if those clusters are down. Raises `PortTakenError`.
+    """
+    reserved = assigned_ports(nodes)
+    for other in cluster_directories(directory.home):
+        if other.path == directory.path:
+            continue
+        try:
+            reserved |= assigned_ports(load_config(other.config_path).nodes)  # of any engine
+        except StoreError:
+            continue  # incomplete or unreadable, which `doctor` reports
+    return choose_ports(without_ports(nodes) if reassign else nodes, reserved=reserved)
 
 
 def choose_ports(

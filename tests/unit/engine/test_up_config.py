@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.cluster.config.up_options import check_contradictions, new_config, number_ports
+from kvctl.engine.up_config import check_contradictions, new_config, number_ports
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ContradictionError
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig

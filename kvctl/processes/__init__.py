@@ -1,0 +1,9 @@
+"""Management of local processes, shared by the built-in engine and by Cassandra's.
+
+* `detach`: starts a process that outlives the command.
+* `discovery`: finds, identifies, signals and waits for processes.
+* `supervisor`: stops, kills and pauses nodes, and runs the timers of `--for` and `--ttl`.
+* `ports`: chooses and checks ports.
+* `logs` and `log_tail`: read the nodes' logs and events across rotations.
+* `polling`: the loop that waits for a condition.
+"""

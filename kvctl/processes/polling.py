@@ -1,0 +1,23 @@
+"""The polling loop with which commands wait for processes and nodes."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Iterator
+
+
+def poll(timeout_s: float, *, every_s: float, first_s: float = math.inf) -> Iterator[None]:
+    """Yield every `every_s` seconds to drive a polling loop, ending with a yield at the timeout.
+
+    With `first_s`, the interval starts at that value and grows to `every_s` as time passes, so that
+    a short wait ends promptly.
+    """
+    started_s = time.monotonic()
+    deadline_s = started_s + timeout_s
+    while True:
+        yield
+        now_s = time.monotonic()
+        if now_s >= deadline_s:
+            return
+        time.sleep(min(every_s, max(first_s, (now_s - started_s) / 10)))
