@@ -35,12 +35,9 @@ from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
 
 if TYPE_CHECKING:
-    from kvctl.api import Cluster
     from kvctl.client import Client, KeyValueClient
     from kvctl.cluster.engine import BuiltinEngine
     from kvctl.engine.base import Engine
-    from kvctl.paths import ClusterDirectory
-    from kvctl_node.config import ClusterConfig
 
 REQUEST_TIMEOUT_S = 5.0
 """The request timeout when `--timeout` is not given."""
@@ -209,30 +206,13 @@ class Invocation:
         return client
 
     def builtin(self) -> BuiltinEngine:
-        """Return the engine, for a command whose capability only the built-in engine has."""
+        """Return the engine, or raise `UnsupportedError` if it is not the built-in one."""
         from kvctl.cluster.engine import BuiltinEngine  # noqa: PLC0415 - help needs no engine
 
         engine = self.engine
         if not isinstance(engine, BuiltinEngine):
             raise engine.unsupported("this operation")
         return engine
-
-    def cluster(self) -> Cluster:
-        """Return the existing cluster of kvctl node processes as a `Cluster`."""
-        from kvctl.api import Cluster  # noqa: PLC0415 - loads all of cluster management
-
-        engine = self.builtin()
-        directory, options = engine.open()[0], engine.options
-        return Cluster(
-            name=directory.name,
-            home=directory.home,
-            timeout_s=options.timeout_s,
-            caller=options.caller,
-        )
-
-    def open_cluster(self) -> tuple[ClusterDirectory, ClusterConfig]:
-        """Return the directory and configuration of a cluster of kvctl node processes."""
-        return self.builtin().open()
 
     def report_error(self, error: StoreError) -> ExitCode:
         """Print an error without ending the command, and return the matching exit code."""

@@ -71,8 +71,13 @@ class BuiltinEngine(Engine):
         return self.open()[1]
 
     def open(self) -> tuple[ClusterDirectory, ClusterConfig]:
-        """Return the directory and configuration. Raises `ClusterNotFoundError`."""
-        return open_cluster(self.options.cluster, self.options.home)
+        """Return the directory and configuration. Raises `ClusterNotFoundError`.
+
+        The engine then stays with that cluster, even if another one becomes the default.
+        """
+        directory, config = open_cluster(self.options.cluster, self.options.home)
+        self.options = self.options._replace(cluster=directory.name)
+        return directory, config
 
     def _lock(self) -> AbstractContextManager[LockedState]:
         from kvctl.cluster.state.locked_state import lock_cluster

@@ -116,7 +116,7 @@ def _cluster_name(run: Invocation, keyspace: str | None) -> str:
             engine.inspect_keyspace(keyspace)
             engine.status(timeout_s=STATUS_TIMEOUT_S)  # rejects an unknown keyspace
         has_events = Capability.EVENTS in engine.capabilities
-        return run.open_cluster()[0].name if has_events else engine.config.name
+        return run.builtin().open()[0].name if has_events else engine.config.name
 
 
 def _run_in_terminal(run: Invocation, options: DashboardOptions) -> ExitCode:

@@ -9,6 +9,7 @@ import msgspec
 
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.parameters import Between
+from kvctl.cluster.lifecycle.sidecars import autoscale_document
 from kvctl.cluster.state.autoscale import AutoscaleDocument
 from kvctl.engine.capabilities import Capability
 from kvctl.terminal.output import OutputFormat, Table
@@ -42,9 +43,8 @@ def on(
       kvctl autoscale on --min 3 --max 8    keep between three and eight nodes
       kvctl autoscale on --dry-run          report decisions without acting on them
     """
-    given = {"min": min, "max": max, "high": high, "low": low}
-    changes = {name: value for name, value in given.items() if value is not None}
-    run.cluster().set_autoscale(enabled=True, dry_run=dry_run, **changes)
+    given = {"min": min, "max": max, "high": high, "low": low, "enabled": True, "dry_run": dry_run}
+    run.engine.change_settings({f"autoscale.{name}": value for name, value in given.items()})
     if not run.out.is_silent:
         status(run)
 
@@ -56,7 +56,7 @@ def off(run: Invocation) -> None:
     Examples:
       kvctl autoscale off
     """
-    run.cluster().set_autoscale(enabled=False)
+    run.engine.change_settings({"autoscale.enabled": False})
     run.out.note_if_table("autoscaling is off; the current nodes stay in the cluster")
 
 
@@ -67,7 +67,7 @@ def status(run: Invocation) -> None:
     Examples:
       kvctl autoscale status
     """
-    document = run.cluster().autoscaling()
+    document = autoscale_document(*run.builtin().open())
     if run.out.format is OutputFormat.TABLE:
         for sentence in _status_lines(document):
             run.out.wrapped_line(run.with_cluster_option(sentence))

@@ -51,7 +51,7 @@ def backup(
     """
     check_directory_path(directory, "specify a directory; it is created if it does not exist")
     require_no_backup(directory)
-    cluster, config = run.open_cluster()
+    cluster, config = run.builtin().open()
     with (
         run.connect_builtin(at, r=r) as client,
         Progress("backup", enabled=not run.out.quiet) as progress,

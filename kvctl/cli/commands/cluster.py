@@ -32,6 +32,7 @@ from kvctl.engine.registry import inventory_of
 from kvctl.engine.reports import DoctorFinding, UpReport
 from kvctl.engine.up_options import UpOptions
 from kvctl.errors import ExitCode
+from kvctl.gateway.gateway_types import REDIS
 from kvctl.gateway.settings import GatewaySettings, read_settings
 from kvctl.paths import cluster_directory, cluster_names
 from kvctl.processes.discovery import GRACE_S
@@ -207,9 +208,9 @@ def up(
         if report.in_force:
             run.out.note(active_faults_note(report.in_force))
         if redis:
-            cluster = run.cluster()
-            settings = read_settings(cluster.directory) or GatewaySettings()
-            cluster.set_gateway(settings)
+            builtin = run.builtin()
+            settings = read_settings(builtin.directory) or GatewaySettings()
+            builtin.set_gateway(REDIS, settings)
             run.out.note(f"the Redis gateway is ready; connect with `redis-cli -p {settings.port}`")
         if report.ends_in_s is not None:
             left = format_duration(max(round(report.ends_in_s), 1))

@@ -26,6 +26,7 @@ from kvctl.cli.suggestions import equivalent_hint
 from kvctl.cluster.config.explain import explain as explain_quorum
 from kvctl.cluster.config.explain import explain_levels, may_miss_earlier_writes
 from kvctl.cluster.config.quorum_overlap import describe_overlap
+from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.capabilities import Capability
 from kvctl.engine.config_diff import CHANGEABLE, EXPLAINED, setting_values, with_setting
 from kvctl.errors import ClusterNotFoundError, ExitCode, KvctlError
@@ -99,12 +100,12 @@ def show(run: Invocation) -> None:
     """
     values = run.engine.settings()
     rows = [(name, _format_value(run, value)) for name, value in values.items()]
-    document = run.open_cluster()[1] if _is_builtin(run) else ServerSettingsDocument(dict(values))
+    document = run.builtin().config if _is_builtin(run) else ServerSettingsDocument(dict(values))
     run.out.result(document, Table(("SETTING", "VALUE"), rows))
 
 
 def _is_builtin(run: Invocation) -> bool:
-    return Capability.QUORUM_SETTINGS in run.engine.capabilities
+    return isinstance(run.engine, BuiltinEngine)
 
 
 def _format_value(run: Invocation, value: object) -> str:
@@ -260,8 +261,8 @@ def _apply(run: Invocation, settings: Mapping[str, str]) -> ExitCode:
     """Apply the settings and print the result. Return exit code 1 if a node did not confirm."""
     if not _is_builtin(run):
         return _apply_to_server(run, settings)
-    before = run.open_cluster()[1]
-    change = run.cluster().change_settings(settings)
+    before = run.builtin().config
+    change = run.engine.change_settings(settings)
     quorum, deferred = change.quorum, change.at_start or {}
     needs_start = {
         name for name in deferred if not name.startswith("autoscale.")
@@ -364,7 +365,7 @@ def _hypothetical_config(run: Invocation, settings: Mapping[str, str]) -> Cluste
         config = msgspec.structs.replace(config, quorum=QuorumConfig(n, majority(n), majority(n)))
     else:
         try:
-            config = run.open_cluster()[1]
+            config = run.builtin().config
         except ClusterNotFoundError:
             if run.options.cluster is not None:
                 raise

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.parameters import Between
+from kvctl.cluster.lifecycle.sidecars import gateway_document
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.engine.capabilities import Capability
 from kvctl.errors import ExitCode
@@ -49,14 +50,14 @@ def redis(
       kvctl gateway redis                       connect to the cluster with redis-cli
       kvctl gateway redis --port 6380 --password-file ~/.kvctl-password
     """
-    settings = read_settings(run.open_cluster()[0]) or GatewaySettings()
+    settings = read_settings(run.builtin().open()[0]) or GatewaySettings()
     if port is not None:
         settings = replace(settings, port=port)
     if password_file is not None:
         settings = replace(settings, password_file=str(password_file.expanduser().absolute()))
     if transactions is not None:
         settings = replace(settings, transactions=transactions)
-    run.cluster().set_gateway(settings)
+    run.builtin().set_gateway(REDIS, settings)
     return _show(run, run.out.action_result, "redis")
 
 
@@ -82,12 +83,12 @@ def http(
       kvctl gateway http                        serve http://127.0.0.1:8098/kv/KEY
       kvctl gateway http --port 8080 --token-file ~/.kvctl-token
     """
-    settings = HTTP.read_settings(run.open_cluster()[0]) or HttpGatewaySettings()
+    settings = HTTP.read_settings(run.builtin().open()[0]) or HttpGatewaySettings()
     if port is not None:
         settings = replace(settings, port=port)
     if token_file is not None:
         settings = replace(settings, token_file=str(token_file.expanduser().absolute()))
-    run.cluster().set_http_gateway(settings)
+    run.builtin().set_gateway(HTTP, settings)
     code = _show(run, run.out.action_result, "http")
     run.out.note_if_table(f"the HTTP gateway is ready at http://{HOST}:{settings.port}")
     return code
@@ -104,13 +105,13 @@ def off(
       kvctl gateway off
       kvctl gateway off http                    keep the Redis gateway running
     """
-    cluster = run.cluster()
-    had_http = HTTP.read_settings(cluster.directory) is not None
+    builtin = run.builtin()
+    had_http = HTTP.read_settings(builtin.directory) is not None
     if gateway != "http":
-        cluster.set_gateway(None)
+        builtin.set_gateway(REDIS, None)
         run.out.note_if_table("the Redis gateway is off")
     if gateway != "redis":
-        cluster.set_http_gateway(None)
+        builtin.set_gateway(HTTP, None)
         if gateway or had_http:
             run.out.note_if_table("the HTTP gateway is off")
 
@@ -135,14 +136,14 @@ def status(
 def _show(
     run: Invocation, show: Callable[[Document, Table], None], name: GatewayName | None
 ) -> ExitCode:
-    cluster = run.cluster()
-    document = cluster.http_gateway() if name == "http" else cluster.gateway()
+    directory = run.builtin().open()[0]
+    document = gateway_document(directory, HTTP if name == "http" else REDIS)
     states: dict[GatewayKind[Any], GatewayDocument] = {HTTP if name == "http" else REDIS: document}
-    if name is None and HTTP.read_settings(cluster.directory) is not None:
-        states[HTTP] = cluster.http_gateway()
+    if name is None and HTTP.read_settings(directory) is not None:
+        states[HTTP] = gateway_document(directory, HTTP)
         document = replace(document, http=GatewayState.from_report(states[HTTP]))
     is_table = run.out.format is OutputFormat.TABLE
-    failing = failing_gateways(cluster.directory, states)
+    failing = failing_gateways(directory, states)
     rows = [
         _row(kind, state, is_failing=kind in failing, is_table=is_table)
         for kind, state in states.items()

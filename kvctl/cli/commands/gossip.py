@@ -81,8 +81,8 @@ def gossip(run: Invocation, *, explain: Explain = False) -> None:
     document = GossipDocument(views=views)
     run.out.result(document, table, items)
     if explain:
-        suspicions = read_suspicion_events(run.cluster().directory, document.views)
-        details = partial(_explain_suspicion, run.cluster().status(), suspicions)
+        suspicions = read_suspicion_events(run.builtin().directory, document.views)
+        details = partial(_explain_suspicion, run.engine.status(timeout_s=1.0), suspicions)
         uses_fallbacks = config.quorum.mode == "sloppy" and len(config.nodes) > config.quorum.n
         explanation = explain_gossip(
             document, config.timing.suspect_after_ms, silent, details, uses_fallbacks=uses_fallbacks

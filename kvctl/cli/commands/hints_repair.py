@@ -178,7 +178,7 @@ def merkle(
     if explain:
         run.out.explain(explain_exchanges(rows))
         if row is not None and row.keys_differing:
-            with run.cluster().admin_client() as nodes:
+            with run.builtin().admin_client() as nodes:
                 run.out.explain(explain_differing_keys(nodes, (one, other), partition))
     code = _warn_if_interrupted(run, rows)
     differs = row is not None and (row.keys_differing or row.state == "different")

@@ -10,7 +10,6 @@ from pathlib import Path
 from socket import gaierror
 from typing import Annotated
 
-from kvctl.api import Cluster
 from kvctl.cli.context import Invocation, command
 from kvctl.cli.options import check_mutually_exclusive
 from kvctl.engine.capabilities import Capability
@@ -70,23 +69,20 @@ def metrics(
     elif listen is not None:
         _serve(run, listen)
     else:
-        run.out.content(_collect(run, run.cluster(), TextFormat.OPEN_METRICS).encode())
+        run.out.content(_collect(run, TextFormat.OPEN_METRICS).encode())
 
 
-def _collect(
-    run: Invocation, cluster: Cluster, text_format: TextFormat, timeout_max_s: float = inf
-) -> str:
+def _collect(run: Invocation, text_format: TextFormat, timeout_max_s: float = inf) -> str:
     timeout_s = min(run.options.timeout or METRICS_TIMEOUT_S, timeout_max_s)
-    return format_metrics(cluster.status(timeout_s=timeout_s), text_format)
+    return format_metrics(run.engine.status(timeout_s=timeout_s), text_format)
 
 
 def _serve(run: Invocation, address: str) -> None:
     """Serve metrics until interrupted. If the cluster stops, its nodes are reported as down."""
     host, port = parse_address(address)
-    cluster = run.cluster()
-    reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(cluster.nodes)))
+    reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(run.engine.config.nodes)))
     try:
-        server = ScrapeServer(host, port, partial(_collect, run, cluster))
+        server = ScrapeServer(host, port, partial(_collect, run))
     except (UnicodeError, OSError) as error:
         if isinstance(error, UnicodeError | gaierror) or error.errno == EADDRNOTAVAIL:
             raise InvalidRequestError(

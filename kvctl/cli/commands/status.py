@@ -87,7 +87,7 @@ def _show(run: Invocation, status: ClusterStatus) -> None:
     document = StatusDocument.from_report(status)
     # A probe would wait for the nodes that do not respond, and those are reported anyway.
     should_probe = status.healthy and Capability.GATEWAY in run.engine.capabilities
-    failing = failing_gateways(run.cluster().directory) if should_probe else {}
+    failing = failing_gateways(run.builtin().directory) if should_probe else {}
     if failing:
         document = replace(document, failing=tuple(kind.sidecar for kind in failing))
     run.out.result(document, Table.from_items(status.nodes, columns, title))

@@ -84,7 +84,7 @@ def watch(
       kvctl watch user: -o jsonl            machine-readable output for one prefix
       kvctl watch --limit 1 job:done        wait for a key to change
     """
-    directory, config = run.open_cluster()
+    directory, config = run.builtin().open()
     if config.limits.writes_told_per_s:
         run.out.note(f"writes are sampled under heavy load; {_RECORD_ALL_HINT}")
     run.note_if_stopped()

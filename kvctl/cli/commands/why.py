@@ -49,7 +49,7 @@ def why(
       kvctl why cart:7               show the history of a key
       kvctl why cart:7 --diagram     show the same events as a timeline
     """
-    directory, config = run.open_cluster()
+    directory, config = run.builtin().open()
     check_key(key, config.limits.key_bytes_max)
     text, names = key.decode(), config.names
     events = [event for event in read_events(directory, names) if mentions_key(event, text)]

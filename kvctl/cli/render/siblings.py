@@ -41,7 +41,7 @@ def maybe_trace(
         )
     from kvctl.cli.render.trace import trace  # noqa: PLC0415 - only for --trace
 
-    return trace(client, *run.open_cluster(), file)
+    return trace(client, *run.builtin().open(), file)
 
 
 # ------------------------------------------------------------------ writes and versions

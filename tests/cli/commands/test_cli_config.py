@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvctl.api import Cluster
 from kvctl.cluster.config.explain import explain, may_miss_earlier_writes
+from kvctl.cluster.engine import BuiltinEngine
 from kvctl.schemas.settings import QuorumChange
 from kvctl_node.config import QuorumConfig
 from kvctl_node.config.loader import load_config
@@ -149,7 +149,7 @@ def test_set_applies_quorum_settings_and_reports_unconfirmed_nodes(
     make_cluster()
     quorum = QuorumConfig(3, 1, 3, "strict")
     change = Mock(return_value=QuorumChange(quorum, confirmed=("n1", "n2"), unconfirmed=("n3",)))
-    monkeypatch.setattr(Cluster, "change_settings", change)
+    monkeypatch.setattr(BuiltinEngine, "change_settings", change)
     outcome = kvctl("config", "set", "r=1", "w=3", "mode=strict", "-o", "json")
     change.assert_called_once_with({"quorum.r": "1", "quorum.w": "3", "quorum.mode": "strict"})
     assert outcome.code == 1, "one node did not confirm"
