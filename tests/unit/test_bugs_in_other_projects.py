@@ -20,18 +20,20 @@ class Report(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     source: str
     kind: str
-    seen: str
-    case: str
+    summary: str
+    test: str
 
 
 class Reports(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The contents of `tests/seen_elsewhere.toml`."""
+    """The contents of `bugs_in_other_projects.toml`."""
 
     kinds: Mapping[str, str]
     report: tuple[Report, ...]
 
 
-REPORTS = msgspec.toml.decode((ROOT / "tests" / "seen_elsewhere.toml").read_bytes(), type=Reports)
+REPORTS = msgspec.toml.decode(
+    Path(__file__).with_name("bugs_in_other_projects.toml").read_bytes(), type=Reports
+)
 
 
 @cache
@@ -52,14 +54,14 @@ def collected_tests(file: str) -> frozenset[str]:
 def test_every_report_has_a_description_and_a_test(report: Report) -> None:
     assert SOURCE.match(report.source), "owner/project#number"
     assert report.kind in REPORTS.kinds
-    assert report.seen[:1].isupper()
-    assert report.seen.endswith(".")
-    file, separator, name = report.case.partition("::")
+    assert report.summary[:1].isupper()
+    assert report.summary.endswith(".")
+    file, separator, name = report.test.partition("::")
     assert separator
     assert name in collected_tests(file)
 
 
 def test_every_kind_has_a_report_and_entries_are_unique() -> None:
     assert {report.kind for report in REPORTS.report} == set(REPORTS.kinds)
-    entries = [(report.source, report.case) for report in REPORTS.report]
+    entries = [(report.source, report.test) for report in REPORTS.report]
     assert len(set(entries)) == len(entries)
