@@ -2,7 +2,7 @@
 
 * `topics/*.md`: the pages. Each starts with a title and a one-line description. Tables between
   `generated` comments are generated from the code.
-* `pages`: reads pages and their sections.
+* `pages`: reads pages and their sections, and turns links into `kvctl help` commands.
 * `catalog`: looks up pages, sections, glossary terms, Python names and exit codes.
 * `layout`: turns tables that do not fit the terminal into lists.
 * `man`: converts pages to troff.

@@ -116,7 +116,8 @@ def glossary() -> Iterator[Term]:
             cell.strip() for cell in row.strip("|").split("|")
         )
         also = synonyms.split(", ") if synonyms else []
-        yield Term(name, also, definition, page.strip("`"), example.strip("`"))
+        topic = page.strip("`").removeprefix("kvctl help ")
+        yield Term(name, also, definition, topic, example.strip("`"))
 
 
 def find_term(name: str) -> Term | None:

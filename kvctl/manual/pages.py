@@ -3,11 +3,19 @@
 from __future__ import annotations
 
 import re
+import shlex
+from collections.abc import Mapping
+from functools import cache
 from pathlib import Path
 
 _TOPICS = Path(__file__).parent / "topics"
 _COMMENT = re.compile(r"^<!-- .+ -->\n+", re.MULTILINE)
 """Matches the HTML comments that delimit a generated table."""
+_CODE_OR_HEADING = re.compile(r"^```.*?^```|^##+ ([^\n]+)", re.MULTILINE | re.DOTALL)
+CROSS_REFERENCE = re.compile(
+    r"\[(?P<text>[^][]+)\]\((?!\))(?:(?P<page>[\w-]+)\.md)?(?:#(?P<anchor>[\w-]+))?\)"
+)
+"""Matches a link to a manual page or section, such as `[Limits](keys.md#limits)`."""
 
 
 def page_files() -> dict[str, Path]:
@@ -15,9 +23,29 @@ def page_files() -> dict[str, Path]:
     return {file.stem: file for file in sorted(_TOPICS.glob("*.md"), key=lambda file: file.stem)}
 
 
-def page_text(name: str) -> str:
+def page_source(name: str) -> str:
     """Return the Markdown of a page, without the markers around generated tables."""
-    return _COMMENT.sub("", page_files()[name].read_text(encoding="utf-8"))
+    return _COMMENT.sub("", (_TOPICS / f"{name}.md").read_text(encoding="utf-8"))
+
+
+def page_text(name: str) -> str:
+    """Return a page for the terminal, where each cross-reference is a `kvctl help` command."""
+
+    def as_command(link: re.Match[str]) -> str:
+        text, page = link["text"], link["page"] or name
+        title = section_titles(page)[link["anchor"]] if link["anchor"] else ""
+        words = [page, *map(shlex.quote, title.split())]
+        command = f"`kvctl help {' '.join(words)}`"
+        return command if text.lower() in (page, title.lower()) else f"{text} ({command})"
+
+    return CROSS_REFERENCE.sub(as_command, page_source(name))
+
+
+@cache
+def section_titles(name: str) -> Mapping[str, str]:
+    """Return the titles of a page's sections by the anchor that GitHub gives them."""
+    titles = filter(None, _CODE_OR_HEADING.findall(page_source(name)))
+    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-"): title for title in titles}
 
 
 def section(topic: str, heading: str) -> str:

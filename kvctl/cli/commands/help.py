@@ -23,6 +23,7 @@ from kvctl.manual.catalog import (
 )
 from kvctl.manual.layout import fit_tables
 from kvctl.manual.man import man_page
+from kvctl.manual.pages import page_source
 from kvctl.terminal.output import Table, load_renderer
 from kvctl_node import VERSION
 from kvctl_node.errors import InvalidRequestError
@@ -131,7 +132,7 @@ def _write_manual(run: Invocation, folder: Path) -> None:
     folder.mkdir(parents=True, exist_ok=True)
     for name, summary in topics().items():
         text = topic_text(name)
-        (folder / f"{name}.md").write_text(text, encoding="utf-8")
+        (folder / f"{name}.md").write_text(page_source(name), encoding="utf-8")
         (folder / f"kvctl-{name}.7").write_text(man_page(name, summary, text), encoding="utf-8")
     commands = list(all_commands())
     for definition in commands:

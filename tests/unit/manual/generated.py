@@ -37,7 +37,6 @@ from kvctl.lab.assertions.metrics import METRICS
 from kvctl.lab.examples import EXAMPLES, example_summary
 from kvctl.lab.steps.grammar import STEPS
 from kvctl.manual.catalog import topics
-from kvctl.manual.pages import page_files
 from kvctl.metrics.exposition import CLUSTER_METRICS, NODE_METRICS
 from kvctl.schemas.base import class_definition, documented_fields
 from kvctl_node import config
@@ -48,6 +47,7 @@ from kvctl_node.protocol.events import EVENT_KINDS
 from tests.unit.manual.api_reference import api_reference
 from tests.unit.manual.engine_support import engine_support
 from tests.unit.manual.json_reference import Field, JsonObject, describe
+from tests.unit.manual.links import with_links
 
 ROOT = Path(__file__).parents[3]
 PAGE_GROUPS = {
@@ -58,7 +58,7 @@ PAGE_GROUPS = {
     "Observability and testing": "testing check scenarios monitoring",
     "Integration": "python scripts json records redis http cassandra protocol",
 }
-"""The README's table of contents."""
+"""The sections of the `index` page."""
 _SCHEMA_NAMES = {struct: name for name, structs in reversed(SCHEMAS.items()) for struct in structs}
 _TUNING_SECTIONS = ("storage", "limits", "timing", "repair", "tracing")
 _GENERATED_SECTION = re.compile(
@@ -67,10 +67,11 @@ _GENERATED_SECTION = re.compile(
 
 
 def with_tables(page: str) -> str:
-    """Return `page` with its generated sections brought up to date."""
-    return _GENERATED_SECTION.sub(
+    """Return `page` with its generated sections and cross-references brought up to date."""
+    page = _GENERATED_SECTION.sub(
         lambda section: f"{section[1]}\n{SECTIONS[section[2]]().strip()}\n\n{section[3]}", page
     )
+    return with_links(page)
 
 
 def struct_description(struct: type) -> str:
@@ -296,15 +297,15 @@ def all_settings() -> str:
 
 
 def pages() -> str:
-    """List every manual page with its description, for the README."""
-    files, descriptions = page_files(), topics()
-    assert sorted(" ".join(PAGE_GROUPS.values()).split()) == list(files), "update PAGE_GROUPS"
-    rows = []
+    """List every other manual page with its description, for the `index` page."""
+    descriptions = topics()
+    listed = ["index", *" ".join(PAGE_GROUPS.values()).split()]
+    assert sorted(listed) == list(descriptions), "update PAGE_GROUPS"
+    sections = []
     for group, names in PAGE_GROUPS.items():
-        rows.append((f"**{group}**", ""))
-        for name in names.split():
-            rows.append((f"[{name}]({files[name].relative_to(ROOT)})", descriptions[name]))
-    return _table(("Page", "Description"), rows)
+        rows = [(f"[{name}]({name}.md)", descriptions[name]) for name in names.split()]
+        sections += [f"## {group}", _table(("Page", "Description"), rows)]
+    return "\n\n".join(sections)
 
 
 _GUARANTEE_LABELS = {

@@ -175,7 +175,7 @@ def test_every_glossary_entry_is_reachable_and_names_a_page() -> None:
     terms = list(glossary())
     assert terms
     for term in terms:
-        assert find_page(term.page), term
+        assert find_page(term.page) or section_text(term.page), term
         assert find_term(term.name) == term
 
 
