@@ -12,8 +12,12 @@ from kvctl.cli.typer_adapter import render_help, typer_command
 _DESCRIPTION = (
     "Run, inspect and break a leaderless, Dynamo-style key-value store on your own machine."
 )
+_GETTING_STARTED = """\
+kvctl up                    start five nodes
+kvctl put greeting hello    write a key
+kvctl dashboard             watch the cluster and inject faults
+kvctl down --purge          stop the cluster and delete its data"""
 _ROOT_TEXTS = {
-    "Getting started": "kvctl up\nkvctl put greeting hello",
     "More help": (
         "Run `kvctl COMMAND --help` for details on a command, or `kvctl help` for the\n"
         "manual. Set KVCTL_HOME to change the directory where clusters are stored."
@@ -39,6 +43,7 @@ def group_help(name: str) -> str:
         page = typer_command(
             group_parameters(GlobalOptions), help=_DESCRIPTION, options_metavar=_GROUP_USAGE
         )
+        page.opening_texts = {"Getting started": _GETTING_STARTED}
         page.options_title = "Global options"
         page.lists = {
             title: [(command_name, entry.summary) for command_name, entry in section.items()]

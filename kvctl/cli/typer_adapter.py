@@ -28,6 +28,8 @@ Rows = Sequence[tuple[str, str]]
 class SectionedCommand(TyperCommand):
     """A Typer command whose help has extra sections, such as a list of subcommands."""
 
+    opening_texts: Mapping[str, str] = {}
+    """Like `texts`, but printed before every other section."""
     arguments: Rows = ()
     options_title = "Options"
     lists: Mapping[str, Rows] = {}
@@ -35,15 +37,20 @@ class SectionedCommand(TyperCommand):
     """Sections after the lists, by title. Their lines are printed without wrapping."""
 
     def format_options(self, ctx: Any, formatter: Any) -> None:
+        _write_texts(formatter, self.opening_texts)
         _write_section(formatter, "Arguments", self.arguments)
         records = (parameter.get_help_record(ctx) for parameter in self.get_params(ctx))
         _write_section(formatter, self.options_title, [record for record in records if record])
         for title, rows in self.lists.items():
             _write_section(formatter, title, rows)
-        for title, text in self.texts.items():
-            if text:
-                with formatter.section(title):
-                    formatter.write(f"{indent(dedent(text), '  ')}\n")
+        _write_texts(formatter, self.texts)
+
+
+def _write_texts(formatter: Any, texts: Mapping[str, str]) -> None:
+    for title, text in texts.items():
+        if text:
+            with formatter.section(title):
+                formatter.write(f"{indent(dedent(text), '  ')}\n")
 
 
 def _write_section(formatter: Any, title: str, rows: Rows) -> None:
