@@ -56,6 +56,7 @@ from kvctl.transfer import backup as backups
 from kvctl_node.config import ClusterConfig, QuorumConfig
 from kvctl_node.config.data_centers import Quorum
 from kvctl_node.errors import InvalidRequestError, StoreError
+from kvctl_node.protocol.admin_messages import ComparisonRow
 from kvctl_node.protocol.link_fault import LinkFault
 
 if TYPE_CHECKING:
@@ -637,6 +638,22 @@ class Cluster:
             check_key(key, config.limits.key_bytes_max)
             unreachable = select_nodes(config, selectors) if selectors else ()
             return engine.ring(timeout_s=_REQUEST_TIMEOUT_S).locate(key, unreachable)
+
+    def repair(
+        self, *nodes: str, dc: str = "", timeout_s: float | None = None
+    ) -> tuple[ComparisonRow, ...]:
+        """Run anti-entropy repair on nodes (by default, all), as `kvctl repair` does.
+
+        Returns one row per pair of nodes. An unfinished pair has the `state` `"interrupted"`.
+
+        Args:
+            dc: A data center to bring up to date with the others, instead of `nodes`.
+
+        Raises:
+            `WaitTimeoutError`: The repair did not finish within `timeout_s`.
+        """
+        with self._open() as engine:
+            return engine.repair(*nodes, dc=dc, timeout_s=timeout_s, on_progress=lambda rows: None)
 
     def flush(self, *nodes: str, timeout_s: float = 30.0) -> StorageDocument:
         """Write the memtables of nodes (by default, all) to new SSTables, as `kvctl flush` does.
