@@ -237,6 +237,10 @@ class Node:
         chain, before = self._consensus.topology_log, self._ring.map
         is_first = chain.active is None
         if chain.activate_newest():
+            newly_lost = chain.newest.lost - self._ring.lost
+            for peer in sorted(newly_lost):
+                if self._liveness.mark_unreachable(peer):
+                    self._on_peer_lost(peer, "declared lost", now)
             self._ring.activate(chain.newest)
             self.parts.quorum.adopt_placement(chain.newest.read_placement)
             self.parts.addresses.update(chain.newest)
@@ -245,8 +249,28 @@ class Node:
             # Replacing a member's disk changes the topology but not the ring.
             if self._ring.map.hash != before.hash or (is_first and self._ring.moving):
                 self._on_ring_change(now)
+            if newly_lost:
+                self.parts.rebuild.restart_streaming()
             if is_first:
                 self.parts.rebuild.on_first_topology()
+            if self._is_fenced(self._ring.name) and self._consensus.is_member:
+                self._membership.retire_lost_disk()
+                self._distrust_disk("it was declared lost")
+
+    def _is_fenced(self, name: str) -> bool:
+        """Return whether a member is marked as lost, and must not count toward any quorum.
+
+        Rebuilds skip such a member, so a write that it acknowledged could be lost. If it does come
+        back, it rejoins like a node with a restored disk: under a new UUID, whose admission clears
+        the mark.
+        """
+        return name in self._ring.lost
+
+    def _distrust_disk(self, reason: str) -> None:
+        """Catch up with the topology, scrub the disk and rebuild, as after a restore."""
+        self.parts.rebuild.rebuild(reason)
+        self._consensus.on_stale_disk()
+        self._scrub.begin()
 
     def _update_own_membership(self) -> None:
         """Check whether the active topology lists this node as a member.
@@ -313,6 +337,11 @@ class Node:
         if sender not in ring.members:
             self._handle_non_member(sender, messages, now)
             return
+        if self._ring.lost and self._is_fenced(sender):
+            if any(type(message) is Ping for message in messages):
+                self._consensus.on_link(sender)  # One of the two has an outdated topology.
+            self._handle_non_member(sender, messages, now)
+            return
         liveness.last_received_s[sender] = now.monotonic_s
         if sender not in liveness.reachable:
             self._membership.on_message_from_unreachable(sender, now)
@@ -349,7 +378,7 @@ class Node:
     def _handle_non_member(
         self, sender: str, messages: Sequence[PeerMessage], now: Instant
     ) -> None:
-        """Accept only topology messages from a node that is joining, removed or far behind."""
+        """Accept only topology messages from a node that is joining, removed, lost or behind."""
         topology_messages = [message for message in messages if isinstance(message, MapMessage)]
         self.rejected_messages += len(messages) - len(topology_messages)
         self._dispatch(sender, topology_messages, now)
@@ -361,9 +390,7 @@ class Node:
     def on_gossip_digest(self, sender: str, message: GossipDigest, now: Instant) -> None:
         """Handle a gossip digest, and start a rebuild if it shows that this disk is outdated."""
         if self._membership.on_gossip_digest(sender, message, now):
-            self.parts.rebuild.rebuild("its peers remember a later disk")
-            self._consensus.on_stale_disk()
-            self._scrub.begin()
+            self._distrust_disk("its peers remember a later disk")
 
     def on_ping_ack(self, sender: str, message: PingAck, now: Instant) -> None:
         """Handle a probe response, and resume waiting work if the peer has become reachable."""

@@ -416,13 +416,21 @@ class MembershipService:
         if is_stale:
             if not identity.forgot_votes:
                 identity.reset_storage_uuid(self._storage, self._rng.randbytes(16).hex())
-            identity.retire_actors(self._storage, above=message.your_actor_epoch)
-            identity.raise_generation(self._storage, above=message.your_generation)
-            own.begin_generation(identity.generation)
-            self._publish()
+            self._begin_generation(message.your_generation, message.your_actor_epoch)
             fields = {"generation": identity.generation, "actor_epoch": identity.actor_epoch}
             self._outbox.record("disk_is_older", witness=witness, **fields)
         return is_stale
+
+    def retire_lost_disk(self) -> None:
+        """Take a new UUID, generation and actor epoch, because this disk was declared lost."""
+        self._identity.reset_storage_uuid(self._storage, self._rng.randbytes(16).hex())
+        self._begin_generation()
+
+    def _begin_generation(self, seen_generation: int = 0, seen_actor_epoch: int = 0) -> None:
+        self._identity.retire_actors(self._storage, above=seen_actor_epoch)
+        self._identity.raise_generation(self._storage, above=seen_generation)
+        self.gossip.own.begin_generation(self._identity.generation)
+        self._publish()
 
     # ------------------------------------------------------------ failure detection
 

@@ -97,6 +97,8 @@ class MerkleReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=86
     """For a closing query, a bound on the replier's promises for linearizable keys."""
     corrupt: tuple[int, ...] = ()
     """For a closing query, the partitions that the replier left out because it cannot list them."""
+    lost: tuple[str, ...] | None = None
+    """The members that the replier has fenced off as lost, or None if it does not report them."""
 
 
 class MerkleKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=87):

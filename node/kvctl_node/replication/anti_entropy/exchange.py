@@ -345,6 +345,9 @@ class Exchange:
                 message_id = self._context.outbox.next_id()
                 query = MerkleQuery(message_id, level, tuple(parents), hashes, 0, closing)
                 [reply] = yield from self._request([query], MerkleReply)
+                # A rebuild skips lost members, so its sources must have stopped serving them.
+                if reply.lost is not None and not self._context.ring.lost.issubset(reply.lost):
+                    raise _EndedEarlyError("the nodes do not agree yet on which members are lost")
                 if reply.state == MerkleState.READY:
                     self._reason = ""
                     return reply

@@ -78,7 +78,9 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
         if level is MerkleLevel.PARTITION:
             # This node repairs its corrupt partitions key by key, in exchanges that it initiates.
             differing = [partition for partition in differing if partition not in pair.corrupt]
-        self.outbox.send(sender, MerkleReply(message.id, MerkleState.READY, tuple(differing)))
+        lost = tuple(sorted(self.ring.lost))
+        reply = MerkleReply(message.id, MerkleState.READY, tuple(differing), lost=lost)
+        self.outbox.send(sender, reply)
 
     def _unverified_partitions(self, pair: PairTree) -> set[int]:
         """Return the shared partitions in which this node may have missing or corrupt data."""

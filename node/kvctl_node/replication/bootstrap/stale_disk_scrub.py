@@ -43,7 +43,7 @@ A witness is a replica whose records are authoritative, or that lost only its la
 power failure (a reap's watermark is lost together with its deletions). If all other replicas of a
 partition respond that they cannot be witnesses, their disks are stale or new too. This disk may
 then hold the only remaining records, so nothing is dropped. If some replicas do not respond, the
-node waits, since it has no quorum without them anyway.
+node waits until they do or are declared lost, since it has no quorum without them anyway.
 
 An unreadable record causes the scrub to skip the record before it and the rest of its partition.
 """
@@ -157,7 +157,7 @@ class StaleDiskScrub:
         cursor: Position | None = Position(0, b"")
         self._witnesses.clear()
         yield from self._find_witnesses()
-        while cursor is not None and max(self._witnesses.values()) > 0:
+        while cursor is not None and max(self._witnesses.values(), default=0) > 0:
             candidates, cursor = self._read_candidates(cursor)
             while candidates:
                 candidates = yield from self._check_candidates(candidates)
@@ -183,10 +183,10 @@ class StaleDiskScrub:
 
     def _has_enough_witnesses(self) -> bool:
         """Return whether every partition has a witness or is known to have none."""
-        witnesses, own_name = self._witnesses, self._ring.name
+        witnesses, excused = self._witnesses, {self._ring.name, *self._ring.lost}
         return all(
             any(witnesses.get(owner, -1) >= 0 for owner in row)
-            or all(owner in witnesses for owner in row if owner != own_name)
+            or all(owner in witnesses for owner in row if owner not in excused)
             for row in set(self._ring.map.owners)
         )
 
@@ -213,7 +213,7 @@ class StaleDiskScrub:
 
         Return the records whose witness did not respond.
         """
-        through_ms = max(self._witnesses.values())
+        through_ms = max(self._witnesses.values(), default=0)
         by_witness: dict[str, list[_Candidate]] = {}
         for candidate in candidates:
             witness = self._witness_for(candidate.partition)

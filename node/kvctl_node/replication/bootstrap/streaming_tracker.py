@@ -24,7 +24,8 @@ is not authoritative at the end of the exchange, because listing keys can reveal
 replicas, and fewer than W disks are lost between two repairs. Any N - W + 1 authoritative replicas
 therefore include one that has the write. Similarly, any R of them include one that has the result
 of a blocking read repair, which ensured N - R + 1 copies. Failing that, all replicas that are not
-permanently lost together hold everything that can be recovered.
+permanently lost together hold everything that can be recovered. A lost replica may still be
+running, so an exchange counts only if both sides had fenced it off before the exchange began.
 
 With several data centers, the same must hold within this node's data center, to cover writes that
 needed only a local majority. A node that replaces a specific replica needs to stream only from that
