@@ -114,13 +114,14 @@ class AsyncClient(BaseClient):
         r: Quorum | None = None,
         via: str | None = None,
         gaps: ScanGaps | None = None,
+        complete: bool = False,
     ) -> AsyncIterator[GetResult]:
         """Iterate over a `Client.scan` with `async for`.
 
         An invalid `r` is not reported until the first iteration.
         """
         build = self._page_builder(
-            prefix, limit, keys_only=keys_only, conflicts_only=conflicts_only
+            prefix, limit, keys_only=keys_only, conflicts_only=conflicts_only, complete=complete
         )
 
         async def read_page(query: PageQuery) -> Page:

@@ -222,7 +222,13 @@ class BaseClient:
         return pending
 
     def _page_builder(
-        self, prefix: str | bytes, limit: int | None, *, keys_only: bool, conflicts_only: bool
+        self,
+        prefix: str | bytes,
+        limit: int | None,
+        *,
+        keys_only: bool,
+        conflicts_only: bool,
+        complete: bool,
     ) -> Callable[..., PendingPage]:
         """Validate a scan's arguments, and return a function that builds its page requests."""
         if limit is not None:
@@ -233,6 +239,7 @@ class BaseClient:
             limit=max(1, min(limit or SCAN_PAGE_KEYS, SCAN_PAGE_KEYS)),
             keys_only=keys_only,
             conflicts_only=conflicts_only,
+            complete=complete,
         )
 
     def _describe_request(self, via: str | None = None) -> Pending:
@@ -301,6 +308,7 @@ class Client(BaseClient, KeyValueClient):
         r: Quorum | None = None,
         via: str | None = None,
         gaps: ScanGaps | None = None,
+        complete: bool = False,
     ) -> Iterator[GetResult]:
         """Iterate over the keys that start with `prefix`, in ring order rather than key order.
 
@@ -318,6 +326,8 @@ class Client(BaseClient, KeyValueClient):
             via: Name of the node that must coordinate the scan. By default, the client chooses.
             gaps: Pass a `ScanGaps` to continue past token ranges that have no read quorum. The
                 scan records those ranges in it, and their keys may be missing or stale.
+            complete: Fail if unreachable nodes could hold the only copies of an acknowledged
+                write, as a backup does.
 
         Raises:
             `UnavailableError`: A page could not be read. With `gaps`, a range without a read
@@ -328,7 +338,7 @@ class Client(BaseClient, KeyValueClient):
         from kvctl.client.scans import Scan  # noqa: PLC0415 - keeps `kvctl get` fast
 
         build = self._page_builder(
-            prefix, limit, keys_only=keys_only, conflicts_only=conflicts_only
+            prefix, limit, keys_only=keys_only, conflicts_only=conflicts_only, complete=complete
         )
         self.check_replicas(r=r)  # Fail now rather than on the first iteration.
 

@@ -424,6 +424,7 @@ class RequestBuilder:
         keys_only: bool = True,
         conflicts_only: bool = False,
         partial: bool = False,
+        complete: bool = False,
         via: str | None = None,
     ) -> PendingPage:
         """Build a request for a scan page of at most `limit` keys, starting at `cursor`."""
@@ -440,6 +441,7 @@ class RequestBuilder:
             conflicts_only=bool(conflicts_only),
             partial=partial,
             with_expiry=True,
+            complete=bool(complete),
         )
         return self.generic_request(PendingPage, request, via)
 

@@ -105,9 +105,12 @@ def write_backup(
     directory: Path,
     *,
     r: Quorum | None,
+    complete: bool = True,
     on_key: Callable[[], None] = lambda: None,
 ) -> BackupDocument:
     """Write a backup of every key to `directory`, calling `on_key` after each key.
+
+    With `complete`, the backup fails instead of omitting an acknowledged write.
 
     Raise `InvalidRequestError` if the directory already contains a backup, and `OSError` if writing
     fails. Errors from the scan propagate.
@@ -117,7 +120,8 @@ def write_backup(
     directory.mkdir(parents=True, exist_ok=True)
     draft = directory / f"{RECORDS_FILE}.{secrets.token_hex(4)}"  # Backups may run concurrently.
     try:
-        keys, siblings, format_number = _write_records(draft, client, r, on_key)
+        results = client.scan(r=r, complete=complete)
+        keys, siblings, format_number = _write_records(draft, results, on_key)
         require_no_backup(directory)
         manifest = BackupManifest(
             format=format_number,
@@ -143,7 +147,7 @@ def write_backup(
 
 
 def _write_records(
-    path: Path, client: Client, r: Quorum | None, on_key: Callable[[], None]
+    path: Path, results: Iterable[GetResult], on_key: Callable[[], None]
 ) -> tuple[int, int, int]:
     """Write all records to `path`.
 
@@ -153,7 +157,7 @@ def _write_records(
     format_number = FORMAT_WITHOUT_EXPIRY
     with path.open("wb") as file:
         with gzip.GzipFile(RECORDS_FILE, "wb", _COMPRESSION, file, mtime=0) as compressed:
-            for result in client.scan(r=r):
+            for result in results:
                 if versions := result.siblings:
                     compressed.write(backup_line(result) + b"\n")
                     siblings += len(versions) > 1

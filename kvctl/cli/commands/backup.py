@@ -24,6 +24,8 @@ from kvctl.transfer.backup import (
     write_backup,
 )
 from kvctl_node.config.data_centers import QUORUM_NAMES, Quorum
+from kvctl_node.errors import UnavailableError
+from kvctl_node.protocol.client_messages import SCAN_INCOMPLETE
 
 
 @command("backup", needs=Capability.BACKUP)
@@ -43,7 +45,9 @@ def backup(
     """Back up all records, including siblings, to a directory.
 
     The cluster keeps serving requests. The backup contains every write that was acknowledged before
-    the command started. It is not a point-in-time snapshot: each key is read at a different moment.
+    the command started, and fails if unreachable nodes may hold the only copies of one. To back up
+    what is reachable instead, pass -r or --level. A backup is not a point-in-time snapshot: each
+    key is read at a different moment.
 
     Examples:
       kvctl backup monday
@@ -56,9 +60,17 @@ def backup(
         run.connect_builtin(at, r=r) as client,
         Progress("backup", enabled=not run.out.quiet) as progress,
     ):
-        if r is None and at.level is None:
+        complete = r is None and at.level is None
+        if complete:
             r = overlapping_read_quorum(config.quorum)
-        document = write_backup(client, cluster.name, directory, r=r, on_key=progress.advance)
+        try:
+            document = write_backup(
+                client, cluster.name, directory, r=r, complete=complete, on_key=progress.advance
+            )
+        except UnavailableError as error:
+            if SCAN_INCOMPLETE in error.message:
+                error.hint += f", or add `-r {r}` to back up without those writes"
+            raise
     row = (str(directory), f"{document.keys:,}", f"{document.siblings:,}", f"{document.bytes:,}")
     run.out.action_result(document, Table(("BACKUP", ">KEYS", ">WITH SIBLINGS", ">BYTES"), [row]))
 

@@ -9,7 +9,8 @@ from typing import Annotated
 from kvctl.cli.context import Invocation
 from kvctl.client import ScanGaps
 from kvctl.engine.capabilities import Capability
-from kvctl_node.errors import OverloadedError, UnavailableError
+from kvctl_node.errors import UnavailableError
+from kvctl_node.protocol.client_messages import SCAN_WITHOUT_QUORUM
 
 Partial = Annotated[
     bool,
@@ -22,7 +23,7 @@ Partial = Annotated[
 def reporting_gaps(run: Invocation, *, partial: bool) -> Iterator[ScanGaps | None]:
     """Yield the value for the `gaps` argument of `Client.scan`, and warn about gaps on exit.
 
-    If `partial` is false and the scan fails with `UnavailableError`, add a hint that suggests
+    If `partial` is false and the scan fails for lack of a quorum, add a hint that suggests
     `--partial`, provided that the engine supports it.
     """
     gaps = ScanGaps() if partial else None
@@ -30,7 +31,7 @@ def reporting_gaps(run: Invocation, *, partial: bool) -> Iterator[ScanGaps | Non
         yield gaps
     except UnavailableError as error:
         has_option = Capability.PARTIAL_SCANS in run.engine.capabilities
-        if has_option and not partial and not isinstance(error, OverloadedError):
+        if has_option and not partial and SCAN_WITHOUT_QUORUM in error.message:
             hint = "add --partial to list what is reachable"
             error.hint = f"{hint}, or {error.hint}" if error.hint else hint
         raise

@@ -18,12 +18,20 @@ count toward each replica's limit. If they leave the page less than half full, t
 again with a larger limit, up to `PAGE_KEYS_MAX`. A small page thus skips them as quickly as a large
 one, yet reads few records where there are none.
 
+**Complete scans**, which backups use, must see every acknowledged write, even one that fewer than W
+primaries hold. Two more rules apply to them:
+
+* The page fails if the nodes that did not respond could have acknowledged a write on their own.
+* An extra round first collects the records of fallback nodes. A fallback drops its record after
+  handing it off, so a single round could read the primaries too early and the fallback too late.
+
 A scan is not a snapshot: concurrent writes may or may not appear.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator
 
 from kvctl_node.causality.dvvset import (
     Sibling,
@@ -36,6 +44,7 @@ from kvctl_node.causality.dvvset import (
 from kvctl_node.causality.expiry import without_expired
 from kvctl_node.causality.idempotency import decode_idempotency_log
 from kvctl_node.causality.register import is_proposal, to_proposal
+from kvctl_node.config import QuorumMode
 from kvctl_node.config.data_centers import ConsistencyLevel, majority
 from kvctl_node.coordinator.base import (
     CoordinatingNode,
@@ -47,7 +56,12 @@ from kvctl_node.coordinator.base import (
 from kvctl_node.coordinator.errors import UNREACHABLE_HINT
 from kvctl_node.errors import CorruptRecordError, FailureKind
 from kvctl_node.ports import Instant, Position
-from kvctl_node.protocol.client_messages import ClientScan, ScanDone
+from kvctl_node.protocol.client_messages import (
+    SCAN_INCOMPLETE,
+    SCAN_WITHOUT_QUORUM,
+    ClientScan,
+    ScanDone,
+)
 from kvctl_node.protocol.peer_messages import ReplicaRefused, ReplicaScan, ReplicaScanReply
 from kvctl_node.replication.replica.range_scan import END_OF_SCAN, PAGE_KEYS_MAX, read_range
 from kvctl_node.ring.partition_map import ReplicaSet
@@ -72,6 +86,15 @@ class ScanCoordinator(RequestCoordinator):
         self._pages: dict[str, ReplicaScanReply] = {}
         """The latest response of each node. Every round starts at the same position."""
         self._waiting: set[str] = set()
+        self._is_reading_strays = self._reads_strays_first
+        self._stray_pages: list[ReplicaScanReply] = []
+        self._missed_strays: set[str] = set()
+        """The nodes that did not respond in the extra round of a complete scan."""
+
+    @property
+    def _reads_strays_first(self) -> bool:
+        ring = self.here.ring.map
+        return self._request.complete and len(ring.members) > ring.n
 
     def start(self, now: Instant) -> None:
         here, request = self.here, self._request
@@ -91,13 +114,14 @@ class ScanCoordinator(RequestCoordinator):
             self._replica_limit,
             self.deadline_ms,
             request.conflicts_only,
+            self._is_reading_strays,
         )
         for node in nodes:
             if node != here.name:
                 self._waiting.add(node)
                 here.outbox.send(node, message)
         try:
-            self._pages[here.name] = read_range(here.replica, message)
+            self._pages[here.name] = read_range(here.ring, here.replica, message)
         except CorruptRecordError as error:
             here.outbox.record("scan_incomplete", reason=error.message)
         self._check_progress()
@@ -125,14 +149,27 @@ class ScanCoordinator(RequestCoordinator):
     def _check_progress(self, *, may_retry: bool = True) -> None:
         if self._waiting or self.done:
             return
+        if self._is_reading_strays:
+            pages, self._pages, self._is_reading_strays = self._pages, {}, False
+            self._stray_pages = list(pages.values())
+            self._missed_strays = set(self.here.ring.map.members) - pages.keys()
+            self._query(self.here.liveness.filter_reachable(tuple(pages)) if may_retry else ())
+            return
         entries, horizon = self._merged_page(self._horizon())
         short = None if self._request.partial else next(self._ranges_without_quorum(horizon), None)
         if short is not None:
             self.fail(
                 FailureKind.UNAVAILABLE,
-                f"read quorum not met: fewer than R={self._read_quorum()} replicas of range "
-                f"{short} "
-                "responded",
+                f"{SCAN_WITHOUT_QUORUM}: fewer than R={self._read_quorum()} replicas of range "
+                f"{short} responded",
+                hint=UNREACHABLE_HINT,
+            )
+            return
+        if self._request.complete and (unseen := self._unseen_write_quorum(horizon)):
+            self.fail(
+                FailureKind.UNAVAILABLE,
+                f"{SCAN_INCOMPLETE}: {', '.join(unseen)} did not respond, and "
+                "may hold writes that no other node has",
                 hint=UNREACHABLE_HINT,
             )
             return
@@ -166,7 +203,8 @@ class ScanCoordinator(RequestCoordinator):
     @property
     def _is_dc_local(self) -> bool:
         """Whether the consistency level limits the scan to the local data center."""
-        return self.here.quorum.reads[self._request.r].level is not ConsistencyLevel.QUORUM
+        level = self.here.quorum.reads[self._request.r].level
+        return level is not ConsistencyLevel.QUORUM and not self._request.complete
 
     def _nodes_to_query(self, nodes: ReplicaSet) -> ReplicaSet:
         return self.here.ring.in_local_dc(nodes) if self._is_dc_local else nodes
@@ -176,9 +214,12 @@ class ScanCoordinator(RequestCoordinator):
             return majority(len(self._nodes_to_query(self.here.ring.map.owners[0])))
         return self.here.quorum.reads[self._request.r].count
 
+    def _all_pages(self) -> list[ReplicaScanReply]:
+        return [*self._stray_pages, *self._pages.values()]
+
     def _horizon(self) -> Position | None:
         """Return the position up to which all responses are complete (None: end of the ring)."""
-        ends = [Position(page.next_partition, page.next_key) for page in self._pages.values()]
+        ends = [Position(page.next_partition, page.next_key) for page in self._all_pages()]
         return min((end for end in ends if end != END_OF_SCAN), default=None)
 
     def _ranges_without_quorum(self, horizon: Position | None) -> Iterator[int]:
@@ -205,12 +246,48 @@ class ScanCoordinator(RequestCoordinator):
                 else:
                     satisfied.add(group)
 
+    def _unseen_write_quorum(self, horizon: Position | None) -> Collection[str]:
+        """Return the unresponsive nodes that may hold the only copies of a write in the page.
+
+        The other nodes that acknowledged such a write may have lost their data since.
+        """
+        ring = self.here.ring
+        silent = self._missed_strays | (set(ring.map.members) - self._pages.keys())
+        if silent <= ring.lost:
+            return ()
+        unproven = {node: frozenset(page.unproven) for node, page in self._pages.items()}
+        last = ring.map.partitions - 1 if horizon is None else horizon.partition
+        for partition in range(self._request.partition, last + 1):
+            unseen = silent.union(node for node in unproven if partition in unproven[node])
+            for nodes, needed in self._write_quorums(ring.map.owners[partition]):
+                holders = unseen.intersection(nodes)
+                if len(holders) >= needed and (awaited := (holders & silent) - ring.lost):
+                    return sorted(awaited)
+        return ()
+
+    def _write_quorums(self, owners: ReplicaSet) -> Iterator[tuple[Collection[str], int]]:
+        """Yield each group of nodes that can acknowledge a write by default, and how many must."""
+        ring, quorum = self.here.ring, self.here.quorum
+        nodes = ring.map.members if quorum.mode is QuorumMode.SLOPPY else owners
+        dcs = ring.dc_by_node
+        if dcs and quorum.level is not ConsistencyLevel.QUORUM:
+            needed = {dc: majority(n) for dc, n in Counter(dcs[node] for node in owners).items()}
+            if quorum.level is ConsistencyLevel.LOCAL:
+                for dc, count in needed.items():
+                    yield [node for node in nodes if dcs[node] == dc], count
+            else:
+                yield nodes, sum(needed.values())
+        else:
+            yield nodes, quorum.w
+        if ring.linearizable:
+            yield owners, majority(len(owners))
+
     def _merged_page(
         self, horizon: Position | None
     ) -> tuple[list[tuple[bytes, bytes]], Position | None]:
         """Return up to `limit` merged keys before the horizon, and the start of the next page."""
         records: dict[Position, set[_EncodedRecord]] = {}
-        for response in self._pages.values():
+        for response in self._all_pages():
             for partition, key, content, recent in response.entries:
                 position = Position(partition, key)
                 if horizon is None or position < horizon:

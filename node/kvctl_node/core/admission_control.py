@@ -138,5 +138,8 @@ def admission_rejection(request: DATA_REQUESTS, name: str, refusal: Refusal) -> 
         missing = "which keys were deleted" if knows_ring else "the current topology"
         message = f"{name} started from a stale disk and must first learn {missing} from its peers"
         needed = "another replica of each key" if knows_ring else "a majority of the nodes"
-        hint = f"run `kvctl status` to check for down nodes; {name} needs to reach {needed}"
+        hint = (
+            "send the request through another node, or run `kvctl status` to check for down "
+            f"nodes; {name} needs to reach {needed}"
+        )
     return Failed(request.id, FailureKind.UNAVAILABLE, message, hint)

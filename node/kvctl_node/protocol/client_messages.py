@@ -159,6 +159,12 @@ class ClientGet(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=2):
     record."""
 
 
+SCAN_WITHOUT_QUORUM = "read quorum not met"
+"""The start of the message for a page that would succeed with `ClientScan.partial`."""
+SCAN_INCOMPLETE = "cannot read every acknowledged write"
+"""The start of the message for a page that would succeed without `ClientScan.complete`."""
+
+
 @final
 class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
     """Read one page of keys in (token range, key) order, starting at `partition` and `key`.
@@ -171,6 +177,9 @@ class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
 
     With `with_expiry`, the versions in a `keys_only` page keep their expiry. It is optional
     because a client without expiry support cannot decode them.
+
+    With `complete`, the page fails unless it covers every acknowledged write, including those that
+    only fallback nodes or another data center hold.
     """
 
     id: int
@@ -184,6 +193,7 @@ class ClientScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=3):
     conflicts_only: bool = False
     partial: bool = False
     with_expiry: bool = False
+    complete: bool = False
 
 
 class ClientDescribe(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=4):

@@ -193,6 +193,8 @@ class ReplicaScan(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=70
     deadline_ms: int
     conflicts_only: bool = False
     """Whether the receiver may omit keys without siblings, if that is cheaper."""
+    strays_only: bool = False
+    """Whether the receiver may omit the ranges that it owns."""
 
 
 class ReplicaScanReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=71):

@@ -275,7 +275,7 @@ class ReplicaService:
     def on_replica_scan(self, sender: str, message: ReplicaScan, now: Instant) -> None:
         """Respond with a page of local records."""
         try:
-            self._outbox.send(sender, read_range(self._replica, message))
+            self._outbox.send(sender, read_range(self._ring, self._replica, message))
         except CorruptRecordError:
             self.reject(sender, message.id, FailureKind.UNAVAILABLE, "corrupt records")
 

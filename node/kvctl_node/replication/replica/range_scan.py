@@ -6,6 +6,7 @@ from kvctl_node.ports import Position
 from kvctl_node.protocol.peer_messages import ReplicaScan, ReplicaScanReply
 from kvctl_node.replication.replica.local_replica import Replica
 from kvctl_node.ring.partitioner import partition_of
+from kvctl_node.topology.active_ring import ActiveRing
 
 PAGE_KEYS_MAX = 512
 PAGE_BYTES_MAX = 1024 * 1024
@@ -18,12 +19,14 @@ Entry = tuple[int, bytes, bytes, bytes]
 """A scan result: (partition, key, encoded object, encoded idempotency records)."""
 
 
-def read_range(replica: Replica, scan: ReplicaScan) -> ReplicaScanReply:
+def read_range(ring: ActiveRing, replica: Replica, scan: ReplicaScan) -> ReplicaScanReply:
     """Return the next page of local records that match the scan's prefix.
 
     An empty page does not imply the end of the scan. With `conflicts_only`, keys without siblings
     may be omitted. Raise `CorruptRecordError` if a record is unreadable.
     """
+    if scan.strays_only and not _may_hold_strays(ring, replica, scan.partition):
+        return ReplicaScanReply(scan.id, (), *END_OF_SCAN)
     use_conflict_list = scan.conflicts_only and len(replica.conflicted) <= CONFLICTS_SORTED_MAX
     read = _read_conflicts if use_conflict_list else _read_all
     start, limit = Position(scan.partition, scan.key), min(scan.limit, PAGE_KEYS_MAX)
@@ -33,6 +36,15 @@ def read_range(replica: Replica, scan: ReplicaScan) -> ReplicaScanReply:
         partition for partition in all_unverified if after is None or partition <= after.partition
     )
     return ReplicaScanReply(scan.id, tuple(entries), *(after or END_OF_SCAN), unverified)
+
+
+def _may_hold_strays(ring: ActiveRing, replica: Replica, first: int) -> bool:
+    """Return whether a range from `first` onward may have records that this node does not own."""
+    merkle = replica.merkle
+    return not all(
+        ring.owns(partition) or merkle.is_empty(partition)
+        for partition in range(first, merkle.partitions)
+    )
 
 
 def _read_all(
