@@ -1,7 +1,8 @@
 """Shared pytest configuration: signal handling, Hypothesis profiles and the `quick` marker.
 
 A shell starts background jobs with SIGINT ignored, and child processes inherit that setting. Many
-tests interrupt a subprocess, so the default handler is restored here.
+tests interrupt a subprocess, so the default handler is restored here. `nohup` ignores SIGHUP in the
+same way. A handler that does nothing protects the run just as well, and is not inherited.
 
 The tests start hundreds of processes. With `PYTHONDONTWRITEBYTECODE` set, every process would
 recompile the package and pytest would recompile the tests, so the variable is removed.
@@ -28,9 +29,12 @@ import pytest
 from hypothesis import settings
 
 import kvctl
+from tests.support.leaked_processes import FailOnLeakedProcesses
 from tests.support.long_tests import LeaveOutLongTests
 
 signal.signal(signal.SIGINT, signal.default_int_handler)
+if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+    signal.signal(signal.SIGHUP, lambda *_: None)
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 settings.register_profile("search", deadline=None, derandomize=False, max_examples=500)
@@ -51,12 +55,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Keep xdist's collection order, and apply `--long` and `-m quick`.
+    """Keep xdist's collection order, check for leaked processes, and apply `--long` and `-m quick`.
 
     By default, xdist schedules the files with the most tests first, which would leave files with a
     few long tests for last.
     """
     config.option.loadscopereorder = False
+    if not hasattr(config, "workerinput"):
+        config.pluginmanager.register(FailOnLeakedProcesses())
     if not config.option.long:
         config.pluginmanager.register(LeaveOutLongTests())
     if config.option.markexpr == QUICK:

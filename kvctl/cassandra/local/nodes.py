@@ -131,7 +131,8 @@ def wipe_nodes(
     cluster.save()
     for name in names:
         delete_data(cluster, name)
-    start_nodes(cluster, restart, timeout_s=timeout_s)
+    if restart:
+        start_nodes(cluster, restart, timeout_s=timeout_s)
     return tuple(names)
 
 

@@ -18,6 +18,7 @@ from kvctl.api import Cluster
 from kvctl.bench import runner
 from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command
+from tests.support.full_disk import FULL_DEVICE, needs_full_device
 
 DEADLINE_S = 30.0
 KVCTL = (sys.executable, "-m", "kvctl")
@@ -79,10 +80,11 @@ def duration_ns(span: dict[str, Any]) -> int:
     return int(span["endTimeUnixNano"]) - int(span["startTimeUnixNano"])
 
 
+@needs_full_device
 def test_trace_write_failure_does_not_hide_the_request_outcome(
     kvctl: Command, tmp_path: Path
 ) -> None:
-    outcome = kvctl("put", "untraced", "x", "--trace", "/dev/full")
+    outcome = kvctl("put", "untraced", "x", "--trace", str(FULL_DEVICE))
     assert outcome.code == 0 and "warning: cannot write the trace" in outcome.stderr
     for file, code in ((tmp_path / "no" / "file", 74), ("-", 2)):
         assert kvctl("put", "untraced", "y", "--trace", str(file)).code == code

@@ -20,6 +20,7 @@ from kvctl_node.errors import UnavailableError
 from tests.cli.cli_run import Command, CommandResult, without_reader
 from tests.cli.fake_client import FakeClient, stored_object
 from tests.cli.stopped_cluster import make_cluster
+from tests.support.full_disk import FULL_DEVICE
 
 KVCTL = (sys.executable, "-m", "kvctl")
 HALF_INVALID = b"".join(b'{"key":"k%d","value":"v"}\nnonsense\n' % number for number in range(50))
@@ -31,8 +32,8 @@ def test_load_completes_with_a_closed_or_full_stderr(
 ) -> None:
     assert kvctl("load", stdin=HALF_INVALID, closed=["stderr"]).code == 1
     assert len(store.objects) == 50
-    if Path("/dev/full").exists():
-        with Path("/dev/full").open("w") as full:
+    if FULL_DEVICE.is_char_device():
+        with FULL_DEVICE.open("w") as full:
             monkeypatch.setattr("tests.cli.cli_run.without_reader", lambda: full)
             assert kvctl("load", stdin=HALF_INVALID, closed=["stderr"]).code == 1
 

@@ -14,6 +14,7 @@ from kvctl.text.command_hints import wants_json
 from kvctl_node.errors import IndeterminateError
 from tests.cli.cli_run import Command
 from tests.cli.fake_client import FakeClient
+from tests.support.full_disk import FULL_DEVICE, needs_full_device
 
 
 def test_failure_is_reported_with_its_exit_code_and_kind(kvctl: Command, store: FakeClient) -> None:
@@ -56,10 +57,10 @@ def test_an_unreachable_node_that_is_stopped_is_recognized_in_any_wording(
     assert kvctl("get", "k") == (5, b"", stopped if names_stopped_node else f"error: {message}\n")
 
 
-@pytest.mark.skipif(not Path("/dev/full").exists(), reason="needs a device that is full")
+@needs_full_device
 def test_full_disk_on_stdout_is_reported_in_one_line() -> None:
     command = [sys.executable, "-m", "kvctl", "config", "explain", "r=1"]
-    with Path("/dev/full").open("wb") as full:
+    with FULL_DEVICE.open("wb") as full:
         process = subprocess.run(command, stdout=full, stderr=subprocess.PIPE, check=False)
     assert process.returncode == 74
     assert process.stderr == b"error: cannot write to standard output: No space left on device\n"

@@ -15,6 +15,7 @@ from kvctl.cassandra.local import membership, repair, replication, up_down
 from kvctl.cassandra.local.cluster_directory import CassandraDirectory, LocalCluster, PendingChange
 from kvctl.cassandra.local.keyspace import Schema
 from kvctl.cassandra.local.node_log import mark_start
+from kvctl.cassandra.local.processes import find_processes
 from kvctl.errors import ExitCode
 from tests.cli.cli_run import Command
 
@@ -262,6 +263,12 @@ def test_data_loss_can_be_accepted(create, arguments):
     servers = create(nodes=2, replicas=1)
     assert servers.run("wipe", *arguments).code == ExitCode.DONE
     assert not servers.has_data("n2")
+
+
+def test_wiping_a_stopped_cluster_starts_no_process(create):
+    servers = create(nodes=2)
+    assert servers.run("wipe", "n1").code == ExitCode.DONE
+    assert find_processes(servers.directory) == []
 
 
 def test_python_has_the_same_guards(create, monkeypatch):

@@ -6,7 +6,6 @@ import math
 import threading
 import time
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
@@ -25,6 +24,7 @@ from kvctl.harness.workloads import WORKLOADS
 from kvctl.stores.fault_schedule import FaultKind, PlannedFault, generate_schedule
 from kvctl.stores.target import FaultLifecycle
 from kvctl_node.errors import InvalidRequestError, StoreError, UnavailableError
+from tests.support.full_disk import FULL_DEVICE, needs_full_device
 from tests.unit.client.scripted_node import wait_until
 from tests.unit.harness.memory_target import MemoryTarget
 
@@ -185,8 +185,9 @@ def test_convergence_timeout_is_invalid_but_an_unavailable_store_is_unknown(
 
 
 @pytest.mark.slow
+@needs_full_device
 def test_full_disk_stops_the_history_file_but_not_the_run() -> None:
-    recorder = HistoryRecorder(Path("/dev/full"))
+    recorder = HistoryRecorder(FULL_DEVICE)
     run_trial(MemoryTarget(), recorder)
     recorder.close()
     assert recorder.failure is not None
