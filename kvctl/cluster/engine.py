@@ -206,10 +206,9 @@ class BuiltinEngine(Engine):
 
         if quorum is not None and not self.directory.exists():
             self.up(options)
-        with self._lock() as state:
+        with self._lock() as state, self.options.caller.lock(state.directory.faults_lock_path):
             erase_cluster(state, quorum)
         self.up(UpOptions())
-        self.heal()  # The gateways keep running, and hold their own client faults.
 
     def delete_all(self) -> None:
         self._replicas().delete_all()

@@ -29,6 +29,11 @@ class FaultySocket:
         """Whether some replies have not reached the socket."""
         return bool(self._unsent) or not self.replies.is_clear
 
+    @property
+    def is_clear(self) -> bool:
+        """Whether no data is delayed or has been lost, in either direction."""
+        return self.requests.is_clear and not self.holds_replies
+
     def events(self, wanted: int) -> int:
         """Return the events to poll the socket for, given those that the server wants."""
         events = wanted & ~EVENT_READ if self._is_at_eof else wanted

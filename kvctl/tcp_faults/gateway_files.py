@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -30,6 +31,8 @@ class GatewayPlan(msgspec.Struct, frozen=True):
 
     revision: int = 0
     faults: tuple[LinkFault, ...] = ()
+    cluster_resets: int = 0
+    """Incremented to make the gateways discard the requests that they have not completed."""
 
     def active_faults(self) -> list[LinkFault]:
         """Return the faults that have not expired."""
@@ -62,7 +65,12 @@ def read_report(directory: ClusterDirectory, gateway: str) -> GatewayReport:
 class PlanFollower:
     """A gateway's side of the files. Call `poll`, apply the faults, and then call `report`."""
 
-    def __init__(self, directory: ClusterDirectory, gateway: str) -> None:
+    def __init__(
+        self, directory: ClusterDirectory, gateway: str, discard_requests: Callable[[], None]
+    ) -> None:
+        """`poll` calls `discard_requests` whenever the cluster is being reset."""
+        self._discard_requests = discard_requests
+        self._cluster_resets = read_plan(directory).cluster_resets
         self._directory = directory
         self._path = _report_path(directory, gateway)
         self._revision = 0
@@ -72,6 +80,9 @@ class PlanFollower:
         """Return the active faults."""
         plan = read_plan(self._directory)
         self._revision = plan.revision
+        if plan.cluster_resets != self._cluster_resets:
+            self._cluster_resets = plan.cluster_resets
+            self._discard_requests()
         return plan.active_faults()
 
     def report(self, hits: dict[str, int]) -> None:

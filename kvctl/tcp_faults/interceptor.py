@@ -31,6 +31,12 @@ class Interceptors:
             else:
                 interceptor.refresh()
 
+    def discard_delayed(self) -> None:
+        """Reset the connections that have data in transit, so that it never arrives."""
+        for interceptor in list(self.by_protocol.values()):
+            if not interceptor.is_clear:
+                interceptor.reset()
+
     def intercept(self, protocol: Any) -> None:
         """Apply any faults to a connection, whose protocol must write through its `transport`."""
         if self.faults and protocol not in self.by_protocol and protocol.transport is not None:
@@ -47,18 +53,21 @@ class _Interceptor(asyncio.Protocol):
         self._faults = owner.faults
         self._requests, self._replies = Stream(), Stream()
         self._timer: asyncio.TimerHandle | None = None
-        self._is_closing = False
+        self._is_closing = self._is_at_eof = False
         self._transport.set_protocol(self)
         protocol.transport = self
+
+    @property
+    def is_clear(self) -> bool:
+        """Whether no data is delayed or has been lost, in either direction."""
+        return self._requests.is_clear and self._replies.is_clear
 
     def refresh(self) -> None:
         """Reset the connection if a cut has damaged it, or step aside if the faults are gone."""
         faults = self._faults
         if self._requests.must_reset(faults.requests) or self._replies.must_reset(faults.replies):
             self.reset()
-        elif (
-            self._requests.is_clear and self._replies.is_clear and not (faults or self.is_closing())
-        ):
+        elif self.is_clear and not (faults or self.is_closing()):
             self._transport.set_protocol(self._protocol)
             self._protocol.transport = self._transport
             del self._owner.by_protocol[self._protocol]
@@ -70,8 +79,13 @@ class _Interceptor(asyncio.Protocol):
 
     def _deliver(self) -> None:
         """Pass on the chunks that are due, and set a timer for the next one."""
+        if self._is_at_eof and (self._requests.has_gap or self._replies.has_gap):
+            self._transport.abort()  # The client has given up on the connection.
         while not self._transport.is_closing() and (data := self._requests.pop()) is not None:
-            self._protocol.data_received(data)
+            if data:
+                self._protocol.data_received(data)
+            elif not self._protocol.eof_received():
+                self.close()
         while not self._transport.is_closing() and (data := self._replies.pop()) is not None:
             if data:
                 self._transport.write(data)
@@ -90,6 +104,11 @@ class _Interceptor(asyncio.Protocol):
             self._deliver()
         else:
             self.reset()
+
+    def eof_received(self) -> bool:
+        self._is_at_eof = True
+        self.data_received(b"")
+        return True
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._owner.by_protocol.pop(self._protocol, None)

@@ -243,12 +243,12 @@ class LocalCassandraEngine(CassandraEngine):
 
     def reset(self, options: UpOptions, quorum: QuorumConfig | None) -> None:
         """Reset the cluster. With `options.schema`, also undo any changes to the schema."""
-        if options.schema is None:
+        statements = None if options.schema is None else read_statements(options.schema)
+        with suppress(ClusterNotFoundError):
+            ProxiedNetwork(self._load()).reset()
+        if statements is None:
             super().reset(options, quorum)
             return
-        statements = read_statements(options.schema)
-        with suppress(ClusterNotFoundError):
-            self.heal()
         self.up(replace(options, schema=None))
         with self._lock() as cluster:
             restore_schema(cluster, statements)

@@ -136,6 +136,12 @@ class ProxiedNetwork:
                 del plan.selectors[key]
         return Healed([fault for fault in active if fault.id in healed], ())
 
+    def reset(self) -> None:
+        """Remove all faults, and leave no delayed data in the proxy."""
+        with self._edit() as plan:
+            plan.faults, plan.selectors = [], {}
+            plan.cluster_resets += 1
+
     def _with_new_nodes(self, plan: NetworkPlan, fault: LinkFault) -> LinkFault:
         """Extend a fault to any new nodes that match its selector."""
         config = self._cluster.config

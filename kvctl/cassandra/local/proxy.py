@@ -57,6 +57,11 @@ class NetworkPlan(msgspec.Struct, kw_only=True):
     selectors: dict[str, LinkSelector] = {}
     """Each fault's links as the user specified them, so that they also match future nodes."""
     faults_made: int = 0
+    cluster_resets: int = 0
+    """Incremented to discard delayed CQL requests and to deliver delayed internode data at once.
+
+    Discarding a replica's write would create a hint, which could be delivered after the reset.
+    """
 
     def active_faults(self) -> list[LinkFault]:
         """Return the faults that have not expired."""
@@ -82,6 +87,7 @@ class Proxy:
     def __init__(self, hits: dict[str, int]) -> None:
         self.hits = Counter(hits)
         self._plan = NetworkPlan()
+        self._cluster_reset = asyncio.Event()
         self._faults: dict[Link, list[LinkFault]] = {}
         self._servers: dict[int, asyncio.Server] = {}
         self._relays: dict[tuple[str, int], CqlRelay] = {}
@@ -90,6 +96,11 @@ class Proxy:
 
     async def apply(self, plan: NetworkPlan) -> None:
         """Listen on the plan's ports and apply its unexpired faults. Raises `OSError`."""
+        if plan.cluster_resets != self._plan.cluster_resets:
+            for relay in self._relays.values():
+                relay.interceptors.discard_delayed()
+            self._cluster_reset.set()
+            self._cluster_reset = asyncio.Event()
         self._plan, self._faults = plan, {}
         for fault in plan.active_faults():
             for link in fault.node_links:
@@ -183,13 +194,15 @@ class Proxy:
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, link: Link | None
     ) -> None:
         """Copy one direction of a connection. Delays overlap, and never reorder bytes."""
-        queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(_QUEUED_CHUNKS_MAX)
+        queue: asyncio.Queue[tuple[float, asyncio.Event, bytes]] = asyncio.Queue(_QUEUED_CHUNKS_MAX)
 
         async def deliver() -> None:
             while True:
-                due_s, data = await queue.get()
+                due_s, cluster_reset, data = await queue.get()
                 if (wait_s := due_s - time.monotonic()) > 0:
-                    await asyncio.sleep(wait_s)
+                    with suppress(TimeoutError):
+                        async with asyncio.timeout(wait_s):
+                            await cluster_reset.wait()
                 if not writer.is_closing():
                     writer.write(data)
                     with suppress(OSError):  # the opposite relay ends the connection
@@ -205,7 +218,7 @@ class Proxy:
                         assert link is not None
                         await self._discard(reader, link, writer)
                         break
-                    await queue.put((time.monotonic() + delay_s, chunk))
+                    await queue.put((time.monotonic() + delay_s, self._cluster_reset, chunk))
             await queue.join()
         finally:
             delivery.cancel()

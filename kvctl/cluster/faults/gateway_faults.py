@@ -6,13 +6,15 @@ direction in which the fault covers every node, as `client>*` and `*>client` do.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import Any
 
 from msgspec.structs import replace
 
-from kvctl.gateway.gateway_types import GATEWAYS
+from kvctl.gateway.gateway_types import GATEWAYS, GatewayKind
 from kvctl.paths import ClusterDirectory
-from kvctl.processes.discovery import find_background_processes
+from kvctl.processes.discovery import find_background_processes, kill_processes
 from kvctl.processes.polling import poll
 from kvctl.tcp_faults.gateway_files import GatewayPlan, read_plan, read_report, write_plan
 from kvctl_node.protocol.link_fault import CLIENT, LinkFault
@@ -47,6 +49,18 @@ class GatewayFaults:
         unresponsive = self._publish([fault for fault in active if fault not in removed])
         return self._with_hits(removed), unresponsive
 
+    @contextmanager
+    def discarding_requests(self) -> Iterator[None]:
+        """Remove all faults, and make the gateways discard their unfinished requests.
+
+        The gateways do so while the block runs. Any that does not confirm it is killed.
+        """
+        directory, plan = self._directory, read_plan(self._directory)
+        write_plan(directory, GatewayPlan(plan.revision + 1, (), plan.cluster_resets + 1))
+        yield
+        for kind in self._wait_until_applied(plan.revision + 1):
+            kill_processes(find_background_processes(directory.path, kind.flag))
+
     def faults(self) -> list[LinkFault]:
         """Return the active faults. Hits count TCP reads and writes rather than messages."""
         return self._with_hits(read_plan(self._directory).active_faults())
@@ -59,9 +73,14 @@ class GatewayFaults:
         ]
 
     def _publish(self, faults: list[LinkFault]) -> tuple[str, ...]:
+        plan = read_plan(self._directory)
+        plan = replace(plan, revision=plan.revision + 1, faults=tuple(faults))
+        write_plan(self._directory, plan)
+        return tuple(f"the {kind.label}" for kind in self._wait_until_applied(plan.revision))
+
+    def _wait_until_applied(self, revision: int) -> list[GatewayKind[Any]]:
+        """Return the running gateways that do not confirm a revision in time."""
         directory = self._directory
-        revision = read_plan(directory).revision + 1
-        write_plan(directory, GatewayPlan(revision, tuple(faults)))
         waiting = [
             kind
             for kind in GATEWAYS
@@ -74,4 +93,4 @@ class GatewayFaults:
             ]
             if not waiting:
                 break
-        return tuple(f"the {kind.label}" for kind in waiting)
+        return waiting

@@ -10,6 +10,9 @@ host faults and statistics would remain. Instead, the nodes found the cluster ag
 Keeping the processes saves importing Python modules, which is most of a node's startup time. A node
 that exits or does not pause is started in the usual way.
 
+Before step 3, the gateways discard the requests that a fault has delayed or that they are still
+retrying, which would otherwise reach the empty cluster.
+
 The cluster keeps its ID, keys and ports, so existing clients reconnect as after any restart. Actor
 epochs keep growing, so a causal context from before the reset cannot supersede a later write.
 """
@@ -22,6 +25,7 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
+from kvctl.cluster.faults.gateway_faults import GatewayFaults
 from kvctl.cluster.lifecycle.nodes import record_identity, resume_nodes
 from kvctl.cluster.state.autoscale import STATE_FILE
 from kvctl.cluster.state.locked_state import LockedState
@@ -52,9 +56,10 @@ def erase_cluster(state: LockedState, quorum: QuorumConfig | None) -> None:
     The current nodes become the founding members. `quorum` supplies the R, W and mode to restore.
     """
     _stop_membership_changes(state)
-    _release_directories(state)
-    for name in state.config.names:
-        _empty_directory(state, name)
+    with GatewayFaults(state.directory).discarding_requests():
+        _release_directories(state)
+        for name in state.config.names:
+            _empty_directory(state, name)
     config = replace(state.config, members_changed=False)
     if quorum is not None:
         n = config.quorum.n  # It follows the number of members in a small cluster.

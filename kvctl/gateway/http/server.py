@@ -51,7 +51,8 @@ async def _run(directory: ClusterDirectory) -> None:
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(PagingClient(config, directory.keys))
         api = HttpApi(client, config, token=settings.token())
-        plan, connections = PlanFollower(directory, HTTP.name), _Connections()
+        connections = _Connections()
+        plan = PlanFollower(directory, HTTP.name, connections.discard_requests)
         connections.follow(plan)
         server = await start_server(
             api, listen(settings.port), connections_max=connections_max, connections=connections
@@ -77,6 +78,14 @@ class _Connections:
     def __init__(self) -> None:
         self.open: set[_Connection] = set()
         self.interceptors = Interceptors()
+        self.handlers: set[asyncio.Task[None]] = set()
+        """The tasks that are running a request, even if its client has disconnected."""
+
+    def discard_requests(self) -> None:
+        """Abandon the delayed and running requests, and close their connections."""
+        self.interceptors.discard_delayed()
+        for task in self.handlers:
+            task.cancel()
 
     def follow(self, plan: PlanFollower) -> None:
         self.interceptors.update(plan.poll(), self.open)
@@ -91,16 +100,22 @@ async def start_server(
     connections: _Connections | None = None,
 ) -> asyncio.Server:
     """Start serving `api` on a listening socket."""
-    manager = web.Server(partial(_handle, api))
-    protocol = partial(_Connection, manager, api, connections or _Connections(), connections_max)
+    connections = connections or _Connections()
+    manager = web.Server(partial(_handle, api, connections))
+    protocol = partial(_Connection, manager, api, connections, connections_max)
     return await asyncio.get_running_loop().create_server(protocol, sock=listener, backlog=BACKLOG)
 
 
-async def _handle(api: HttpApi, request: web.BaseRequest) -> web.StreamResponse:
+async def _handle(
+    api: HttpApi, connections: _Connections, request: web.BaseRequest
+) -> web.StreamResponse:
+    connections.handlers.add(task := request.task)
     try:
         response = await api.respond(request)
     except StoreError as error:
         response = error_response(error)
+    finally:
+        connections.handlers.discard(task)
     if not request.content.is_eof():
         response.force_close()  # the rest of the body may never arrive
     try:
@@ -133,6 +148,7 @@ class _Connection(web.RequestHandler):
         )
         self._connections = connections
         self._connections_max = connections_max
+        self._is_at_eof = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -145,6 +161,24 @@ class _Connection(web.RequestHandler):
     def connection_lost(self, exc: BaseException | None) -> None:
         self._connections.open.discard(self)
         super().connection_lost(exc)
+
+    def eof_received(self) -> bool:  # type: ignore[override]
+        """Keep a half-closed connection open until its requests have their responses."""
+        self._is_at_eof = True
+        is_idle = self._waiter is not None and not self._messages
+        self._close_after_last_request()
+        return not is_idle
+
+    async def finish_response(
+        self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
+    ) -> tuple[web.StreamResponse, bool]:
+        result = await super().finish_response(request, resp, start_time)
+        self._close_after_last_request()
+        return result
+
+    def _close_after_last_request(self) -> None:
+        if self._is_at_eof and not self._messages:
+            self.close()
 
     def handle_error(
         self,

@@ -34,8 +34,7 @@ class GatewayContext:
     ) -> None:
         """Create the context. An empty `password` disables authentication."""
         self.command_table = command_table
-        self.batch = batch
-        self.scheduler = KeyScheduler(batch)
+        self.use_batch(batch)
         self.config = config
         self.port = port
         self.password = password
@@ -46,6 +45,11 @@ class GatewayContext:
         self.commands_processed = 0
         self._linearizable = tuple(prefix.encode() for prefix in config.linearizable)
         self._began_s = time.monotonic()
+
+    def use_batch(self, batch: Batch) -> None:
+        """Send all further requests through `batch`, and drop any queued operations."""
+        self.batch = batch
+        self.scheduler = KeyScheduler(batch)
 
     def is_linearizable(self, key: bytes) -> bool:
         """Return True if the key has one of the cluster's linearizable prefixes."""

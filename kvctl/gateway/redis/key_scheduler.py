@@ -91,6 +91,12 @@ class KeyScheduler:
         self._now = monotonic()
         """The start time of the current event loop iteration."""
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no operation is queued or in flight."""
+        is_queued = self._active or self._unsent_scans or self.pacer.has_jobs
+        return not (is_queued or self._batch.outstanding)
+
     def get(
         self,
         key: bytes,

@@ -49,6 +49,11 @@ class Pacer:
         self._in_progress = 0
         self._paced: list[MultiKeyJob] = []
 
+    @property
+    def has_jobs(self) -> bool:
+        """Whether any job still has keys to start."""
+        return bool(self._paced)
+
     def try_start(self, job: MultiKeyJob) -> bool:
         """Start all of a job's keys and return True, or return False if they do not fit."""
         fits = job.count <= max(UNPACED_KEYS_MAX, WINDOW_KEYS - self._in_progress)

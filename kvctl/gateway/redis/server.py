@@ -19,8 +19,10 @@ import selectors
 import socket
 import time
 from collections.abc import Iterable
+from contextlib import ExitStack
 from typing import Final
 
+from kvctl.client.batch import Batch
 from kvctl.client.client import ExemptClient
 from kvctl.client.clock import monotonic
 from kvctl.errors import ClusterNotFoundError
@@ -36,6 +38,7 @@ from kvctl.paths import ClusterDirectory
 from kvctl.tcp_faults.faulty_socket import FaultySocket
 from kvctl.tcp_faults.gateway_files import POLL_INTERVAL_S, PlanFollower
 from kvctl.tcp_faults.streams import ClientFaults, reset_on_close
+from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.link_fault import LinkFault
 from kvctl_node.runtime.fd_limits import client_fd_budget, reserve_connection_fds
 from kvctl_node.runtime.python_gc import GcScheduler
@@ -56,9 +59,20 @@ def run_gateway(directory: ClusterDirectory) -> None:
     password = settings.password()
     connections_max = reserve_connection_fds(CONNECTIONS_MAX, client_fd_budget(len(config.nodes)))
     listener = listen(settings.port)
-    with ExemptClient(config, directory.keys, timeout_s=OPERATION_TIMEOUT_S) as client:
+    with ExitStack() as stack:
+
+        def connect(config: ClusterConfig) -> Batch:
+            client = ExemptClient(config, directory.keys, timeout_s=OPERATION_TIMEOUT_S)
+            return stack.enter_context(client).batch(IN_FLIGHT)
+
+        def discard_requests() -> None:
+            server.reset_busy_connections()
+            if not gateway.scheduler.is_idle:
+                stack.close()
+                gateway.use_batch(connect(gateway.config))
+
         gateway = GatewayContext(
-            client.batch(IN_FLIGHT),
+            connect(config),
             config,
             COMMANDS,
             port=settings.port,
@@ -66,7 +80,7 @@ def run_gateway(directory: ClusterDirectory) -> None:
             batches_transactions=settings.transactions == "batch",
         )
         server = GatewayServer(gateway, listener, connections_max=connections_max)
-        plan = PlanFollower(directory, REDIS.name)
+        plan = PlanFollower(directory, REDIS.name, discard_requests)
         server.set_faults(plan.poll())
         next_poll_at = next_reload_at = time.monotonic()
         gc_schedule = GcScheduler()
@@ -167,6 +181,15 @@ class GatewayServer:
             elif connection.faulty is None:
                 self._wrap(connection)
 
+    def reset_busy_connections(self) -> None:
+        """Reset the connections that have unfinished commands or delayed data."""
+        for connection in list(self._connections.values()):
+            if connection.id in self._busy or (
+                connection.faulty and not connection.faulty.is_clear
+            ):
+                reset_on_close(connection.socket)
+                self._close(connection)
+
     def _wrap(self, connection: RedisConnection) -> None:
         connection.faulty = FaultySocket(connection.socket, self.faults)
         self._faulty[connection.id] = connection
@@ -190,7 +213,7 @@ class GatewayServer:
         except OSError:
             self._close(connection)
             return
-        if not self.faults and faulty.requests.is_clear and not faulty.holds_replies:
+        if not self.faults and faulty.is_clear:
             connection.faulty = None
             del self._faulty[connection.id]
         self._busy[connection.id] = connection

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import socket
-from contextlib import closing
+from contextlib import ExitStack, closing, suppress
 from http.client import HTTPConnection
 
 import pytest
@@ -158,3 +158,45 @@ def test_a_fault_does_not_make_a_gateway_look_unhealthy(cluster):
     cluster.link("client<>*", reset=True)
     findings = Home(cluster.home).doctor(fix=False)
     assert [finding for finding in findings if finding.kind == "failing_gateway"] == []
+
+
+WRITES = {
+    "gateway": b"SET late v\r\n",
+    "http_gateway": b"PUT /kv/late HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nv",
+}
+
+
+def send_write(cluster, gateway):
+    sock = socket.create_connection(("127.0.0.1", getattr(cluster, gateway)().port), LONG_S)
+    sock.sendall(WRITES[gateway])
+    return sock
+
+
+def test_a_half_closed_http_connection_gets_its_delayed_response(cluster):
+    cluster.link("client<>*", delay="20ms")
+    with send_write(cluster, "http_gateway") as sock, sock.makefile("rb") as response:
+        sock.shutdown(socket.SHUT_WR)
+        assert response.read().startswith(b"HTTP/1.1 200")
+
+
+@pytest.mark.parametrize("held_by", ["a delay", "paused nodes"])
+def test_an_unfinished_write_does_not_outlive_a_cluster_reset(cluster, held_by):
+    with ExitStack() as stack:
+        idle = [kind(cluster, LONG_S) for kind in (RedisApplication, HttpApplication)]
+        for app in idle:
+            stack.callback(app.close)
+        if held_by == "a delay":
+            cluster.link("client>*", delay="12s")
+        else:
+            cluster.pause(*cluster.nodes)
+        sockets = [stack.enter_context(send_write(cluster, gateway)) for gateway in WRITES]
+        if held_by == "paused nodes":
+            cluster.kill(*cluster.nodes)  # The gateways now retry until the nodes are back.
+        cluster.reset()
+        for sock in sockets:
+            with suppress(ConnectionResetError):
+                sock.recv(1)  # Wait for the write to end, one way or the other.
+        for app in idle:
+            app.put("next", b"v")
+    assert cluster.client().get("late", r=3).value is None
+    assert cluster.faults() == ()

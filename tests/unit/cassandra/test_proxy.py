@@ -130,6 +130,18 @@ def test_delayed_bytes_arrive_in_order() -> None:
     run(scenario)
 
 
+def test_a_cluster_reset_delivers_delayed_bytes_at_once() -> None:
+    async def scenario(network: Network) -> None:
+        await network.set_faults(fault("n1", "n2", delay_ms=600_000))
+        reader, writer = await network.connect()
+        writer.write(b"slow")
+        await network.until_hit()
+        await network.proxy.apply(NetworkPlan(ports=network.ports, cluster_resets=1))
+        assert await reader.readexactly(4) == b"slow"
+
+    run(scenario)
+
+
 def test_a_sender_outside_the_cluster_is_disconnected() -> None:
     async def scenario(network: Network) -> None:
         reader, _ = await network.connect(port=1)

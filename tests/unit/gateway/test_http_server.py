@@ -263,3 +263,25 @@ def test_health_counts_the_responding_nodes_and_needs_no_token(gateway: Gateway)
     )
     gateway.client.status.side_effect = ClusterUnreachableError("x")
     assert gateway.request("GET /health").status == 503
+
+
+@pytest.mark.parametrize("count", [0, 1, 100])
+def test_a_half_closed_connection_gets_every_response(gateway: Gateway, count: int) -> None:
+    async def slow_put(*_: object, **__: object) -> Mock:
+        for _turn in range(10):
+            await asyncio.sleep(0)
+        return gateway.client.put.return_value
+
+    async def exchange() -> bytes:
+        async with gateway.serving() as port:
+            reader, writer = await asyncio.open_connection(HOST, port)
+            writer.write(f"{PUT}\r\n".encode() * count)
+            writer.write_eof()
+            try:
+                return await reader.read()
+            finally:
+                writer.close()
+
+    gateway.client.put.side_effect = slow_put
+    gateway.api.stall_timeout_s = 2 * DEADLINE_S
+    assert asyncio.run(exchange()).count(b"HTTP/1.1 200") == count
