@@ -698,7 +698,7 @@ NAMES: dict[str, dict[str, str]] = {
     "kvctl.cluster.membership.propose": {
         "IN_DOUBT": "INDETERMINATE_ERRORS",
         "concerned_centers": "affected_dcs",
-        "start_new_servers": "start_new_nodes",
+        "start_new_servers": "kvctl.cluster.membership.local_deployment:start_new_nodes",
     },
     "kvctl.cluster.membership.restore_votes": {
         "Answers": "Responses",

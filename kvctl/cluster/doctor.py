@@ -31,6 +31,9 @@ from kvctl.cluster.lifecycle.sidecars import (
     start_sidecar,
 )
 from kvctl.cluster.membership.finalize import removable_nodes, resume_change
+from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
+from kvctl.cluster.membership.lost_nodes import lost_member_hint
+from kvctl.cluster.membership.progress import newest_response
 from kvctl.cluster.monitoring.admin_client import AdminClient
 from kvctl.cluster.monitoring.gateway_health import failing_gateways
 from kvctl.cluster.monitoring.status import write_rejection_warnings
@@ -387,7 +390,9 @@ def _stop_all(state: LockedState) -> None:
 
 def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diagnosis]:
     """Report nodes left behind by a command that was killed during a membership change."""
-    if not state.config.members_changed:
+    if not (
+        state.config.members_changed or any(node.given_up for node in state.run.nodes.values())
+    ):
         return
     try:
         with AdminClient(state.directory, state.config) as nodes:
@@ -400,8 +405,12 @@ def _member_diagnoses(state: LockedState, processes: Processes) -> Iterator[Diag
             name,
             f"{name} is left over from a membership change and is not a member of the ring",
             "stop the node and remove it from the cluster",
-            partial(resume_change, state),
+            partial(resume_change, LockedLocalDeployment(state)),
         )
+    if (newest := newest_response(responses)) and not newest.pending:
+        for name in newest.lost:
+            message = f"{name} is marked as lost, and counts toward no quorum"
+            yield Diagnosis("lost_member", name, message, lost_member_hint(name))
 
 
 def _write_diagnoses(state: LockedState) -> Iterator[Diagnosis]:

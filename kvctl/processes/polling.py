@@ -4,20 +4,28 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 
-def poll(timeout_s: float, *, every_s: float, first_s: float = math.inf) -> Iterator[None]:
+def poll(
+    timeout_s: float,
+    *,
+    every_s: float,
+    first_s: float = math.inf,
+    monotonic: Callable[[], float] | None = None,
+    sleep: Callable[[float], None] | None = None,
+) -> Iterator[None]:
     """Yield every `every_s` seconds to drive a polling loop, ending with a yield at the timeout.
 
     With `first_s`, the interval starts at that value and grows to `every_s` as time passes, so that
-    a short wait ends promptly.
+    a short wait ends promptly. `monotonic` and `sleep` replace the system clock.
     """
-    started_s = time.monotonic()
+    monotonic, sleep = monotonic or time.monotonic, sleep or time.sleep
+    started_s = monotonic()
     deadline_s = started_s + timeout_s
     while True:
         yield
-        now_s = time.monotonic()
+        now_s = monotonic()
         if now_s >= deadline_s:
             return
-        time.sleep(min(every_s, max(first_s, (now_s - started_s) / 10)))
+        sleep(min(every_s, max(first_s, (now_s - started_s) / 10)))

@@ -240,9 +240,10 @@ def set_(run: Invocation, node: Node, *, capacity: Capacity, steps: ApplyOptions
 def cancel(run: Invocation) -> None:
     """Roll back the membership change in progress.
 
-    A change can be rolled back only until reads switch to the new replicas. Nodes that were
-    joining are stopped and removed. If the nodes have not yet agreed on whether to start the
-    change, this command first waits for their decision.
+    A change can be rolled back until reads switch to the new replicas in its last step. Earlier
+    steps are undone by streaming their data back, and nodes that were joining are stopped and
+    removed. If the nodes have not yet agreed on whether to start the change, this command first
+    waits for their decision.
 
     Examples:
       kvctl node cancel
@@ -329,7 +330,8 @@ def _start_change(
             continue
     _show_plan(run, plan, before, cost, run.out.action_result)
     if not plan.alters:
-        run.out.note("nothing to do: the cluster already has the requested topology")
+        if not change.leaving:  # Otherwise, the nodes left with an earlier change.
+            run.out.note("nothing to do: the cluster already has the requested topology")
         return
     new, old = ", ".join(node.name for node in change.joining), ", ".join(change.leaving)
     if new and old:

@@ -16,6 +16,7 @@ from kvctl.cluster.faults.injection import Network
 from kvctl.cluster.lifecycle import nodes, scheduled_actions
 from kvctl.cluster.lifecycle.sidecars import SIDECAR_LABELS, missing_sidecars, start_sidecar
 from kvctl.cluster.membership.finalize import resume_change
+from kvctl.cluster.membership.local_deployment import LockedLocalDeployment
 from kvctl.cluster.monitoring.status import write_rejection_warnings
 from kvctl.cluster.processes.orphans import stop_leftover_processes, stop_orphans
 from kvctl.cluster.processes.version_skew import describe_releases, other_releases
@@ -53,7 +54,7 @@ def bring_up(
             except StoreError as error:
                 sidecar_errors.append(f"{SIDECAR_LABELS[name]} is not running: {error.message}")
         if state.config.members_changed:
-            resume_change(state)
+            resume_change(LockedLocalDeployment(state))
         snapshots = {
             name: state.snapshots[name] for name in state.config.names if name in state.snapshots
         }

@@ -5,18 +5,23 @@ starts a change is undecided, the rollback therefore waits for the result.
 
 The rollback is itself a proposal, and it can lose to another one, such as the switch of reads to
 the new replicas. It is repeated for each new epoch until it wins or a node rejects it as too late.
+
+A large change takes several steps, and the nodes roll back only the current one. The completed
+steps are undone by an opposite change, which is derived from the `ChangeRecord` in the run state.
+The record stays until that has succeeded, so a failed or interrupted rollback can be repeated.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
+from kvctl.cluster.membership.deployment import Deployment
 from kvctl.cluster.membership.finalize import undecided_joiners
-from kvctl.cluster.membership.progress import are_voting
+from kvctl.cluster.membership.progress import are_voting, best_informed, is_partway
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.state.process_registry import ClusterRun
+from kvctl.cluster.state.process_registry import ChangeRecord, ClusterRun
+from kvctl.engine.change_request import MembershipChange
 from kvctl.errors import WaitTimeoutError
-from kvctl.processes.polling import poll
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import (
     CANCEL,
@@ -26,34 +31,33 @@ from kvctl_node.protocol.admin_messages import (
     NoArguments,
 )
 
-POLL_INTERVAL_S = 0.05
 
-
-def roll_back(
-    nodes: AdminClient, run: ClusterRun, notify: Callable[[str], None], *, timeout_s: float
-) -> None:
-    """Roll back the change in progress, and return once the nodes have agreed to the rollback.
+def roll_back(cluster: Deployment, nodes: AdminClient, *, timeout_s: float) -> None:
+    """Roll back the step in progress, and return once the nodes have agreed to the rollback.
 
     Raises `InvalidRequestError` if there is no change or it is too late, `WaitTimeoutError` if a
     vote stays undecided, and `ClusterUnreachableError`.
     """
     requested: ChangesAnswer | None = None
-    obstacle = ""
-    for _ in poll(timeout_s, every_s=POLL_INTERVAL_S):
+    obstacle, record = "", cluster.run.change
+    for _ in cluster.poll(timeout_s):
         responses = nodes.query_all(CHANGES, NoArguments())
-        name = max(
-            responses, key=lambda node: (responses[node].epoch, not responses[node].in_doubt)
-        )
+        name = _proposer(responses)
         newest = responses[name]
+        if newest.pending:
+            record = cluster.run.change
         if requested is not None and newest.epoch <= requested.epoch:
-            continue
-        if requested is not None and not newest.pending:
-            _check_rolled_back(requested, newest)
+            if newest.epoch < requested.epoch or are_voting(responses):
+                continue  # Otherwise, the node that had the request has restarted.
+        elif requested is not None and not newest.pending:
+            _check_rolled_back(requested, newest, record)
             return
-        if not newest.pending and (vote := _open_vote(nodes, run, responses)):
+        if not newest.pending and (vote := _open_vote(nodes, cluster.run, responses)):
             if vote != obstacle:
-                notify(f"waiting to cancel: {vote}")
+                cluster.notify(f"waiting to cancel: {vote}")
             obstacle = vote
+        elif record and is_partway(record, newest):
+            return
         elif _request_rollback(nodes, name):
             requested = newest
     if requested is not None:
@@ -63,9 +67,31 @@ def roll_back(
         )
     raise WaitTimeoutError(
         f"nothing was canceled within {timeout_s:g} s: "
-        f"{obstacle or 'the nodes are switching to a newer topology'}",
+        f"{obstacle or 'the current step must finish first'}",
         hint="run `kvctl status` to check for stopped nodes and active faults, then run "
         "`kvctl node cancel` again; the membership change may still start in the meantime",
+    )
+
+
+def opposite_change(record: ChangeRecord, newest: ChangesAnswer, n: int) -> MembershipChange:
+    """Return the next change that undoes completed steps. `n` is the replication factor.
+
+    A change that names no nodes restores the shares, because capacities change in the last step.
+    """
+    joined = tuple(name for name in record.joining if name in newest.members)
+    # A small cluster lowers N only if it has exactly N nodes, so it has to pass through that size.
+    surplus = len(newest.members) - n
+    return MembershipChange(leaving=joined[:surplus] if surplus else joined)
+
+
+def _proposer(responses: Mapping[str, ChangesAnswer]) -> str:
+    """Return a node with the newest topology, preferably one that can propose the next."""
+    return max(
+        best_informed(responses),
+        key=lambda name: (
+            responses[name].epoch,
+            responses[name].members.get(name) == responses[name].uuid,
+        ),
     )
 
 
@@ -92,14 +118,19 @@ def _request_rollback(nodes: AdminClient, name: str) -> bool:
     return True
 
 
-def _check_rolled_back(before: ChangesAnswer, after: ChangesAnswer) -> None:
+def _check_rolled_back(
+    before: ChangesAnswer, after: ChangesAnswer, record: ChangeRecord | None
+) -> None:
     """Raise `InvalidRequestError` if the change completed instead of being rolled back."""
     original = {
         name: capacity
         for name, capacity in before.capacities.items()
         if before.standing.get(name) != "joining"
     }
-    if after.capacities != original:
+    is_complete = after.capacities != original
+    if record and after.shares and record.shares_before != record.shares_after:
+        is_complete = after.shares == record.shares_after
+    if is_complete:
         raise InvalidRequestError(
             "cannot cancel the membership change: it completed before the rollback was accepted",
             hint="run `kvctl status` to see the result, then make the opposite change to undo it",

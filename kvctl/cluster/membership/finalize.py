@@ -14,73 +14,84 @@ node may hold the only copy of a record, so its directory is moved aside.
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Iterator, Mapping, Sequence
-from pathlib import Path
 
 import msgspec
 
-from kvctl.cluster.lifecycle.nodes import stop_nodes
-from kvctl.cluster.membership.progress import are_voting, newest_response
-from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S, AdminClient
+from kvctl.cluster.membership.deployment import LockedDeployment
+from kvctl.cluster.membership.progress import are_voting, is_partway, newest_response
+from kvctl.cluster.monitoring.admin_client import RESPONSE_TIMEOUT_S
 from kvctl.cluster.monitoring.admin_connections import Snapshots
-from kvctl.cluster.processes.spawn import spawn_membership_finalizer
-from kvctl.cluster.state.autoscale import untrack_added_node
-from kvctl.cluster.state.locked_state import LockedState
 from kvctl.cluster.state.process_registry import ClusterRun
 from kvctl.engine.config_diff import with_capacities, with_quorum
-from kvctl.errors import HomeError
-from kvctl.paths import REMOVED_FOLDER, make_private_directory
 from kvctl_node.config import QuorumConfig
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer
 
 
-def finalize_change(state: LockedState) -> None:
+def finalize_change(cluster: LockedDeployment) -> None:
     """Sync the configuration with the nodes, and remove non-members that are safe to stop."""
-    with AdminClient(state.directory, state.config) as nodes:
+    with cluster.admin() as nodes:
         responses = nodes.broadcast(CHANGES)
         snapshots = nodes.connections.query_status(responses, timeout_s=RESPONSE_TIMEOUT_S)
-    state.record_snapshots(snapshots)
-    _sync_quorum(state, snapshots)
-    _sync_capacities(state, newest_response(responses))
-    for name in removable_nodes(state.config.names, responses, state.run):
-        is_decommissioned = name in responses and not state.run.node(name).given_up
-        discard_node(state, name, is_empty=is_decommissioned)
+    cluster.record_snapshots(snapshots)
+    _sync_quorum(cluster, snapshots)
+    _sync_capacities(cluster, newest_response(responses))
+    _forget_finished_change(cluster, newest_response(responses))
+    for name in removable_nodes(cluster.config.names, responses, cluster.run):
+        is_decommissioned = name in responses and not cluster.run.node(name).given_up
+        cluster.discard_node(name, is_empty=is_decommissioned)
 
 
-def resume_change(state: LockedState) -> None:
+def resume_change(cluster: LockedDeployment) -> None:
     """Take over a change that no command is waiting for.
 
     The change is finalized now if possible, and otherwise by a background process. This is needed
     if the cluster was stopped during the change, or if the command that began the change was
     killed.
     """
-    finalize_change(state)
-    with AdminClient(state.directory, state.config) as nodes:
+    finalize_change(cluster)
+    with cluster.admin() as nodes:
         responses = nodes.broadcast(CHANGES)
     newest = newest_response(responses)
     if newest is None:
         return
-    if newest.pending or are_voting(responses) or newest.members.keys() != set(state.config.names):
-        spawn_membership_finalizer(state.directory)
+    if (
+        newest.pending
+        or are_voting(responses)
+        or newest.members.keys() != set(cluster.config.names)
+    ):
+        cluster.spawn_finalizer()
 
 
-def _sync_quorum(state: LockedState, snapshots: Snapshots) -> None:
+def _sync_quorum(cluster: LockedDeployment, snapshots: Snapshots) -> None:
     """Save the N, R and W that the nodes use, if their N differs from the configuration."""
     newest = max(snapshots.values(), key=lambda snapshot: snapshot.ring_epoch, default=None)
-    config = state.config
+    config = cluster.config
     if newest is None or (newest.quorum.n, newest.replicas) == (config.quorum.n, config.replicas):
         return
     quorum = QuorumConfig(**msgspec.structs.asdict(newest.quorum))
-    state.save(msgspec.structs.replace(with_quorum(config, quorum), replicas=newest.replicas))
+    cluster.save(msgspec.structs.replace(with_quorum(config, quorum), replicas=newest.replicas))
 
 
-def _sync_capacities(state: LockedState, newest: ChangesAnswer | None) -> None:
+def _sync_capacities(cluster: LockedDeployment, newest: ChangesAnswer | None) -> None:
     """Save the capacities that the nodes use, because a change may have been rolled back."""
     if newest is not None and newest.epoch and not newest.pending:
-        config = with_capacities(state.config, newest.capacities)
-        if config != state.config:
-            state.save(config)
+        config = with_capacities(cluster.config, newest.capacities)
+        if config != cluster.config:
+            cluster.save(config)
+
+
+def _forget_finished_change(cluster: LockedDeployment, newest: ChangesAnswer | None) -> None:
+    """Drop the record of the last change, unless the change is running or stopped partway."""
+    record = cluster.run.change
+    if (
+        record
+        and newest
+        and newest.epoch > record.epoch
+        and not newest.pending
+        and not is_partway(record, newest)
+    ):
+        cluster.record(msgspec.structs.replace(cluster.run, change=None))
 
 
 def undecided_joiners(
@@ -121,33 +132,3 @@ def removable_nodes(
         may_stop = name in responses and responses[name].may_stop
         if name not in newest.members and name not in undecided and (is_final or may_stop):
             yield name
-
-
-def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
-    """Stop a non-member and remove its directory, so that its name can be reused.
-
-    If `is_empty` is true, the directory holds nothing of value and is deleted. Otherwise it is
-    moved aside. The node's encryption key is kept, because clients associate it with the name.
-    """
-    stop_nodes(state, (name,))
-    specs = tuple(spec for spec in state.config.nodes if spec.name != name)
-    state.save(msgspec.structs.replace(state.config, nodes=specs))
-    path = state.directory.node(name)
-    try:
-        if path.exists():
-            aside = _unused_path(state.directory.path / REMOVED_FOLDER, name)
-            path.rename(aside)
-            if is_empty:
-                shutil.rmtree(aside)
-    except OSError as error:
-        raise HomeError(f"cannot remove node directory {path}: {error.strerror}") from error
-    state.update_nodes((name,), given_up=False, proposed_epoch=0, ring_epoch=0)
-    untrack_added_node(state.directory, name)
-
-
-def _unused_path(folder: Path, name: str) -> Path:
-    make_private_directory(folder)
-    number = 1
-    while (path := folder / f"{name}.{number}").exists():
-        number += 1
-    return path

@@ -2,39 +2,48 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Iterator
-from contextlib import AbstractContextManager
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 import msgspec
 
-from kvctl.cluster.membership.cancel import roll_back
+from kvctl.cluster.membership.cancel import opposite_change, roll_back
 from kvctl.cluster.membership.data_loss import estimate_data_loss
+from kvctl.cluster.membership.deployment import Deployment, LockedDeployment
 from kvctl.cluster.membership.finalize import finalize_change, resume_change, undecided_joiners
-from kvctl.cluster.membership.progress import are_voting, changes_document, newest_response
+from kvctl.cluster.membership.local_deployment import LocalDeployment
+from kvctl.cluster.membership.lost_nodes import declare_lost, lost_member_hint, marked_lost_message
+from kvctl.cluster.membership.progress import (
+    are_voting,
+    best_informed,
+    changes_document,
+    is_partway,
+    newest_response,
+)
 from kvctl.cluster.membership.propose import (
     INDETERMINATE_ERRORS,
     affected_dcs,
     begin_change,
-    declare_lost,
-    force_lost,
     plan_change,
 )
 from kvctl.cluster.membership.restore_votes import admit_new_disks, await_new_disks
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.processes.spawn import spawn_membership_finalizer
-from kvctl.cluster.state.locked_state import LockedState, lock_cluster
-from kvctl.cluster.state.process_registry import ClusterRun, Registry
+from kvctl.cluster.state.process_registry import ChangeRecord, ClusterRun
 from kvctl.engine.caller import Caller
 from kvctl.engine.change_request import MembershipChange
 from kvctl.engine.data_loss import DataLossEstimate
-from kvctl.engine.execute_change import execute_change
-from kvctl.errors import ClusterUnreachableError, NameTakenError, TakenBackError, WaitTimeoutError
+from kvctl.engine.execute_change import REBALANCE_TIMEOUT_S, execute_change
+from kvctl.errors import (
+    ClusterUnreachableError,
+    ContradictionError,
+    NameTakenError,
+    TakenBackError,
+    WaitTimeoutError,
+)
 from kvctl.paths import ClusterDirectory
-from kvctl.processes.polling import poll
 from kvctl.schemas.cluster import ChangesDocument
 from kvctl_node.config import ClusterConfig
+from kvctl_node.errors import StoreError
 from kvctl_node.protocol.admin_messages import CHANGES, ChangesAnswer, NoArguments, PlanAnswer
 
 POLL_INTERVAL_S = 0.2
@@ -50,6 +59,8 @@ REMOTE_DC_TIMEOUT_S = 3.0
 A partitioned data center learns of the change when it reconnects.
 """
 
+_PARTWAY_HINT = "run `kvctl node cancel` to finish the rollback"
+
 EMPTY_PLAN = PlanAnswer(version="", epoch=0, moves=0, keys=0, bytes=0, shares={})
 """The plan to return if an earlier change has already removed all the requested nodes."""
 
@@ -61,24 +72,23 @@ class Members:
     """
 
     def __init__(self, directory: ClusterDirectory, caller: Caller) -> None:
-        self._directory = directory
-        self._caller = caller
+        self._cluster: Deployment = LocalDeployment(directory, caller)
 
     @property
     def config(self) -> ClusterConfig:
         """The cluster's current configuration."""
-        return self._directory.load()
+        return self._cluster.config
 
     def changes(self) -> ChangesDocument:
         """Return the current change's progress and blockers. Raises `ClusterUnreachableError`."""
-        with self._admin_client() as nodes:
+        with self._cluster.admin() as nodes:
             return changes_document(nodes.query_all(CHANGES, NoArguments()), nodes.names)
 
     def plan(self, wanted: MembershipChange) -> PlanAnswer:
         """Return what a change would move, without starting it. Raises if the nodes reject it."""
-        with self._admin_client() as nodes:
-            await_new_disks(nodes)
-            plan = plan_change(nodes, wanted.request())
+        with self._cluster.admin() as nodes:
+            await_new_disks(self._cluster, nodes)
+            plan = plan_change(self._cluster, nodes, wanted.request())
         return msgspec.structs.replace(plan, version=wanted.plan_version(plan.version))
 
     def cost(self, wanted: MembershipChange) -> DataLossEstimate:
@@ -86,7 +96,7 @@ class Members:
 
         Raises `ClusterUnreachableError`.
         """
-        with self._admin_client() as nodes:
+        with self._cluster.admin() as nodes:
             return estimate_data_loss(nodes, wanted.leaving, self.config)
 
     def begin(
@@ -97,16 +107,16 @@ class Members:
         `version` is the version of a plan that the user reviewed. Raises the same errors as
         `propose.begin_change`, and `NameTakenError` if another change took a joining node's name.
         """
-        admit_new_disks(self._directory, self._caller)
+        admit_new_disks(self._cluster)
         if wanted.lost and version is None:  # any plan is outdated during another change
             self._mark_blockers_lost(wanted, timeout_s)
         has_notified = False
-        for _ in poll(timeout_s, every_s=POLL_INTERVAL_S):
-            with self._lock() as state:
+        for _ in self._cluster.poll(timeout_s, every_s=POLL_INTERVAL_S):
+            with self._cluster.lock() as cluster:
                 if self.changes().phase == "stable":
-                    return self._begin_now(state, wanted, version, timeout_s)
+                    return self._begin_now(cluster, wanted, version, timeout_s)
             if not has_notified:
-                self._caller.notify("waiting for another membership change to finish")
+                self._cluster.notify("waiting for another membership change to finish")
                 has_notified = True
         raise WaitTimeoutError(
             f"another membership change is still in progress after {timeout_s:g} s; the requested "
@@ -116,18 +126,25 @@ class Members:
         )
 
     def _begin_now(
-        self, state: LockedState, change: MembershipChange, version: str | None, timeout_s: float
+        self,
+        cluster: LockedDeployment,
+        change: MembershipChange,
+        version: str | None,
+        timeout_s: float,
+        undoes: ChangeRecord | None = None,
     ) -> PlanAnswer:
-        finalize_change(state)
+        finalize_change(cluster)
         names = {spec.name for spec in change.joining}
-        if taken := sorted(names.intersection(state.config.names)):
+        if taken := sorted(names.intersection(cluster.config.names)):
             raise NameTakenError(f"node name already in use: {', '.join(taken)}")
-        to_decommission = tuple(name for name in change.leaving if name in state.config.names)
+        members = self._newest().members
+        to_decommission = tuple(name for name in change.leaving if name in members)
         if change.leaving and not names and not to_decommission:
+            _await_cleanup(cluster, change.leaving, timeout_s)
             return EMPTY_PLAN
         change = replace(change, leaving=to_decommission)
         try:
-            return begin_change(state, change, version, timeout_s=timeout_s)
+            return begin_change(cluster, change, version, timeout_s=timeout_s, undoes=undoes)
         except INDETERMINATE_ERRORS:
             self.detach(change)
             raise
@@ -157,19 +174,21 @@ class Members:
 
     def detach(self, wanted: MembershipChange) -> None:
         """Stop waiting for a change, and leave a background process to finalize it."""
-        if (wanted.joining or wanted.leaving) and self._directory.exists():
-            spawn_membership_finalizer(self._directory)
+        if wanted.joining or wanted.leaving:
+            self._cluster.spawn_finalizer()
 
     def resume(self) -> None:
         """Finalize a change whose command was killed, or start a background process to do so."""
-        with self._lock() as state:
-            resume_change(state)
+        with self._cluster.lock() as cluster:
+            resume_change(cluster)
 
     def wait_and_finalize(self, *, timeout_s: float) -> None:
         """Wait for the rebalance, then stop the decommissioned nodes. Raises `WaitTimeoutError`."""
         run = ClusterRun()
-        with self._admin_client() as nodes:
-            for _ in poll(timeout_s, every_s=POLL_INTERVAL_S, first_s=FIRST_POLL_INTERVAL_S):
+        with self._cluster.admin() as nodes:
+            for _ in self._cluster.poll(
+                timeout_s, every_s=POLL_INTERVAL_S, first_s=FIRST_POLL_INTERVAL_S
+            ):
                 responses = nodes.broadcast(CHANGES)
                 newest = newest_response(responses)
                 is_changing = are_voting(responses) or any(
@@ -178,11 +197,11 @@ class Members:
                 # Leave the lock free for the command that brings an unresponsive member back.
                 undecided = undecided_joiners(nodes.names, responses, run)
                 if newest is not None and not is_changing and not undecided:
-                    with self._lock() as state:
-                        finalize_change(state)
-                        if newest.members.keys() >= set(state.config.names):
+                    with self._cluster.lock() as cluster:
+                        finalize_change(cluster)
+                        if newest.members.keys() >= set(cluster.config.names):
                             return
-                        run = state.run
+                        run = cluster.run
         raise _rebalance_timeout_error(timeout_s)
 
     def _until_done(
@@ -190,10 +209,12 @@ class Members:
     ) -> Iterator[ChangesDocument]:
         stable_s: float | None = None
         before: dict[str, float] = {}
-        with self._admin_client() as nodes:
+        with self._cluster.admin() as nodes:
             dcs = affected_dcs(nodes, change.request())
-            for _ in poll(timeout_s, every_s=POLL_INTERVAL_S, first_s=FIRST_POLL_INTERVAL_S):
-                responses = _query_changes(nodes)
+            for _ in self._cluster.poll(
+                timeout_s, every_s=POLL_INTERVAL_S, first_s=FIRST_POLL_INTERVAL_S
+            ):
+                responses = _query_changes(self._cluster, nodes)
                 if not before and (newest := newest_response(responses)) and newest.pending:
                     before = newest.capacities
                 document = changes_document(responses, nodes.names)
@@ -201,14 +222,20 @@ class Members:
                 if not plan.alters:
                     return
                 if document.epoch > plan.epoch and document.phase == "stable":
-                    stable_s = stable_s or time.monotonic()
+                    stable_s = stable_s or self._cluster.monotonic()
                     behind = {nodes.dcs[blocker.node] for blocker in document.blocked_by}
-                    is_late = time.monotonic() - stable_s > REMOTE_DC_TIMEOUT_S
+                    is_late = self._cluster.monotonic() - stable_s > REMOTE_DC_TIMEOUT_S
                     if not behind or (is_late and behind.isdisjoint(dcs)):
                         break
             else:
                 raise _rebalance_timeout_error(timeout_s)
         self.wait_and_finalize(timeout_s=timeout_s)
+        record = self._cluster.run.change
+        if record and record.epoch == plan.epoch and is_partway(record, self._newest()):
+            raise TakenBackError(
+                "the membership change was stopped after some of its steps",
+                hint=f"run `kvctl events --kind change_taken_back` to see why; {_PARTWAY_HINT}",
+            )
         if change.was_rolled_back(self.config, before):
             raise TakenBackError(
                 "the membership change was rolled back",
@@ -218,42 +245,58 @@ class Members:
     def cancel(self, *, timeout_s: float = 30.0) -> None:
         """Roll back the change in progress and remove the nodes that were joining.
 
-        Raises the same errors as `cancel.roll_back`.
+        Steps that have completed are undone by streaming their data back. Raises the same errors
+        as `cancel.roll_back`, and those of `begin` if completed steps cannot be undone yet.
         """
-        admit_new_disks(self._directory, self._caller)
-        run = (
-            Registry(self._directory.home)
-            .read(self._directory.name)
-            .for_cluster(self.config.cluster_id)
-        )
-        with self._admin_client() as nodes:
-            roll_back(nodes, run, self._caller.notify, timeout_s=timeout_s)
+        admit_new_disks(self._cluster)
+        with self._cluster.admin() as nodes:
+            roll_back(self._cluster, nodes, timeout_s=timeout_s)
         self.wait_and_finalize(timeout_s=timeout_s)
+        record = self._cluster.run.change
+        try:
+            while self._undo_completed_steps(timeout_s):
+                pass
+        except StoreError as error:
+            self._cluster.notify("the change is only partly rolled back")
+            if _PARTWAY_HINT not in error.hint:
+                error.hint = "; ".join(filter(None, (error.hint, _PARTWAY_HINT)))
+            raise
+        if record and (gone := sorted(record.shares_before.keys() - self.config.names)):
+            raise ContradictionError(
+                f"the change is only partly rolled back: {', '.join(gone)} had already left",
+                hint=f"run `kvctl node add {' '.join(gone)}` to restore the original size",
+            )
+        for name in self._newest().lost:
+            self._cluster.notify(f"{name} is still marked as lost; {lost_member_hint(name)}")
 
-    def _lock(self) -> AbstractContextManager[LockedState]:
-        return lock_cluster(self._directory, self._caller)
+    def _undo_completed_steps(self, timeout_s: float) -> bool:
+        """Run an opposite change if the last one stopped partway. Return False if it did not."""
+        with self._cluster.lock() as cluster:
+            record, newest = cluster.run.change, self._newest()
+            if record is None or not is_partway(record, newest):
+                return False
+            cluster.notify("streaming data back to undo the steps that had completed")
+            change = opposite_change(record, newest, cluster.config.quorum.n)
+            plan = self._begin_now(cluster, change, None, timeout_s, undoes=record)
+        for _ in self.follow(change, plan, timeout_s=REBALANCE_TIMEOUT_S):
+            pass
+        return plan.alters
 
-    def _admin_client(self) -> AdminClient:
-        return AdminClient(self._directory, self._directory.load())
+    def _newest(self) -> ChangesAnswer:
+        with self._cluster.admin() as nodes:
+            responses = _query_changes(self._cluster, nodes)
+        return responses[best_informed(responses)[0]]
 
     def _mark_blockers_lost(self, change: MembershipChange, timeout_s: float) -> None:
         """Mark dead nodes as lost right away, because a change in progress may wait for them."""
-        names = change.lost
-        with self._lock() as state, self._admin_client() as nodes:
+        with self._cluster.lock() as cluster, cluster.admin() as nodes:
             responses = nodes.broadcast(CHANGES)
             newest = newest_response(responses)
-            if newest is None or not newest.pending:
+            names = [name for name in change.lost if name in cluster.config.names]
+            if not (names and newest and newest.pending) or responses.keys() & names:
                 return
-            if not set(names) <= newest.members.keys() - responses.keys():
-                return
-            if change.by_force:
-                force_lost(state, nodes, names)
-            else:
-                declare_lost(state, nodes, names, timeout_s=timeout_s)
-        self._caller.notify(
-            f"marked {', '.join(names)} as permanently lost; if this command fails, run it again "
-            "to finish the removal"
-        )
+            declare_lost(cluster, names, by_force=change.by_force, timeout_s=timeout_s)
+        self._cluster.notify(marked_lost_message(names))
 
     # Names from earlier releases
     carry_out = execute
@@ -261,12 +304,25 @@ class Members:
     see_through = wait_and_finalize
 
 
-def _query_changes(nodes: AdminClient) -> dict[str, ChangesAnswer]:
+def _await_cleanup(cluster: LockedDeployment, names: Sequence[str], timeout_s: float) -> None:
+    """Wait until these non-members have been discarded. Raises `WaitTimeoutError`."""
+    for _ in cluster.poll(timeout_s):
+        if set(names).isdisjoint(cluster.config.names):
+            cluster.notify(f"removed {', '.join(names)}")
+            return
+        finalize_change(cluster)
+    raise WaitTimeoutError(
+        f"the nodes did not confirm the removal of {', '.join(names)} within {timeout_s:g} s",
+        hint="run `kvctl status` to check for down nodes, then try again",
+    )
+
+
+def _query_changes(cluster: Deployment, nodes: AdminClient) -> dict[str, ChangesAnswer]:
     """Return the nodes' reports on the current change, waiting until at least one responds.
 
     Raises `ClusterUnreachableError` if none responds within `UNRESPONSIVE_TIMEOUT_S`.
     """
-    for _ in poll(UNRESPONSIVE_TIMEOUT_S, every_s=POLL_INTERVAL_S):
+    for _ in cluster.poll(UNRESPONSIVE_TIMEOUT_S, every_s=POLL_INTERVAL_S):
         if responses := nodes.broadcast(CHANGES):
             return responses
     raise ClusterUnreachableError(

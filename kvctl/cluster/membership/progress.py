@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from kvctl.cluster.state.process_registry import ChangeRecord
 from kvctl.schemas.cluster import BlockedBy, ChangesDocument, MovingDocument
 from kvctl_node.protocol.admin_messages import ChangesAnswer
 
@@ -23,7 +24,18 @@ Key counts are estimates, so the rate is unreliable before that.
 
 def newest_response(responses: Mapping[str, ChangesAnswer]) -> ChangesAnswer | None:
     """Return the response with the highest topology epoch, or None if there are no responses."""
-    return max(responses.values(), key=lambda response: response.epoch, default=None)
+    return responses[best_informed(responses)[0]] if responses else None
+
+
+def best_informed(responses: Mapping[str, ChangesAnswer]) -> list[str]:
+    """Return the responding nodes, starting with those that are sure of the newest topology."""
+    return sorted(responses, key=lambda name: (-responses[name].epoch, responses[name].in_doubt))
+
+
+def is_partway(record: ChangeRecord, newest: ChangesAnswer) -> bool:
+    """Return True if the recorded change was stopped after only some of its steps."""
+    has_stopped = newest.epoch > record.epoch and not newest.pending
+    return has_stopped and newest.shares not in ({}, record.shares_before, record.shares_after)
 
 
 def are_voting(responses: Mapping[str, ChangesAnswer]) -> bool:

@@ -13,36 +13,33 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from kvctl.cluster.membership.deployment import Deployment
+from kvctl.cluster.membership.progress import best_informed
 from kvctl.cluster.monitoring.admin_client import AdminClient
-from kvctl.cluster.state.locked_state import lock_cluster
-from kvctl.engine.caller import Caller
-from kvctl.paths import ClusterDirectory
-from kvctl.processes.polling import poll
 from kvctl_node.errors import UnavailableError
 from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
 from kvctl_node.topology.cluster_map import can_decide
 
 _ADMISSION_TIMEOUT_S = 10.0
-_POLL_INTERVAL_S = 0.05
 
 Responses = Mapping[str, ChangesAnswer]
 
 
-def admit_new_disks(directory: ClusterDirectory, caller: Caller) -> None:
+def admit_new_disks(cluster: Deployment) -> None:
     """Wait until all nodes know about every new disk.
 
     If no vote can admit the new disks, force their admission.
     """
-    with AdminClient(directory, directory.load()) as nodes:
-        if not _wait_for_vote(nodes):
-            with lock_cluster(directory, caller):
-                _force_admission(nodes, caller)
-            _wait_for_vote(nodes)  # until the other nodes have learned of the admission
+    with cluster.admin() as nodes:
+        if not _wait_for_vote(cluster, nodes):
+            with cluster.lock():
+                _force_admission(cluster, nodes)
+            _wait_for_vote(cluster, nodes)  # until the other nodes have learned of the admission
 
 
-def await_new_disks(nodes: AdminClient) -> None:
+def await_new_disks(cluster: Deployment, nodes: AdminClient) -> None:
     """Wait as `admit_new_disks` does, but raise `UnavailableError` instead of forcing admission."""
-    if not _wait_for_vote(nodes):
+    if not _wait_for_vote(cluster, nodes):
         raise UnavailableError(
             "cannot plan the membership change: it needs the approval of a majority of the nodes, "
             "but too many nodes have new disks that the cluster has not registered yet",
@@ -52,13 +49,13 @@ def await_new_disks(nodes: AdminClient) -> None:
         )
 
 
-def _wait_for_vote(nodes: AdminClient) -> bool:
+def _wait_for_vote(cluster: Deployment, nodes: AdminClient) -> bool:
     """Wait until all nodes know about every new disk. Return False if no vote can admit them.
 
     Returns immediately if a node does not respond. If a problem remains, the nodes reject the
     change later.
     """
-    for _ in poll(_ADMISSION_TIMEOUT_S, every_s=_POLL_INTERVAL_S):
+    for _ in cluster.poll(_ADMISSION_TIMEOUT_S):
         responses = nodes.broadcast(CHANGES)
         if nodes.unresponsive(responses) or are_disks_known(responses):
             break
@@ -67,12 +64,12 @@ def _wait_for_vote(nodes: AdminClient) -> bool:
     return True
 
 
-def _force_admission(nodes: AdminClient, caller: Caller) -> None:
+def _force_admission(cluster: Deployment, nodes: AdminClient) -> None:
     """Have one node admit the new disks and inform the others, unless that already happened."""
     if forced := forced_admission_request(nodes):
         name, request = forced
         if nodes.query_one(name, LOST, request).epoch != request.force_from:  # 0.2.0 ignores it
-            caller.notify(
+            cluster.notify(
                 "registered the new disks without consensus, because too few nodes still have "
                 "their original disks"
             )
@@ -101,15 +98,19 @@ def admission_coordinator(responses: Responses) -> str:
 
     Return "" if enough voters still have their disks to hold a vote.
     """
-    name = max(responses, key=lambda node: (responses[node].epoch, not responses[node].in_doubt))
+    name = best_informed(responses)[0]
     newest = responses[name]
-    voters = [
-        node
-        for node in sorted(newest.members)
-        if newest.standing[node] != "joining" and node not in newest.lost
+    can_vote = newest.members.keys() - new_disks(responses, newest).keys()
+    return "" if newest.in_doubt or can_decide(voters(newest), can_vote) else name
+
+
+def voters(known: ChangesAnswer) -> list[str]:
+    """Return the members that vote on the next topology, sorted by name."""
+    return [
+        name
+        for name in sorted(known.members)
+        if known.standing.get(name) != "joining" and name not in known.lost
     ]
-    can_vote = set(voters) - new_disks(responses, newest).keys()
-    return "" if newest.in_doubt or can_decide(voters, can_vote) else name
 
 
 def new_disks(responses: Responses, known: ChangesAnswer) -> dict[str, str]:

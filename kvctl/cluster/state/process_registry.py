@@ -67,7 +67,7 @@ class NodeRun(msgspec.Struct, frozen=True):
     """The highest actor epoch seen. See `kvctl_node.membership.identity`."""
     deferred: ScheduledAction | None = None
     given_up: bool = False
-    """Whether force-removal was requested. If so, no change waits for the node's data.
+    """Whether force-removal was requested. If so, the node's directory is never deleted.
 
     This remains true even if the node is started again.
     """
@@ -82,6 +82,16 @@ class NodeRun(msgspec.Struct, frozen=True):
         return ProcessIdentity(self.pid, self.started_s, self.nonce) if self.pid else None
 
 
+class ChangeRecord(msgspec.Struct, frozen=True):
+    """The start and the goal of a membership change, from which a rollback is derived."""
+
+    epoch: int
+    """The epoch of the topology on which the change was planned."""
+    joining: tuple[str, ...]
+    shares_before: Mapping[str, float]
+    shares_after: Mapping[str, float]
+
+
 class ClusterRun(msgspec.Struct, frozen=True):
     """The run state of one cluster. It is immutable, so methods return modified copies."""
 
@@ -93,6 +103,8 @@ class ClusterRun(msgspec.Struct, frozen=True):
     """The selectors of injected faults, by ID. Only the nodes know which are still active."""
     faults_made: int = 0
     """The number of faults ever injected, which keeps IDs unique."""
+    change: ChangeRecord | None = None
+    """The last membership change, until it has completed or has been rolled back entirely."""
 
     def node(self, name: str) -> NodeRun:
         """Return a node's run state, or an empty one if none is recorded."""

@@ -6,7 +6,7 @@ their immediate work and automatically delivered messages arrive.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from copy import copy
 from functools import partial
@@ -72,6 +72,7 @@ class SteppedCluster(TracedCluster):
     _cuts = 0
     fill_replies: tuple[ClientReply | None, ...] = ()
     """The reply to each write of the latest `fill`, or None if it got no reply."""
+    _shares_before_change: Mapping[str, float] = {}
     _before_change: tuple[NodeSpec, ...] = ()
     """The node specs from before the most recent membership change."""
 
@@ -468,6 +469,7 @@ class SteppedCluster(TracedCluster):
         self.plan(change)
         self._before_change = self.config.nodes
         via = self._remaining_member(change)
+        self._shares_before_change = self.node(via).parts.consensus.topology_log.newest.shares
         if change.gives_up:
             self._mark_lost(via, change.leaving)
         new = [self.add_host(spec.name, spec.dc) for spec in change.joining]
@@ -478,7 +480,14 @@ class SteppedCluster(TracedCluster):
 
     def cancel_change(self) -> None:
         """Roll back the membership change in progress. Raise `StoreError` if that is rejected."""
-        self.command(self.require_any_running(), CANCEL)
+        via = self.require_any_running()
+        topology = self.node(via).parts.consensus.topology_log.newest
+        if topology.is_changing and topology.shares != self._shares_before_change:
+            raise InvalidRequestError(
+                "cannot cancel the membership change: its first step has already completed",
+                hint="let the change finish, then make the opposite change",
+            )
+        self.command(via, CANCEL)
         before = {spec.name: spec for spec in self._before_change}
         nodes = tuple(before.get(spec.name, spec) for spec in self.config.nodes)
         self.config = replace(self.config, nodes=nodes)

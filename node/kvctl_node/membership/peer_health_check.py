@@ -73,6 +73,15 @@ class PeerLiveness:
         """Return whether `node` is considered reachable. This node always is."""
         return node == self._own_name or node in self.reachable
 
+    def is_heard(self, peer: str, now: Instant) -> bool:
+        """Return whether a connected peer is sending messages, even if it ignores probes."""
+        silent_ms = self.ms_since_received(peer, now)
+        return (
+            peer in self.connected
+            and silent_ms is not None
+            and silent_ms < self._dead_after_s * 1000
+        )
+
     def filter_reachable(self, nodes: tuple[str, ...]) -> tuple[str, ...]:
         """Return the reachable nodes among `nodes`, in the same order."""
         reachable = self.reachable

@@ -348,6 +348,8 @@ class ChangesAnswer(msgspec.Struct, frozen=True, kw_only=True):
     """The capacity of each member. A change updates it in its final step."""
     voting: bool = False
     """Whether the node has been asked to propose, or has accepted, an undecided topology."""
+    shares: dict[str, float] = {}
+    """Each node's share of all replicas. Every completed step of a change updates it."""
 
 
 class NewMember(msgspec.Struct, frozen=True, kw_only=True):
@@ -367,6 +369,8 @@ class NewMember(msgspec.Struct, frozen=True, kw_only=True):
 
 RETRY_HINT: Final = "ask again."
 """The hint that marks a rejection as transient."""
+SILENT_PEER_HINT: Final = "resume any paused nodes and heal any network faults, then try again"
+"""The hint for a change that is blocked by a node that is connected but does not respond."""
 
 
 class ChangeRequest(msgspec.Struct, frozen=True, kw_only=True):

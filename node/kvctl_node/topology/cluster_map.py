@@ -42,6 +42,7 @@ from msgspec import structs
 from kvctl_node.config.parsing import DECODE_ERRORS
 from kvctl_node.errors import ProtocolError
 from kvctl_node.ring.node_spec import RingNode
+from kvctl_node.ring.ownership import replica_shares
 from kvctl_node.ring.partition_map import (
     NO_PREVIOUS,
     PartitionMap,
@@ -187,6 +188,11 @@ class ClusterMap(msgspec.Struct, frozen=True, dict=True):
     def lost(self) -> frozenset[str]:
         """The names of members whose disks are permanently lost."""
         return frozenset(member.name for member in self.members if member.lost)
+
+    @cached_property
+    def shares(self) -> dict[str, float]:
+        """Each node's fraction of all replicas, before the change in progress."""
+        return replica_shares(self.old.rows)
 
     @cached_property
     def moves(self) -> tuple[Move, ...]:

@@ -12,7 +12,7 @@ import kvctl
 from kvctl.autoscaler import daemon, policy, sampler
 from kvctl.autoscaler.daemon import Worker
 from kvctl.cluster.engine import BuiltinEngine
-from kvctl.cluster.membership.propose import start_new_nodes
+from kvctl.cluster.membership.local_deployment import start_new_nodes
 from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.base import EngineOptions

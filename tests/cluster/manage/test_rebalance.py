@@ -9,8 +9,8 @@ import pytest
 
 import kvctl
 from kvctl.cluster.home import Home
-from kvctl.cluster.membership.propose import declare_lost, start_new_nodes
-from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.membership.local_deployment import LocalDeployment, start_new_nodes
+from kvctl.cluster.membership.lost_nodes import declare_lost
 from kvctl.cluster.state.locked_state import LockedState, lock_cluster
 from kvctl.engine.caller import Caller
 from kvctl.engine.change_request import bootstrap_request, decommission_request
@@ -66,11 +66,8 @@ def test_bootstrap_and_decommission_are_transparent_to_clients() -> None:
 def test_disk_of_a_force_removed_node_is_kept_even_if_it_was_restarted() -> None:
     with kvctl.Cluster(config=fast_config(UpOptions(nodes=3))) as cluster:
         directory = cluster.directory
-        with (
-            lock_cluster(directory, Caller()) as state,
-            AdminClient(directory, state.config) as nodes,
-        ):
-            declare_lost(state, nodes, ["n3"], timeout_s=30)  # As if the command were killed here.
+        with LocalDeployment(directory, Caller()).lock() as locked:
+            declare_lost(locked, ["n3"], timeout_s=30)  # As if the command were killed here.
         cluster.start("n3")
         cluster.remove_node("n3")
         assert (directory.path / "removed" / "n3.1").exists()

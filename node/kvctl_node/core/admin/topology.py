@@ -22,6 +22,7 @@ from kvctl_node.protocol.admin_messages import (
     CHANGES,
     LOST,
     RETRY_HINT,
+    SILENT_PEER_HINT,
     ChangeRequest,
     ChangesAnswer,
     LostRequest,
@@ -89,6 +90,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             arrived=self.replica.merkle.count_live_keys(gaining),
             capacities={member.name: member.capacity for member in newest.members},
             voting=consensus.is_voting,
+            shares=newest.shares,
         )
 
     def _estimate_owned_data(self) -> tuple[int, int]:
@@ -110,9 +112,9 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
 
         Raises `ConfigError`, `InvalidRequestError` or `UnavailableError`.
         """
-        current = self._require_active_topology()
+        current = self._topology_for(recovery=_previews_force_removal(request))
         _require_members(current, {*request.capacities, *request.remove})
-        self._require_healthy_replicas(current, request)
+        self._require_healthy_replicas(current, request, now)
         joiners = [
             _build_joining_server(current, member, is_plan=request.commit is None)
             for member in request.add
@@ -150,14 +152,19 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
             plan = plan_rebalance(current, servers, quorum=defaults.config)
         return plan
 
-    def _require_active_topology(self) -> ClusterMap:
-        """Return the newest topology, or raise `UnavailableError` if it is not active yet."""
+    def _topology_for(self, *, recovery: bool) -> ClusterMap:
+        """Return the newest topology, or raise `UnavailableError` if it is not active yet.
+
+        A `recovery` from the loss of nodes cannot wait, because activation may need those nodes.
+        """
         chain = self.consensus.topology_log
-        if chain.active is None or chain.active is not chain.newest:
+        if chain.active is not chain.newest and not (recovery and chain.may_be_stale):
             raise UnavailableError("the node is switching to a newer topology", RETRY_HINT)
         return chain.newest
 
-    def _require_healthy_replicas(self, current: ClusterMap, request: ChangeRequest) -> None:
+    def _require_healthy_replicas(
+        self, current: ClusterMap, request: ChangeRequest, now: Instant
+    ) -> None:
         """Raise `UnavailableError` unless the cluster is healthy enough for the change.
 
         Moved ranges are verified against their replicas, so the replicas must be reachable and
@@ -169,27 +176,24 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         affected_dcs = {members[name].dc for name in (*request.capacities, *leaving)}
         affected_dcs.update(member.center for member in request.add)
         unreachable = {name for name in members if not self.liveness.can_reach(name)}
+        force_removed = leaving if _previews_force_removal(request) else ()
+        if force_removed:  # A node with a new disk may not serve until the removal has begun.
+            unreachable = {name for name in unreachable if not self.liveness.is_heard(name, now)}
         if any(members[name].dc not in affected_dcs for name in unreachable):
             voters = {member.name for member in current.voters}
             for electorate in (voters, voters.difference(leaving) | joining):
                 self._require_majority(sorted(electorate), electorate - unreachable)
-        force_removed = leaving if request.gives_up and request.commit is None else ()
         lost = {*current.lost, *force_removed}
         blocking = sorted(name for name in unreachable - lost if members[name].dc in affected_dcs)
         if blocking:
-            hint = "start the stopped nodes first; run `kvctl status` to see their state"
-            if set(blocking) <= set(leaving):
-                hint = (
-                    "start the stopped nodes so that they can hand off their data, or use --lost "
-                    "to force-remove them"
-                )
+            hint = self._unreachable_hint(blocking, leaving)
             raise UnavailableError(f"cannot reach {', '.join(blocking)}", hint)
         if lost - set(leaving):
             raise UnavailableError(
                 f"the cluster has nodes that are marked as lost: {', '.join(sorted(lost))}",
-                "remove or replace the lost nodes first",
+                f"run `kvctl node rm {' '.join(sorted(lost))} --lost` first",
             )
-        if self.replica.authority.rebuilding:
+        if self.replica.authority.rebuilding and not lost:
             raise UnavailableError(
                 f"{self.ring.name} is still rebuilding", "run `kvctl wait converged`, then retry"
             )
@@ -200,6 +204,15 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
                 "make sure all nodes are running and retry shortly; run `kvctl node changes` to "
                 "see which node is affected",
             )
+
+    def _unreachable_hint(self, names: Sequence[str], leaving: Collection[str]) -> str:
+        stopped = [name for name in names if name not in self.liveness.connected]
+        if not stopped:
+            return SILENT_PEER_HINT
+        hint = f"run `kvctl start {' '.join(stopped)}` to start the stopped nodes"
+        if set(stopped) <= set(leaving):
+            hint += " so that they can hand off their data, or use --lost to force-remove them"
+        return hint
 
     def _require_majority(self, voters: Sequence[str], reachable: Collection[str]) -> None:
         """Raise `UnavailableError` if the reachable voters cannot reach consensus."""
@@ -239,7 +252,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
 
     def on_cancel(self, arguments: NoArguments, now: Instant) -> ChangesAnswer:
         """Roll back the change in progress. Raises `InvalidRequestError` if that is impossible."""
-        current = self._require_active_topology()
+        current = self._topology_for(recovery=False)
         if not current.is_changing and self.consensus.is_voting:
             raise InvalidRequestError(
                 "cannot cancel yet: the nodes have not agreed on whether to start the membership "
@@ -249,6 +262,8 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         if not current.is_changing:
             raise InvalidRequestError("no membership change is in progress")
         if current.phase == Phase.SWITCHED:
+            if current.goal is not None and current.new != current.goal.placement:
+                raise UnavailableError("the current step must finish first", RETRY_HINT)
             raise InvalidRequestError(
                 "cannot cancel the membership change: reads have already switched to the new "
                 "replicas",
@@ -260,7 +275,7 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
 
     def on_lost(self, request: LostRequest, now: Instant) -> ChangesAnswer:
         """Propose marking nodes as permanently lost. Raises `InvalidRequestError`."""
-        current = self._require_active_topology()
+        current = self._topology_for(recovery=request.force_from is not None)
         _require_members(current, (*request.names, *request.new_disks))
         running = [name for name in request.names if self.liveness.can_reach(name)]
         if running:
@@ -271,13 +286,19 @@ class TopologyHandlers(msgspec.Struct, frozen=True):
         are_lost = all(current.by_name[name].lost for name in request.names)
         if are_lost and all(current.has_disk(*disk) for disk in request.new_disks.items()):
             return self.on_changes(request, now)
+        if all(voter.name in request.names for voter in current.voters):
+            raise InvalidRequestError("cannot mark every voting member as lost")
         if request.force_from is None:
             self.consensus.request_topology(declare_lost(current, request.names))
-        elif request.force_from != current.epoch:
+        elif request.force_from != self.consensus.topology_log.epoch:
             raise UnavailableError("the node's topology differs from that of its peers", RETRY_HINT)
         else:
             self.consensus.force(force_lost(current, request.names, request.new_disks), now)
         return self.on_changes(request, now)
+
+
+def _previews_force_removal(request: ChangeRequest) -> bool:
+    return request.gives_up and request.commit is None
 
 
 def _require_members(current: ClusterMap, names: Collection[str]) -> None:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock, call
@@ -13,6 +12,7 @@ import pytest
 from kvctl.cluster.membership import manager as members_module
 from kvctl.cluster.membership import propose
 from kvctl.cluster.membership.finalize import removable_nodes
+from kvctl.cluster.membership.lost_nodes import declare_lost
 from kvctl.cluster.membership.manager import EMPTY_PLAN, Members
 from kvctl.cluster.membership.propose import begin_change, plan_change
 from kvctl.cluster.membership.restore_votes import admission_coordinator
@@ -34,6 +34,7 @@ from kvctl.errors import (
 from kvctl_node.config import ClusterConfig, NodeSpec
 from kvctl_node.errors import ConfigError, UnavailableError
 from kvctl_node.protocol.admin_messages import RETRY_HINT, ChangeRequest, PlanAnswer
+from tests.unit.cluster.membership.mock_deployment import mock_deployment
 from tests.unit.cluster.membership.test_progress import changes_response
 
 CONFIG = ClusterConfig(
@@ -93,9 +94,8 @@ def test_plan_version_identifies_the_topology_and_the_change() -> None:
 def test_plan_for_another_change_or_topology_is_rejected(
     version: str, why: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
     monkeypatch.setattr(propose, "plan_change", lambda *_: PLAN)
-    state: Any = SimpleNamespace(directory=None, config=CONFIG)
+    state = mock_deployment(config=CONFIG)
     with pytest.raises(ContradictionError, match=why):
         begin_change(state, bootstrap_request(CONFIG), version, timeout_s=1)
 
@@ -103,10 +103,9 @@ def test_plan_for_another_change_or_topology_is_rejected(
 def test_port_allocation_failure_for_a_new_node_is_reported(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
     monkeypatch.setattr(propose, "plan_change", lambda *_: PLAN)
-    monkeypatch.setattr(propose, "find_ports", Mock(side_effect=PortTakenError("no port.")))
-    state: Any = SimpleNamespace(directory=None, config=CONFIG, save=Mock())
+    state = mock_deployment(config=CONFIG)
+    state.start_new_nodes.side_effect = PortTakenError("no port.")
     with pytest.raises(PortTakenError):
         begin_change(state, bootstrap_request(CONFIG), None, timeout_s=1)
 
@@ -166,8 +165,9 @@ def test_change_is_not_finalized_during_a_vote(
     If it were finalized early, nothing would stop the decommissioned node after the vote.
     """
     nodes = Mock(names=NAMES, broadcast=lambda _: {"n1": changes_response("n1", voting=True)})
-    monkeypatch.setattr(Members, "_admin_client", lambda _: nullcontext(nodes))
-    monkeypatch.setattr(Members, "_lock", lambda _: pytest.fail("it is too early to tidy up"))
+    cluster = mock_deployment(nodes)
+    cluster.lock = lambda: pytest.fail("it is too early to finalize")
+    monkeypatch.setattr(members_module, "LocalDeployment", lambda *_: cluster)
     with pytest.raises(WaitTimeoutError):
         Members(Mock(), Caller()).wait_and_finalize(timeout_s=0.0)
 
@@ -182,28 +182,23 @@ class BusyNodes:
     def __init__(self, monkeypatch: pytest.MonkeyPatch, answers: Iterator[dict[str, Any]]) -> None:
         self.names = ("n1", "n2", "n3")
         self.dcs = dict.fromkeys(self.names, "")
-        self.finalizers: list[object] = []
         self._answers = answers
-        directory: Any = SimpleNamespace(exists=lambda: True, load=lambda: CONFIG)
-        held: Any = SimpleNamespace(config=CONFIG)
+        self.cluster = cluster = mock_deployment(self, config=CONFIG)
+        monkeypatch.setattr(members_module, "LocalDeployment", lambda *_: cluster)
+        monkeypatch.setattr(Members, "_newest", lambda _: Mock(members=cluster.config.names))
         self.force_removed: list[str] = []
-        self.members = Members(directory, Caller(notify=print))
-        monkeypatch.setattr(members_module, "lock_cluster", lambda *_: nullcontext(held))
-        monkeypatch.setattr(members_module, "AdminClient", lambda *_: nullcontext(self))
+        self.members = Members(Mock(), Caller())
         monkeypatch.setattr(members_module, "admit_new_disks", lambda *_: None)
         monkeypatch.setattr(members_module, "finalize_change", lambda _: None)
-        monkeypatch.setattr(members_module, "spawn_membership_finalizer", self.finalizers.append)
         monkeypatch.setattr(members_module, "begin_change", lambda *_, **__: PLAN)
         monkeypatch.setattr(members_module, "declare_lost", self._declare_lost)
-        monkeypatch.setattr(members_module, "force_lost", self._declare_lost)
-        monkeypatch.setattr(members_module, "POLL_INTERVAL_S", 0.0)
 
     def broadcast(self, *_: object) -> dict[str, Any]:
         return next(self._answers)
 
     query_all = broadcast
 
-    def _declare_lost(self, state: Any, _: object, names: list[str], **__: object) -> None:
+    def _declare_lost(self, state: Any, names: list[str], **__: object) -> None:
         self.force_removed += names
         state.config = ClusterConfig(
             nodes=tuple(node for node in CONFIG.nodes if node.name != "n4")
@@ -227,7 +222,7 @@ def test_finalizer_is_spawned_if_following_a_change_fails(monkeypatch: pytest.Mo
     nodes = BusyNodes(monkeypatch, iter([{}]))
     with pytest.raises(ClusterUnreachableError, match="no node has responded"):
         list(nodes.members.follow(decommission_request(CONFIG, ["n4"]), PLAN, timeout_s=9))
-    assert nodes.finalizers, "nobody would end n4"
+    assert nodes.cluster.spawn_finalizer.called, "nobody would end n4"
 
 
 @pytest.mark.parametrize("phase", ["asks", "starts servers"])
@@ -235,14 +230,12 @@ def test_joining_node_is_kept_once_the_change_is_proposed(
     monkeypatch: pytest.MonkeyPatch, phase: str
 ) -> None:
     discarded: list[str] = []
-    state: Any = SimpleNamespace(config=CONFIG, directory=None, save=Mock(), update_nodes=Mock())
-    monkeypatch.setattr(propose, "AdminClient", lambda *_: nullcontext())
+    state = mock_deployment(config=CONFIG)
     monkeypatch.setattr(propose, "plan_change", lambda *_: PLAN)
     monkeypatch.setattr(propose, "_connect_new_nodes", lambda *_: None)
-    monkeypatch.setattr(propose, "start_new_nodes", lambda *_, **__: {})
-    interrupted_step = "_wait_for_decision" if phase == "asks" else "start_new_nodes"
-    monkeypatch.setattr(propose, interrupted_step, Mock(side_effect=KeyboardInterrupt))
-    monkeypatch.setattr(propose, "discard_node", lambda _, name, **__: discarded.append(name))
+    state.start_new_nodes.side_effect = [{} if phase == "asks" else KeyboardInterrupt]
+    monkeypatch.setattr(propose, "_wait_for_decision", Mock(side_effect=KeyboardInterrupt))
+    state.discard_node = lambda name, **_: discarded.append(name)
     with pytest.raises(KeyboardInterrupt):
         begin_change(state, MembershipChange(joining=(NodeSpec("n4"),)), None, timeout_s=1)
     assert discarded == ([] if phase == "asks" else ["n4"])
@@ -258,23 +251,17 @@ def test_finalizer_is_spawned_if_consensus_times_out(
     monkeypatch.setattr(members_module, "begin_change", time_out)
     with pytest.raises(WaitTimeoutError):
         nodes.members.begin(decommission_request(CONFIG, ["n4"]))
-    assert nodes.finalizers, "nobody would end n4"
+    assert nodes.cluster.spawn_finalizer.called, "nobody would end n4"
 
 
-def test_force_remove_timeout_says_that_the_nodes_keep_retrying(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(propose, "stop_nodes", Mock())
-    nodes = Mock(names=NAMES[:3], broadcast=lambda _: {"n1": changes_response("n1")})
+def test_force_remove_timeout_says_that_the_nodes_keep_retrying() -> None:
+    nodes = Mock(names=NAMES[:3], broadcast=lambda *_: {"n1": changes_response("n1")})
     with pytest.raises(WaitTimeoutError) as caught:
-        propose.declare_lost(Mock(), nodes, ["n2", "n3"], timeout_s=0)
+        declare_lost(mock_deployment(nodes), ["n2", "n3"], timeout_s=0)
     assert "keep retrying" in caught.value.hint
 
 
-def test_planning_is_retried_while_a_node_switches_topology(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(propose, "_POLL_INTERVAL_S", 0.0)
+def test_planning_is_retried_while_a_node_switches_topology() -> None:
     hints = iter([RETRY_HINT, RETRY_HINT, "", "kvctl up"])
 
     def ask(asked: dict[str, ChangeRequest], _: object) -> dict[str, PlanAnswer]:
@@ -283,9 +270,10 @@ def test_planning_is_retried_while_a_node_switches_topology(
         return dict.fromkeys(asked, PLAN)
 
     nodes: Any = SimpleNamespace(names=("n1", "n2"), dcs={"n1": "", "n2": ""}, query=ask)
-    assert plan_change(nodes, ChangeRequest()) is PLAN
+    nodes.broadcast = lambda _: {"n1": changes_response("n1")}
+    assert plan_change(mock_deployment(), nodes, ChangeRequest()) is PLAN
     with pytest.raises(UnavailableError):
-        plan_change(nodes, ChangeRequest())
+        plan_change(mock_deployment(), nodes, ChangeRequest())
 
 
 def test_change_waits_for_the_previous_change(monkeypatch: pytest.MonkeyPatch) -> None:

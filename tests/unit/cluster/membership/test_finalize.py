@@ -11,7 +11,8 @@ from msgspec.structs import replace
 
 from kvctl.autoscaler.daemon import is_enabled
 from kvctl.cluster.engine import BuiltinEngine
-from kvctl.cluster.membership.finalize import _sync_capacities, _sync_quorum, discard_node
+from kvctl.cluster.membership.finalize import _sync_capacities, _sync_quorum
+from kvctl.cluster.membership.local_deployment import discard_node
 from kvctl.cluster.state.autoscale import AutoscaleState, read_state, write_state
 from kvctl.cluster.state.locked_state import LockedState
 from kvctl.engine.base import EngineOptions

@@ -8,7 +8,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from kvctl.cluster.membership import cancel
 from kvctl.cluster.membership.cancel import roll_back
 from kvctl.cluster.membership.finalize import removable_nodes
 from kvctl.cluster.membership.propose import INDETERMINATE_ERRORS, plan_change
@@ -16,6 +15,7 @@ from kvctl.cluster.state.process_registry import ClusterRun, NodeRun
 from kvctl.errors import WaitTimeoutError
 from kvctl_node.errors import InvalidRequestError, UnavailableError
 from kvctl_node.protocol.admin_messages import RETRY_HINT, ChangeRequest, ChangesAnswer
+from tests.unit.cluster.membership.mock_deployment import mock_deployment
 from tests.unit.cluster.membership.test_progress import changes_response
 
 Answers = dict[str, ChangesAnswer]
@@ -32,7 +32,9 @@ def stable(epoch: int, responding: tuple[str, ...] = MEMBERS, **fields: Any) -> 
 
 def adding_n4(epoch: int) -> Answers:
     capacities = dict.fromkeys(NAMES, 1.0)
-    return stable(epoch, pending=True, capacities=capacities, standing={"n4": "joining"})
+    return stable(
+        epoch, pending=True, voting=True, capacities=capacities, standing={"n4": "joining"}
+    )
 
 
 def scripted_nodes(*polls: Answers) -> Mock:
@@ -42,11 +44,6 @@ def scripted_nodes(*polls: Answers) -> Mock:
         query_all=Mock(side_effect=chain(polls, repeat(polls[-1]))),
         unresponsive=lambda answers: [name for name in MEMBERS if name not in answers],
     )
-
-
-@pytest.fixture(autouse=True)
-def no_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cancel, "POLL_INTERVAL_S", 0.0)
 
 
 def test_a_joiner_is_kept_while_an_unresponsive_member_may_hold_its_proposal() -> None:
@@ -73,15 +70,17 @@ def test_a_rejection_is_inconclusive_after_an_unanswered_commit(
     commit: str | None, raised: Any
 ) -> None:
     ask = Mock(side_effect=[{}, UnavailableError("cannot reach n1")])
-    nodes = Mock(names=MEMBERS, dcs=dict.fromkeys(MEMBERS, ""), query=ask)
+    nodes = Mock(
+        names=MEMBERS, dcs=dict.fromkeys(MEMBERS, ""), query=ask, broadcast=lambda _: stable(4)
+    )
     with pytest.raises(raised, match="cannot reach n1"):
-        plan_change(nodes, ChangeRequest(commit=commit))
+        plan_change(mock_deployment(), nodes, ChangeRequest(commit=commit))
 
 
 def test_cancel_waits_for_the_vote_and_then_rolls_back() -> None:
     voting = stable(4, voting=True)
     nodes, notify = scripted_nodes(voting, voting, adding_n4(5), adding_n4(5), stable(6)), Mock()
-    roll_back(nodes, N4_PROPOSED, notify, timeout_s=30)
+    roll_back(mock_deployment(run=N4_PROPOSED, notify=notify), nodes, timeout_s=30)
     assert nodes.query_one.call_count == 1
     notify.assert_called_once()
 
@@ -92,17 +91,17 @@ def test_cancel_waits_for_the_vote_and_then_rolls_back() -> None:
 )
 def test_cancel_reports_a_vote_that_stays_undecided(answers: Answers, reason: str) -> None:
     with pytest.raises(WaitTimeoutError, match=f"nothing was canceled.*{reason}"):
-        roll_back(scripted_nodes(answers), N4_PROPOSED, Mock(), timeout_s=0)
+        roll_back(mock_deployment(run=N4_PROPOSED), scripted_nodes(answers), timeout_s=0)
 
 
 def test_cancel_is_repeated_until_the_rollback_wins() -> None:
     nodes = scripted_nodes(adding_n4(5), adding_n4(5), adding_n4(6), stable(7))
     nodes.query_one.side_effect = [UnavailableError("switching", RETRY_HINT), None, None]
-    roll_back(nodes, N4_PROPOSED, Mock(), timeout_s=30)
+    roll_back(mock_deployment(run=N4_PROPOSED), nodes, timeout_s=30)
     assert nodes.query_one.call_count == 3
 
 
 def test_cancel_fails_if_the_change_completes_first() -> None:
     nodes = scripted_nodes(adding_n4(5), stable(7, capacities=dict.fromkeys(NAMES, 1.0)))
     with pytest.raises(InvalidRequestError, match="completed before the rollback"):
-        roll_back(nodes, N4_PROPOSED, Mock(), timeout_s=30)
+        roll_back(mock_deployment(run=N4_PROPOSED), nodes, timeout_s=30)

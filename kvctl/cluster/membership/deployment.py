@@ -1,0 +1,102 @@
+"""The interface through which membership commands reach nodes, processes and the clock.
+
+The rest of this package makes the decisions and performs no I/O of its own, so the simulation can
+run it unchanged. `local_deployment` is the implementation for real processes.
+"""
+
+from __future__ import annotations
+
+import math
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager
+from typing import Any
+
+from msgspec.structs import replace
+
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.monitoring.admin_connections import Snapshots
+from kvctl.cluster.state.process_registry import ClusterRun
+from kvctl.processes.polling import poll
+from kvctl_node.config import ClusterConfig, NodeSpec
+
+POLL_INTERVAL_S = 0.05
+
+
+class Deployment(ABC):
+    """A cluster as a command sees it without holding its lock."""
+
+    @property
+    @abstractmethod
+    def config(self) -> ClusterConfig:
+        """The configuration, which lists a node from before it joins until after it has left."""
+
+    @property
+    @abstractmethod
+    def run(self) -> ClusterRun:
+        """The recorded run state."""
+
+    @abstractmethod
+    def admin(self) -> AdminClient:
+        """Return a client for the nodes that the configuration lists now."""
+
+    @abstractmethod
+    def lock(self) -> AbstractContextManager[LockedDeployment]:
+        """Wait for exclusive access. Raises `LockedError`."""
+
+    @abstractmethod
+    def spawn_finalizer(self) -> None:
+        """Run `Members.wait_and_finalize` in the background."""
+
+    @abstractmethod
+    def notify(self, message: str) -> None:
+        """Report progress to the user."""
+
+    @abstractmethod
+    def monotonic(self) -> float:
+        """Return the monotonic time in seconds."""
+
+    @abstractmethod
+    def sleep(self, seconds: float) -> None:
+        """Block until `monotonic` has advanced by `seconds`."""
+
+    def poll(
+        self, timeout_s: float, *, every_s: float = POLL_INTERVAL_S, first_s: float = math.inf
+    ) -> Iterator[None]:
+        """Drive a polling loop on this deployment's clock."""
+        return poll(
+            timeout_s, every_s=every_s, first_s=first_s, monotonic=self.monotonic, sleep=self.sleep
+        )
+
+
+class LockedDeployment(Deployment):
+    """A cluster whose configuration and processes the command may change."""
+
+    @abstractmethod
+    def save(self, config: ClusterConfig) -> None:
+        """Durably replace the configuration. Raises `ConfigError` if it is invalid."""
+
+    @abstractmethod
+    def record(self, run: ClusterRun) -> None:
+        """Durably replace the run state."""
+
+    @abstractmethod
+    def record_snapshots(self, snapshots: Snapshots) -> None:
+        """Record the generations and epochs that the nodes reported."""
+
+    @abstractmethod
+    def start_new_nodes(self, specs: Sequence[NodeSpec], *, timeout_s: float) -> dict[str, str]:
+        """Add nodes to the configuration and start them. Return their disk UUIDs by name."""
+
+    @abstractmethod
+    def stop_nodes(self, names: Sequence[str]) -> None:
+        """Stop nodes promptly, if they are running."""
+
+    @abstractmethod
+    def discard_node(self, name: str, *, is_empty: bool) -> None:
+        """Stop a non-member and forget it. Its data is kept unless `is_empty` is true."""
+
+    def update_nodes(self, names: Iterable[str], **changes: Any) -> None:
+        """Update some fields in the run state of the given nodes."""
+        run = self.run
+        self.record(run.with_nodes({name: replace(run.node(name), **changes) for name in names}))

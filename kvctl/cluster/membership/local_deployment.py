@@ -1,0 +1,174 @@
+"""The `Deployment` of a cluster of local processes.
+
+A new node gets ports, an encryption key and an entry in `cluster.json`. Its process starts before
+the topology lists it, so that it can report its disk UUID, but it serves no requests yet.
+"""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+import msgspec
+
+from kvctl.cluster.faults.injection import Network
+from kvctl.cluster.lifecycle.nodes import start_nodes, stop_nodes
+from kvctl.cluster.membership.deployment import POLL_INTERVAL_S, Deployment, LockedDeployment
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.cluster.monitoring.admin_connections import Snapshots
+from kvctl.cluster.processes.readiness import start_failure
+from kvctl.cluster.processes.spawn import spawn_membership_finalizer
+from kvctl.cluster.state.autoscale import untrack_added_node
+from kvctl.cluster.state.locked_state import LockedState, lock_cluster
+from kvctl.cluster.state.process_registry import ClusterRun, Registry
+from kvctl.engine.caller import Caller
+from kvctl.errors import HomeError, NodeStartError
+from kvctl.paths import REMOVED_FOLDER, ClusterDirectory, make_private_directory
+from kvctl.processes.discovery import ProcessState, process_state
+from kvctl.processes.polling import poll
+from kvctl.processes.ports import find_ports
+from kvctl.text.node_names import natural_order
+from kvctl_node.config import ClusterConfig, NodeSpec
+from kvctl_node.protocol.admin_messages import CHANGES
+from kvctl_node.runtime.curve_keys import create_keys
+
+_GRACE_S = 1.0
+
+
+class LocalDeployment(Deployment):
+    """The cluster in a directory."""
+
+    def __init__(self, directory: ClusterDirectory, caller: Caller) -> None:
+        self._directory = directory
+        self._caller = caller
+
+    @property
+    def config(self) -> ClusterConfig:
+        return self._directory.load()
+
+    @property
+    def run(self) -> ClusterRun:
+        stored = Registry(self._directory.home).read(self._directory.name)
+        return stored.for_cluster(self.config.cluster_id)
+
+    def admin(self) -> AdminClient:
+        return AdminClient(self._directory, self.config)
+
+    @contextmanager
+    def lock(self) -> Iterator[LockedDeployment]:
+        with lock_cluster(self._directory, self._caller) as state:
+            yield LockedLocalDeployment(state)
+
+    def spawn_finalizer(self) -> None:
+        if self._directory.exists():
+            spawn_membership_finalizer(self._directory)
+
+    def notify(self, message: str) -> None:
+        self._caller.notify(message)
+
+    def monotonic(self) -> float:
+        return time.monotonic()
+
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+
+class LockedLocalDeployment(LocalDeployment, LockedDeployment):
+    """The cluster whose lock `state` holds."""
+
+    def __init__(self, state: LockedState) -> None:
+        super().__init__(state.directory, state.caller)
+        self._state = state
+
+    @property
+    def config(self) -> ClusterConfig:
+        return self._state.config
+
+    @property
+    def run(self) -> ClusterRun:
+        return self._state.run
+
+    def save(self, config: ClusterConfig) -> None:
+        self._state.save(config)
+
+    def record(self, run: ClusterRun) -> None:
+        self._state.record_cluster(run)
+
+    def record_snapshots(self, snapshots: Snapshots) -> None:
+        self._state.record_snapshots(snapshots)
+
+    def start_new_nodes(self, specs: Sequence[NodeSpec], *, timeout_s: float) -> dict[str, str]:
+        return start_new_nodes(self._state, specs, timeout_s=timeout_s)
+
+    def stop_nodes(self, names: Sequence[str]) -> None:
+        stop_nodes(self._state, names, grace_s=_GRACE_S)
+
+    def discard_node(self, name: str, *, is_empty: bool) -> None:
+        discard_node(self._state, name, is_empty=is_empty)
+
+
+def start_new_nodes(
+    state: LockedState, specs: Sequence[NodeSpec], *, timeout_s: float
+) -> dict[str, str]:
+    """Configure and start new nodes, and return their disk UUIDs. Raises as `start_nodes` does."""
+    names = [new_spec.name for new_spec in specs]
+    nodes = find_ports(state.directory, state.config.nodes + tuple(specs))
+    create_keys(state.directory.keys, names)
+    nodes = tuple(sorted(nodes, key=lambda spec: natural_order(spec.name)))
+    state.save(msgspec.structs.replace(state.config, nodes=nodes, members_changed=True))
+    Network(state.directory, Caller(lock_wait_s=timeout_s)).extend_faults(names)
+    start_nodes(state, names)
+    return _wait_for_disks(state, names, timeout_s=timeout_s)
+
+
+def _wait_for_disks(
+    state: LockedState, names: Sequence[str], *, timeout_s: float
+) -> dict[str, str]:
+    """Wait until the new nodes respond, and return their disk UUIDs by node name."""
+    processes = state.processes(names)
+    with AdminClient(state.directory, state.config) as nodes:
+        for _ in poll(timeout_s, every_s=POLL_INTERVAL_S):
+            responses = nodes.broadcast(CHANGES, names)
+            if len(responses) == len(names):
+                return {name: response.uuid for name, response in responses.items()}
+            for name in names:
+                if process_state(processes.get(name)) is ProcessState.GONE:
+                    raise start_failure(state.directory, name, state.run.node(name).nonce)
+    late = ", ".join(name for name in names if name not in responses)
+    raise NodeStartError(
+        f"{late} did not respond within {timeout_s:g} s of starting",
+        hint="on a busy machine, allow more time with `--timeout 60s`",
+    )
+
+
+def discard_node(state: LockedState, name: str, *, is_empty: bool) -> None:
+    """Stop a non-member and remove its directory, so that its name can be reused.
+
+    If `is_empty` is true, the directory holds nothing of value and is deleted. Otherwise it is
+    moved aside. The node's encryption key is kept, because clients associate it with the name.
+    """
+    stop_nodes(state, (name,))
+    specs = tuple(spec for spec in state.config.nodes if spec.name != name)
+    state.save(msgspec.structs.replace(state.config, nodes=specs))
+    path = state.directory.node(name)
+    try:
+        if path.exists():
+            aside = _unused_path(state.directory.path / REMOVED_FOLDER, name)
+            path.rename(aside)
+            if is_empty:
+                shutil.rmtree(aside)
+    except OSError as error:
+        raise HomeError(f"cannot remove node directory {path}: {error.strerror}") from error
+    state.update_nodes((name,), given_up=False, proposed_epoch=0, ring_epoch=0)
+    untrack_added_node(state.directory, name)
+
+
+def _unused_path(folder: Path, name: str) -> Path:
+    make_private_directory(folder)
+    number = 1
+    while (path := folder / f"{name}.{number}").exists():
+        number += 1
+    return path

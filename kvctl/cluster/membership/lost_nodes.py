@@ -1,0 +1,111 @@
+"""Declaring nodes lost, which is the first step of a force-removal.
+
+The members vote on it if they can, even with `--force`: a forced topology could overwrite one that
+they decide at the same moment. Without a quorum they can decide nothing, so the newest topology
+among the remaining nodes is final, and kvctl can safely have them extend it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from kvctl.cluster.membership.deployment import LockedDeployment
+from kvctl.cluster.membership.progress import best_informed, newest_response
+from kvctl.cluster.membership.restore_votes import Responses, new_disks, voters
+from kvctl.cluster.monitoring.admin_client import AdminClient
+from kvctl.errors import ContradictionError, WaitTimeoutError
+from kvctl_node.errors import InvalidRequestError, UnavailableError
+from kvctl_node.protocol.admin_messages import CHANGES, LOST, ChangesAnswer, LostRequest
+from kvctl_node.topology.cluster_map import can_decide
+
+
+def declare_lost(
+    cluster: LockedDeployment, names: Sequence[str], *, by_force: bool = False, timeout_s: float
+) -> None:
+    """Stop nodes, and wait until the topology marks them as lost or no longer lists them.
+
+    Raises `WaitTimeoutError`, and `ContradictionError` if `by_force` is needed but is not safe.
+    """
+    cluster.update_nodes(names, given_up=True)
+    cluster.stop_nodes(names)
+    rejection = ""
+    with cluster.admin() as nodes:
+        staying = [name for name in nodes.names if name not in names]
+        for _ in cluster.poll(timeout_s):
+            responses = nodes.broadcast(CHANGES, staying)
+            if (newest := newest_response(responses)) is None:
+                continue
+            unmarked = tuple(name for name in names if name in newest.members.keys() - newest.lost)
+            intact = _intact_members(responses, newest)
+            must_force = by_force and not can_decide(voters(newest), intact)
+            if not unmarked and not (must_force and new_disks(responses, newest)):
+                return
+            if must_force:
+                _require_responses(names, staying, responses, newest)
+            try:
+                if must_force:
+                    _force(nodes, unmarked, responses, newest)
+                elif intact:
+                    nodes.query({intact[0]: LostRequest(names=unmarked)}, LOST)
+                rejection = ""
+            except (InvalidRequestError, UnavailableError) as error:
+                # The node may not have noticed the stop yet, or its topology has just changed.
+                rejection = f" ({error.message})"
+    advice = (
+        "`kvctl heal` to reconnect them" if by_force else "add --force to proceed without consensus"
+    )
+    raise WaitTimeoutError(
+        f"the nodes did not reach consensus on marking {', '.join(names)} as lost within "
+        f"{timeout_s:g} s{rejection}",
+        hint=f"run `kvctl status` to check the nodes, or {advice}; the nodes keep retrying until a "
+        "majority responds",
+    )
+
+
+def marked_lost_message(names: Sequence[str]) -> str:
+    """Return the note for a removal that has begun but may not finish."""
+    return (
+        f"marked {', '.join(names)} as permanently lost; if this command fails, run it again to "
+        "finish the removal"
+    )
+
+
+def lost_member_hint(name: str) -> str:
+    """Return the two ways to resolve a member that is marked as lost."""
+    return f"run `kvctl node rm {name} --lost` to remove it, or `kvctl start {name}` to rebuild it"
+
+
+def _intact_members(responses: Responses, newest: ChangesAnswer) -> list[str]:
+    """Return the members that run on their registered disks, the best informed first."""
+    return [
+        name
+        for name in best_informed(responses)
+        if responses[name].uuid == newest.members.get(name) and not responses[name].in_doubt
+    ]
+
+
+def _require_responses(
+    names: Sequence[str], staying: Sequence[str], responses: Responses, newest: ChangesAnswer
+) -> None:
+    """Raise `ContradictionError` if a remaining node could know or decide a newer topology."""
+    if silent := [name for name in staying if name not in responses and name not in newest.lost]:
+        raise ContradictionError(
+            f"cannot force-remove {', '.join(names)}: no response from {', '.join(silent)}, which "
+            "would remain in the cluster",
+            hint="start the nodes that should remain, and include all the other nodes in the "
+            "removal",
+        )
+
+
+def _force(
+    nodes: AdminClient, names: tuple[str, ...], responses: Responses, newest: ChangesAnswer
+) -> None:
+    """Have the nodes with the newest topology mark `names` as lost, and admit all new disks.
+
+    The other nodes learn the result from them.
+    """
+    disks = new_disks(responses, newest)
+    request = LostRequest(names=names, force_from=newest.epoch, new_disks=disks)
+    informed = [name for name in best_informed(responses) if responses[name].epoch == newest.epoch]
+    # At epoch 0, each node has derived a topology from the configuration that it started with.
+    nodes.query(dict.fromkeys(informed if newest.epoch else informed[:1], request), LOST)
