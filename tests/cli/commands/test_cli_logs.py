@@ -12,8 +12,8 @@ import msgspec
 import pytest
 
 from kvctl.cli.commands import logs
-from kvctl.cluster.monitoring import logs as node_files
 from kvctl.paths import ClusterDirectory, open_cluster
+from kvctl.processes import logs as node_files
 from kvctl.processes.log_tail import LogTail
 from kvctl_node.config import NodeSpec, QuorumConfig
 from kvctl_node.runtime.logs.rotating_file import RotatingFile

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from kvctl.cluster.monitoring import admin_connections
 from kvctl.cluster.monitoring.admin_connections import Snapshots
 from kvctl.cluster.processes import readiness
 from kvctl.cluster.processes.readiness import check_read_quorums, check_readiness, start_failure
 from kvctl.errors import PortTakenError, WaitTimeoutError
 from kvctl.paths import cluster_directory
+from kvctl.processes import polling
 from kvctl.processes.discovery import ProcessIdentity
 from kvctl_node.config import ClusterConfig, NodeSpec, QuorumConfig
 from kvctl_node.config.node_layout import EXIT_FILE
@@ -144,7 +144,7 @@ def test_slow_node_is_not_reported_as_unresponsive_on_timeout(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     busy = BusyNodes()
-    monkeypatch.setattr(admin_connections, "time", busy)
+    monkeypatch.setattr(polling, "time", busy)
     monkeypatch.setattr(readiness, "AdminConnections", lambda *_: nullcontext(busy))
     monkeypatch.setattr(readiness, "_running", lambda *_: NAMES)
     config = ClusterConfig(tuple(map(NodeSpec, NAMES)))
