@@ -37,6 +37,10 @@ def test_every_command_and_option_has_help(kvctl: Command) -> None:
     }
 
 
+def test_the_root_help_begins_with_getting_started(kvctl: Command) -> None:
+    assert re.findall(r"^(\w.*):$", kvctl("--help").text, re.M)[0] == "Getting started"
+
+
 def test_global_options_are_listed_only_in_the_root_help(kvctl: Command) -> None:
     root = kvctl("--help").text
     for option in group_parameters(GlobalOptions):

@@ -35,6 +35,13 @@ def test_a_node_fault_block_restores_only_its_own_nodes(three_nodes: Cluster) ->
     assert three_nodes.status(timeout_s=30).healthy
 
 
+def test_repair_runs_between_a_node_and_each_of_its_peers(three_nodes: Cluster) -> None:
+    three_nodes.wait("converged")
+    rows = three_nodes.repair("n1", timeout_s=60)
+    assert sorted(sorted((row.a, row.b)) for row in rows) == [["n1", "n2"], ["n1", "n3"]]
+    assert all(row.finished and row.state != "interrupted" for row in rows)
+
+
 def test_where_names_the_replicas_that_store_a_key(three_nodes: Cluster) -> None:
     client = three_nodes.async_client()
     place = three_nodes.where("cart:17", without="n2")
