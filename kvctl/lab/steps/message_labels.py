@@ -144,6 +144,8 @@ KINDS: Final[dict[type, MessageKind]] = {
     repairs.ReapDone: MessageKind(
         "forgotten", MERKLE, "sent {to} a tombstone purge response{for_key}"
     ),
+    repairs.PruneQuery: MessageKind("prune?", MERKLE, "sent {to} a clock GC query{for_key}"),
+    repairs.PruneReply: MessageKind("prunable", MERKLE, "sent {to} a clock GC response{for_key}"),
     repairs.ScreenQuestion: MessageKind(
         "deleted?", MERKLE, "asked {to} which keys were deleted while its own disk was out of date"
     ),
@@ -343,6 +345,7 @@ _REQUEST_DESCRIBERS: Final[dict[type, Callable[[Any], tuple[str, str]]]] = {
         "end of exchange" if message.closing else _hashes_text(message),
     ),
     repairs.ReapQuestion: lambda message: (_keys_text(key for key, _ in message.keys), ""),
+    repairs.PruneQuery: lambda message: (_keys_text(key for key, _ in message.clocks), ""),
     repairs.ReapOrder: lambda message: (_keys_text(key for key, _ in message.keys), ""),
 }
 """Functions that return (keys, payload) for requests and other self-describing messages."""

@@ -26,6 +26,7 @@ a smaller number, and the dots of an object remain distinct. Actors restored fro
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -59,9 +60,21 @@ class CausalContext(msgspec.Struct, array_like=True, frozen=True, gc=False):
 
     def includes(self, other: CausalContext) -> bool:
         """Return whether this context contains every dot of `other`."""
+        return not self.missing(other)
+
+    def missing(self, other: CausalContext) -> list[Entry]:
+        """Return the entries of `other` that have a dot which this context does not contain."""
         tops = {actor: counter for actor, counter, _ in self.vector}
-        return all(counter <= tops.get(actor, 0) for actor, counter, _ in other.vector) and all(
-            self.covers(actor, counter) for actor, counter, _ in other.detached
+        return [
+            *(entry for entry in other.vector if entry[1] > tops.get(entry[0], 0)),
+            *(entry for entry in other.detached if not self.covers(entry[0], entry[1])),
+        ]
+
+    def without(self, actors: Collection[str]) -> CausalContext:
+        """Return a copy of this context without any dot of these actors."""
+        return CausalContext(
+            tuple([entry for entry in self.vector if entry[0] not in actors]),
+            tuple([entry for entry in self.detached if entry[0] not in actors]),
         )
 
     def highest_counter(self, actor: str) -> int:
@@ -178,5 +191,5 @@ def fold_dot(dot: Dot, context: CausalContext) -> tuple[str, int]:
 
 
 def _highest_by_actor(context: CausalContext) -> dict[str, int]:
-    actors = {entry[0] for entry in (*context.vector, *context.detached)}
-    return {actor: context.highest_counter(actor) for actor in sorted(actors)}
+    # An actor's last entry is its highest, because detached dots are sorted and exceed the vector.
+    return {actor: counter for actor, counter, _ in (*context.vector, *context.detached)}

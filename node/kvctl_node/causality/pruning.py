@@ -1,59 +1,50 @@
 """Version vector pruning.
 
-A vector gains one entry for every actor that coordinates a write to the key. Above a threshold, the
-oldest entries are pruned by timestamp (Dynamo §4.4). A pruned entry can make an old version look
-concurrent, which creates a false sibling. Pruning must never lose a value or resurrect a deleted
-one, so an entry is pruned only if all of these conditions hold:
+A vector gains one entry for every actor that coordinates a write to the key, and at least one for
+every restore. Above a threshold, the oldest entries are pruned by timestamp (Dynamo §4.4). An entry
+serves two purposes, and pruning must preserve both:
 
-* The node is coordinating a put. A replica never prunes when it applies a write from a peer.
-* The entry's actor is not the coordinator's own, and has no live sibling, detached dot or overtaken
-  dot.
-* None of the object's siblings is a tombstone.
-* All N primaries are known to hold the entry, and no member is unreachable or has hints (see
-  `kvctl_node.replication.replica.fully_replicated_records`). Otherwise, some node might still hold
-  a deleted value that only this entry covers, and the value would return as a sibling.
+* It marks its actor's old versions as superseded. An entry is therefore pruned only when it is
+  *obsolete*: no record, hint or message anywhere still holds a version that it covers.
+  `kvctl_node.replication.clock_gc` proves this. Until it can, the vector keeps growing.
+* It holds its actor's counter. A node whose entry is pruned must never create another dot for the
+  key under that actor (see `NodeIdentity.retain_actor`).
 
 Pruning propagates through normal replication. A put carries the digest of the record that it was
 based on, and a replica with the same digest adopts the result without merging (see
-`kvctl_node.replication.replica.local_replica`).
-
-At a hard cap of four times the threshold, the last condition is waived and an event is logged.
+`kvctl_node.replication.replica.local_replica`). A merge or a client's old context can bring a
+pruned entry back, which is harmless.
 """
 
 from __future__ import annotations
 
 from kvctl_node.causality.causal_context import CausalContext, Entry
-from kvctl_node.causality.dvvset import TOMBSTONE, StoredObject
+from kvctl_node.causality.dvvset import StoredObject
 
-HARD_CAP_FACTOR = 4
+
+def unused_entries(stored: StoredObject) -> CausalContext:
+    """Return the context entries of the actors that have no sibling and no overtaken dot."""
+    in_use = {sibling.actor for sibling in stored.siblings}
+    in_use.update(actor for actor, _ in stored.overtaken)
+    return stored.context.without(in_use)
 
 
 def prune_context(
-    stored: StoredObject, *, own_actor: str, entries_max: int, shared_by_all: bool
+    stored: StoredObject, *, own_actor: str, entries_max: int, obsolete: CausalContext
 ) -> tuple[StoredObject, tuple[Entry, ...]]:
-    """Prune the version vector to `entries_max` entries, as far as that is safe.
+    """Prune the version vector toward `entries_max` entries, dropping only `obsolete` ones.
 
-    Return the resulting object and the entries that were pruned.
+    An actor is dropped entirely or not at all. Return the resulting object and the pruned entries.
     """
-    vector = stored.context.vector
-    limit = entries_max if shared_by_all else HARD_CAP_FACTOR * entries_max
-    if len(vector) <= limit:
+    excess = len(stored.context.vector) - entries_max
+    if excess <= 0:
         return stored, ()
-    if any(sibling.value is TOMBSTONE for sibling in stored.siblings):
+    unused = unused_entries(stored)
+    droppable = unused.without({own_actor, *(actor for actor, _, _ in obsolete.missing(unused))})
+    by_age = sorted(droppable.vector, key=lambda entry: (entry[2], entry[0]))
+    spared = {actor for actor, _, _ in by_age[excess:]}
+    dropped = (*by_age[:excess], *droppable.without(spared).detached)
+    if not dropped:
         return stored, ()
-    needed = {own_actor}
-    needed.update(sibling.actor for sibling in stored.siblings)
-    needed.update(actor for actor, _, _ in stored.context.detached)
-    needed.update(actor for actor, _ in stored.overtaken)
-    droppable = sorted(
-        (entry for entry in vector if entry[0] not in needed),
-        key=lambda entry: (entry[2], entry[0]),
-    )
-    dropped = tuple(droppable[: len(vector) - entries_max])
-    kept = tuple(entry for entry in vector if entry not in dropped)
-    return (
-        StoredObject(
-            CausalContext(kept, stored.context.detached), stored.siblings, stored.overtaken
-        ),
-        dropped,
-    )
+    context = stored.context.without({actor for actor, _, _ in dropped})
+    return StoredObject(context, stored.siblings, stored.overtaken), dropped

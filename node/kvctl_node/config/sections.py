@@ -217,6 +217,15 @@ class TimingConfig(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Maximum tolerated clock skew. A node whose clock is off by more than half of this value uses
     the time of the majority of nodes instead."""
 
+    @property
+    def message_lifetime_s(self) -> float:
+        """How long a record that was already read or sent can still arrive.
+
+        This allows one replica timeout for a coordinator to collect responses, another for its
+        resulting message to be delivered, and clock skew for both.
+        """
+        return (2 * self.replica_timeout_ms + 2 * self.clock_skew_ms) / 1000
+
     def is_over(self, deadline_ms: int, now_ms: int) -> bool:
         """Return whether a deadline set by another node has passed, allowing for clock skew."""
         return deadline_ms + self.clock_skew_ms < now_ms

@@ -9,7 +9,8 @@ The coordinator is a state machine, like Riak's `riak_kv_put_fsm`. `PutState` na
 
 Before the put is stored locally, any failure is definite (`unavailable` or a rejection). After
 that, failures are `indeterminate` (Dynamo §4.5, and Maelstrom's two error categories). The
-coordinator stores a hint for each primary that does not acknowledge.
+coordinator stores a hint for each primary that does not acknowledge. If its own record may have
+been lost in the meantime, it stores the put again before it responds.
 
 An overwrite supersedes the versions that a read quorum currently holds. Reading first would cost a
 round trip that rarely finds anything new, so the coordinator supersedes its own versions and
@@ -34,9 +35,9 @@ from typing import Final
 from kvctl_node.causality.backup_restore import restore_object
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT, CausalContext, Dot
 from kvctl_node.causality.context_token import decode_token
-from kvctl_node.causality.dvvset import decode_object
+from kvctl_node.causality.dvvset import StoredObject, decode_object
 from kvctl_node.causality.expiry import count_versions
-from kvctl_node.causality.idempotency import EMPTY_IDEMPOTENCY_LOG, fingerprint_log
+from kvctl_node.causality.idempotency import fingerprint_log
 from kvctl_node.config import QuorumMode
 from kvctl_node.coordinator import put_responses
 from kvctl_node.coordinator.base import (
@@ -168,6 +169,8 @@ class PutCoordinator(RequestCoordinator):
         self._sloppy = (request.mode or here.quorum.mode) == QuorumMode.SLOPPY
         self._client_context: CausalContext = EMPTY_CONTEXT
         self._state = _PREPARING
+        self.actor_epoch = here.replica.identity.actor_epoch
+        """The node's actor epoch when the put began. It rises whenever a record is lost."""
         self._reports: ReadResolver | None = None
         """The replicas' reports, or None while all of them match the local record."""
 
@@ -281,7 +284,7 @@ class PutCoordinator(RequestCoordinator):
     def _restore(self, now: Instant) -> None:
         """Store versions from a backup, superseding those that the client's context covers.
 
-        A retry merges an identical object, so no idempotency lookup is needed.
+        A retry merges an identical object, which has no effect while the clock covers it.
         """
         here, request = self.here, self._request
         try:
@@ -296,10 +299,19 @@ class PutCoordinator(RequestCoordinator):
         except InvalidRequestError as error:
             self.fail_with(error, FailureKind.INVALID)
             return
-        record = here.replica.adopt(self._partition, request.key, restored, EMPTY_IDEMPOTENCY_LOG)
-        versions = count_versions(decode_object(record.content), now.wall_ms)
-        dot = restored.siblings[-1].dot
-        self._replicate(_REPLICATING, MintedVersion(record, dot, versions, restored.context), now)
+        if request.attempt and self._may_be_forgotten(restored):
+            self.reject(put_responses.idempotency_undecidable(self.origin.request_id))
+            return
+        minted = here.replica.restore(self._partition, request.key, restored, now.wall_ms)
+        self._replicate(_REPLICATING, minted, now)
+
+    def _may_be_forgotten(self, restored: StoredObject) -> bool:
+        """Return whether an earlier attempt of a restore may have been superseded and pruned."""
+        replica = self.here.replica
+        local = replica.read_or_none(self._partition, self._request.key)
+        if local is None:
+            return False
+        return replica.may_have_pruned(decode_object(local.content).context, restored.context)
 
     # ------------------------------------------------------------ READING
 
@@ -415,18 +427,15 @@ class PutCoordinator(RequestCoordinator):
             if len(quorum.acked) > 1 or quorum.is_complete:  # A round trip has passed.
                 self._wait_for_successor(self._older_dots, now)
         else:
-            self.respond(self._success())
+            self._succeed()
         self.done = self._quorum.is_complete  # The step may have started a new round.
         if (
             self.done
             and self._state is _CONFIRMING
             and not self._has_report
-            and self._plan.read_subplan is None
-            and not self._plan.degraded
             and self._minted.may_shrink
-            and len(self._quorum.acked) == len(self._plan.by_node)
+            and self._plan.proves_stable(self._quorum)
         ):
-            # All primaries have stored the put, and all previously matched the local record.
             self.here.replica.stability.mark_stable(self._request.key, self._minted.record)
 
     # ------------------------------------------------------------ OVERWRITING and SUPERSEDING
@@ -452,7 +461,7 @@ class PutCoordinator(RequestCoordinator):
             if reports.has_versions_beyond(decode_object(self._minted.record.content)):
                 self._replace(reports, now)
             else:
-                self.respond(self._success())
+                self._succeed()
         elif reports.quorum.is_missed and not self._sloppy:
             self.respond(put_responses.too_few_reports(self.origin.request_id, reports.quorum))
 
@@ -480,7 +489,7 @@ class PutCoordinator(RequestCoordinator):
             here.replica.adopt(self._partition, request.key, known, reports.idempotency_log)
             self._wait_for_successor(older, now)
         else:
-            self.respond(self._success())  # Already superseded, and the other versions are newer.
+            self._succeed()  # Already superseded, and the other versions are newer.
 
     def _wait_for_successor(self, older: frozenset[Dot], now: Instant) -> None:
         """Replicate the current record again, while waiting for later writes to supersede `older`.
@@ -537,6 +546,16 @@ class PutCoordinator(RequestCoordinator):
             )
         else:
             outbox.skipped_writes += 1
+
+    def _succeed(self) -> None:
+        """Acknowledge the put, provided that the local record still counts toward W."""
+        replica = self.here.replica
+        if self.actor_epoch == replica.identity.actor_epoch or replica.reapply(
+            self._partition, self._request.key, self._minted.record
+        ):
+            self.respond(self._success())
+        else:
+            self.respond(put_responses.local_copy_lost(self.origin.request_id, self.here.name))
 
     def _success(self) -> PutDone:
         return put_responses.put_done(

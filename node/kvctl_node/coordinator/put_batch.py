@@ -55,6 +55,7 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
 
     def start(self, now: Instant) -> None:
         quorum = self._defaults
+        self._actor_epoch = self.here.replica.identity.actor_epoch
         # An overwrite needs R replicas to confirm their previous record, which an ack does.
         self._start_quorum(max(quorum.w, quorum.r) if self.overwrites else quorum.w)
         puts = []
@@ -69,6 +70,11 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
         if self.plan.only_remote_dcs_down:
             self._store_hints()
         self._check_progress()
+
+    def _on_ack(self, sender: str, except_indices: Sequence[int], now: Instant) -> None:
+        if not self.answered and self._actor_epoch != self.here.replica.identity.actor_epoch:
+            self._detach_all()  # A local record may have been lost, so each put must check its own.
+        super()._on_ack(sender, except_indices, now)
 
     def _store_hints(self) -> None:
         """Store hints for the replicas in unreachable remote data centers."""
@@ -122,9 +128,7 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
 
     def _check_progress(self) -> None:
         super()._check_progress()
-        acked, plan = self._quorum.acked, self.plan
-        is_fully_replicated = len(acked) == len(plan.by_node) and not plan.degraded
-        if self.overwrites and is_fully_replicated and not plan.pending_groups:
+        if self.overwrites and self.plan.proves_stable(self._quorum):
             note, detached = self.here.replica.stability.mark_stable, self._detached
             for index, minted in enumerate(self._local_results):
                 if minted.may_shrink and index not in detached:
@@ -143,6 +147,7 @@ class PutBatch(RequestBatch[ClientPut, MintedVersion]):
         coordinator = PutCoordinator(
             self.here, request, self._partitions[index], self.plan, origin, self.began
         )
+        coordinator.actor_epoch = self._actor_epoch
         coordinator.resume(self._local_results[index], self._quorum, answered=self.answered)
         return coordinator
 

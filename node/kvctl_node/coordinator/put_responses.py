@@ -211,6 +211,15 @@ def not_replaced(request_id: int) -> Failed:
     )
 
 
+def local_copy_lost(request_id: int, node: str) -> Failed:
+    """Return the failure for a put whose coordinator cannot replace a record that may be lost."""
+    return _indeterminate(
+        request_id,
+        f"write quorum not met: {node} may have lost its record and is not accepting writes; the "
+        "write may still take effect",
+    )
+
+
 def replication_failure(request_id: int, stored: Quorum, w: int, reads: Quorum | None) -> Failed:
     """Return the appropriate `indeterminate` failure for a put that is stored locally.
 

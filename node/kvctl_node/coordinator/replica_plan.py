@@ -77,6 +77,15 @@ class ReplicaPlan(NamedTuple):
         """The number of preference-list entries: N, or fewer for a read in one data center."""
         return len(self.by_node) + len(self.missing)
 
+    def proves_stable(self, quorum: Quorum) -> bool:
+        """Return whether an overwrite's acknowledgments make its record stable.
+
+        Every primary must have acknowledged, and the range must not be moving. The caller must
+        exclude an overwrite for which a replica reported a different previous record.
+        """
+        is_complete = len(quorum.acked) == len(self.by_node)
+        return is_complete and not self.degraded and self.read_subplan is None
+
     def quorum(self, count: int) -> Quorum:
         """Return a new quorum tally for this plan.
 

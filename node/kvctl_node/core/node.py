@@ -117,6 +117,7 @@ class Node:
             **parts.replica_service.handlers(),
             **parts.anti_entropy.handlers(),
             **parts.tombstone_gc.handlers(),
+            **parts.clock_gc.handlers(),
             **parts.cleanup.handlers(),
             **parts.stale_disk_scrub.handlers(),
             **parts.consensus.handlers(),

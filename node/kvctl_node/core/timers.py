@@ -55,6 +55,7 @@ class Timers:
         self._replication_tasks: Sequence[Timed] = (
             parts.anti_entropy,
             parts.tombstone_gc,
+            parts.clock_gc,
             parts.cleanup,
             parts.handoff,
         )

@@ -36,6 +36,7 @@ from kvctl_node.replication.bootstrap.sstable_quarantine import Quarantine
 from kvctl_node.replication.bootstrap.stale_disk_scrub import StaleDiskScrub
 from kvctl_node.replication.bootstrap.streaming_progress import StreamingProgress
 from kvctl_node.replication.bootstrap.streaming_tracker import BootstrapTracker
+from kvctl_node.replication.clock_gc import ClockGC
 from kvctl_node.replication.handoff.hinted_handoff import HintedHandoff
 from kvctl_node.replication.handoff.unowned_record_cleanup import StrayCleanup
 from kvctl_node.replication.replica.acceptor import KeyAcceptor
@@ -126,6 +127,7 @@ class NodeParts:
         self.replica_service = ReplicaService(ring, replica, handoff, outbox, clock)
         self.acceptor = KeyAcceptor(ring, replica, outbox, clock)
         self.tombstone_gc = TombstoneGC(config, ring, replica, liveness, outbox, rng, clock)
+        self.clock_gc = ClockGC(config, ring, replica, self.membership, outbox)
         self.stale_disk_scrub = StaleDiskScrub(config, ring, replica, handoff, outbox)
         self.anti_entropy = AntiEntropyScheduler(
             config,

@@ -4,7 +4,7 @@ Nodes up to release 0.3.0 cannot decode an expiring version, and nodes up to 0.4
 counter or a set, so they could not replicate one. A node therefore accepts such writes only after
 every member has reported support, or after a peer has reported that it saw them all do so. The
 reports travel in probe responses. The decision is durable and final, so a member that is down later
-does not disable the feature.
+does not disable the feature. Clock GC, whose queries are new in 0.6.0, is enabled the same way.
 
 A founding member of a new cluster presumes that the others run the same release, so a new cluster
 can use a feature before all of its nodes have started. It withdraws the presumption if a peer turns

@@ -6,10 +6,12 @@
 * `actor_epoch` is part of the actor ID under which the node counts its writes (`n1#3`). It must be
   raised before a dot could be reused: when storage is new, when the disk is older than the
   acknowledged writes (a restored backup), when the host crashed and may have lost the last commits,
-  and when a record is dropped. A reused dot identifies two values, and one of them is then lost
-  (see riak_kv issues 679 and 1094).
+  when a record is dropped, and when the actor's entry is pruned from a clock. A reused dot
+  identifies two values, and one of them is then lost (see riak_kv issues 679 and 1094).
 * `least_actor_epoch` matters when the disk has gone back in time. Its records then name local
-  actors whose later dots are missing, so actors from earlier epochs must not mint again.
+  actors whose later dots are missing, so actors from earlier epochs must not mint again. The same
+  holds after a release before 0.6.0 has used the disk, because those releases kept an actor whose
+  entry was pruned.
 
 **Disk ownership.** A disk records its cluster and node, and a node rejects a disk that belongs to
 another. The exception is a cloned cluster, which adopts the disks of its source
@@ -32,8 +34,8 @@ rebuilds from its peers.
 **Why a restart after kill -9 keeps the epoch.** A new epoch would prevent reused dots on a restored
 disk that escaped all these checks. That disk would still lack acknowledged writes and still count
 toward reads, however, so a stale disk must be *detected* in any case. Each kill would also add an
-actor to the vector clock of every key written afterward, and pruning long clocks can create false
-siblings. kill -9 loses no commits, so the counters remain correct.
+actor to the vector clock of every key written afterward. kill -9 loses no commits, so the counters
+remain correct.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ from collections.abc import Sequence
 
 import msgspec
 
-from kvctl_node.causality.causal_context import actor_name, split_actor
+from kvctl_node.causality.causal_context import CausalContext, actor_name, split_actor
 from kvctl_node.errors import DataDirectoryError
 from kvctl_node.ports import StorageEngine
 
@@ -62,6 +64,8 @@ TOPOLOGY_MAY_BE_STALE = "map_in_doubt"
 """Metadata key: b"1" while this disk or its predecessor may have known a newer topology."""
 OWNER = "owner"
 """Metadata key: the owner of the disk, as `<cluster id> <node name>`."""
+PRUNING_SAFE_GENERATION = "pruning_safe_generation"
+"""Metadata key: the last generation that was run by a release with `NodeIdentity.retain_actor`."""
 IS_COPY = "its disk is an old copy"
 LOST_COMMITS = "its machine went down, and its last commits may be missing"
 
@@ -91,17 +95,30 @@ class NodeIdentity(msgspec.Struct):
             return current
         return my_actor if split_actor(my_actor)[1] >= self.least_actor_epoch else current
 
+    def retain_actor(self, storage: StorageEngine, my_actor: str, context: CausalContext) -> str:
+        """Return a record's `my_actor`, or "" if its entry has been pruned from `context`.
+
+        The actor's counter is then lost, so the record's next dot must come from a newer epoch.
+        """
+        if not my_actor or context.highest_counter(my_actor):
+            return my_actor
+        if my_actor == self.actor:
+            self.raise_actor_epoch(storage)
+        return ""
+
     def raise_actor_epoch(self, storage: StorageEngine, *, above: int = 0) -> None:
         """Start an actor epoch higher than any known one. It is durable with this turn's commit."""
         self.actor_epoch = max(self.actor_epoch, above) + 1
         storage.set_metadata("actor_epoch", str(self.actor_epoch).encode())
 
-    def retire_actors(self, storage: StorageEngine, *, above: int) -> None:
-        """Start a new actor epoch for all records, because the disk is stale.
+    def retire_actors(
+        self, storage: StorageEngine, *, above: int, gap: int = ACTOR_EPOCH_GAP
+    ) -> None:
+        """Start a new actor epoch for all records, because their counters may be out of date.
 
-        The epoch jumps far ahead, because the disk may have lost epochs that no other node saw.
+        The epoch jumps by `gap`, because a stale disk may have lost epochs that no other node saw.
         """
-        self.raise_actor_epoch(storage, above=max(above, self.actor_epoch) + ACTOR_EPOCH_GAP)
+        self.raise_actor_epoch(storage, above=max(above, self.actor_epoch) + gap)
         self.least_actor_epoch = self.actor_epoch
         storage.set_metadata("least_actor_epoch", str(self.least_actor_epoch).encode())
 
@@ -116,6 +133,7 @@ class NodeIdentity(msgspec.Struct):
         """Move to a generation higher than both the current one and `above`."""
         self.generation = max(self.generation, above) + 1
         storage.set_metadata("generation", str(self.generation).encode())
+        storage.set_metadata(PRUNING_SAFE_GENERATION, str(self.generation).encode())
 
 
 def open_identity(
@@ -175,12 +193,19 @@ def open_identity(
         identity.retire_actors(storage, above=known_actor_epoch)
     elif is_new:
         identity.raise_actor_epoch(storage, above=known_actor_epoch)
+    elif _was_last_used_by_older_release(storage):
+        identity.retire_actors(storage, above=known_actor_epoch, gap=0)
     identity.raise_generation(storage, above=known_generation)
     storage.set_metadata(OWNER, f"{cluster_id} {name}".encode())
     storage.set_metadata("boot_id", boot_id.encode())
     storage.set_metadata("clean_stop", b"0")
     storage.commit()
     return identity
+
+
+def _was_last_used_by_older_release(storage: StorageEngine) -> bool:
+    """Return whether the previous generation may have kept an actor whose entry was pruned."""
+    return storage.metadata(PRUNING_SAFE_GENERATION) != storage.metadata("generation")
 
 
 def _load_identity(

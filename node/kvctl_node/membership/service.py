@@ -90,6 +90,8 @@ class MembershipService:
         """Whether all members can store expiring versions."""
         self.data_types = FeatureGate("data_types", storage, ring, is_founder=is_founder)
         """Whether all members can store counters and sets."""
+        self.clock_gc = FeatureGate("clock_gc", storage, ring, is_founder=is_founder)
+        """Whether all members answer the queries that precede clock pruning."""
         self.is_cluster_clean = False
         """Whether no member holds a hint or a record that belongs on another node.
 
@@ -289,6 +291,7 @@ class MembershipService:
             self.expiry.report,
             self.clock.agreed_correction_ms,
             self.data_types.report,
+            self.clock_gc.report,
         )
         self._outbox.send(sender, ack)
         self._apply_heartbeat(sender, message, now)
@@ -309,6 +312,7 @@ class MembershipService:
         self.detector.members[sender].acked_generation = message.generation
         self.expiry.on_report(sender, message.expiry)
         self.data_types.on_report(sender, message.data_types)
+        self.clock_gc.on_report(sender, message.clock_gc)
         self.clock.on_ping_ack(sender, message, now)
         if self.clock.correction_ms != self._logged_correction_ms:
             self._logged_correction_ms = self.clock.correction_ms

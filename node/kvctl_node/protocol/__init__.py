@@ -22,6 +22,7 @@ need.
       anti-entropy            MerkleQuery, MerkleKeys       MerkleReply, MerkleKeysReply
                               RepairKeys                    RepairKeysReply
       key's first primary     ReapQuestion, ReapOrder       ReapAnswer, ReapDone
+      clock GC                PruneQuery                    PruneReply
       node with stale disk    ScreenQuestion                ScreenAnswer
     `consensus_messages`
       every member            MapStatus                     MapStatus, MapNews

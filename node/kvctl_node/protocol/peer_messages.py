@@ -268,6 +268,8 @@ class PingAck(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=76):
     """
     data_types: int = 0
     """The sender's `FeatureSupport` for counters and sets. Nodes up to release 0.4.0 omit it."""
+    clock_gc: int = 0
+    """The sender's `FeatureSupport` for `PruneQuery`. Nodes up to release 0.5.0 omit it."""
 
 
 StateValue = bytes | int

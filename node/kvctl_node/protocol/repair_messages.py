@@ -99,6 +99,8 @@ class MerkleReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=86
     """For a closing query, the partitions that the replier left out because it cannot list them."""
     lost: tuple[str, ...] | None = None
     """The members that the replier has fenced off as lost, or None if it does not report them."""
+    obsolete_through_ms: int = 0
+    """For a closing query, the replier's watermark of obsolete clock entries, to be adopted."""
 
 
 class MerkleKeys(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=87):
@@ -228,6 +230,24 @@ class ReapDone(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=94):
     dropped: tuple[bool, ...]
 
 
+class PruneQuery(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=97):
+    """A request to confirm that vector clock entries are obsolete."""
+
+    id: int
+    clocks: tuple[tuple[bytes, bytes], ...]
+    """Each key, with an encoded context that holds the entries."""
+    is_final: bool
+    """Whether this is the second query, after which the entries may be pruned."""
+
+
+class PruneReply(msgspec.Struct, array_like=True, frozen=True, gc=False, tag=98):
+    """The response to a `PruneQuery`."""
+
+    id: int
+    needed: tuple[tuple[str, ...], ...]
+    """For each key, the actors whose entries must stay. Empty if the whole query is rejected."""
+
+
 ExpiringRepairMessage = (
     HandoffPut | HomeCopies | MerkleQuery | MerkleKeys | RepairKeys | ReapQuestion | ReapOrder
 )
@@ -244,6 +264,8 @@ CoOwnerMessage = (
     | RepairKeysReply
     | ReapAnswer
     | ReapDone
+    | PruneQuery
+    | PruneReply
 )
 """Repair messages that are valid only between nodes on the same ring epoch."""
 RepairMessage = CoOwnerMessage | HandoffAck | ScreenQuestion | ScreenAnswer

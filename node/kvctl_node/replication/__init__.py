@@ -5,6 +5,7 @@
 * `anti_entropy`: Merkle tree exchanges between two replicas.
 * `bootstrap`: streaming of new ranges, and rebuilding after data loss.
 * `tombstone_gc`: garbage collection of tombstones.
+* `clock_gc`: garbage collection of vector clock entries.
 * `coroutine_task`: generator-based tasks that span several turns.
 
 **How records are replicated.** The receiver merges a record into its own (`replica.local_replica`)

@@ -171,7 +171,7 @@ class TombstoneGC:
         runner = self._runner
         for batch, pause_s in self._scan():
             if confirmed := (yield from self._run_round(ReapQuestion, batch)):
-                due_s = runner.now.monotonic_s + self._message_lifetime_s()
+                due_s = runner.now.monotonic_s + self._timing.message_lifetime_s
                 self._waiting.append(_WaitingBatch(due_s, confirmed))
                 self._waiting_keys.update(tombstone.key for tombstone in confirmed)
             yield from self._reap_until(runner.now.monotonic_s + pause_s)
@@ -268,15 +268,6 @@ class TombstoneGC:
     def _must_confirm(self, node: str, kind: type[ReapQuestion | ReapOrder], key: bytes) -> bool:
         """Return whether a round needs the node: queries need all members, orders the replicas."""
         return kind is ReapQuestion or node in self._replicas_for(key)
-
-    def _message_lifetime_s(self) -> float:
-        """Return how long a record that was already read or sent can still arrive.
-
-        This allows one replica timeout for a coordinator to collect responses, another for its
-        resulting message to be delivered, and clock skew for both.
-        """
-        timing = self._timing
-        return (2 * timing.replica_timeout_ms + 2 * timing.clock_skew_ms) / 1000
 
     # ------------------------------------------------------------ responder
 

@@ -266,7 +266,7 @@ class SqliteStorageEngine:
         and disk have diverged and only a restart reconciles them.
         """
         statements = self.database.pending_statements
-        if not (self._pending or statements):
+        if not (self._pending or statements or self._needs_sync):
             return
         if self._failed:
             raise StorageError(

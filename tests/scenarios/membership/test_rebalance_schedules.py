@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from kvctl_node.config import TimingConfig
 from kvctl_node.coordinator.base import Origin
 from kvctl_node.coordinator.put import PutCoordinator
 from kvctl_node.coordinator.quorum import Quorum, QuorumGroup
@@ -183,7 +184,7 @@ def decommission_waits_for_down_nodes(patch: pytest.MonkeyPatch) -> None:
 @caught_by(reaping.test_record_in_flight_during_first_query_is_superseded_by_tombstone)
 def tombstone_gc_does_not_pause(patch: pytest.MonkeyPatch) -> None:
     """Send the second tombstone GC query without waiting for in-flight messages."""
-    patch.setattr(TombstoneGC, "_message_lifetime_s", lambda self: 0.0)
+    patch.setattr(TimingConfig, "message_lifetime_s", 0.0)
 
 
 @caught_by(reaping.test_tombstone_is_kept_while_non_replica_has_old_record)

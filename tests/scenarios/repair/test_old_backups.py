@@ -23,7 +23,7 @@ from tests.scenarios.repair.helpers import (
     wipe,
 )
 from tests.scenarios.repair.test_tombstone_gc import GRACE_S, make_gc_cluster
-from tests.scenarios.requests.test_clock_pruning import put_by_many_actors
+from tests.scenarios.requests.test_clock_pruning import grow_and_prune
 from tests.scenarios.responses import context_token, failure_kind, values
 
 
@@ -146,7 +146,7 @@ def test_deleted_value_is_not_resurrected_after_clock_pruning():
     cluster.put("n1", "k", "old", w=3)
     cluster.put("n1", "kept", "v", w=3)
     images = backup_disks(cluster, "n2")
-    put_by_many_actors(cluster, "k", 25, ["n1"])
+    grow_and_prune(cluster)
     assert events(cluster, "clock_truncated")
     cluster.put("n1", "k", None, w=3)
     restore_disks(cluster, images)

@@ -1,11 +1,18 @@
 """Schedules in which an older copy replaces the coordinator's corrupt record during a request."""
 
+import pytest
 from msgspec.structs import asdict
 
 from kvctl_node.causality.dvvset import decode_object
 from kvctl_node.errors import FailureKind
 from kvctl_node.protocol.client_messages import ClientUpdate, PutDone, PutKind
-from kvctl_node.protocol.peer_messages import ReplicaPut, ReplicaPutReport, ReplicaSame
+from kvctl_node.protocol.peer_messages import (
+    ReplicaGet,
+    ReplicaPut,
+    ReplicaPutReport,
+    ReplicaPuts,
+    ReplicaSame,
+)
 from kvctl_node.protocol.register_messages import KeyAccept, KeyAccepted
 from tests.scenarios.linearizable.helpers import PaxosCluster
 from tests.scenarios.repair.helpers import corrupt_keys, repair, replicas_agree, store
@@ -63,6 +70,40 @@ def test_increment_does_not_build_on_a_deleted_counter():
     replace_on_n1(cluster, PLAIN, older)
     cluster.deliver(ReplicaSame)
     assert cluster.await_reply(increment.id).result == b"1"
+
+
+def lose_own_write(how):
+    """Let n1 lose a write and catch up, while only its message for n2 is still in flight."""
+    cluster = PaxosCluster()
+    begin_increment(cluster, "n1", 1)
+    cluster.hold(kind=ReplicaPut | ReplicaPuts)
+    if how == "update":
+        request = begin_increment(cluster, "n1", 1)
+    else:
+        request = cluster.put_request(PLAIN, "2")
+        cluster.send("n1", request, *[cluster.put_request("other", "x")] * (how == "batch"))
+        cluster.run_for(0.02)
+    replace_on_n1(cluster, PLAIN, cluster.primary_records(PLAIN)["n2"])
+    assert cluster.run_until(lambda: cluster.node("n1").parts.authority.all_authoritative)
+    cluster.held = [(receiver, frame) for receiver, frame in cluster.held if receiver == "n2"]
+    return cluster, request
+
+
+@pytest.mark.parametrize("how", ["put", "batch", "update"])
+def test_quorum_read_sees_a_write_whose_coordinator_lost_it(how):
+    cluster, request = lose_own_write(how)
+    cluster.deliver(ReplicaPut | ReplicaPuts)
+    assert isinstance(cluster.await_reply(request.id), PutDone)
+    cluster.hold(receiver="n2", kind=ReplicaGet)
+    stored = decode_object(cluster.get("n3", PLAIN).content)
+    assert [sibling.value for sibling in stored.siblings] == [b"2"]
+
+
+def test_lost_write_that_cannot_be_stored_again_is_indeterminate():
+    cluster, request = lose_own_write("put")
+    cluster.hosts["n1"].storage.full = True
+    cluster.deliver(ReplicaPut | ReplicaPuts)
+    assert failure_kind(cluster.await_reply(request.id)) == FailureKind.INDETERMINATE
 
 
 def lose_own_vote():

@@ -3,7 +3,7 @@
 import pytest
 
 from kvctl.sim.network import LinkQuality
-from kvctl_node.causality.idempotency import PER_CLIENT
+from kvctl_node.causality.idempotency import PER_CLIENT, decode_idempotency_log
 from tests.scenarios.repair.helpers import position_of, store, version
 
 
@@ -20,5 +20,6 @@ def test_a_report_that_arrives_after_the_response_prevents_stability(cluster, di
     cluster.send("n1", *puts)
     assert "n3" not in cluster.await_reply(puts[0].id).acked
     cluster.run_for(0.2)
-    digest = cluster.hosts["n1"].storage.get(*position_of(cluster, "k")).digest
-    assert cluster.node("n1").parts.replica.stability.is_stable(b"k", digest) is not differs
+    recent = cluster.hosts["n1"].storage.get(*position_of(cluster, "k")).recent
+    log, stability = decode_idempotency_log(recent), cluster.node("n1").parts.replica.stability
+    assert (stability.stable_requests(b"k", recent, log) == log.applied) is not differs

@@ -121,6 +121,15 @@ def test_malformed_update_is_rejected(cluster, fields):
     assert failure_kind(update(cluster, "n1", **fields)) == FailureKind.INVALID
 
 
+def test_delete_with_an_earlier_context_keeps_the_elements_added_since(cluster):
+    first = update(cluster, "n1", operation=ADD, elements=(b"first",))
+    added = tuple(b"%d" % number for number in range(2 * cluster.config.limits.siblings_max))
+    update(cluster, "n1", operation=ADD, elements=added)
+    token = encode_token(first.context, cluster_id="virtual", key=b"k")
+    cluster.put("n1", "k", None, kind=PutKind.CONTEXT, context=token)
+    assert elements_of(read(cluster)) == set(added)
+
+
 def restore(cluster, kind, *values, via="n1"):
     siblings = tuple(("n1", number, value) for number, value in enumerate(values, 1))
     backup = BackupObject({"n1": len(values)}, siblings, (), (kind,) * len(values))

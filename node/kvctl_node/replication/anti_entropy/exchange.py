@@ -50,7 +50,10 @@ from kvctl_node.replication.anti_entropy.repair_batch import RepairBatch
 from kvctl_node.replication.coroutine_task import A, Awaited, Task, TaskRunner
 from kvctl_node.replication.replica.bulk_insert import merge_records
 from kvctl_node.replication.replica.local_replica import NO_RECORD
-from kvctl_node.replication.replica.reap_watermark import advance_reap_watermark
+from kvctl_node.replication.replica.reap_watermark import (
+    advance_obsolete_watermark,
+    advance_reap_watermark,
+)
 from kvctl_node.ring.partitioner import LEAVES_PER_PARTITION, leaf_of
 
 ATTEMPTS_MAX = 3
@@ -332,6 +335,7 @@ class Exchange:
         """
         self.closing = reply = yield from self._query(MerkleLevel.ROOT, (), closing=True)
         advance_reap_watermark(self._storage, reply.reaped_through_ms)
+        advance_obsolete_watermark(self._storage, reply.obsolete_through_ms)
 
     def _query(
         self, level: MerkleLevel, parents: Sequence[int], *, closing: bool = False

@@ -30,7 +30,7 @@ from kvctl_node.replication.anti_entropy.repair_batch import RepairBatch
 from kvctl_node.replication.replica.bulk_insert import merge_records
 from kvctl_node.replication.replica.local_replica import NO_RECORD, Replica
 from kvctl_node.replication.replica.merkle_tree import HASH_BYTES
-from kvctl_node.replication.replica.reap_watermark import reaped_through_ms
+from kvctl_node.replication.replica.reap_watermark import obsolete_through_ms, reaped_through_ms
 from kvctl_node.topology.active_ring import ActiveRing
 
 INLINE_RECORD_BYTES_MAX = 2048
@@ -68,7 +68,14 @@ class AntiEntropyResponder(msgspec.Struct, frozen=True):
             reaped_ms = reaped_through_ms(self.replica.storage)
             ceiling, corrupt = self.replica.promises.ceiling, tuple(sorted(pair.corrupt))
             reply = MerkleReply(
-                message.id, MerkleState.READY, (), unverified, reaped_ms, ceiling, corrupt
+                message.id,
+                MerkleState.READY,
+                (),
+                unverified,
+                reaped_ms,
+                ceiling,
+                corrupt,
+                obsolete_through_ms=obsolete_through_ms(self.replica.storage),
             )
             self.outbox.send(sender, reply)
             return

@@ -22,9 +22,9 @@ brings back part of the reaped history.
 For a linearizable key, a higher ballot at the witness proves nothing either. Its proposal may never
 be chosen, so the merge cannot be relied on, and the watermark alone decides.
 
-A record is also obsolete if the witness's vector clock for the key is at its size limit, does not
-include the record's, and has no entry older than the record's writes. The clock has then been
-pruned and no longer covers the record.
+A record is also obsolete if the witness's vector clock for the key is at its size limit, and lacks
+only entries of the record that are old enough to have been pruned. The clock then no longer shows
+which of the record's versions were superseded. The rebuild restores those that are still live.
 
 Every reap involves all primaries, so any of them can be a witness. A node that became a primary
 later, with a new disk or as a replacement, adopted the watermark of the replicas that it streamed
@@ -111,6 +111,8 @@ class StaleDiskScrub:
         """The number of obsolete records dropped since startup."""
         self._witnesses: dict[str, int] = {}
         """The newest write that each member may have reaped or pruned, or -1 for a non-witness."""
+        self._pruned_through_ms = 0
+        """The newest clock entry that any witness may have pruned."""
         self._runner = TaskRunner(outbox, config.timing.replica_timeout_ms)
 
     def handlers(self) -> dict[type, Callable[[str, Any, Instant], None]]:
@@ -177,6 +179,7 @@ class StaleDiskScrub:
             was_enough = self._has_enough_witnesses()
             through_ms = max(message.reaped_through_ms, message.shortened_through_ms)
             self._witnesses[sender] = through_ms if message.can_tell else -1
+            self._pruned_through_ms = max(self._pruned_through_ms, message.shortened_through_ms)
             if self._has_enough_witnesses() and not was_enough:
                 self._runner.next_s = 0.0  # continue without waiting for the other members
         self._runner.on_response(sender, message, now)
@@ -217,7 +220,10 @@ class StaleDiskScrub:
         by_witness: dict[str, list[_Candidate]] = {}
         for candidate in candidates:
             witness = self._witness_for(candidate.partition)
-            if witness and newest_stamp_ms(candidate.context) <= through_ms:
+            if witness and (
+                newest_stamp_ms(candidate.context) <= through_ms
+                or oldest_stamp_ms(candidate.context) <= self._pruned_through_ms
+            ):
                 by_witness.setdefault(witness, []).append(candidate)
         message_id = self._outbox.next_id()
         queries = {
@@ -304,6 +310,8 @@ class StaleDiskScrub:
             return is_older and last_write_ms <= reaped_ms
         if local.context.includes(context):
             return False
+        if self._replica.may_have_pruned(local.context, context):
+            return True
         if any(context.covers(*sibling.dot) for sibling in local.siblings):
             return False
         is_full = len(local.context.vector) >= self._config.limits.clock_entries

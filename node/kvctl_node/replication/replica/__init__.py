@@ -10,8 +10,9 @@
 * `range_scan`: reads one page of local records for a client scan.
 * `bulk_insert`: the batched fast path for new keys.
 * `conflicts`: tracks the keys that have siblings, with counts per replica set.
-* `fully_replicated_records`: tracks the records that all N primaries hold, whose metadata can be
-  pruned.
+* `fully_replicated_records`: tracks the records that all N primaries hold, whose idempotency
+  records can be evicted.
+* `long_clocks`: tracks the vector clocks that exceed their limit, and what they may drop.
 * `merkle_tree`: the incrementally updated hashes of all local records.
 * `unverified_keys`: the keys whose record replaced a corrupt one and is not authoritative yet.
 * `reap_watermark`: the durable watermarks of tombstone GC and vector clock pruning.

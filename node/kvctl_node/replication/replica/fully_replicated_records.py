@@ -1,15 +1,12 @@
-"""Tracking of stable records, which all N primaries hold and whose metadata can be pruned.
+"""Tracking of stable records, which all N primaries hold.
 
-Two parts of a record can be pruned only if no older copy remains anywhere: the vector clock
-(`causality.pruning`) and the idempotency records (`causality.idempotency`). An overwrite reveals
-whether all primaries held the same record, because a replica with a different record reports it in
-its acknowledgment. The coordinator caches that fact in memory. If the cache entry is lost, the
-record merely stays unpruned until the next overwrite.
+An idempotency record (`causality.idempotency`) can be evicted only if no older copy of its key
+remains anywhere. An overwrite reveals whether all primaries held the same record, because a replica
+with a different record reports it in its acknowledgment. The coordinator caches that fact in
+memory. If the cache entry is lost, the idempotency records merely stay until the next overwrite.
 
 An older copy can also survive in a hint, so no record is stable while any member holds a hint or is
 unreachable. Members gossip whether they hold hints (`kvctl_node.membership`).
-
-This rule is specific to kvctl. Riak prunes by size and age alone, and Dynamo has no request IDs.
 """
 
 from __future__ import annotations
@@ -38,15 +35,15 @@ class StabilityTracker:
     """The stable records among the keys that this node has coordinated most recently."""
 
     def __init__(self) -> None:
-        self._stable: OrderedDict[bytes, tuple[bytes, bytes]] = OrderedDict()
-        """The digest and idempotency records of each key. Values can be large and are not kept."""
+        self._stable: OrderedDict[bytes, bytes] = OrderedDict()
+        """The encoded idempotency records of each key."""
         self.is_cluster_clean = False
         """Whether all members are reachable and none holds a hint or a stray record."""
 
     def mark_stable(self, key: bytes, record: Record) -> None:
         """Record that all N primaries hold `record` and also held the previous record."""
         stable = self._stable
-        stable[key] = (record.digest, record.recent)
+        stable[key] = record.recent
         stable.move_to_end(key)
         if len(stable) > TRACKED_KEYS_MAX:
             stable.popitem(last=False)
@@ -66,13 +63,8 @@ class StabilityTracker:
         stable = self._stable.get(key)
         if stable is None or not self.is_cluster_clean:
             return ()
-        if stable[1] == recent:
+        if stable == recent:
             return requests.applied
         if len(requests.applied) < PARTIAL_CHECK_MIN:
             return ()
-        return frozenset(decode_idempotency_log(stable[1]).applied)
-
-    def is_stable(self, key: bytes, digest: bytes) -> bool:
-        """Return whether all primaries hold the record with this digest and no member has hints."""
-        stable = self._stable.get(key)
-        return self.is_cluster_clean and stable is not None and stable[0] == digest
+        return frozenset(decode_idempotency_log(stable).applied)

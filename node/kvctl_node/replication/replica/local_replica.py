@@ -17,9 +17,11 @@ from kvctl_node.causality.dvvset import (
     EMPTY_OBJECT,
     Sibling,
     StoredObject,
+    ValueType,
     compute_digest,
     decode_object,
     drop_superseded_attempts,
+    encode_context,
     encode_object,
     merge_objects,
     put_version,
@@ -35,7 +37,7 @@ from kvctl_node.causality.idempotency import (
     fingerprint_log,
     may_contain_request,
 )
-from kvctl_node.causality.pruning import prune_context
+from kvctl_node.causality.pruning import prune_context, unused_entries
 from kvctl_node.causality.register import decode_proposal
 from kvctl_node.config import LimitsConfig, TimingConfig
 from kvctl_node.errors import CorruptRecordError, OverloadedError
@@ -47,9 +49,15 @@ from kvctl_node.protocol.peer_messages import ObjectPut
 from kvctl_node.replication.replica.authority import ReplicaAuthority
 from kvctl_node.replication.replica.conflicts import ConflictTracker
 from kvctl_node.replication.replica.fully_replicated_records import StabilityTracker
+from kvctl_node.replication.replica.long_clocks import LongClocks
 from kvctl_node.replication.replica.merkle_tree import MerkleTree
 from kvctl_node.replication.replica.promises import Promises
-from kvctl_node.replication.replica.reap_watermark import advance_prune_watermark
+from kvctl_node.replication.replica.reap_watermark import (
+    advance_obsolete_watermark,
+    advance_prune_watermark,
+    newest_stamp_ms,
+    obsolete_through_ms,
+)
 from kvctl_node.ring.partitioner import PlacedKeys
 from kvctl_node.topology.active_ring import ActiveRing
 
@@ -69,7 +77,7 @@ class MintedVersion(msgspec.Struct, frozen=True, gc=False):
     base: Record = NO_RECORD
     """The record that the version was built on. A replica with the same record needs no merge."""
     may_shrink: bool = False
-    """Whether the record has metadata that can be pruned once all primaries hold it."""
+    """Whether the record has idempotency records to evict once all primaries hold it."""
 
 
 class Replica:
@@ -97,6 +105,7 @@ class Replica:
         self._outbox = outbox
         self.stability = StabilityTracker()
         """The records that all primaries are known to hold."""
+        self.long_clocks = LongClocks()
         self.promises = Promises(storage)
         """The Paxos promises for linearizable keys."""
         self.conflicts = ConflictTracker(storage, merkle.partitions, outbox)
@@ -166,9 +175,24 @@ class Replica:
                 recent = self._merge_recent(local.recent, recent)
             if content == local.content and recent == local.recent:
                 return local
-            record = Record(content, compute_digest(content), recent, local.my_actor, local.hints)
+            my_actor = local.my_actor and self._actor_after_merge(local, merged)
+            record = Record(content, compute_digest(content), recent, my_actor, local.hints)
         self.store(partition, key, local, record, merged)
         return record
+
+    def _actor_after_merge(self, local: Record, merged: StoredObject) -> str:
+        """Return the record's `my_actor`, or "" if another node has pruned its entry.
+
+        This cannot wait for the next write, because an old context may bring the entry back with a
+        lower counter before then.
+        """
+        return self.identity.retain_actor(self.storage, local.my_actor, merged.context)
+
+    def _actor_for_minting(self, local: Record, stored: StoredObject) -> str:
+        """Return an actor that is new to the key, or whose highest counter is in `stored`."""
+        identity = self.identity
+        my_actor = identity.retain_actor(self.storage, local.my_actor, stored.context)
+        return identity.actor_for(my_actor)
 
     def overwrite(self, partition: int, put: ClientPut, stamp_ms: int) -> MintedVersion | None:
         """Mint a version that supersedes everything in the local record.
@@ -207,7 +231,7 @@ class Replica:
     ) -> MintedVersion:
         key, base = put.key, local or NO_RECORD
         stored = EMPTY_OBJECT if local is None else decode_object(local.content)
-        actor = self.identity.actor_for(base.my_actor)
+        actor = self._actor_for_minting(base, stored)
         minted, write = put_version(
             stored,
             put.value,
@@ -222,7 +246,7 @@ class Replica:
             minted = drop_superseded_attempts(minted, decode_idempotency_log(base.recent).applied)
         if len(minted.siblings) > 1:
             try:
-                self._check_limits(len(minted.siblings), len(encode_object(minted)))
+                self._check_limits(minted)
             except OverloadedError:
                 # Make room by also superseding the versions that have expired on every node.
                 assert seen is not None, "a put that supersedes everything leaves no siblings"
@@ -230,12 +254,13 @@ class Replica:
                 if wider == seen:
                     raise
                 return self._mint_on(local, partition, put, wider, stamp_ms)
-        if len(minted.context.vector) > self.limits.clock_entries:
-            minted = self._prune_clock(key, minted, actor, base.digest)
         if seen is None or seen is stored.context:
             client_context = minted.context
         else:
             client_context = seen.with_dot(write.actor, write.counter, stamp_ms)
+        if len(minted.context.vector) > self.limits.clock_entries:
+            minted, dropped = self._prune_clock(key, minted, actor)
+            client_context = client_context.without(dropped)  # Or its next put would restore them.
         return self.store_minted(partition, key, local, minted, write, stamp_ms, client_context)
 
     def update(
@@ -249,7 +274,7 @@ class Replica:
         local = self.read_for_update(partition, request.key)
         base = local or NO_RECORD
         stored = EMPTY_OBJECT if local is None else decode_object(local.content)
-        actor = self.identity.actor_for(base.my_actor)
+        actor = self._actor_for_minting(base, stored)
         updater = Updater(stored, actor, stamp_ms, request.expires_ms)
         if request.operation == UpdateOperation.INCREMENT:
             updated, write, result = updater.increment(request.by)
@@ -258,14 +283,37 @@ class Replica:
             updated, write, result = updater.add(request.elements, bytes_max=bytes_max)
         else:
             updated, write, result = updater.remove(request.elements)
+        if len(updated.context.vector) > self.limits.clock_entries:
+            updated, _ = self._prune_clock(request.key, updated, actor)
         content = encode_object(updated)
         record = Record(content, compute_digest(content), base.recent, actor, base.hints)
         self.store(partition, request.key, local, record, updated)
         return MintedVersion(record, write.dot, 1, updated.context, base), result
 
-    def _check_limits(self, siblings: int, size_bytes: int) -> None:
-        """Raise `OverloadedError` if a record's siblings exceed the count or size limit."""
-        limits = self.limits
+    def restore(
+        self, partition: int, key: bytes, restored: StoredObject, now_ms: int
+    ) -> MintedVersion:
+        """Merge the versions from a backup into the local record."""
+        local = self.read_for_update(partition, key)
+        record = self.merge_into(local, partition, (key, encode_object(restored), b"", b"", 0))
+        record = self.prune(partition, key, record)
+        stored = decode_object(record.content)
+        dropped = {actor for actor, _, _ in stored.context.missing(restored.context)}
+        return MintedVersion(
+            record,
+            restored.siblings[-1].dot,
+            count_versions(stored, now_ms),
+            restored.context.without(dropped),
+            local or NO_RECORD,
+        )
+
+    def _check_limits(self, stored: StoredObject) -> None:
+        """Raise `OverloadedError` if an object's siblings exceed the count or size limit.
+
+        Set elements and counter subtotals do not count as siblings.
+        """
+        limits, size_bytes = self.limits, len(encode_object(stored))
+        siblings = sum(sibling.type is ValueType.VALUE for sibling in stored.siblings)
         if siblings <= limits.siblings_max and size_bytes <= limits.record_bytes_max:
             return
         hint = "run `kvctl resolve KEY` to review and resolve the siblings, then retry"
@@ -295,10 +343,7 @@ class Replica:
         recent = encode_idempotency_log(requests)
         record = Record(content, compute_digest(content), recent, write.actor, base.hints)
         self.store(partition, key, local, record, minted)
-        may_shrink = (
-            len(requests.applied) >= PER_CLIENT
-            or len(minted.context.vector) >= self.limits.clock_entries
-        )
+        may_shrink = len(requests.applied) >= PER_CLIENT
         versions = 1 if len(minted.siblings) == 1 else count_versions(minted, stamp_ms)
         return MintedVersion(record, write.dot, versions, client_context, base, may_shrink)
 
@@ -346,7 +391,7 @@ class Replica:
     ) -> None:
         """Replace `local` with `record`, whose decoded content is `stored`. HOT PATH."""
         if len(stored.context.vector) >= self.limits.clock_entries:
-            advance_prune_watermark(self.storage, stored.context)
+            self._on_full_clock(key, stored)
         if len(stored.siblings) > 1 or self.conflicted:
             self.conflicts.update(key, stored)
         self.storage.put(partition, key, record)
@@ -359,7 +404,7 @@ class Replica:
         entries_max, conflicted = self.limits.clock_entries, self.conflicted
         for key, stored in zip(placed.keys, objects, strict=True):
             if len(stored.context.vector) >= entries_max:
-                advance_prune_watermark(self.storage, stored.context)
+                self._on_full_clock(key, stored)
             if len(stored.siblings) > 1 or conflicted:
                 self.conflicts.update(key, stored)
         self.storage.put_new(placed, records)
@@ -370,6 +415,21 @@ class Replica:
     ) -> Record:
         """Merge the result of a quorum read locally, so that this node can replicate it."""
         return self.apply(partition, key, encode_object(merged), encode_idempotency_log(recent))
+
+    def reapply(self, partition: int, key: bytes, record: Record) -> bool:
+        """Store an in-flight write again, or return False if storage is not accepting writes.
+
+        A coordinator whose record was corrupted can be repaired by replicas that its write has not
+        reached yet, and would then answer reads without it. A fallback is never repaired that way.
+        """
+        if not self._ring.receives_writes(partition):
+            return True
+        if not self.storage.accepts_writes():
+            return False
+        local = self.read_or_none(partition, key)
+        if local is None or local.digest != record.digest:
+            self.apply(partition, key, record.content, record.recent)
+        return True
 
     def drop(self, partition: int, key: bytes) -> None:
         """Drop a record.
@@ -418,21 +478,53 @@ class Replica:
             return ours
         return encode_idempotency_log(self._union_requests(ours, theirs))
 
+    # ------------------------------------------------------------ long clocks
+
+    def _on_full_clock(self, key: bytes, stored: StoredObject) -> None:
+        advance_prune_watermark(self.storage, stored.context)
+        if len(stored.context.vector) == self.limits.clock_entries:
+            return
+        if self._ring.peers():
+            self.long_clocks.enqueue(key)
+        else:  # No other copy of the key exists.
+            unused = unused_entries(stored)
+            advance_obsolete_watermark(self.storage, newest_stamp_ms(unused))
+            self.long_clocks.mark_obsolete(key, encode_context(unused))
+
+    def may_have_pruned(self, clock: CausalContext, other: CausalContext) -> bool:
+        """Return whether a local clock lacks entries of `other`, and pruning explains them all."""
+        stamps_ms = [stamp_ms for _, _, stamp_ms in clock.missing(other)]
+        if not stamps_ms or len(clock.vector) < self.limits.clock_entries:
+            return False
+        return max(stamps_ms) <= obsolete_through_ms(self.storage)
+
+    def prune(self, partition: int, key: bytes, local: Record) -> Record:
+        """Prune the clock of `local`, which the caller has just read, and return the result."""
+        pruned, dropped = self._prune_clock(key, decode_object(local.content), local.my_actor)
+        if not dropped:
+            return local
+        content = encode_object(pruned)
+        record = msgspec.structs.replace(local, content=content, digest=compute_digest(content))
+        self.store(partition, key, local, record, pruned)
+        return record
+
     def _prune_clock(
-        self, key: bytes, minted: StoredObject, actor: str, base: bytes
-    ) -> StoredObject:
-        shared_by_all = self.stability.is_stable(key, base)
+        self, key: bytes, stored: StoredObject, own_actor: str
+    ) -> tuple[StoredObject, set[str]]:
+        """Return `stored` without its excess obsolete entries, and the actors of those entries."""
+        if not self.stability.is_cluster_clean:
+            return stored, set()  # A replica that misses this write would merge the entries back.
         pruned, dropped = prune_context(
-            minted,
-            own_actor=actor,
+            stored,
+            own_actor=own_actor,
             entries_max=self.limits.clock_entries,
-            shared_by_all=shared_by_all,
+            obsolete=self.long_clocks.obsolete_entries(key),
         )
         if dropped:
             self._outbox.record(
                 "clock_truncated",
                 key=key.decode("utf-8", "replace"),
                 dropped=[f"{name}:{counter}" for name, counter, _ in dropped],
-                forced=not shared_by_all,
+                forced=False,  # Earlier releases also pruned entries that were not obsolete.
             )
-        return pruned
+        return pruned, {actor for actor, _, _ in dropped}

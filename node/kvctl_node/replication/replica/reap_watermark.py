@@ -15,6 +15,7 @@ from kvctl_node.ports import StorageEngine
 
 _REAPED_THROUGH = "reaped_through"
 _PRUNED_THROUGH = "shortened_through"
+_OBSOLETE_THROUGH = "obsolete_through"
 
 
 def reaped_through_ms(storage: StorageEngine) -> int:
@@ -33,18 +34,32 @@ def advance_reap_watermark(storage: StorageEngine, through_ms: int) -> None:
 
 
 def pruned_through_ms(storage: StorageEngine) -> int:
-    """Return the prune watermark, or 0 if nothing has been pruned.
+    """Return a time such that no later clock entry has been pruned, or 0 if none has.
 
-    No entry later than this time has been pruned from a local vector clock.
+    This includes the estimate of `advance_prune_watermark`.
     """
-    return int(storage.metadata(_PRUNED_THROUGH) or b"0")
+    return max(obsolete_through_ms(storage), int(storage.metadata(_PRUNED_THROUGH) or b"0"))
+
+
+def obsolete_through_ms(storage: StorageEngine) -> int:
+    """Return the timestamp of the newest entry that clock GC may have found obsolete, or 0.
+
+    A new replica adopts this watermark from its streaming sources.
+    """
+    return int(storage.metadata(_OBSOLETE_THROUGH) or b"0")
+
+
+def advance_obsolete_watermark(storage: StorageEngine, through_ms: int) -> None:
+    """Record that clock entries up to `through_ms` may be pruned, durably with this turn."""
+    if through_ms > obsolete_through_ms(storage):
+        storage.set_metadata(_OBSOLETE_THROUGH, str(through_ms).encode())
 
 
 def advance_prune_watermark(storage: StorageEngine, context: CausalContext) -> None:
-    """Record that a vector clock at its size limit may have had entries pruned.
+    """Record that a release before 0.6.0 may have pruned a vector clock at its size limit.
 
-    Any such entries are older than the oldest one that remains. The update is durable with this
-    turn.
+    Such entries are assumed to be older than the oldest one that remains. The update is durable
+    with this turn.
     """
     through_ms = oldest_stamp_ms(context)
     if through_ms > pruned_through_ms(storage):

@@ -81,7 +81,7 @@ def restore_backup(
 def test_restore_preserves_client_visible_siblings(orders, truncates, later):
     source = apply_operations(orders, EMPTY_OBJECT)
     if truncates:
-        source, _ = prune_context(source, own_actor="n1#1", entries_max=2, shared_by_all=True)
+        source, _ = prune_context(source, own_actor="n1#1", entries_max=2, obsolete=source.context)
     before = client_view(source)
     if not before.found:
         return

@@ -65,28 +65,29 @@ def object_with_long_clock(entries: int, *, value: bytes | None = b"v") -> Store
 
 def test_pruning_drops_oldest_entries_except_own_and_live_ones():
     stored = object_with_long_clock(25)
-    pruned, dropped = prune_context(stored, own_actor="n0#1", entries_max=20, shared_by_all=True)
+    pruned, dropped = prune_context(
+        stored, own_actor="n0#1", entries_max=20, obsolete=stored.context
+    )
     assert [entry[0] for entry in dropped] == ["n1#1", "n2#1", "n3#1", "n4#1", "n5#1"]
     assert len(pruned.context.vector) == 20
     assert pruned.siblings == stored.siblings
     pruned.check_invariants()
 
 
-def test_pruning_waits_for_all_primaries_until_hard_cap():
-    unpruned, dropped = prune_context(
-        object_with_long_clock(80), own_actor="n0#1", entries_max=20, shared_by_all=False
-    )
-    assert not dropped and len(unpruned.context.vector) == 80
-    forced, dropped = prune_context(
-        object_with_long_clock(81), own_actor="n0#1", entries_max=20, shared_by_all=False
-    )
-    assert len(forced.context.vector) == 20 and len(dropped) == 61
+def test_pruning_drops_only_obsolete_entries_however_long_the_clock():
+    obsolete = CausalContext((("n7#1", 1, 7),))
+    stored = object_with_long_clock(500, value=None)
+    _, dropped = prune_context(stored, own_actor="n0#1", entries_max=20, obsolete=obsolete)
+    assert dropped == obsolete.vector
 
 
-def test_pruning_skips_object_with_tombstone():
-    stored = object_with_long_clock(100, value=None)
-    same, dropped = prune_context(stored, own_actor="n0#1", entries_max=20, shared_by_all=True)
-    assert same == stored and not dropped
+@pytest.mark.parametrize("counter", [2, 5], ids=["contiguous", "detached"])
+def test_pruning_keeps_an_actor_until_all_of_its_dots_are_obsolete(counter):
+    before = object_with_long_clock(25)
+    stored = StoredObject(before.context.with_dot("n1#1", counter, 1), before.siblings)
+    for obsolete, remaining in ((before.context, counter), (stored.context, 0)):
+        pruned, _ = prune_context(stored, own_actor="n0#1", entries_max=20, obsolete=obsolete)
+        assert pruned.context.highest_counter("n1#1") == remaining
 
 
 def make_log(count: int, *, entries_max: int = 4, clients: int = 100) -> IdempotencyLog:
