@@ -28,7 +28,9 @@ Internal modules, in the order in which a request passes through them:
 * `request_loop`: sends, receives, retries and times out. `write_fences` holds a write back while a
   canceled one could still replace it.
 * `routing`: selects the coordinator. `topology_refresh` keeps its topology and connections current.
-* `connection`: manages the encrypted socket to one node, which `sockets` creates.
+* `connection`: queues the requests for one node, and tracks its health.
+* `environment`: the interfaces to the clocks, randomness and network. `zmq_transport` implements
+  them with the encrypted sockets that `sockets` creates.
 
 `expiry` validates TTLs, `clock` supplies timestamps, and `fork_safety` handles forks and use from a
 second thread.

@@ -21,12 +21,12 @@ from threading import RLock
 from typing import TypeVar
 
 from kvctl.client.batch import default_in_flight
-from kvctl.client.clock import monotonic
 from kvctl.client.connection import ConnectionState
+from kvctl.client.environment import Environment
 from kvctl.client.loop_attachment import LoopAttachment, MirroredPoll, call_in_loop
 from kvctl.client.request import Pending
 from kvctl.client.request_loop import SWEEP_INTERVAL_S, RequestLoop, closed_client_error
-from kvctl.client.sockets import NodeSockets
+from kvctl.client.zmq_transport import ZmqTransport
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import InvalidRequestError
 
@@ -46,15 +46,18 @@ class AsyncRequestLoop(RequestLoop):
     extra_fds_per_node = 2
 
     def __init__(
-        self, config: ClusterConfig, sockets: NodeSockets, *, dc: str | None = None
+        self, config: ClusterConfig, environment: Environment, *, dc: str | None = None
     ) -> None:
-        super().__init__(config, sockets, dc=dc)
+        if not isinstance(environment.transport, ZmqTransport):
+            raise InvalidRequestError("the asyncio client cannot use a simulated network")
+        super().__init__(config, environment, dc=dc)
+        self._zmq = environment.transport
         self._has_refreshed = False
         self._reset_attachment()
 
     def _reset_attachment(self) -> None:
         self._lock = RLock()
-        self._group.poll = self._poll = MirroredPoll()
+        self._zmq.poll = self._poll = MirroredPoll()
         self._attachment: LoopAttachment | None = None
         self._waiters: dict[int, list[asyncio.Future[None]]] = {}
         """The futures of the waiting tasks, by request ID."""
@@ -107,7 +110,7 @@ class AsyncRequestLoop(RequestLoop):
             self._attachment.forget()
         self._reset_attachment()
         super().reset_after_fork()
-        self._group.poll = self._poll
+        self._zmq.poll = self._poll
 
     def close(self) -> None:
         """Close the loop and wake the waiting tasks, each of which raises its request's error.
@@ -168,7 +171,7 @@ class AsyncRequestLoop(RequestLoop):
             except _TopologyNeeded:
                 pass
             self.catch_up()
-            self.refresher.refresh(monotonic())
+            self.refresher.refresh(self.monotonic())
             request = self.refresher.last_request
         assert request is not None
         await self._wait(attachment, request)
@@ -211,7 +214,7 @@ class AsyncRequestLoop(RequestLoop):
                 self._detach()
                 return
             # Aim at the sweep itself. A turn that comes just before it would delay it by a period.
-            delay_s = self._sweep_at - monotonic()
+            delay_s = self._sweep_at - self.monotonic()
             self._set_timer(attachment, delay_s if delay_s > 0 else SWEEP_INTERVAL_S)
             attachment.schedule_turn()
 

@@ -13,6 +13,7 @@ from __future__ import annotations
 import sys
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextvars import ContextVar
 from functools import partial
 from itertools import islice
 from pathlib import Path
@@ -20,13 +21,13 @@ from typing import TYPE_CHECKING, Any, ParamSpec, SupportsIndex, TypeVar
 
 from kvctl.client.arguments import as_bytes, check_count
 from kvctl.client.contract import KeyValueClient
+from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import register_for_fork
 from kvctl.client.operations import AnyOptions, Operation, wrong_type_error
 from kvctl.client.request import Page, Pending, PendingPage, ScanCursor
 from kvctl.client.request_builder import RequestBuilder
 from kvctl.client.request_loop import RequestLoop
 from kvctl.client.results import GetResult
-from kvctl.client.sockets import NodeSockets
 from kvctl.client.topology import ClusterMap, decode_topology
 from kvctl.paths import open_cluster
 from kvctl_node.config import ClusterConfig, QuorumConfig
@@ -40,7 +41,6 @@ from kvctl_node.protocol.client_messages import (
     StatusDone,
 )
 from kvctl_node.protocol.status import NodeSnapshot
-from kvctl_node.runtime.fd_limits import client_fd_budget, ensure_fd_limit
 
 if TYPE_CHECKING:
     from kvctl.client.batch import Batch
@@ -53,6 +53,9 @@ _REQUESTS_BEFORE_TOPOLOGY = 3
 
 Options = ParamSpec("Options")
 PendingT = TypeVar("PendingT", bound=Pending)
+
+simulated_connect: ContextVar[Callable[..., Client] | None] = ContextVar("connect", default=None)
+"""Inside `kvctl.simulate`, the factory to which `connect` passes `timeout_s`, `dc` and `level`."""
 
 
 def connect(
@@ -89,8 +92,10 @@ def connect(
         `OpenFilesError`: The limit on open files is too low to connect to every node.
         `KvctlError`: A newer release of kvctl wrote the cluster's directory.
     """
-    directory, config = open_cluster(cluster, home)
-    client = Client(config, directory.keys, timeout_s=timeout_s, dc=dc, level=level)
+    if (create := simulated_connect.get()) is None:
+        directory, config = open_cluster(cluster, home)
+        create = partial(Client, config, directory.keys)
+    client = create(timeout_s=timeout_s, dc=dc, level=level)
     client.remember(remember)
     return client
 
@@ -105,7 +110,7 @@ class BaseClient:
     def __init__(
         self,
         config: ClusterConfig,
-        keys_dir: Path,
+        keys_dir: Path | Environment,
         *,
         timeout_s: float = DEFAULT_TIMEOUT_S,
         dc: str | None = None,
@@ -116,24 +121,34 @@ class BaseClient:
         `timeout_s`, `dc` and `level` are as in `connect`.
 
         Args:
-            keys_dir: The directory that holds `client.key` and the nodes' public keys.
+            keys_dir: The directory that holds `client.key` and the nodes' public keys. The
+                simulator passes its own clocks and transport instead.
 
         Raises:
             `ConfigError`: The client key is missing, corrupt or accessible to other users.
             `InvalidRequestError`: An argument is invalid.
             `OpenFilesError`: The limit on open files is too low to connect to every node.
         """
-        nodes = len(config.nodes)
-        needed_fds = client_fd_budget(nodes) + self._loop_class.extra_fds_per_node * nodes
-        ensure_fd_limit(needed_fds, f"a client for {nodes} nodes")
         self.cluster = config.name
         """The cluster's name."""
         self._config = config
-        sockets = NodeSockets(keys_dir, is_exempt=self._is_exempt)
-        self._loop = self._loop_class(config, sockets, dc=dc)
+        environment = (
+            keys_dir if isinstance(keys_dir, Environment) else self._system_environment(keys_dir)
+        )
+        self._loop = self._loop_class(config, environment, dc=dc)
         self._builder = RequestBuilder(config, self._loop, timeout_s, level)
         self._request_count = 0
         register_for_fork(self)
+
+    def _system_environment(self, keys_dir: Path) -> Environment:
+        # Imported here because the simulator also runs on platforms that have no sockets.
+        from kvctl.client.zmq_transport import system_environment  # noqa: PLC0415
+        from kvctl_node.runtime.fd_limits import client_fd_budget, ensure_fd_limit  # noqa: PLC0415
+
+        nodes = len(self._config.nodes)
+        needed_fds = client_fd_budget(nodes) + self._loop_class.extra_fds_per_node * nodes
+        ensure_fd_limit(needed_fds, f"a client for {nodes} nodes")
+        return system_environment(self._config, keys_dir, is_exempt=self._is_exempt)
 
     @property
     def usual_in_flight(self) -> int:

@@ -19,20 +19,23 @@ _gettime = time.clock_gettime
 
 monotonic: Callable[[], float] = partial(_gettime, time.CLOCK_MONOTONIC)
 """Return monotonic time in seconds, even if `time.monotonic` has been patched."""
+wall: Callable[[], float] = partial(_gettime, time.CLOCK_REALTIME)
+"""Return Unix time in seconds, even if `time.time` has been patched."""
 
 
 class ClientClock:
     """The source of wall-clock timestamps for one client's requests."""
 
-    def __init__(self, *, skew_s: float) -> None:
-        """Create a clock. `skew_s` is the maximum clock skew that the cluster tolerates."""
-        self.ahead_s = _gettime(time.CLOCK_REALTIME) - monotonic()
+    def __init__(self, monotonic: Callable[[], float], wall_s: float, *, skew_s: float) -> None:
+        """Create a clock that reads `wall_s` now. The cluster tolerates a skew of `skew_s`."""
+        self._monotonic = monotonic
+        self.ahead_s = wall_s - monotonic()
         """Offset of wall-clock time from monotonic time."""
         self._tolerance_s = skew_s / 2
 
     def wall_s(self) -> float:
         """Return the number of seconds since the Unix epoch."""
-        return monotonic() + self.ahead_s
+        return self._monotonic() + self.ahead_s
 
     def synchronize(self, wall_ms: int) -> float:
         """Adopt the time that a node reported in a rejection, and return the correction in seconds.

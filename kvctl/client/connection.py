@@ -1,4 +1,4 @@
-"""An encrypted connection to one node, and its health.
+"""A connection to one node, and its health.
 
 A connection moves through these states:
 
@@ -8,40 +8,24 @@ A connection moves through these states:
       │            ▼                        ▼
       └──────── BROKEN ◀────────────────────┘
 
-The socket's monitor reports a refused connection, a failed CURVE handshake or a disconnect
-immediately, long before a timeout would. ZeroMQ's automatic reconnection is disabled: a broken
-socket is closed, and the next request for that node opens a new one. With ZMQ_IMMEDIATE, nothing is
-queued for a disconnected peer. A request leaves `unsent` only when a connected socket accepts it,
-so the client always knows for certain when a request was never sent.
+A broken channel is closed, and the next request for that node opens a new one. A request leaves
+`unsent` only when a connected channel accepts it, so the client always knows for certain when a
+request was never sent.
 
 `flush` sends all requests queued in one turn as a single frame.
 """
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable, Sequence
 from enum import IntEnum
 
-import zmq
-
+from kvctl.client.environment import Channel, Disconnect, Transport
 from kvctl.client.request import Pending
-from kvctl.client.sockets import NodeSockets, Socket
 from kvctl_node.errors import ConfigError
 from kvctl_node.protocol.client_messages import MESSAGES_PER_FRAME_MAX, PutsDone, ReplyMessage
 from kvctl_node.protocol.codec import decode_replies, encode_frame
-from kvctl_node.runtime.transport.poller import POLL_IN_OUT, SocketPoll
 
-# These are plain integers because comparing with an enum member costs as much as a frame.
-_NOBLOCK, _EVENTS = int(zmq.NOBLOCK), int(zmq.EVENTS)
-_POLLIN, _POLLOUT = int(zmq.POLLIN), int(zmq.POLLOUT)
-_HANDSHAKE_FAILED = (
-    zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL
-    | zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL
-    | zmq.EVENT_HANDSHAKE_FAILED_AUTH
-)
-_CLOSED_EVENTS = zmq.EVENT_CLOSED | zmq.EVENT_DISCONNECTED | _HANDSHAKE_FAILED
-_EVENT = struct.Struct("=HI")
 COALESCE_MIN_IN_FLIGHT = 16
 """While a node has fewer requests in flight than this, new requests are sent immediately."""
 _MESSAGE_OVERHEAD_BYTES = 128
@@ -58,27 +42,26 @@ class ConnectionState(IntEnum):
 
 
 class ConnectionGroup:
-    """State shared by all connections of one client, including their poller."""
+    """State shared by all connections of one client."""
 
     def __init__(
-        self, sockets: NodeSockets, frame_bytes_max: int, on_health_change: Callable[[], None]
+        self, transport: Transport, frame_bytes_max: int, on_health_change: Callable[[], None]
     ) -> None:
         """`on_health_change` is called whenever the health of a connection may have changed."""
-        self.sockets = sockets
+        self.transport = transport
         self.frame_bytes_max = frame_bytes_max
         self.on_health_change = on_health_change
-        self.poll = SocketPoll(forks=True)
         self.by_descriptor: dict[int, Connection] = {}
-        """Connections by the descriptor of their socket or monitor."""
+        """Connections by the descriptor of their channel or monitor."""
 
     def reset_after_fork(self) -> None:
-        """Replace the sockets and poller, which belong to the parent, in a forked child."""
-        self.sockets.reset_after_fork()
-        self.poll, self.by_descriptor = SocketPoll(forks=True), {}
+        """Forget the channels, which belong to the parent, in a forked child."""
+        self.transport.reset_after_fork()
+        self.by_descriptor = {}
 
 
 class Connection:
-    """The connection to one node, with at most one open socket. Times are monotonic seconds."""
+    """The connection to one node, with at most one open channel. Times are monotonic seconds."""
 
     def __init__(self, name: str, endpoint: str, group: ConnectionGroup) -> None:
         self.name = name
@@ -92,7 +75,7 @@ class Connection:
         self.failure = ""
         """Human-readable reason why the connection is broken."""
         self.unsent: list[Pending] = []
-        """Requests that the socket has not accepted yet."""
+        """Requests that the channel has not accepted yet."""
         self.in_flight = 0
         """Approximate number of sent requests that await a response. Some never get one, so
         `Router.recount_in_flight` corrects the count periodically.
@@ -106,11 +89,10 @@ class Connection:
         (`Router.update_congestion`).
         """
         self.descriptor = -1
-        """The socket's file descriptor, valid while the socket is open."""
+        """The channel's descriptor, valid while the channel is open."""
         self.is_send_blocked = False
-        """Whether sending must wait for the handshake or for space in the socket's queue."""
-        self.socket: Socket | None = None
-        self.monitor: Socket | None = None
+        """Whether sending must wait for the handshake or for space in the channel's queue."""
+        self.channel: Channel | None = None
         self._group = group
 
     @property
@@ -125,33 +107,27 @@ class Connection:
 
     def open(self, now: float) -> bool:
         """Start connecting. Return False if the node's public key is unavailable."""
-        assert self.socket is None
+        assert self.channel is None
         group = self._group
         try:
-            socket = group.sockets.open(self.name)
+            channel = group.transport.open(self.name, self.endpoint)
         except ConfigError:
             self.close(now, "has no readable public key on this machine")
             return False
-        self.monitor = group.sockets.monitor(socket, _CLOSED_EVENTS)
-        socket.connect(self.endpoint)
-        self.socket, self.is_send_blocked = socket, True
+        self.channel, self.is_send_blocked = channel, True
         self._set_state(ConnectionState.CONNECTING, now)
-        self.descriptor = group.poll.add_socket(socket, POLL_IN_OUT)
-        group.by_descriptor[self.descriptor] = self
-        group.by_descriptor[group.poll.add_socket(self.monitor)] = self
+        self.descriptor = channel.descriptor
+        group.by_descriptor[channel.descriptor] = self
+        group.by_descriptor[channel.monitor_descriptor] = self
         return True
 
     def close(self, now: float, failure: str = "") -> None:
-        """Close the socket. The outcome of requests that await a response remains unknown."""
-        if self.socket is not None:
-            group = self._group
-            for descriptor in [
-                fd for fd, connection in group.by_descriptor.items() if connection is self
-            ]:
-                del group.by_descriptor[descriptor]
-                group.poll.remove(descriptor)
-            group.sockets.close(self.socket)
-        self.socket = self.monitor = None
+        """Close the channel. The outcome of requests that await a response remains unknown."""
+        channel, self.channel = self.channel, None
+        if channel is not None:
+            self._group.by_descriptor.pop(channel.descriptor, None)
+            self._group.by_descriptor.pop(channel.monitor_descriptor, None)
+            channel.close()
         self.in_flight = self.backlog_bytes = 0
         self.silent = False
         self.failure = failure
@@ -172,10 +148,9 @@ class Connection:
         self.backlog_bytes += pending.content_bytes + _MESSAGE_OVERHEAD_BYTES
 
     def flush_if_writable(self, now: float) -> None:
-        """Flush if the socket has become writable, after the handshake or after a blocked send."""
-        if self.socket is not None and int(self.socket.get(_EVENTS)) & _POLLOUT:
+        """Flush if the channel has become writable, after the handshake or after a blocked send."""
+        if self.channel is not None and self.channel.poll_writable():
             self.is_send_blocked = False
-            self._group.poll.set_events(self.descriptor)
             if self.state is ConnectionState.CONNECTING:
                 self.mark_ready(now)
             self.flush()
@@ -185,9 +160,9 @@ class Connection:
 
         Raises `ProtocolError` if the frame is malformed.
         """
-        if self.socket is None or not int(self.socket.get(_EVENTS)) & _POLLIN:
+        if self.channel is None or (frame := self.channel.receive()) is None:
             return None
-        replies = decode_replies(self.socket.recv(_NOBLOCK))
+        replies = decode_replies(frame)
         self.backlog_bytes = 0
         if self.silent:
             self.silent = False
@@ -200,19 +175,17 @@ class Connection:
         return replies
 
     def read_monitor(self) -> str:
-        """Return the reason why the socket broke, or "" if it is intact.
+        """Return the reason why the channel broke, or "" if it is intact.
 
-        The caller must close a broken socket.
+        The caller must close a broken channel.
         """
-        failure = ""
-        while self.monitor is not None:
-            try:
-                frames = self.monitor.recv_multipart(_NOBLOCK)
-            except zmq.Again:
-                break
-            event, _ = _EVENT.unpack(frames[0])
-            failure = failure or self._describe_failure(event)
-        return failure
+        if self.channel is None or (reason := self.channel.poll_disconnect()) is None:
+            return ""
+        if reason is Disconnect.HANDSHAKE_FAILED:
+            return "rejected this cluster's authentication keys"
+        if self.state is ConnectionState.READY:
+            return "closed the connection"
+        return "refused the connection"
 
     @property
     def should_coalesce(self) -> bool:
@@ -225,20 +198,16 @@ class Connection:
         return self.in_flight >= COALESCE_MIN_IN_FLIGHT and len(self.unsent) < self.in_flight
 
     def flush(self) -> None:
-        """Send the queued requests until none is left or the socket would block."""
-        assert self.socket is not None
+        """Send the queued requests until none is left or the channel would block."""
+        assert self.channel is not None
         while self.unsent:
             count = self._count_for_frame()
             frame = encode_frame([pending.request for pending in self.unsent[:count]])
-            try:
-                self.socket.send(frame, _NOBLOCK)
-            except zmq.Again:  # The queue is full, or the node is gone (see the monitor).
+            if not self.channel.send(frame):
                 self.is_send_blocked = True
-                self._group.poll.set_events(self.descriptor, POLL_IN_OUT)
                 break
             self.in_flight += count
             del self.unsent[:count]
-        self._group.poll.recheck(self.descriptor)
 
     def _count_for_frame(self) -> int:
         """Return how many unsent requests fit in one frame (at least one)."""
@@ -253,13 +222,6 @@ class Connection:
             if total > bytes_max:
                 return max(index, 1)
         return count
-
-    def _describe_failure(self, event: int) -> str:
-        if event & _HANDSHAKE_FAILED:
-            return "rejected this cluster's authentication keys"
-        if self.state is ConnectionState.READY:
-            return "closed the connection"
-        return "refused the connection"
 
     def _set_state(self, state: ConnectionState, now: float) -> None:
         self.state = state

@@ -25,7 +25,7 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
-from kvctl.client.clock import ClientClock, monotonic
+from kvctl.client.clock import ClientClock
 from kvctl.client.results import GetResult, IncrementResult, PutResult, SetResult
 from kvctl.errors import ClusterUnreachableError
 from kvctl.text.command_hints import kvctl_command
@@ -109,6 +109,7 @@ class Driver(Protocol):
 
     cluster_id: str
     """The cluster's unique ID, to which causal contexts are bound."""
+    monotonic: Callable[[], float]
 
     def wait(self, pending: Pending) -> None:
         """Block until `pending` is done."""
@@ -222,7 +223,7 @@ class Pending(msgspec.Struct, eq=False):
 
     def restart_clock(self) -> None:
         """Restart the timeout of a request that had to wait before its first attempt."""
-        self.postpone(monotonic() - self.started_at)
+        self.postpone(self.driver.monotonic() - self.started_at)
 
     def postpone(self, delay_s: float) -> None:
         """Move all times forward by `delay_s`. Safe only if no attempt can have been applied."""
@@ -281,7 +282,7 @@ class Pending(msgspec.Struct, eq=False):
             pending.on_settled = pending.on_done = None
             if not pending.done:
                 pending.error = lost_response_error(pending, reason)
-                pending.done, pending.finished_at = True, monotonic()
+                pending.done, pending.finished_at = True, self.driver.monotonic()
             pending = pending.next
 
     def abandon_attempt(self) -> None:

@@ -14,7 +14,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from itertools import zip_longest
 from numbers import Real
-from random import SystemRandom
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import msgspec
@@ -26,7 +25,6 @@ from kvctl.client.arguments import (
     check_timeout,
     unique_elements,
 )
-from kvctl.client.clock import monotonic
 from kvctl.client.expiry import Expiry, check_expires_ms
 from kvctl.client.operations import (
     DELETE,
@@ -134,6 +132,7 @@ class RequestBuilder:
         self._n = config.quorum.n
         self._skew_s = config.timing.clock_skew_ms / 1000
         self._clock = loop.clock
+        self._monotonic = loop.monotonic
         self._default_put_timeouts = self._plan_timeouts(timeout_s, True)
         self._default_get_timeouts = self._plan_timeouts(timeout_s, False)
         self._default_write: EncodedWrite = (
@@ -153,7 +152,7 @@ class RequestBuilder:
         A forked child needs its own ID, because nodes would otherwise mistake the writes of one
         process for retries from the other.
         """
-        self._client_id = SystemRandom().getrandbits(63)
+        self._client_id = self._loop.environment.rng.getrandbits(63)
 
     def build(
         self, operation: Operation, key: str | bytes, argument: Any, options: AnyOptions
@@ -270,7 +269,7 @@ class RequestBuilder:
             token = self.context_token(key, context)
             size += len(token)
         request_id = self._next_id()
-        started_at = monotonic()
+        started_at = self._monotonic()
         started_ms = int((started_at + self._clock.ahead_s) * 1000)
         pending = pending_class(
             self._loop,
@@ -398,7 +397,7 @@ class RequestBuilder:
         if quorum is None:
             quorum = 0 if is_linearizable else self._default_quorum
         request_id = self._next_id()
-        started_at = monotonic()
+        started_at = self._monotonic()
         deadline_ms = int((started_at + self._clock.ahead_s) * 1000) + node_ms
         pending = PendingGet(
             self._loop,
@@ -459,7 +458,7 @@ class RequestBuilder:
             if timeout_s is None
             else self._plan_timeouts(timeout_s, False)
         )
-        now = monotonic()
+        now = self._monotonic()
         return kind(self._loop, request, b"", now, now + budget_s, now + attempt_s, via)
 
     def _plan_timeouts(self, timeout_s: float, writes: bool) -> _Timeouts:

@@ -35,8 +35,9 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from threading import get_ident
 
-from kvctl.client.clock import ClientClock, monotonic
+from kvctl.client.clock import ClientClock
 from kvctl.client.connection import Connection, ConnectionGroup, ConnectionState
+from kvctl.client.environment import Environment
 from kvctl.client.fork_safety import concurrent_use_error
 from kvctl.client.request import (
     Pending,
@@ -46,10 +47,8 @@ from kvctl.client.request import (
     rejection_error,
 )
 from kvctl.client.routing import CONGESTION_MIN_REQUESTS, CONNECT_TIMEOUT_S, FAILED_BEFORE, Router
-from kvctl.client.sockets import NodeSockets
 from kvctl.client.topology_refresh import TopologyRefresher
 from kvctl.client.write_fences import WriteFences, held_write_error
-from kvctl.paths import ClusterDirectory
 from kvctl_node.config import ClusterConfig
 from kvctl_node.errors import FailureKind, InvalidRequestError, ProtocolError, StoreError
 from kvctl_node.protocol.client_messages import ClientReply, Failed, PutsDone
@@ -73,12 +72,15 @@ class RequestLoop:
     """File descriptors that the loop needs for each node, in addition to those of the sockets."""
 
     def __init__(
-        self, config: ClusterConfig, sockets: NodeSockets, *, dc: str | None = None
+        self, config: ClusterConfig, environment: Environment, *, dc: str | None = None
     ) -> None:
         """`dc` is the client's data center. Raises `InvalidRequestError` if it is unknown."""
         self.cluster_id = config.cluster_id
         self._skew_s = config.timing.clock_skew_ms / 1000
-        self.clock = ClientClock(skew_s=self._skew_s)
+        self.environment = environment
+        self.monotonic = environment.monotonic
+        self._transport = environment.transport
+        self.clock = ClientClock(self.monotonic, environment.wall(), skew_s=self._skew_s)
         self._in_flight: dict[int, Pending] = {}
         self._fences = WriteFences()
         self._completed: deque[Pending] = deque()
@@ -91,11 +93,11 @@ class RequestLoop:
         self._running_thread = 0  # ID of the thread that is running a turn, or 0.
         self.closed = False
         """Whether `close` has been called."""
-        self.router = Router(config, dc, random.Random())
+        self.router = Router(config, dc, random.Random(environment.rng.getrandbits(64)))
         self._group = ConnectionGroup(
-            sockets, config.limits.frame_bytes_max // 2, self.router.invalidate_health_cache
+            self._transport, config.limits.frame_bytes_max // 2, self.router.invalidate_health_cache
         )
-        self.refresher = TopologyRefresher(self, ClusterDirectory(sockets.keys_dir.parent))
+        self.refresher = TopologyRefresher(self, self._transport.seed_nodes)
         """Keeps the topology and connections current for a long-lived client."""
         for spec in config.nodes:
             self.add_connection(spec.name, spec.client_endpoint)
@@ -133,7 +135,7 @@ class RequestLoop:
     def fail_unsent(self, pending: Pending, error: StoreError) -> None:
         """Complete an unsubmitted request with `error`, running its callbacks as usual."""
         self._in_flight[pending.request.id] = pending
-        self._fail(pending, error, monotonic())
+        self._fail(pending, error, self.monotonic())
 
     def wait(self, pending: Pending) -> None:
         """Run turns until `pending` is done. Do not call this from a callback.
@@ -162,7 +164,7 @@ class RequestLoop:
 
     def wake_on(self, descriptor: int) -> None:
         """Make a turn also stop waiting when `descriptor` is readable. Idempotent."""
-        self._group.poll.add(descriptor)
+        self._transport.wake_on(descriptor)
 
     def catch_up(self, *, will_wait: bool = False) -> None:
         """Process, without blocking, the connection events that arrived while the loop was idle.
@@ -179,7 +181,7 @@ class RequestLoop:
 
     def refresh_topology(self) -> None:
         """Request the current topology and wait for it. A call from a callback does not wait."""
-        self.refresher.refresh(monotonic())
+        self.refresher.refresh(self.monotonic())
         if not self._running_thread:
             self.refresher.wait_for_topology()
 
@@ -194,7 +196,7 @@ class RequestLoop:
         self.router.invalidate_health_cache()
         reason = "the request was sent before a fork, so the parent process receives the response"
         for pending in list(self._in_flight.values()):
-            self._fail(pending, lost_response_error(pending, reason), monotonic())
+            self._fail(pending, lost_response_error(pending, reason), self.monotonic())
 
     def abandon(self, batch_callback: Callable[[Pending], None]) -> None:
         """Fail the requests of the batch that owns `batch_callback`, and ignore their responses."""
@@ -214,7 +216,7 @@ class RequestLoop:
                 if sent and connection is not None:
                     connection.add_backlog(pending)
             pending.abandon(reason)
-        self._drop_backlogs(monotonic())
+        self._drop_backlogs(self.monotonic())
 
     def add_connection(self, name: str, endpoint: str) -> None:
         """Register a node without connecting to it yet."""
@@ -225,15 +227,15 @@ class RequestLoop:
         self.closed = True
         for pending in (*self._completed, *self._in_flight.values()):
             pending.abandon("the client was closed before the response arrived")
-        now = monotonic()
+        now = self.monotonic()
         for connection in self.router.connections.values():
             connection.close(now)
-        self._group.sockets.close_all()
+        self._transport.close()
 
     # ------------------------------------------------------------ one turn
 
     def _turn(self, blocks: bool) -> None:
-        started = monotonic()
+        started = self.monotonic()
         if started - self._sweep_at > SWEEP_INTERVAL_S:
             self._extend_unsent_deadlines(started)
         if self.router.to_connect:
@@ -249,9 +251,9 @@ class RequestLoop:
                 and not candidate.should_coalesce
             ):
                 candidate.flush()
-        wait_s = self._sweep_at - monotonic() if blocks and not self._completed else 0.0
-        ready = self._group.poll.wait(int(wait_s * 1000) + 1 if wait_s > 0.0 else 0)
-        now = monotonic()
+        wait_s = self._sweep_at - self.monotonic() if blocks and not self._completed else 0.0
+        ready = self._transport.wait(int(wait_s * 1000) + 1 if wait_s > 0.0 else 0)
+        now = self.monotonic()
         changed: list[Connection] = []
         for descriptor in ready:
             connection = self._group.by_descriptor.get(descriptor)
@@ -391,7 +393,7 @@ class RequestLoop:
             self._fail(pending, lost_response_error(pending, reason), now)
             return
         connection = self.router.choose(pending, now)
-        while connection is not None and connection.socket is None and not connection.open(now):
+        while connection is not None and connection.channel is None and not connection.open(now):
             connection = self.router.choose(pending, now)
         if connection is None:
             pending.node = None
@@ -419,7 +421,7 @@ class RequestLoop:
         `failure` is empty if the client chose to close the connection. In that case, and after a
         reset, the node may still execute the requests that it has received.
         """
-        if connection.socket is None:
+        if connection.channel is None:
             return
         unsent_ids = {pending.request.id for pending in connection.unsent}
         connection.unsent = []
@@ -437,7 +439,7 @@ class RequestLoop:
             self._assign(pending, now)
 
     def _open_requested_connections(self) -> None:
-        now = monotonic()
+        now = self.monotonic()
         for connection in self.router.to_connect:
             if connection.state is ConnectionState.IDLE:
                 connection.open(now)

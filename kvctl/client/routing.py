@@ -80,8 +80,10 @@ class Router:
         default_w = [0] if config.level == "local" else []
         self._local_w_values = frozenset([int(ConsistencyLevel.LOCAL), *default_w] if dcs else ())
         """Wire values of W that make a put wait only for its coordinator's data center."""
-        self.to_connect: set[Connection] = set()
-        """Unconnected replicas that requests had to bypass, and that the loop should connect to."""
+        self.to_connect: dict[Connection, None] = {}
+        """Unconnected replicas that requests had to bypass, and that the loop should connect to.
+        Unlike a set, a dictionary has a reproducible order.
+        """
 
     def set_topology(self, topology: ClusterMap) -> None:
         """Route subsequent requests with this topology."""
@@ -230,7 +232,7 @@ class Router:
             if connection.healthy:
                 healthy.append(connection)
             elif connection.state is ConnectionState.IDLE:
-                self.to_connect.add(connection)
+                self.to_connect[connection] = None
         healthy = [replica for replica in healthy if not self.is_remote(replica.name)] or healthy
         self._healthy_replicas[partition] = replicas = tuple(healthy)
         return replicas

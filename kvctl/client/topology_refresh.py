@@ -11,17 +11,15 @@ its next request. Whenever a connection breaks, the refresher therefore takes th
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
-from kvctl.client.clock import monotonic
 from kvctl.client.connection import ConnectionState
 from kvctl.client.request import Driver, Pending
 from kvctl.client.routing import RECONNECT_AFTER_S, Router
 from kvctl.client.topology import decode_topology
-from kvctl.paths import ClusterDirectory
 from kvctl_node.config import NodeSpec
-from kvctl_node.errors import ProtocolError, StoreError
+from kvctl_node.errors import ProtocolError
 from kvctl_node.protocol.client_messages import ClientDescribe, Description
 
 TOPOLOGY_REFRESH_S = 2.0
@@ -45,49 +43,26 @@ class RefreshLoop(Driver, Protocol):
     def add_connection(self, name: str, endpoint: str) -> None: ...
 
 
-class SeedNodes:
-    """The nodes that a cluster's `cluster.json` lists, reloaded only when the file changes."""
-
-    def __init__(self, directory: ClusterDirectory, cluster_id: str) -> None:
-        self._directory = directory
-        self._cluster_id = cluster_id
-        self._file_version: tuple[int, int, int] | None = None
-        self._nodes: tuple[NodeSpec, ...] = ()
-
-    def current(self) -> tuple[NodeSpec, ...]:
-        """Return the nodes, or () if the file is unreadable or now describes another cluster."""
-        try:
-            status = self._directory.config_path.stat()
-            file_version = status.st_ino, status.st_mtime_ns, status.st_size
-            if file_version != self._file_version:
-                config = self._directory.load()
-                self._nodes = config.nodes if config.cluster_id == self._cluster_id else ()
-                self._file_version = file_version
-        except (OSError, StoreError):
-            return ()  # The known nodes remain, and a request fails if it cannot reach them.
-        return self._nodes
-
-
 class TopologyRefresher:
     """The refresher of one request loop, inactive until `start`. Times are monotonic seconds."""
 
-    def __init__(self, loop: RefreshLoop, directory: ClusterDirectory) -> None:
+    def __init__(self, loop: RefreshLoop, seed_nodes: Callable[[], Sequence[NodeSpec]]) -> None:
         self._loop = loop
-        self._seeds = SeedNodes(directory, loop.cluster_id)
+        self._seed_nodes = seed_nodes
         self.accepts_expiry: bool | None = None
         """Whether the cluster has enabled expiry, or None until a node has described it."""
         self.accepts_data_types = False
         """Whether a node has reported that the cluster has enabled counters and sets."""
         self._refresh_due_at = 0.0
         self._has_completed = False
-        self._stale_at = monotonic() + STALE_AFTER_S
+        self._stale_at = self._loop.monotonic() + STALE_AFTER_S
         self._last_request: Pending | None = None
         """The latest topology request, or None if the refresher has not been started."""
 
     def start(self) -> None:
         """Start tracking the topology, without blocking. Idempotent."""
         if self._last_request is None:
-            self._request_topology(monotonic())
+            self._request_topology(self._loop.monotonic())
 
     @property
     def last_request(self) -> Pending | None:
@@ -97,7 +72,7 @@ class TopologyRefresher:
     @property
     def is_stale(self) -> bool:
         """Whether the client has been idle for too long to rely on its replication factor."""
-        return monotonic() >= self._stale_at
+        return self._loop.monotonic() >= self._stale_at
 
     @property
     def is_current(self) -> bool:
@@ -118,7 +93,7 @@ class TopologyRefresher:
     def on_connection_lost(self, now: float) -> None:
         """Adopt the nodes in `cluster.json`, and bring the next refresh forward."""
         self._refresh_due_at = min(self._refresh_due_at, now + REFRESH_AFTER_FAILURE_S)
-        if seeds := self._seeds.current():
+        if seeds := self._seed_nodes():
             endpoints = {spec.name: spec.client_endpoint for spec in seeds}
             self._set_nodes(endpoints, {spec.name: spec.dc for spec in seeds}, now)
 
@@ -172,10 +147,10 @@ class TopologyRefresher:
             connection = connections.get(name)
             if connection is None:
                 self._loop.add_connection(name, endpoint)
-            elif connection.socket is None and connection.endpoint != endpoint:
+            elif connection.channel is None and connection.endpoint != endpoint:
                 connection.endpoint = endpoint
                 connection.close(now)  # Forget the failure at the old endpoint.
         for name in [name for name in connections if name not in endpoints]:
-            if connections[name].socket is None:
-                self._loop.router.to_connect.discard(connections.pop(name))
+            if connections[name].channel is None:
+                self._loop.router.to_connect.pop(connections.pop(name), None)
         self._loop.router.node_dcs.update(dcs)

@@ -46,6 +46,7 @@ class SimulatedClient:
     def __init__(self, cluster: SimulatedCluster) -> None:
         self.cluster = cluster
         self.cluster_id = cluster.config.cluster_id
+        self.monotonic = lambda: cluster.time_s
         self._request_count = 0
 
     def next_coordinator(self) -> str:

@@ -15,7 +15,7 @@ import msgspec
 from kvctl.client.clock import monotonic
 from kvctl.client.request import Pending
 from kvctl.client.request_loop import RequestLoop
-from kvctl.client.sockets import NodeSockets
+from kvctl.client.zmq_transport import system_environment
 from kvctl.processes.polling import poll
 from kvctl_node.config import ClusterConfig
 from kvctl_node.protocol.client_messages import (
@@ -53,7 +53,7 @@ class AdminConnections:
         Raises `ConfigError` if the client key is unusable, and `OpenFilesError`.
         """
         ensure_fd_limit(client_fd_budget(len(config.nodes)), "this command")
-        self._loop = RequestLoop(config, NodeSockets(keys, is_exempt=True))
+        self._loop = RequestLoop(config, system_environment(config, keys, is_exempt=True))
 
     def __enter__(self) -> AdminConnections:
         return self

@@ -22,7 +22,7 @@ from kvctl.client.client import Client
 from kvctl.client.request import Pending
 from kvctl.client.request_builder import RequestBuilder
 from kvctl.client.request_loop import RequestLoop
-from kvctl.client.sockets import NodeSockets
+from kvctl.client.zmq_transport import system_environment
 from kvctl_node.causality.causal_context import EMPTY_CONTEXT
 from kvctl_node.causality.context_token import decode_token
 from kvctl_node.causality.dvvset import (
@@ -360,7 +360,7 @@ class ScriptedCluster:
 
     def parts(self, timeout_s: float = 5.0) -> ClientParts:
         """Return a client's components, for tests that inspect requests. `stop` closes the loop."""
-        loop = RequestLoop(self.config(), NodeSockets(self.keys_dir))
+        loop = RequestLoop(self.config(), system_environment(self.config(), self.keys_dir))
         self._clients.append(loop)
         return ClientParts(loop, RequestBuilder(self.config(), loop, timeout_s))
 

@@ -40,7 +40,7 @@ def test_help_shows_every_option_with_its_default_and_description(kind, operatio
 
 @every_operation
 def test_every_option_changes_the_request(cluster, operation, monkeypatch) -> None:
-    monkeypatch.setattr("kvctl.client.request_builder.monotonic", lambda: 1000.0)
+    monkeypatch.setattr("kvctl.client.zmq_transport.monotonic", lambda: 1000.0)
     client = cluster.client(dc="aab")
     examples = {**EXAMPLES, "context": client.put("k", "v").context}
     client.batch()  # Fetch the topology.

@@ -163,7 +163,7 @@ def test_canceled_values_do_not_pile_up_for_a_stalled_node(
 
     async def scenario():
         await client.describe(via="n1")
-        socket = client._loop.router.connections["n1"].socket
+        socket = client._loop.router.connections["n1"].channel._socket
         stall(n1, resume)
         if has_bystander:
             bystander = asyncio.create_task(client.put("other", "v", via="n1", blind=True))
