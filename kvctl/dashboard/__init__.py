@@ -12,7 +12,7 @@ Suggested reading order:
 * `feeds`: live and recorded sources of observations. `feed_consumer` runs one and maintains the
   view, `painter` draws the view, and `status_messages` shows messages.
 * `stall_watchdog`: marks the screen as out of date when drawing stops. `termination` turns SIGTERM
-  and SIGHUP into a normal quit.
+  and SIGHUP into a normal quit. `terminal_encoding` handles terminals that do not use UTF-8.
 * `navigator`: page switching and filters. `menus` opens the context menu and the help.
 * `actions`: changes to the cluster. `actions.controller` runs them on the engine and undoes them.
 * `render_context`: the input to a page, which is the view plus values derived from it.

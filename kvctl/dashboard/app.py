@@ -14,6 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar
 
+from rich.console import RenderableType
 from textual.actions import ActionParseResult, SkipAction
 from textual.app import App, ComposeResult, SystemCommand
 from textual.binding import BindingType
@@ -46,6 +47,7 @@ from kvctl.dashboard.painter import PAINTS_PER_S, Painter
 from kvctl.dashboard.pasted_commands import run_pasted_commands
 from kvctl.dashboard.screens import HEIGHTS, WIDTHS, Dialog, MainScreen, is_typing
 from kvctl.dashboard.status_messages import StatusReporter
+from kvctl.dashboard.terminal_encoding import UTF8, limited_encoding, use_terminal_encoding
 from kvctl.dashboard.termination import quit_on_termination
 from kvctl.dashboard.traffic.control import TrafficControl
 from kvctl.dashboard.web.launch import exit_with_server
@@ -120,6 +122,7 @@ class KvctlApp(App[None]):
         """
         # Textual omits color codes only if NO_COLOR is combined with ANSI colors.
         super().__init__(ansi_color=True if "NO_COLOR" in os.environ else None)
+        ascii = ascii or limited_encoding() is not None
         self._adapt_to_terminal(ascii=ascii)
         self.set_class(narration is not None, "-told")
         self.narration = narration
@@ -170,7 +173,8 @@ class KvctlApp(App[None]):
         )
 
     def _adapt_to_terminal(self, *, ascii: bool) -> None:
-        self._terminal_filters: list[LineFilter] = [AsciiFilter()] if ascii else []
+        encoding = limited_encoding() or UTF8
+        self._terminal_filters: list[LineFilter] = [AsciiFilter(encoding)] if ascii else []
         if self.console.color_system == "standard":
             # None of the 16 colors is close to the default theme's backgrounds, so use a theme
             # without backgrounds.
@@ -214,8 +218,13 @@ class KvctlApp(App[None]):
 
     async def run_async(self, **options: Any) -> None:
         """Run until the user quits or the process is told to terminate."""
-        with quit_on_termination(self.exit):
+        with quit_on_termination(self.exit), use_terminal_encoding():
             await super().run_async(**options)
+
+    def panic(self, *renderables: RenderableType) -> None:
+        """Exit with a failure code, which Textual omits if its input thread has crashed."""
+        self._return_code = 1
+        super().panic(*renderables)
 
     def get_line_filters(self) -> Sequence[LineFilter]:
         """Add the filters for limited terminals, which Textual applies to all output."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from functools import lru_cache
 
+from rich.cells import cell_len
 from rich.color import Color as TerminalColor
 from rich.segment import Segment
 from rich.style import Style
@@ -40,11 +41,26 @@ class BlackBackgroundFilter(LineFilter):
 
 
 class AsciiFilter(LineFilter):
-    """A filter that replaces symbols and box-drawing characters with ASCII."""
+    """A filter that replaces symbols and box-drawing characters with ASCII.
+
+    Any other character that `encoding` lacks becomes a question mark in each of its cells.
+    """
+
+    def __init__(self, encoding: str = "utf-8") -> None:
+        super().__init__()
+        self._encoding = encoding
 
     def apply(self, segments: list[Segment], background: Color) -> list[Segment]:
         """Return the segments in ASCII, with their widths unchanged."""
-        return [segment._replace(text=segment.text.translate(_ASCII)) for segment in segments]
+        return [segment._replace(text=self._convert(segment.text)) for segment in segments]
+
+    def _convert(self, text: str) -> str:
+        text = text.translate(_ASCII)
+        if text.isascii():
+            return text
+        return "".join(
+            char if char.encode(self._encoding, "ignore") else "?" * cell_len(char) for char in text
+        )
 
 
 @lru_cache(maxsize=4096)

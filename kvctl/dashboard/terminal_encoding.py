@@ -1,0 +1,68 @@
+"""Support for terminals whose input or output is not UTF-8, which Textual assumes."""
+
+from __future__ import annotations
+
+import codecs
+import locale
+import re
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from functools import partial
+
+from textual.drivers import linux_driver
+
+UTF8 = "utf-8"
+_LEGACY_MOUSE_REPORT = re.compile(rb"\x1b\[M(?:...|(?P<incomplete>.{0,2}\Z))", re.DOTALL)
+
+
+def limited_encoding() -> str | None:
+    """Return the encoding of a terminal that may be unable to show Unicode symbols, or None.
+
+    In the C locale, which says nothing about the terminal, this is Python's choice, usually UTF-8.
+    """
+    stream = sys.__stderr__
+    if stream is None or not stream.isatty():
+        return None
+    of_locale, of_stream = (
+        codecs.lookup(name).name for name in (locale.getencoding(), stream.encoding)
+    )
+    if of_locale == of_stream == UTF8:
+        return None
+    return of_stream if of_locale in (UTF8, "ascii") else of_locale
+
+
+class InputDecoder:
+    """An incremental decoder for terminal input that replaces invalid bytes.
+
+    It drops legacy mouse reports, whose coordinates are raw bytes that are not text.
+    """
+
+    def __init__(self, encoding: str) -> None:
+        self._decoder = codecs.getincrementaldecoder(encoding)("replace")
+        self._incomplete_report = b""
+
+    def decode(self, data: bytes, final: bool = False) -> str:
+        """Return the characters that `data` completes."""
+        data, self._incomplete_report = self._incomplete_report + data, b""
+        return self._decoder.decode(_LEGACY_MOUSE_REPORT.sub(self._drop_report, data), final)
+
+    def _drop_report(self, report: re.Match[bytes]) -> bytes:
+        if report["incomplete"] is not None:
+            self._incomplete_report = report[0]
+        return b""
+
+
+@contextmanager
+def use_terminal_encoding() -> Iterator[None]:
+    """Make Textual read and write the terminal's encoding, and survive any input."""
+    encoding = limited_encoding()
+    if encoding and sys.__stderr__ is not None:
+        sys.__stderr__.reconfigure(encoding=encoding, errors=sys.__stderr__.errors)
+    # The driver's input thread creates a strict UTF-8 decoder, and offers no hook to replace it.
+    names = vars(linux_driver)
+    names["getincrementaldecoder"] = lambda _: partial(InputDecoder, encoding or UTF8)
+    try:
+        yield
+    finally:
+        names["getincrementaldecoder"] = codecs.getincrementaldecoder
