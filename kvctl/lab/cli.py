@@ -7,8 +7,6 @@ their own puzzles.
 
 from __future__ import annotations
 
-import os
-import shlex
 import sys
 from collections.abc import Iterable
 from pathlib import Path
@@ -23,6 +21,7 @@ from kvctl.engine.config_diff import CHANGEABLE
 from kvctl.errors import ExitCode
 from kvctl.lab.assertions.parser import parse_assertion
 from kvctl.lab.examples import EXAMPLES, example_text
+from kvctl.lab.grading.directories import find_submissions
 from kvctl.lab.grading.grader import EMPTY, Submission, require_unsolved
 from kvctl.lab.grading.report import print_check, print_grades
 from kvctl.lab.grading.workers import CPU_S_DEFAULT, grade_all
@@ -41,7 +40,6 @@ from kvctl.terminal.output import Columns, Output, OutputFormat, Table
 from kvctl.terminal.progress import Progress
 from kvctl.terminal.streams import has_stdin
 from kvctl.terminal.tty import check_terminal
-from kvctl.text.escaping import escape_unprintable
 from kvctl.text.plural import pluralize
 from kvctl_node.config.parsing import DECODE_ERRORS, describe_decode_error, normalize_text
 from kvctl_node.errors import InvalidRequestError, StoreError
@@ -84,7 +82,7 @@ def open_lab(
     script: Annotated[
         str, "FILE", "Lab script to run non-interactively, or - for standard input."
     ] = "",
-) -> None:
+) -> ExitCode:
     """Step through a simulated cluster one message at a time.
 
     The lab runs the real node code in a single process, on a simulated network and clock. You
@@ -105,11 +103,13 @@ def open_lab(
     steps = _load_script(source, [f"nodes={nodes}", f"seed={seed}"])
     if script or run.options.output or not (is_interactive and run.out.is_terminal):
         _run_script(run.out, steps)
-        return
+        return ExitCode.DONE
     check_terminal()
     from kvctl.lab.tui.app import LabApp  # noqa: PLC0415 - Textual takes half a second
 
-    LabApp(steps.run_to_marker()).run()
+    app = LabApp(steps.run_to_marker())
+    app.run()
+    return ExitCode(app.return_code or 0)
 
 
 def _load_script(source: str, defaults: list[str]) -> Script:
@@ -251,7 +251,7 @@ def puzzles_command(
         check_terminal()
         from kvctl.lab.tui.puzzle_app import play_puzzles  # noqa: PLC0415 - slow to import
 
-        play_puzzles(puzzle, solved)
+        return play_puzzles(puzzle, solved)
     return ExitCode.DONE
 
 
@@ -357,6 +357,8 @@ def _check_solution(
         _print_lesson(out, puzzle)
     else:
         out.wrapped_line(f"not solved: {result.reason}")
+    if result.holds and (warning := attempt.grading_warning(line.text for line in lines)):
+        out.warn(warning)
     return ExitCode.DONE if result.holds else ExitCode.NO
 
 
@@ -392,7 +394,9 @@ def check_command(
 def grade_command(
     run: Invocation,
     name: PuzzleName,
-    solutions: Annotated[list[str], "SOLUTION", "Lab scripts to grade."],
+    solutions: Annotated[
+        list[str], "SOLUTION", "Lab scripts to grade, or directories to search for them."
+    ],
     *,
     format: Annotated[
         Literal["csv"] | None, "Print CSV for a spreadsheet instead of the -o format."
@@ -405,7 +409,7 @@ def grade_command(
     with code 1 if any solution fails. See `kvctl help assignments`.
 
     Examples:
-      kvctl lab grade hw1.lab submissions/*.lab
+      kvctl lab grade hw1.lab submissions/
       kvctl lab grade hw1.lab submissions/*.lab --format csv > grades.csv
       kvctl lab grade old-value ann.lab ben.lab -o json
     """
@@ -415,14 +419,10 @@ def grade_command(
         )
     puzzle = find_puzzle(name)
     require_unsolved(puzzle)
-    submissions = [Submission(path) for path in solutions]
+    submissions = [found for path in solutions for found in find_submissions(path, name)]
     grades = []
-    with Progress("grade", total=len(solutions), enabled=not run.out.quiet, unit="files") as bar:
+    with Progress("grade", total=len(submissions), enabled=not run.out.quiet, unit="files") as bar:
         for grade in grade_all(puzzle, submissions, run.options.timeout or CPU_S_DEFAULT):
             grades.append(grade)
             bar.advance(1)
-    code = print_grades(run.out, puzzle, grades, as_csv=format is not None)
-    if directory := next(filter(os.path.isdir, solutions), None):
-        pattern = escape_unprintable(f"{shlex.quote(str(Path(directory)))}/*.lab")
-        run.out.note(f"to grade the files in a directory, use `{pattern}`")
-    return code
+    return print_grades(run.out, puzzle, grades, as_csv=format is not None)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import NamedTuple, NoReturn
 
-from kvctl.lab.puzzles.attempt import Attempt
+from kvctl.lab.puzzles.attempt import Attempt, typographic_quote_note
 from kvctl.lab.puzzles.files import LimitError, check_line, read_lines
 from kvctl.lab.puzzles.puzzle import Puzzle
 from kvctl.lab.puzzles.rules import ForbiddenError
@@ -43,6 +43,8 @@ class Submission(NamedTuple):
     path: str
     lines: Sequence[NumberedLine] | None = None
     """The solution, or None to read it from `path`."""
+    problem: str = ""
+    """The reason why there is nothing to grade, if `path` is a directory."""
 
     def grade(
         self, verdict: Verdict, reason: str, steps: int = 0, line: int | None = None
@@ -86,7 +88,9 @@ class Grader:
 
     def run(self) -> LabGrade:
         """Run the submission and return its grade."""
-        attempt, (path, lines) = self._attempt, self._submission
+        attempt, (path, lines, problem) = self._attempt, self._submission
+        if problem:
+            return self.conclude(Verdict.INVALID, problem)
         try:
             # A link could lead to the reference solution, or to a file that the reason would quote.
             lines = read_lines(path, follow_links=False) if lines is None else lines
@@ -101,7 +105,8 @@ class Grader:
         except ForbiddenError as error:
             return self.conclude(Verdict.FORBIDDEN, error.message)
         except StoreError as error:
-            return self.conclude(Verdict.INVALID, error.message)
+            note = typographic_quote_note([attempt.line.text] if attempt.line else [])
+            return self.conclude(Verdict.INVALID, error.message + note)
         result = attempt.goal_result
         if result.holds:
             return self.conclude(Verdict.PASSED, result.reason)

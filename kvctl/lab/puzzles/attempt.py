@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 
 from kvctl.errors import RefutedError
@@ -11,6 +12,10 @@ from kvctl.lab.puzzles.rules import ForbiddenError, check_step
 from kvctl.lab.steps.script import NumberedLine, split_words
 from kvctl.lab.steps.session import HERE, Run, StepResult
 from kvctl.lab.steps.settings import CLUSTER, parse_settings
+from kvctl_node.errors import StoreError
+
+_TYPOGRAPHIC_QUOTE = re.compile(r"(?<![^\s='])[“”„‘’‚«»][^\s']{0,40}")
+"""Matches a word that starts with a quote from a word processor, but not an apostrophe."""
 
 
 class Attempt:
@@ -25,26 +30,27 @@ class Attempt:
     @property
     def goal_result(self) -> AssertionResult:
         """The result of evaluating the puzzle's goal against the current state."""
-        return self.puzzle.goal.evaluate(self.run.cluster)
+        result = self.puzzle.goal.evaluate(self.run.cluster)
+        if result.holds:
+            return result
+        return result._replace(reason=result.reason + typographic_quote_note(self.run.lines))
 
     def check(self, line: str) -> bool:
         """Raise `StoreError` if a line is malformed or forbidden. Return whether it is a step.
 
         A saved script also has comments and `cluster` and `here` lines, which are not steps.
         """
-        words = split_words(line)
-        if words in ([], [HERE]):
-            return False
-        if words[0] != CLUSTER:
-            check_step(line, self.puzzle.forbidden)
-            return True
-        given, own = parse_settings(words[1:]), self.puzzle.settings
-        if given.config != own.config or (self.puzzle.is_strict and given.seed != own.seed):
-            raise ForbiddenError(
-                f"the `cluster` line does not match this puzzle, which uses `{own.line}`",
-                hint="remove the line, or copy it from the puzzle",
-            )
-        return False
+        return _check_line(self.puzzle, line)
+
+    def grading_warning(self, lines: Iterable[str]) -> str:
+        """Return why the stricter rules of grading would reject a solution, or ""."""
+        graded = self.puzzle._replace(is_strict=True)
+        try:
+            for line in lines:
+                _check_line(graded, line)
+        except StoreError as error:
+            return f"`kvctl lab grade` would reject this solution: {error.message}"
+        return ""
 
     def take(self, line: str) -> StepResult | None:
         """Execute a line, and return None if it is not a step.
@@ -72,3 +78,27 @@ class Attempt:
                 yield step
                 if self.goal_result.holds:
                     return
+
+
+def typographic_quote_note(lines: Iterable[str]) -> str:
+    """Return a clause to append to a failure's reason if a step has such quotes, or ""."""
+    for line in lines:
+        if word := _TYPOGRAPHIC_QUOTE.search(line.partition("#")[0]):
+            return f"; the typographic quotes in {word[0]} count as text, so use straight quotes"
+    return ""
+
+
+def _check_line(puzzle: Puzzle, line: str) -> bool:
+    words = split_words(line)
+    if words in ([], [HERE]):
+        return False
+    if words[0] != CLUSTER:
+        check_step(line, puzzle.forbidden)
+        return True
+    given, own = parse_settings(words[1:]), puzzle.settings
+    if given.config != own.config or (puzzle.is_strict and given.seed != own.seed):
+        raise ForbiddenError(
+            f"the `cluster` line does not match this puzzle, which uses `{own.line}`",
+            hint="remove the line, or copy it from the puzzle",
+        )
+    return False

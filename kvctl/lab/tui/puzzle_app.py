@@ -6,8 +6,9 @@ from rich.text import Text
 
 from kvctl.dashboard.dialogs.common import ConfirmDialog
 from kvctl.dashboard.painter import PAINTS_PER_S
-from kvctl.dashboard.widgets.glyphs import DIM, OK
+from kvctl.dashboard.widgets.glyphs import DIM, OK, WARN
 from kvctl.dashboard.widgets.narration_pane import Narration
+from kvctl.errors import ExitCode
 from kvctl.lab.puzzles.attempt import Attempt
 from kvctl.lab.puzzles.progress import PuzzleProgress
 from kvctl.lab.puzzles.puzzle import Puzzle, all_puzzles
@@ -31,13 +32,14 @@ def create_puzzle_app(
     return PuzzleLabApp(attempt, PuzzleMode(attempt, progress), paints_per_s)
 
 
-def play_puzzles(first: Puzzle, progress: PuzzleProgress) -> None:
+def play_puzzles(first: Puzzle, progress: PuzzleProgress) -> ExitCode:
     """Open `first`, and then each following puzzle that the user advances to."""
     puzzle: Puzzle | None = first
     while puzzle is not None:
         app = create_puzzle_app(Attempt(puzzle), progress)
         app.run()
         puzzle = app.chosen_puzzle
+    return ExitCode(app.return_code or 0)
 
 
 def following_puzzle(puzzle: Puzzle) -> Puzzle | None:
@@ -103,9 +105,11 @@ class PuzzleMode:
             self.pane.hint += "; n next puzzle"
         if result.holds:
             self._progress.record_solution(puzzle.progress_key, self._attempt.run.lines)
+            warning = self._attempt.grading_warning(self._attempt.run.lines)
             ending = AFTER_LAST if self._is_last else AFTER_SOLVING
             self.pane.lines = (
                 Text(f"Solved: {result.reason}.", OK),
+                *([Text(f"Warning: {warning}.", WARN)] if warning else []),
                 *(Text(line, "" if line == puzzle.cause else "bold") for line in puzzle.lesson),
                 Text(ending if puzzle.is_builtin else AFTER_FILE),
             )

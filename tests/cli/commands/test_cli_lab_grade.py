@@ -48,6 +48,8 @@ SUBMISSIONS = {
     "fresh-read": ("put cart a\nsettle\nget cart\n", "unsolved", None, "old(cart)"),
     "half": ("put cart a --via n1\nget cart --via n2\n", "unsolved", None, "acked(cart) = 2"),
     "other-key": (STEPS.replace("cart", "bag"), "unsolved", None, "old(cart)"),
+    "curly-key": (STEPS.replace("cart pears", "“cart” pears"), "unsolved", None, "in “cart” "),
+    "curly-value": ("put cart “ripe pears”\n", "invalid", 1, "typographic quotes"),
     "own-goal": ("put cart a\nexpect acked(cart) = 1\n", "unsolved", None, "old(cart)"),
     "only-the-goal": (HEADER + GOAL, "unsolved", None, "old(cart)"),
     "banned-step": (f"crash n3\n{STEPS}", "forbidden", 1, "crash is not allowed"),
@@ -121,11 +123,10 @@ def test_every_submission_gets_the_right_verdict(kvctl: Command) -> None:
 def test_only_regular_files_are_read(kvctl: Command) -> None:
     os.mkfifo("fifo")
     Path("link").symlink_to("good.lab")
-    *rejected, last = grades(kvctl, "fifo", "link", ".", os.devnull, "missing", "good.lab")
+    *rejected, last = grades(kvctl, "fifo", "link", os.devnull, "missing", "good.lab")
     assert [(grade["verdict"], grade["reason"]) for grade in rejected] == [
         ("invalid", "fifo is a pipe"),
         ("invalid", "link is a symbolic link"),
-        ("invalid", ". is a directory"),
         ("invalid", f"{os.devnull} is a device"),
         ("invalid", "cannot read missing: No such file or directory"),
     ]
@@ -133,11 +134,31 @@ def test_only_regular_files_are_read(kvctl: Command) -> None:
     assert kvctl("lab", "puzzles", "fifo").code == 2
 
 
-def test_a_directory_gets_a_suggested_pattern(kvctl: Command) -> None:
-    Path("my class").mkdir()
-    outcome = kvctl("lab", "grade", "hw.lab", "good.lab", "my class/")
-    assert (outcome.code, "`'my class'/*.lab`" in outcome.stderr) == (1, True)
-    assert "*.lab" not in kvctl("lab", "grade", "hw.lab", "good.lab").stderr
+def test_a_directory_is_graded_without_omitting_a_student(kvctl: Command) -> None:
+    ignored = ("Ann Lee/notes/a.pdf", "Ann Lee/._hw.lab", "__MACOSX/a.lab", "ben/hw.docx")
+    for name in ("Ann Lee/week 1/hw.lab", "cai/HW.LAB.txt", "dee.lab", *ignored):
+        Path("class", name).parent.mkdir(parents=True, exist_ok=True)
+        Path("class", name).write_text(STEPS)
+    Path("class/eli").symlink_to("cai")
+    Path("class/hw.lab").write_text(HEADER + GOAL)
+    outcome = kvctl("lab", "grade", "class/hw.lab", "class/", "--format", "csv")
+    rows = csv.DictReader(io.StringIO(outcome.stdout.decode()))
+    assert [(row["file"], row["verdict"]) for row in rows] == [
+        ("class/Ann Lee/week 1/hw.lab", "passed"),
+        ("class/ben", "invalid"),
+        ("class/cai/HW.LAB.txt", "passed"),
+        ("class/dee.lab", "passed"),
+        ("class/eli", "invalid"),
+    ]
+
+
+@pytest.mark.parametrize("option", ["", "-w 1"])
+def test_a_student_is_warned_if_grading_would_reject_a_solution(
+    kvctl: Command, option: str
+) -> None:
+    steps = f"# Ann's\nput cart a --via n1 {option}\nput cart b --via n2\nsettle\n"
+    outcome = kvctl("lab", "puzzles", "two-siblings", stdin=steps.encode())
+    assert (outcome.code, "would reject" in outcome.stderr) == (0, bool(option))
 
 
 @pytest.mark.parametrize("puzzle", ["hw.lab", "old-value"])

@@ -124,8 +124,8 @@ class Terminal:
         return {(row[x].fg, row[x].bg) for row in rows for x in range(self._screen.columns)}
 
     def press(self, keys: str) -> None:
-        """Send keystrokes to the process."""
-        os.write(self._master, keys.encode())
+        """Send keystrokes to the process. A surrogate escape stands for a raw byte."""
+        os.write(self._master, keys.encode(errors="surrogateescape"))
 
     def hang_up(self) -> None:
         """Close the terminal and send SIGHUP and SIGCONT, as closing its window does."""

@@ -1,0 +1,49 @@
+"""Tests for terminals that do not send or show UTF-8. The lab shares the dashboard's code."""
+
+import sys
+
+import pytest
+
+from kvctl.dashboard.terminal_encoding import InputDecoder
+from tests.dashboard.end_to_end.terminal import Terminal
+
+CRASHING_INPUT_THREAD = """
+from textual.drivers.linux_driver import LinuxDriver
+from kvctl.__main__ import main
+LinuxDriver.run_input_thread = lambda self: 1 / 0
+main()
+"""
+
+
+@pytest.mark.parametrize(
+    ("encoding", "chunks", "text"),
+    [
+        ("utf-8", [b"\x1b[MC\xc3\xa9q"], "q"),
+        ("utf-8", [b"a\x1b[MC", b"\x8e*q"], "aq"),
+        ("utf-8", [b"\xc3", b"\xa9\xe9q\x1b"], "é\ufffdq\x1b"),
+        ("latin-1", [b"\xe9"], "é"),
+    ],
+)
+def test_no_key_is_lost_next_to_raw_bytes(encoding, chunks, text):
+    assert "".join(map(InputDecoder(encoding).decode, chunks)) == text
+
+
+def test_an_ascii_terminal_is_readable_and_can_send_any_byte(tmp_path):
+    script = tmp_path / "run.lab"
+    script.write_text("put cart日 apples\n", encoding="utf-8")
+    environment = {"LC_ALL": "C", "PYTHONUTF8": "0", "KVCTL_HOME": str(tmp_path)}
+    with Terminal(["lab", str(script)], environment=environment) as terminal:
+        terminal.until(lambda text: "cart??" in text, within_s=30)
+        terminal.press("\x1b[MC\udc8e*\udcff:put bag pears\r")
+        terminal.until(lambda text: text.count("bag") > 1)
+        terminal.press("q")
+        assert terminal.wait_for_exit() == 0
+        assert terminal.output.isascii()
+        assert b"\\u" not in terminal.output
+
+
+def test_a_crash_of_the_input_thread_is_a_failure(tmp_path):
+    program = (sys.executable, "-c", CRASHING_INPUT_THREAD)
+    with Terminal(["lab"], program=program, environment={"KVCTL_HOME": str(tmp_path)}) as terminal:
+        assert terminal.wait_for_exit() == 1
+        assert b"ZeroDivisionError" in terminal.output
