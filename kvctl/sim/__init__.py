@@ -9,4 +9,6 @@ produces the same run. Suggested reading order:
 4. `hosts`: hosts that run nodes turn by turn, and can crash, pause and restart.
 5. `cluster`: a cluster with helpers for sending requests and injecting one fault at a time.
 6. `client`: a pipelined client for benchmarks and scans.
+7. `driver`: runs blocking code, including the real client. `tasks` schedules that code, and
+   `client_links` carries its requests. The lab imports none of them, because tasks need threads.
 """

@@ -13,6 +13,7 @@ from __future__ import annotations
 import random
 from dataclasses import dataclass, field
 from enum import Enum
+from typing import Protocol
 
 import msgspec
 
@@ -26,7 +27,7 @@ from kvctl_node.membership.identity import IS_COPY, open_identity
 from kvctl_node.ports import Arrivals, Instant
 from kvctl_node.ports.outbox import Event
 from kvctl_node.protocol.admin_messages import NewMember
-from kvctl_node.protocol.client_messages import ClientReply, ClientRequest
+from kvctl_node.protocol.client_messages import ClientReply, ClientRequest, ReplyMessage
 from kvctl_node.protocol.codec import decode_expanded_replies, encode_frame
 from kvctl_node.protocol.peer_frames import decode_requests
 from kvctl_node.protocol.peer_messages import PeerFrame
@@ -59,9 +60,16 @@ class CrashMoment(Enum):
     """The commit is durable, and only some messages are sent."""
 
 
+class ClientConnection(Protocol):
+    """A node's end of a connection from a client."""
+
+    def send_replies(self, replies: list[ReplyMessage]) -> None: ...
+    def disconnect(self) -> None: ...
+
+
 @dataclass
 class Host:
-    """A simulated host. Everything except `node` and `inbox` outlives the process."""
+    """A simulated host. Only `node`, `inbox` and `connections` end with the process."""
 
     name: str
     storage: MemoryStorageEngine
@@ -69,6 +77,8 @@ class Host:
     paused: bool = False
     inbox: list[Arrivals] = field(default_factory=list)
     """Input that has arrived but has not been handled."""
+    connections: dict[bytes, ClientConnection] = field(default_factory=dict)
+    """Every client connection that the process has accepted, by routing ID."""
     turn_s: float = 0.0
     """The duration of a turn. Input that arrives during a turn waits for the next one."""
     busy_until_s: float = 0.0
@@ -118,7 +128,7 @@ class SimulatedHosts:
     # ------------------------------------------------------------ hooks for subclasses
 
     def on_reply(self, name: str, reply: ClientReply) -> None:
-        """Handle a reply that a node sent to a client."""
+        """Handle a reply to a request that was passed to `send`."""
 
     def on_event(self, name: str, event: Event) -> None:
         """Record an event that a node emitted."""
@@ -217,6 +227,8 @@ class SimulatedHosts:
         host.crash_point = None
         host.busy_until_s = 0.0
         host.inbox.clear()
+        while host.connections:
+            host.connections.popitem()[1].disconnect()
         host.storage.crash()
         self.on_exit(name, reason)
         for other in self.running():
@@ -275,8 +287,11 @@ class SimulatedHosts:
 
         The requests are lost if the node is down.
         """
-        arrived = decode_requests(encode_frame(list(requests)))
-        self._enqueue(via, Arrivals(requests=[(CLIENT, arrived)]))
+        self.deliver_requests(via, CLIENT, decode_requests(encode_frame(list(requests))))
+
+    def deliver_requests(self, via: str, routing_id: bytes, requests: list[ClientRequest]) -> None:
+        """Deliver one frame of a client's connection to node `via`."""
+        self._enqueue(via, Arrivals(requests=[(routing_id, requests)]))
 
     def _enqueue(self, name: str, arrived: Arrivals) -> None:
         host = self.hosts[name]
@@ -351,14 +366,17 @@ class SimulatedHosts:
         """Send a node's output. `destinations_max` simulates a crash partway through sending."""
         outbox = node.outbox
         peers = list(outbox.to_peers.items())[:destinations_max]
-        clients = list(outbox.to_clients.values())
+        clients = list(outbox.to_clients.items())
         if destinations_max is not None:
             clients = clients[: destinations_max - len(peers)]
         for receiver, messages in peers:
             self.network.send(
                 host.name, receiver, node.ring_epoch, messages, outbox.event_clock.encoded
             )
-        for replies in clients:
+        for routing_id, replies in clients:
+            if routing_id in host.connections:
+                host.connections[routing_id].send_replies(replies)
+                continue
             for reply in decode_expanded_replies(encode_frame(replies)):
                 self.on_reply(host.name, reply)
         for event in outbox.events:

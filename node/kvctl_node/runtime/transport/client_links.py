@@ -26,7 +26,7 @@ from kvctl_node.runtime.transport.frame_io import TrafficCounters, split_into_fr
 Requests = tuple[bytes, list[wire.ClientRequest]]
 """A connection's routing ID, and the requests of one of its frames."""
 
-_MANAGEMENT = (
+MANAGEMENT_MESSAGES = (
     *(wire.ClientDescribe, wire.ClientStatus, wire.ClientSetQuorum, wire.ClientAdmin),
     *(wire.Description, wire.StatusDone, wire.QuorumSet, wire.AdminDone),
 )
@@ -91,10 +91,10 @@ class ClientLinks:
         if not faults or client.startswith(wire.EXEMPT_ID_PREFIX):
             return messages, [], 0.0
         exempt: list[_Message] = [
-            message for message in messages if isinstance(message, _MANAGEMENT)
+            message for message in messages if isinstance(message, MANAGEMENT_MESSAGES)
         ]
         affected: list[_Message] = [
-            message for message in messages if not isinstance(message, _MANAGEMENT)
+            message for message in messages if not isinstance(message, MANAGEMENT_MESSAGES)
         ]
         if not affected:
             return exempt, [], 0.0

@@ -1,0 +1,110 @@
+"""The driver that runs blocking code, including the real client, against simulated hosts.
+
+    with Driver(cluster, seed) as driver:
+        task = driver.spawn("writer", lambda: driver.client("writer").put("k", "v"))
+        driver.wait_until(lambda: task.done, 10)
+
+Tasks make progress whenever the hosts' clock runs. Outside a task, a blocking call runs the clock
+itself, so it must not be made from one of the clock's actions. The driver has its own random
+generator, and draws nothing from that of the hosts.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable
+from typing import Any
+
+from kvctl.client.client import Client
+from kvctl.client.environment import Environment
+from kvctl.sim.client_links import SimulatedClientLinks, SimulatedTransport
+from kvctl.sim.hosts import WALL_START_MS, SimulatedHosts
+from kvctl.sim.tasks import Signal, Task, current_task
+
+POLL_INTERVAL_S = 0.02
+
+
+class Driver:
+    """The tasks and clients of one simulated cluster. Close it to end the tasks' threads."""
+
+    def __init__(self, hosts: SimulatedHosts, seed: int, *, stall_s: float | None = None) -> None:
+        """`stall_s` limits the real time for which a task may keep control."""
+        self.hosts = hosts
+        self._rng = random.Random(f"driver {seed}")
+        self.links = SimulatedClientLinks(hosts, random.Random(self._rng.getrandbits(64)))
+        self._stall_s = stall_s
+        self._unfinished: dict[Task, Callable[[Task], None] | None] = {}
+
+    def __enter__(self) -> Driver:
+        return self
+
+    def __exit__(self, *exception: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Crash the unfinished tasks, without calling their `on_done`."""
+        while self._unfinished:
+            task, _ = self._unfinished.popitem()
+            task.crash()
+
+    def spawn(
+        self,
+        name: str,
+        function: Callable[[], object],
+        *,
+        on_done: Callable[[Task], None] | None = None,
+    ) -> Task:
+        """Run `function` as a task. The caller must check `Task.error` when the task is done."""
+        task = Task(self.hosts.time, name, function, self._on_done, self._stall_s)
+        self._unfinished[task] = on_done
+        return task
+
+    def _on_done(self, task: Task) -> None:
+        if (on_done := self._unfinished.pop(task, None)) is not None:
+            on_done(task)
+
+    def monotonic(self) -> float:
+        """Return the seconds since the start of the run."""
+        return self.hosts.time.time_s
+
+    def wall(self) -> float:
+        """Return the simulated Unix time in seconds, without skew."""
+        return WALL_START_MS / 1000 + self.hosts.time.time_s
+
+    def sleep(self, seconds: float) -> None:
+        """Block for `seconds` of simulated time."""
+        Signal(self.hosts.time).wait(max(seconds, 0.0))
+
+    def wait_until(self, condition: Callable[[], bool], timeout_s: float) -> bool:
+        """Block until `condition` holds, and return False on timeout. `condition` cannot block."""
+        task = current_task.get()
+        if task is None:
+            return self.hosts.time.run_until(condition, timeout_s)
+        ends_s = self.monotonic() + timeout_s
+        while not condition():
+            if self.monotonic() >= ends_s:
+                return False
+            task.block(POLL_INTERVAL_S)
+        return True
+
+    def environment(
+        self, name: str, *, exempt: bool = False, wall_ahead_s: float = 0.0
+    ) -> Environment:
+        """Return the environment for one new client.
+
+        `name` identifies the client in `links`, and several clients may share it. Faults do not
+        apply to an `exempt` client.
+        """
+        return Environment(
+            SimulatedTransport(self.links, name, is_exempt=exempt),
+            self.monotonic,
+            lambda: self.wall() + wall_ahead_s,
+            random.Random(self._rng.getrandbits(64)),
+        )
+
+    def client(
+        self, name: str, *, exempt: bool = False, wall_ahead_s: float = 0.0, **options: Any
+    ) -> Client:
+        """Return a client in a new `environment`. `options` are passed to `Client`."""
+        environment = self.environment(name, exempt=exempt, wall_ahead_s=wall_ahead_s)
+        return Client(self.hosts.config, environment, **options)
