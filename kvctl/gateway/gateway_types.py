@@ -72,10 +72,10 @@ class GatewayKind(ABC, Generic[SettingsT]):
                 f"invalid settings for the {self.label}: {error}",
                 hint=f"see `{self.settings_type.__name__}` in `kvctl help python`",
             ) from error
-        if not 1 <= settings.port <= _PORT_MAX:
+        if not 0 <= settings.port <= _PORT_MAX:
             raise ConfigError(
                 f"invalid port {settings.port} for the {self.label}",
-                hint=f"choose a port from 1 to {_PORT_MAX}",
+                hint=f"choose a port from 1 to {_PORT_MAX}, or 0 for any free port",
             )
 
     @abstractmethod

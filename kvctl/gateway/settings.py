@@ -28,6 +28,7 @@ class GatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
     """The settings of the Redis gateway."""
 
     port: int = REDIS_PORT
+    """The port to listen on, on the loopback interface, or 0 for any free port."""
     password_file: str = ""
     """The path of a file whose first line is the password, or "" for no authentication."""
     transactions: TransactionMode = "reject"

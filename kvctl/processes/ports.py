@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import random
 import socket
+import sys
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import msgspec
@@ -51,6 +52,22 @@ def is_listening(pid: int, port: int) -> bool:
         connection.status == psutil.CONN_LISTEN and connection.laddr.port == port
         for connection in sockets
     )
+
+
+@contextmanager
+def reserve_port(host: str) -> Iterator[int]:
+    """Yield a free ephemeral port, on which a server that sets SO_REUSEADDR can listen.
+
+    On Linux, the port stays bound during the block, so that the kernel gives it to no other
+    process. Elsewhere, that would also lock out the server.
+    """
+    with socket.socket() as holder:
+        holder.bind((host, 0))
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        port = holder.getsockname()[1]
+        if sys.platform != "linux":
+            holder.close()
+        yield port
 
 
 def find_ports(

@@ -7,7 +7,6 @@ either could be a store with real data.
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -18,7 +17,7 @@ import pytest
 from kvctl.api import Cluster
 from kvctl.errors import ClusterNotFoundError
 from kvctl.gateway.gateway_types import HTTP, HTTP_VARIABLES, REDIS, GatewayKind, SettingsT
-from kvctl.gateway.settings import HOST, TransactionMode
+from kvctl.gateway.settings import TransactionMode
 from kvctl.paths import DEFAULT_ENGINE
 
 
@@ -53,15 +52,9 @@ def _ensure_running(
 ) -> None:
     settings = kind.read_settings(cluster.directory)
     if settings is None:
-        settings = kind.settings_type(port=_unused_port(), **options)
+        settings = kind.settings_type(port=0, **options)
         session.addfinalizer(partial(_disable_gateway, configure))
     configure(settings)  # also restarts a gateway that an earlier test killed
-
-
-def _unused_port() -> int:
-    """Return a port from the ephemeral range, which kvctl never chooses for a node."""
-    with socket.create_server((HOST, 0)) as probe:
-        return int(probe.getsockname()[1])
 
 
 def _disable_gateway(configure: Callable[[None], None]) -> None:

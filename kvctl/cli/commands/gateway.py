@@ -28,7 +28,10 @@ def redis(
     run: Invocation,
     *,
     port: Annotated[
-        int | None, "P", "Port to listen on (default: 6379).", Between(1, 65535)
+        int | None,
+        "P",
+        "Port to listen on, or 0 for any free port (default: 6379).",
+        Between(0, 65535),
     ] = None,
     password_file: Annotated[
         Path | None, "File whose first line is the password that clients must send."
@@ -48,6 +51,7 @@ def redis(
 
     Examples:
       kvctl gateway redis                       connect to the cluster with redis-cli
+      kvctl gateway redis --port 0 -o json | jq .port
       kvctl gateway redis --port 6380 --password-file ~/.kvctl-password
     """
     settings = read_settings(run.builtin().open()[0]) or GatewaySettings()
@@ -66,7 +70,10 @@ def http(
     run: Invocation,
     *,
     port: Annotated[
-        int | None, "P", "Port to listen on (default: 8098).", Between(1, 65535)
+        int | None,
+        "P",
+        "Port to listen on, or 0 for any free port (default: 8098).",
+        Between(0, 65535),
     ] = None,
     token_file: Annotated[
         Path | None, "File whose first line is the bearer token that clients must send."
@@ -90,7 +97,8 @@ def http(
         settings = replace(settings, token_file=str(token_file.expanduser().absolute()))
     run.builtin().set_gateway(HTTP, settings)
     code = _show(run, run.out.action_result, "http")
-    run.out.note_if_table(f"the HTTP gateway is ready at http://{HOST}:{settings.port}")
+    chosen = HTTP.read_settings(run.builtin().directory) or settings
+    run.out.note_if_table(f"the HTTP gateway is ready at http://{HOST}:{chosen.port}")
     return code
 
 

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-from msgspec.structs import asdict
+from msgspec.structs import asdict, replace
 
 from kvctl.cluster.processes.spawn import background_log_path, spawn_background, start_autoscaling
 from kvctl.cluster.state.autoscale import AutoscaleDocument, read_state
@@ -25,7 +25,7 @@ from kvctl.processes.discovery import (
     terminate_processes,
 )
 from kvctl.processes.polling import poll
-from kvctl.processes.ports import check_port, is_listening
+from kvctl.processes.ports import check_port, is_listening, reserve_port
 from kvctl.schemas.cluster import GatewayDocument
 from kvctl_node.config import ClusterConfig
 
@@ -121,12 +121,17 @@ def set_gateway(
 ) -> None:
     """Start a gateway, or restart it if its settings differ. Stop it if `settings` is None.
 
+    Port 0 keeps the port of a running gateway, and otherwise chooses a free one and saves it.
     Raises `ConfigError`, `PortTakenError` or `NodeStartError`.
     """
     running = find_gateway(state.directory.path, kind)
     current = kind.read_settings(state.directory)
     if current is not None and not is_serving(state.directory, current, kind):
         current = None
+    if settings is not None and settings.port == 0:
+        with reserve_port(HOST) as port:
+            set_gateway(state, replace(settings, port=current.port if current else port), kind)
+        return
     if settings is not None and settings == current:
         return
     if settings is not None:  # validate before changing anything

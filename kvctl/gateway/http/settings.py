@@ -19,7 +19,7 @@ class HttpGatewaySettings(msgspec.Struct, frozen=True, kw_only=True):
     """The port and bearer token of the HTTP gateway."""
 
     port: int = HTTP_PORT
-    """The port to listen on, on the loopback interface."""
+    """The port to listen on, on the loopback interface, or 0 for any free port."""
     token_file: str | None = None
     """The absolute path of a file whose first line is the token, or None for no authentication."""
 
