@@ -20,6 +20,7 @@ from typing import Any, NamedTuple, get_type_hints
 import msgspec
 
 from kvctl.errors import ContradictionError
+from kvctl.text.command_hints import quote_prefixes
 from kvctl_node.config import AutoscaleConfig, ClusterConfig, QuorumConfig
 from kvctl_node.errors import InvalidRequestError
 
@@ -68,8 +69,11 @@ _GENERATED_FIELDS = frozenset({"cluster_id", "former_clusters", "made_at", "port
 SET_LIVE_HINT = "run `kvctl config set NAME=VALUE` to change it without a restart"
 SET_AT_START_HINT = "run `kvctl config set NAME=VALUE` and restart the nodes to change it"
 IMMUTABLE_HINT = (
-    "recreate the cluster with `kvctl down --purge` (deletes all data) and `kvctl up`; this "
-    "setting is fixed at creation"
+    "create a second cluster with `kvctl -c NAME up`; this setting is fixed at creation"
+)
+PREFIXES_HINT = (
+    "create a second cluster with `kvctl -c NAME up --linearizable PREFIX`; to copy your data to "
+    "it, run `kvctl backup DIR` and `kvctl -c NAME restore DIR`"
 )
 RESIZE_HINT = "run `kvctl node add` or `kvctl node rm NODE` to resize the cluster"
 CAPACITY_HINT = "run `kvctl node set NODE --capacity C` to change it without downtime"
@@ -80,6 +84,7 @@ _STOP_FIRST_HINT = (
 _NAME_HINT = "remove the name from the file, or select that cluster with -c"
 _HINTS = {
     "name": _NAME_HINT,
+    "linearizable": PREFIXES_HINT,
     "capacity": CAPACITY_HINT,
     **dict.fromkeys(_LIVE.values(), SET_LIVE_HINT),
     **dict.fromkeys(_GENERATED_FIELDS, _GENERATED_HINT),
@@ -108,6 +113,8 @@ class ConfigDifference(NamedTuple):
 
 
 def _format_value(value: object) -> str:
+    if isinstance(value, tuple):
+        value = quote_prefixes(value)
     return "none" if value in (None, "") else str(value)
 
 
@@ -237,7 +244,7 @@ def _flatten(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
     if isinstance(value, dict):
         for name, inner in value.items():
             yield from _flatten(inner, f"{path}.{name}" if path else name)
-    elif isinstance(value, tuple) and all(isinstance(inner, dict) for inner in value):
+    elif path == "nodes":
         for inner in value:
             rest = {name: item for name, item in inner.items() if name != "name"}
             yield from _flatten(rest, f"{path}.{inner['name']}")

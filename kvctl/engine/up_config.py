@@ -15,6 +15,7 @@ import msgspec
 from kvctl.engine.config_diff import (
     CAPACITY_HINT,
     IMMUTABLE_HINT,
+    PREFIXES_HINT,
     RESIZE_HINT,
     SET_AT_START_HINT,
     SET_LIVE_HINT,
@@ -223,7 +224,7 @@ def _compare_options(
         "--linearizable",
         quote_prefixes(config.linearizable),
         quote_prefixes(options.linearizable) or None,
-        IMMUTABLE_HINT,
+        PREFIXES_HINT,
     )
     yield ConfigDifference("--ephemeral", ephemeral, options.ephemeral, IMMUTABLE_HINT)
     for name, capacity in options.capacity.items():

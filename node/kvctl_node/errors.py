@@ -21,7 +21,8 @@ NOT_LINEARIZABLE = (
     "independently, so two clients could both pass the condition"
 )
 LINEARIZABLE_HINT = (
-    "create a cluster with `kvctl up --linearizable PREFIX`, and use a key with that prefix"
+    "create a second cluster with `kvctl -c NAME up --linearizable PREFIX`, and use a key with "
+    "that prefix"
 )
 
 

@@ -28,11 +28,18 @@ from kvctl.cluster.config.explain import explain_levels, may_miss_earlier_writes
 from kvctl.cluster.config.quorum_overlap import describe_overlap
 from kvctl.cluster.engine import BuiltinEngine
 from kvctl.engine.capabilities import Capability
-from kvctl.engine.config_diff import CHANGEABLE, EXPLAINED, setting_values, with_setting
+from kvctl.engine.config_diff import (
+    CHANGEABLE,
+    EXPLAINED,
+    PREFIXES_HINT,
+    setting_values,
+    with_setting,
+)
 from kvctl.errors import ClusterNotFoundError, ExitCode, KvctlError
 from kvctl.paths import open_cluster
 from kvctl.schemas.settings import ConfigCheckDocument, ServerSettingsDocument, SettingDocument
 from kvctl.terminal.output import OutputFormat, Table
+from kvctl.text.command_hints import quote_prefixes
 from kvctl.text.escaping import escape_unprintable
 from kvctl.text.node_names import split_list
 from kvctl.text.plural import pluralize
@@ -109,6 +116,8 @@ def _is_builtin(run: Invocation) -> bool:
 
 
 def _format_value(run: Invocation, value: object) -> str:
+    if isinstance(value, tuple):
+        return quote_prefixes(value)
     is_yaml_literal = not _is_builtin(run) and (value is None or isinstance(value, bool))
     return msgspec.json.encode(value).decode() if is_yaml_literal else str(value)
 
@@ -189,6 +198,12 @@ def set_(
 
 def parse_changes(settings: Sequence[str]) -> Mapping[str, str]:
     """Return the values that `config set` assigns on the built-in engine, by full setting name."""
+    if any(word.partition("=")[0].lower() == "linearizable" for word in split_list(settings)):
+        raise InvalidRequestError(
+            "the linearizable prefixes are fixed at creation, because those keys are stored as "
+            "Paxos registers, and existing keys may have siblings that a register cannot hold",
+            hint=PREFIXES_HINT,
+        )
     return parse_settings(split_list(settings), {"n": "quorum.n", **CHANGEABLE})
 
 
